@@ -23,6 +23,13 @@ foreach(file ${message_files})
   list(APPEND message_sources ${out}/proto/${stem}.pb.cc)
 endforeach()
 add_library(ms_proto STATIC ${message_sources})
+# protoc gives two static arrays the same names in every file: in the unity file each gets a suffix.
+set_target_properties(ms_proto PROPERTIES UNITY_BUILD_UNIQUE_ID MS_FILE_ID UNITY_BUILD_CODE_BEFORE_INCLUDE [[
+#include <google/protobuf/generated_message_reflection.h>
+#define MS_PASTE(name, id) name##id
+#define MS_SUFFIXED(name, id) MS_PASTE(name, id)
+#define schemas MS_SUFFIXED(schemas, MS_FILE_ID)
+#define file_default_instances MS_SUFFIXED(file_default_instances, MS_FILE_ID)]])
 target_include_directories(ms_proto SYSTEM PUBLIC ${out})
 target_link_libraries(ms_proto PUBLIC protobuf::libprotobuf)
 

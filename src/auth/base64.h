@@ -4,6 +4,7 @@
 // Threads  Pure functions; any.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>

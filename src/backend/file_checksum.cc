@@ -26,7 +26,7 @@ class Checksum : public rocksdb::FileChecksumGenerator {
   std::string bytes_ = std::string(sizeof crc_, '\0');
 };
 
-class Factory : public rocksdb::FileChecksumGenFactory {
+class ChecksumFactory : public rocksdb::FileChecksumGenFactory {
  public:
   // Null, as the engine wants it, for the sums of another kind.
   std::unique_ptr<rocksdb::FileChecksumGenerator> CreateFileChecksumGenerator(
@@ -41,7 +41,7 @@ class Factory : public rocksdb::FileChecksumGenFactory {
 }  // namespace
 
 std::shared_ptr<rocksdb::FileChecksumGenFactory> NewFileChecksums() {
-  return std::make_shared<Factory>();
+  return std::make_shared<ChecksumFactory>();
 }
 
 }  // namespace mainstay::backend

@@ -389,7 +389,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
         first.Update(checked);
       }
     });
+#if ROCKSDB_MAJOR >= 9
+    first.Update(Convert(db_->EnableFileDeletions(), "check"));
+#else
     first.Update(Convert(db_->EnableFileDeletions(/*force=*/false), "check"));
+#endif
     return faults_.Checked(first);
   }
 

@@ -9,7 +9,7 @@
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kGroup = "Authentication commands";
+constexpr std::string_view kAuthGroup = "Authentication commands";
 constexpr std::string_view kExclusive = "--from-key and --prefix flags are mutually exclusive";
 
 // Opens, asks and prints; most commands here are no more than that.
@@ -78,7 +78,7 @@ int RunDisable(Invocation& in) {
   return kExitOk;
 }
 
-int RunStatus(Invocation& in) {
+int RunAuthStatus(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments, "auth status command does not accept any arguments");
   }
@@ -346,11 +346,11 @@ int RunRevokePermission(Invocation& in) {
 Command AuthCommand() {
   return {.name = "auth",
           .summary = "Switches authentication on and off",
-          .group = std::string(kGroup),
+          .group = std::string(kAuthGroup),
           .subcommands = {
               {.name = "enable", .summary = "Switches authentication on", .run = RunEnable},
               {.name = "disable", .summary = "Switches authentication off", .run = RunDisable},
-              {.name = "status", .summary = "Shows whether it is on", .run = RunStatus}}};
+              {.name = "status", .summary = "Shows whether it is on", .run = RunAuthStatus}}};
 }
 
 Command UserCommand() {
@@ -376,7 +376,7 @@ Command UserCommand() {
                  .run = RunPasswd};
   return {.name = "user",
           .summary = "User related commands",
-          .group = std::string(kGroup),
+          .group = std::string(kAuthGroup),
           .subcommands = {add,
                           {.name = "delete",
                            .arguments = "<user name>",
@@ -411,7 +411,7 @@ Command RoleCommand() {
                  .run = RunRevokePermission};
   return {.name = "role",
           .summary = "Role related commands",
-          .group = std::string(kGroup),
+          .group = std::string(kAuthGroup),
           .subcommands = {{.name = "add",
                            .arguments = "<role name>",
                            .summary = "Creates a role",

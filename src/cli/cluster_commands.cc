@@ -12,7 +12,7 @@
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kGroup = "Cluster maintenance commands";
+constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
 
 // --endpoints, or with --cluster the client URLs of all members.
 int TargetEndpoints(const Invocation& in, const Session& session, std::vector<std::string>& into) {
@@ -122,7 +122,7 @@ int ForEachEndpoint(Invocation& in,
   return kExitOk;
 }
 
-int RunStatus(Invocation& in) {
+int RunEndpointStatus(Invocation& in) {
   Session session;
   std::vector<EndpointStatus> all;
   bool failed = false;
@@ -294,7 +294,7 @@ Command EndpointCommand() {
           "Shows the state of each endpoint. In the simple format: endpoint, id, version, storage "
           "version, size, size in use, part not in use, quota, is leader, is learner, term, index, "
           "applied index, errors, downgrade target, downgrade enabled.",
-      .run = RunStatus};
+      .run = RunEndpointStatus};
   Command hashkv{
       .name = "hashkv",
       .summary = "Shows the hash of each endpoint's history",
@@ -302,7 +302,7 @@ Command EndpointCommand() {
       .run = RunHashKv};
   return {.name = "endpoint",
           .summary = "Endpoint related commands",
-          .group = std::string(kGroup),
+          .group = std::string(kClusterGroup),
           .inherited_flags = {{"cluster", 0, FlagType::kBool, "false",
                                "ask all members of the cluster's member list"}},
           .subcommands = {health, status, hashkv}};
@@ -311,7 +311,7 @@ Command EndpointCommand() {
 Command DefragCommand() {
   return {.name = "defrag",
           .summary = "Gives free space of the endpoints' files back",
-          .group = std::string(kGroup),
+          .group = std::string(kClusterGroup),
           .flags = {{"cluster", 0, FlagType::kBool, "false",
                      "all members of the cluster's member list"}},
           .run = RunDefrag};
@@ -326,7 +326,7 @@ Command AlarmCommand() {
                }};
   return {.name = "alarm",
           .summary = "Alarm related commands",
-          .group = std::string(kGroup),
+          .group = std::string(kClusterGroup),
           .subcommands = {disarm, list}};
 }
 
@@ -334,7 +334,7 @@ Command MoveLeaderCommand() {
   return {.name = "move-leader",
           .arguments = "<transferee-member-id>",
           .summary = "Hands leadership to another member",
-          .group = std::string(kGroup),
+          .group = std::string(kClusterGroup),
           .run = RunMoveLeader};
 }
 
@@ -354,7 +354,7 @@ Command DowngradeCommand() {
                  .run = [](Invocation& in) { return RunDowngrade(in, Request::CANCEL, "cancel"); }};
   return {.name = "downgrade",
           .summary = "Downgrade related commands",
-          .group = std::string(kGroup),
+          .group = std::string(kClusterGroup),
           .subcommands = {validate, enable, cancel}};
 }
 

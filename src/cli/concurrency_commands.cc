@@ -15,7 +15,7 @@ extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX want
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kGroup = "Concurrency commands";
+constexpr std::string_view kConcurrencyGroup = "Concurrency commands";
 constexpr int64_t kElectionTtl = 60;
 
 // Runs `on_signal` once at SIGINT or SIGTERM. Must be made before any thread starts, since they
@@ -228,7 +228,7 @@ Command LockCommand() {
           .description =
               "Holds a named lock until stopped, or while the command runs. The command sees "
               "ETCD_LOCK_KEY and ETCD_LOCK_REV; its exit code becomes ours.",
-          .group = std::string(kGroup),
+          .group = std::string(kConcurrencyGroup),
           .flags = {{"ttl", 0, FlagType::kInt, "10", "seconds until a dead holder loses the lock"}},
           .run = RunLock};
 }
@@ -237,7 +237,7 @@ Command ElectCommand() {
   return {.name = "elect",
           .arguments = "<election-name> [proposal]",
           .summary = "Takes part in an election, or watches one",
-          .group = std::string(kGroup),
+          .group = std::string(kConcurrencyGroup),
           .flags = {{"listen", 'l', FlagType::kBool, "false", "only watch"}},
           .run = RunElect};
 }

@@ -8,16 +8,17 @@ namespace mainstay::cli {
 namespace {
 
 using google::protobuf::FieldDescriptor;
-using google::protobuf::Message;
 using google::protobuf::Reflection;
 
 class Writer {
  public:
   explicit Writer(bool hex_ids) : hex_ids_(hex_ids) {}
 
-  std::string Object(const Message& message) const { return "{" + Fields(message) + "}"; }
+  std::string Object(const google::protobuf::Message& message) const {
+    return "{" + Fields(message) + "}";
+  }
 
-  std::string Fields(const Message& message) const {
+  std::string Fields(const google::protobuf::Message& message) const {
     const auto* descriptor = message.GetDescriptor();
     const Reflection& reflection = *message.GetReflection();
     std::string out;
@@ -42,7 +43,7 @@ class Writer {
   }
 
   // Empty: the field is left out.
-  std::string Value(const Message& message,
+  std::string Value(const google::protobuf::Message& message,
                     const Reflection& reflection,
                     const FieldDescriptor& field) const {
     if (!field.is_repeated()) {
@@ -59,7 +60,7 @@ class Writer {
     return out + "]";
   }
 
-  std::string Single(const Message& message,
+  std::string Single(const google::protobuf::Message& message,
                      const Reflection& reflection,
                      const FieldDescriptor& field) const {
     switch (field.cpp_type()) {
@@ -89,7 +90,7 @@ class Writer {
     }
   }
 
-  std::string Element(const Message& message,
+  std::string Element(const google::protobuf::Message& message,
                       const Reflection& reflection,
                       const FieldDescriptor& field,
                       int i) const {
@@ -122,15 +123,15 @@ class Writer {
 
 }  // namespace
 
-std::string ToJson(const Message& message) {
+std::string ToJson(const google::protobuf::Message& message) {
   return Writer(false).Object(message);
 }
 
-std::string ToJsonWithHexIds(const Message& message) {
+std::string ToJsonWithHexIds(const google::protobuf::Message& message) {
   return Writer(true).Object(message);
 }
 
-std::string JsonFields(const Message& message) {
+std::string JsonFields(const google::protobuf::Message& message) {
   return Writer(false).Fields(message);
 }
 

@@ -12,7 +12,7 @@
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kGroup = "Key-value commands";
+constexpr std::string_view kKvGroup = "Key-value commands";
 
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
@@ -206,7 +206,7 @@ Command GetCommand() {
   return {.name = "get",
           .arguments = "[options] <key> [range_end]",
           .summary = "Reads a key or a range of keys",
-          .group = std::string(kGroup),
+          .group = std::string(kKvGroup),
           .flags = GetFlags(),
           .run = RunGet};
 }
@@ -219,7 +219,7 @@ Command PutCommand() {
               "Writes a key.\n\nA value that starts with '-' would be taken for a flag; put \"--\" "
               "before it:\n\n  put <key> -- <value>\n\nWithout a value (and without "
               "--ignore-value) standard input is read to its end:\n\n  cat file | put <key>",
-          .group = std::string(kGroup),
+          .group = std::string(kKvGroup),
           .flags = PutFlags(),
           .run = RunPut};
 }
@@ -228,7 +228,7 @@ Command DeleteCommand() {
   return {.name = "del",
           .arguments = "[options] <key> [range_end]",
           .summary = "Removes a key or a range of keys [key, range_end)",
-          .group = std::string(kGroup),
+          .group = std::string(kKvGroup),
           .flags = DeleteFlags(),
           .run = RunDelete};
 }
@@ -248,7 +248,7 @@ Command TxnCommand() {
           "\n\nA comparison is target(\"key\") OP \"value\" with target version, create, mod, "
           "value or lease "
           "(in hexadecimal) and OP =, !=, < or >.",
-      .group = std::string(kGroup),
+      .group = std::string(kKvGroup),
       .flags = {{"interactive", 'i', FlagType::kBool, "false", "print what is to be typed next"}},
       .run = RunTxn};
 }
@@ -257,7 +257,7 @@ Command CompactionCommand() {
   return {.name = "compaction",
           .arguments = "[options] <revision>",
           .summary = "Forgets the history before a revision",
-          .group = std::string(kGroup),
+          .group = std::string(kKvGroup),
           .flags = {{"physical", 0, FlagType::kBool, "false",
                      "wait until the old versions are really gone"}},
           .run = RunCompaction};

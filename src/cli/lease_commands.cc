@@ -70,7 +70,7 @@ int RunTimeToLive(Invocation& in) {
                        : Fail(kExitBadConnection, ErrorText(response.status()));
 }
 
-int RunList(Invocation& in) {
+int RunLeaseList(Invocation& in) {
   Connected to;
   if (const int code = to.Open(in); code != kExitOk) {
     return code;
@@ -124,7 +124,7 @@ Command LeaseCommand() {
               .summary = "Shows how long a lease still lives",
               .flags = {{"keys", 0, FlagType::kBool, "false", "also list the lease's keys"}},
               .run = RunTimeToLive};
-  Command list{.name = "list", .summary = "Lists all leases", .run = RunList};
+  Command list{.name = "list", .summary = "Lists all leases", .run = RunLeaseList};
   Command keep{.name = "keep-alive",
                .arguments = "[options] <leaseID>",
                .summary = "Renews a lease until stopped",

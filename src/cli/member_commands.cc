@@ -20,7 +20,7 @@ std::vector<std::string> SplitCommas(const std::string& text) {
   return out;
 }
 
-int RunList(Invocation& in) {
+int RunMemberList(Invocation& in) {
   bool serializable = false;
   if (const int code = ParseConsistency(in.flags.String("consistency"), serializable); code != 0) {
     return code;
@@ -183,7 +183,7 @@ Command MemberCommand() {
                    "URLs, is learner.",
                .flags = {{"consistency", 0, FlagType::kString, "l",
                           "l: linearizable, s: serializable (may be stale)"}},
-               .run = RunList};
+               .run = RunMemberList};
   Command promote{.name = "promote",
                   .arguments = "<memberID>",
                   .summary = "Gives a learner its vote",

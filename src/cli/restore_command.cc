@@ -84,7 +84,7 @@ Status Defragment(const std::string& data_dir) {
   return absl::OkStatus();
 }
 
-int RunDefrag(Invocation& in) {
+int RunOfflineDefrag(Invocation& in) {
   const std::string& data_dir = in.flags.String("data-dir");
   if (data_dir.empty()) {
     return Fail(kExitError, "required flag(s) \"data-dir\" not set");
@@ -136,7 +136,7 @@ Command UtilityDefragCommand() {
           "Gives back the space that deleted data takes in the data directory of a member that "
           "does not run. A running one does so by itself.",
       .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"}},
-      .run = RunDefrag};
+      .run = RunOfflineDefrag};
 }
 
 }  // namespace mainstay::cli

@@ -8,7 +8,7 @@
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kGroup = "Utility commands";
+constexpr std::string_view kUtilityGroup = "Utility commands";
 
 int RunVersion(Invocation& in) {
   Out(fmt::format("{} version: {}\nAPI version: {}\n", in.program, kVersion, kApiVersion));
@@ -42,7 +42,7 @@ Command HelpCommand() {
   return {.name = "help",
           .arguments = "[command]",
           .summary = "Explains a command",
-          .group = std::string(kGroup),
+          .group = std::string(kUtilityGroup),
           .run = [](Invocation&) { return kExitOk; }};  // RunCommandLine() does it
 }
 
@@ -51,14 +51,14 @@ Command HelpCommand() {
 Command VersionCommand() {
   return {.name = "version",
           .summary = "Prints the version",
-          .group = std::string(kGroup),
+          .group = std::string(kUtilityGroup),
           .run = RunVersion};
 }
 
 Command OptionsCommand() {
   return {.name = "options",
           .summary = "Lists the flags that every command takes",
-          .group = std::string(kGroup),
+          .group = std::string(kUtilityGroup),
           .run = RunOptions};
 }
 
@@ -70,7 +70,7 @@ Command CompletionCommand() {
       .description =
           "Prints a completion script for a shell. To load it in bash:\n\n  source <(mainstayctl "
           "completion bash)",
-      .group = std::string(kGroup),
+      .group = std::string(kUtilityGroup),
       .run = RunCompletion,
       .plain_usage_line = true};
 }

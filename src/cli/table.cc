@@ -30,7 +30,7 @@ std::string Title(std::string text) {
   return text;
 }
 
-std::string Trimmed(std::string_view text) {
+std::string WithoutPadding(std::string_view text) {
   const size_t first = text.find_first_not_of(' ');
   if (first == std::string_view::npos) {
     return "";
@@ -85,7 +85,7 @@ std::string RenderTable(const std::vector<std::string>& head,
   for (const std::vector<std::string>& row : rows) {
     std::vector<std::string> cells;
     for (const std::string& cell : row) {
-      cells.push_back(Trimmed(cell));
+      cells.push_back(WithoutPadding(cell));
     }
     table.push_back(std::move(cells));
   }

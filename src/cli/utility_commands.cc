@@ -75,7 +75,7 @@ std::string FileError(const std::string& path, const Status& status) {
   return text == "bbolt: invalid database" ? "invalid database" : text;
 }
 
-int RunStatus(Invocation& in) {
+int RunSnapshotStatus(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "snapshot status requires exactly one argument");
   }
@@ -95,7 +95,7 @@ int RunStatus(Invocation& in) {
        {"VERSION", "Version", "version", status->version, status->version}});
 }
 
-int RunHashKv(Invocation& in) {
+int RunOfflineHashKv(Invocation& in) {
   if (in.args.size() != 1) {
     Fail(kExitError, fmt::format("accepts 1 arg(s), received {}", in.args.size()));
     Err(UsageText(in.program, {in.root, in.command}) + "\n");
@@ -139,7 +139,7 @@ Command SnapshotStatusCommand() {
           .description =
               "Shows hash, revision, number of keys, size and storage version of a snapshot file. "
               "Every page is checked, and the digest at its end if there is one.",
-          .run = RunStatus};
+          .run = RunSnapshotStatus};
 }
 
 Command UtilityRoot() {
@@ -148,7 +148,7 @@ Command UtilityRoot() {
                  .summary = "Prints the hash of a snapshot file's key-value history",
                  .flags = {{"rev", 0, FlagType::kInt, "0",
                             "maximum revision to hash (default: latest revision)"}},
-                 .run = RunHashKv};
+                 .run = RunOfflineHashKv};
   Command snapshot{.name = "snapshot",
                    .summary = "Inspects and restores snapshot files",
                    .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand()}};

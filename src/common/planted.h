@@ -1,5 +1,5 @@
 // Faults that are planted on purpose, each a known way for such a system to go wrong: the simulator
-// has to find every one of them (docs/testing.md, "Teeth"). In every other build MS_PLANTED() is
+// has to find every one of them (docs/testing.md, "Mutation tests"). In every other build MS_PLANTED() is
 // `false`, and nothing of this is left.
 //
 //   if (!MS_PLANTED(kSkipSync)) { ...sync... }

@@ -17,7 +17,6 @@ namespace {
 
 constexpr std::string_view kGatewayPrefix = "/v3/";
 constexpr std::string_view kOldPrefix = "/v3beta/";
-constexpr std::string_view kJson = "application/json";
 
 bool Contains(const std::vector<std::string>& list, std::string_view value) {
   return std::find(list.begin(), list.end(), value) != list.end();

@@ -18,9 +18,8 @@ using rpc::Code;
 using rpc::GrpcStatus;
 using rpc::MethodType;
 
-constexpr std::string_view kJson = "application/json";
 constexpr std::string_view kMetadataPrefix = "grpc-metadata-";
-constexpr std::string_view kGatewayPrefix = "grpcgateway-";
+constexpr std::string_view kGatewayHeaderPrefix = "grpcgateway-";
 
 void RespondStatus(Exchange& exchange, Code code, std::string_view message) {
   net::FieldList fields = {{"content-type", kJson}};
@@ -154,8 +153,8 @@ std::optional<std::string_view> GatewayCall::Metadata(std::string_view key) cons
   std::string name;
   if (key == "authorization") {
     name = key;
-  } else if (key.substr(0, kGatewayPrefix.size()) == kGatewayPrefix) {
-    name = key.substr(kGatewayPrefix.size());
+  } else if (key.substr(0, kGatewayHeaderPrefix.size()) == kGatewayHeaderPrefix) {
+    name = key.substr(kGatewayHeaderPrefix.size());
   } else {
     name = std::string(kMetadataPrefix) + std::string(key);
   }

@@ -14,6 +14,8 @@
 
 namespace mainstay::http {
 
+inline constexpr std::string_view kJson = "application/json";
+
 // An answer beyond it is refused with kOverloaded: JSON is made in memory.
 inline constexpr size_t kAnswerBytesMax = 256 << 20;
 

@@ -10,6 +10,7 @@
 #include "common/utf8.h"
 #include "http/json.h"
 #include "http/json_message.h"
+#include "http/json_scan.h"
 
 namespace mainstay::http {
 namespace {
@@ -17,9 +18,6 @@ namespace {
 namespace pb = google::protobuf;
 using pb::FieldDescriptor;
 
-bool IsDigit(char c) {
-  return c >= '0' && c <= '9';
-}
 // True of what ends a number.
 bool IsDelimiter(char c) {
   return !IsDigit(c) && !(c >= 'a' && c <= 'z') && !(c >= 'A' && c <= 'Z') &&

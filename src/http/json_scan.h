@@ -15,6 +15,10 @@ namespace mainstay::http {
 
 inline constexpr size_t kJsonDepthMax = 10'000;
 
+inline bool IsDigit(char c) {
+  return c >= '0' && c <= '9';
+}
+
 class JsonScanner {
  public:
   enum class Step : uint8_t {

@@ -16,15 +16,15 @@
 namespace mainstay::main {
 namespace {
 
-struct Url {
+struct ListenUrl {
   std::string scheme, rest;
   bool tls() const { return scheme == "https" || scheme == "unixs"; }
   bool unix_socket() const { return scheme.starts_with("unix"); }
 };
 
-Url Split(const std::string& text) {
+ListenUrl Split(const std::string& text) {
   const size_t colon = text.find(':');
-  Url out{text.substr(0, colon), text.substr(colon + 1)};
+  ListenUrl out{text.substr(0, colon), text.substr(colon + 1)};
   if (out.rest.starts_with("//")) {
     out.rest.erase(0, 2);
   }
@@ -44,7 +44,7 @@ Status ListenOn(const std::vector<std::string>& urls,
   };
   std::map<std::string, Modes> by_address;
   for (const std::string& text : urls) {
-    const Url url = Split(text);
+    const ListenUrl url = Split(text);
     Modes& modes = by_address[url.rest];
     modes.unix_socket = url.unix_socket();
     (url.tls() ? modes.tls : modes.plain) = true;

@@ -8,6 +8,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "common/http_status.h"
 #include "common/log.h"
 #include "membership/json.h"
 
@@ -18,7 +19,6 @@ using std::chrono::seconds;
 
 constexpr std::chrono::nanoseconds kMembersTimeout = seconds(10);
 constexpr std::chrono::nanoseconds kBootstrappedTimeout = seconds(1);
-constexpr int kHttpOk = 200;
 
 struct RunningCluster {
   ClusterId id;

@@ -6,6 +6,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "common/http_status.h"
 #include "common/log.h"
 #include "http/json.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -15,7 +16,6 @@ namespace {
 
 using std::chrono::seconds;
 
-constexpr int kHttpOk = 200;
 constexpr int kBackoffDoublingsMax = 8;
 constexpr std::chrono::nanoseconds kPoll = seconds(1);
 

@@ -134,9 +134,9 @@ class BlockWriter {
 };
 
 // Decodes the blocks of a file; as many threads as there are may Run() at a time.
-class Loader {
+class SavedIndexLoader {
  public:
-  Loader(const File& file, uint64_t file_bytes, std::string_view content)
+  SavedIndexLoader(const File& file, uint64_t file_bytes, std::string_view content)
       : file_(file), file_bytes_(file_bytes), content_(content) {}
   // Takes one block after the other until there are no more.
   void Run() {
@@ -311,7 +311,7 @@ StatusOr<LoadedIndex> LoadIndex(FileSystem& files,
                                 std::string_view content) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
-  Loader loader(*file, bytes, content);
+  SavedIndexLoader loader(*file, bytes, content);
   RunOnThreads(LoadingThreads(), [&] { loader.Run(); });
   return loader.Finish();
 }

@@ -23,13 +23,8 @@
 namespace mainstay::net {
 namespace {
 
-constexpr size_t kReadChunk = 64 << 10;
 // Fairness: one connection reads at most this much per wake-up.
-constexpr size_t kReadPerWakeup = 1 << 20;
-
-void SetOption(int fd, int level, int name, int value) {
-  setsockopt(fd, level, name, &value, sizeof value);
-}
+constexpr size_t kResponseBytesPerWakeup = 1 << 20;
 
 std::string ErrorText(int error) {
   std::string text = std::generic_category().message(error);
@@ -303,7 +298,7 @@ void Exchange::Connection::OnFlush() {
 void Exchange::Connection::Read() {
   static thread_local ScratchBytes<kReadChunk> buffer;
   for (size_t total = 0; phase_ == Phase::kOpen;) {
-    if (total >= kReadPerWakeup) {
+    if (total >= kResponseBytesPerWakeup) {
       return WantFlush();  // the others first; OnFlush() goes on
     }
     size_t got = 0;

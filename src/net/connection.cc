@@ -15,7 +15,6 @@ namespace mainstay::net {
 namespace {
 
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-constexpr size_t kReadChunk = 64 << 10;
 // Fairness: one connection reads at most this much per wake-up.
 constexpr size_t kReadPerWakeup = 512 << 10;
 // After our last byte the peer's are read and dropped for so long: closing on unread input would

@@ -33,10 +33,6 @@ namespace {
 constexpr int kBacklog = 4096;
 constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
 
-void SetOption(int fd, int level, int name, int value) {
-  setsockopt(fd, level, name, &value, sizeof value);
-}
-
 }  // namespace
 
 struct Server::Impl {

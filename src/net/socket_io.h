@@ -5,6 +5,7 @@
 #pragma once
 
 #include <openssl/ssl.h>
+#include <sys/socket.h>
 
 #include <array>
 #include <cstddef>
@@ -18,6 +19,14 @@ namespace mainstay::net {
 // bytes in such a way that, depending on their size, they do not start.
 template <size_t kBytes>
 struct alignas(64) ScratchBytes : std::array<char, kBytes> {};
+
+// The most that one call reads from a socket.
+inline constexpr size_t kReadChunk = 64 << 10;
+
+// For options that only tune a socket: it works without them.
+inline void SetOption(int fd, int level, int name, int value) {
+  setsockopt(fd, level, name, &value, sizeof value);
+}
 
 enum class IoResult : uint8_t { kOk, kAgain, kClosed };
 

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "common/http_status.h"
 #include "common/log.h"
 #include "common/planted.h"
 #include "membership/json.h"
@@ -14,7 +15,6 @@ namespace mainstay::server {
 namespace {
 
 constexpr std::string_view kPath = "/members/hashkv";
-constexpr int kBadRequest = 400;
 
 bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
   return a.compact_revision == b.compact_revision;
@@ -24,7 +24,7 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 
 std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
   HashAnswer out;
-  if (answer.status == kBadRequest) {
+  if (answer.status == kHttpBadRequest) {
     // etcd tells the two apart by their texts alone.
     if (answer.body.find("required revision has been compacted") != std::string::npos) {
       out.error = Error::kCompacted;

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "server/member.h"
 
 namespace mainstay::server {
@@ -26,11 +27,9 @@ std::string InternalTimeToLiveRequest(LeaseId id, bool keys) {
 }
 
 // The raft thread is late by more ticks than this: who leads may have changed (operations 4.2).
-constexpr int kTicksLateMax = 3;
+constexpr int kLeaderTicksLateMax = 3;
 
-constexpr char kProtobuf[] = "application/protobuf";
-constexpr int kHttpOk = 200;
-constexpr int kHttpNotFound = 404;
+constexpr char kLeaseCallType[] = "application/protobuf";
 
 std::optional<LeaseRenewResult> ReadKeepAlive(const transport::CallAnswer& answer, LeaseId id) {
   if (answer.status == kHttpNotFound) {
@@ -93,7 +92,7 @@ bool Member::MustConfirmLeadership() const {
   const int64_t now = env_.clock.Now().count();
   const std::chrono::nanoseconds tick_age(now - shared_.last_tick_ns.load());
   const bool doubt =
-      now < shared_.doubt_until_ns.load() || tick_age > kTicksLateMax * options_.heartbeat;
+      now < shared_.doubt_until_ns.load() || tick_age > kLeaderTicksLateMax * options_.heartbeat;
   return doubt && !ReadBarrierInline();
 }
 
@@ -184,7 +183,7 @@ std::optional<Reply> Member::RenewAfterBarrier(RenewAsk ask) {
 std::optional<Reply> Member::AskLeaderToRenew(RenewAsk ask) {
   ask.waited = false;
   LeaderCalls::Question question;
-  question.call = {"POST", "/leases", kProtobuf, KeepAliveRequest(ask.id)};
+  question.call = {"POST", "/leases", kLeaseCallType, KeepAliveRequest(ask.id)};
   question.read = [this, id = ask.id](const transport::CallAnswer& answer) {
     const std::optional<LeaseRenewResult> result = ReadKeepAlive(answer, id);
     std::optional<Reply> reply;
@@ -250,7 +249,7 @@ std::optional<Reply> Member::TryTimeToLive(TimeToLiveAsk ask) {
 
 std::optional<Reply> Member::AskLeaderForTimeToLive(const TimeToLiveAsk& ask) {
   LeaderCalls::Question question;
-  question.call = {"POST", "/leases/internal", kProtobuf,
+  question.call = {"POST", "/leases/internal", kLeaseCallType,
                    InternalTimeToLiveRequest(ask.id, ask.keys)};
   question.read = [this, id = ask.id](const transport::CallAnswer& answer) {
     std::optional<LeaseTimeToLiveResult> result = ReadTimeToLive(answer, id);

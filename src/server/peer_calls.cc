@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "membership/json.h"
 #include "membership/member.h"
 #include "server/member.h"
@@ -15,17 +16,6 @@ namespace mainstay::server {
 namespace {
 
 using transport::CallAnswer;
-
-constexpr int kOk = 200;
-constexpr int kAccepted = 202;
-constexpr int kBadRequest = 400;
-constexpr int kNotFound = 404;
-constexpr int kMethodNotAllowed = 405;
-constexpr int kRequestTimeout = 408;
-constexpr int kPreconditionFailed = 412;
-constexpr int kTooLarge = 413;
-constexpr int kInternalError = 500;
-constexpr int kUnavailable = 503;
 
 // etcd's, for the bodies of lease calls.
 constexpr size_t kLeaseBodyMax = 64 << 10;
@@ -40,7 +30,7 @@ CallAnswer TextAnswer(int status, std::string_view text) {
 }
 
 CallAnswer Unreadable() {
-  return TextAnswer(kBadRequest, "error unmarshalling request");
+  return TextAnswer(kHttpBadRequest, "error unmarshalling request");
 }
 
 struct ErrorAnswer {
@@ -52,14 +42,14 @@ struct ErrorAnswer {
 // The last two are ours: etcd answers every other error with "Internal Server Error", and the
 // member that asked then goes on asking until its client's time is up.
 constexpr ErrorAnswer kPromoteErrors[] = {
-    {Error::kMemberNotFound, kNotFound, "membership: ID not found"},
-    {Error::kMemberNotLearner, kPreconditionFailed,
+    {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
+    {Error::kMemberNotLearner, kHttpPreconditionFailed,
      "membership: can only promote a learner member"},
-    {Error::kLearnerNotReady, kPreconditionFailed,
+    {Error::kLearnerNotReady, kHttpPreconditionFailed,
      "etcdserver: can only promote a learner member which is in sync with leader"},
-    {Error::kMemberNotEnoughStarted, kInternalError,
+    {Error::kMemberNotEnoughStarted, kHttpInternalError,
      "etcdserver: re-configuration failed due to not enough started members"},
-    {Error::kUnhealthy, kInternalError, "etcdserver: unhealthy cluster"},
+    {Error::kUnhealthy, kHttpInternalError, "etcdserver: unhealthy cluster"},
 };
 
 CallAnswer PromoteError(Error error) {
@@ -68,11 +58,11 @@ CallAnswer PromoteError(Error error) {
       return TextAnswer(row.status, row.text);
     }
   }
-  return {kInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
+  return {kHttpInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
 }
 
 CallAnswer HashError(Error error) {
-  return TextAnswer(kBadRequest,
+  return TextAnswer(kHttpBadRequest,
                     error == Error::kCompacted   ? "mvcc: required revision has been compacted"
                     : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
                                                  : "the store could not be hashed");
@@ -80,8 +70,8 @@ CallAnswer HashError(Error error) {
 
 CallAnswer LeaseError(Error error) {
   return error == Error::kNotPrimaryLessor
-             ? TextAnswer(kBadRequest, "not a primary lessor")
-             : TextAnswer(kRequestTimeout,
+             ? TextAnswer(kHttpBadRequest, "not a primary lessor")
+             : TextAnswer(kHttpRequestTimeout,
                           "waiting for node to catch up its applied index has timed out");
 }
 
@@ -162,7 +152,7 @@ std::string_view PromoteErrorText(Error error) {
 }
 
 std::optional<Reply> ReadPromoteAnswer(const CallAnswer& answer) {
-  if (answer.status == kOk) {
+  if (answer.status == kHttpOk) {
     return Reply{};
   }
   for (const ErrorAnswer& row : kPromoteErrors) {
@@ -181,7 +171,7 @@ void PeerCalls::Await(Done done, Start start, Write write) {
   const ReplyTo to =
       member_.deferred().Add([shared, write](const Reply& reply) { (*shared)(write(reply)); });
   if (to.sink == nullptr) {
-    return (*shared)(TextAnswer(kInternalError, "too many requests"));
+    return (*shared)(TextAnswer(kHttpInternalError, "too many requests"));
   }
   if (std::optional<Reply> now = start(to)) {
     member_.deferred().Forget(to);
@@ -202,31 +192,31 @@ void PeerCalls::Answer(const transport::Call& call, Done done) {
     method = "POST";
   }
   if (method.empty()) {
-    return done(TextAnswer(kNotFound, "404 page not found"));
+    return done(TextAnswer(kHttpNotFound, "404 page not found"));
   }
   if (call.method != method) {
-    return done(TextAnswer(kMethodNotAllowed, "Method Not Allowed"));
+    return done(TextAnswer(kHttpMethodNotAllowed, "Method Not Allowed"));
   }
   const bool from_store = path == "/members/hashkv" || path == kStateHashPath || path == kStorePath;
   if (from_store && !member_.store_ok()) {
-    return done(TextAnswer(kUnavailable, "the store of this member is faulty"));
+    return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
   }
   if (promote) {
     Promote(path.substr(std::size(kPromotePath) - 1), std::move(done));
   } else if (path == "/members") {
-    done({kOk, kJson, MembersToJson(*member_.Members())});
+    done({kHttpOk, kJson, MembersToJson(*member_.Members())});
   } else if (path == "/members/hashkv") {
     HashKv(call.body, std::move(done));
   } else if (path == "/version") {
-    done({kOk, kJson, VersionJson()});
+    done({kHttpOk, kJson, VersionJson()});
   } else if (path == "/downgrade/enabled") {
     DowngradeEnabled(std::move(done));
   } else if (path == kStateHashPath) {
-    done({kOk, kBinary, EncodeFacts(member_.Facts())});
+    done({kHttpOk, kBinary, EncodeFacts(member_.Facts())});
   } else if (path == kStorePath) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {
-    done(TextAnswer(kTooLarge, "request body too large"));
+    done(TextAnswer(kHttpTooLarge, "request body too large"));
   } else if (path == "/leases") {
     Renew(call.body, std::move(done));
   } else {
@@ -248,7 +238,7 @@ void PeerCalls::Promote(std::string_view text, Done done) {
   uint64_t id = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), id);
   if (error != std::errc() || end != text.data() + text.size()) {
-    return done(TextAnswer(kNotFound, "member " + std::string(text) + " not found in cluster"));
+    return done(TextAnswer(kHttpNotFound, "member " + std::string(text) + " not found in cluster"));
   }
   Await(
       std::move(done),
@@ -260,7 +250,7 @@ void PeerCalls::Promote(std::string_view text, Done done) {
         if (reply.error != Error::kOk) {
           return PromoteError(reply.error);
         }
-        return {kOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
+        return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
       });
 }
 
@@ -282,7 +272,7 @@ void PeerCalls::HashKv(std::string_view body, Done done) {
         return refused == Error::kOk ? std::nullopt : std::optional(Reply{.error = refused});
       },
       [](const Reply& reply) -> CallAnswer {
-        return reply.error == Error::kOk ? CallAnswer{kOk, kJson, HashJson(reply)}
+        return reply.error == Error::kOk ? CallAnswer{kHttpOk, kJson, HashJson(reply)}
                                          : HashError(reply.error);
       });
 }
@@ -301,12 +291,12 @@ void PeerCalls::Renew(std::string_view body, Done done) {
         }
         const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
         if (ttl_s == 0) {
-          return TextAnswer(kNotFound, "lease not found");
+          return TextAnswer(kHttpNotFound, "lease not found");
         }
         std::string response;
         AppendVarintField(&response, 2, static_cast<uint64_t>(id.value()));
         AppendVarintField(&response, 3, static_cast<uint64_t>(ttl_s));
-        return {kOk, kProtobuf, std::move(response)};
+        return {kHttpOk, kProtobuf, std::move(response)};
       });
 }
 
@@ -328,14 +318,14 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
       [this, id, keys](const ReplyTo& to) { return member_.LeaseTimeToLiveHere(id, keys, to); },
       [id](const Reply& reply) -> CallAnswer {
         if (reply.error == Error::kLeaderChanged) {
-          return TextAnswer(kInternalError, "not a primary lessor");
+          return TextAnswer(kHttpInternalError, "not a primary lessor");
         }
         if (reply.error != Error::kOk) {
           return LeaseError(reply.error);
         }
         const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-        return result.ttl_s < 0 ? TextAnswer(kNotFound, "lease not found")
-                                : CallAnswer{kOk, kProtobuf, TimeToLiveBytes(id, result)};
+        return result.ttl_s < 0 ? TextAnswer(kHttpNotFound, "lease not found")
+                                : CallAnswer{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
       });
 }
 
@@ -344,8 +334,8 @@ CallAnswer PeerCalls::GiveStore(std::string_view body) {
   if (!request || member_.Members()->Find(request->member) == nullptr) {
     return Unreadable();
   }
-  return member_.GiveStore(*request) ? CallAnswer{kAccepted}
-                                     : TextAnswer(kUnavailable, "this member is behind itself");
+  return member_.GiveStore(*request) ? CallAnswer{kHttpAccepted}
+                                     : TextAnswer(kHttpUnavailable, "this member is behind itself");
 }
 
 void PeerCalls::DowngradeEnabled(Done done) {
@@ -357,10 +347,10 @@ void PeerCalls::DowngradeEnabled(Done done) {
       },
       [this](const Reply& reply) -> CallAnswer {
         if (reply.error != Error::kOk) {
-          return TextAnswer(kInternalError,
+          return TextAnswer(kHttpInternalError,
                             "failed linearized read: etcdserver: request timed out");
         }
-        return {kOk, "text/plain", member_.Members()->downgrade.enabled ? "true" : "false"};
+        return {kHttpOk, "text/plain", member_.Members()->downgrade.enabled ? "true" : "false"};
       });
 }
 

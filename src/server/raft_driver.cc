@@ -18,7 +18,7 @@ namespace {
 constexpr size_t kProposeBatchMax = 8192;
 // Late by more ticks than this, the driver does not make up for them: after a pause of the whole
 // process a burst of ticks would end leases of leadership that nobody had a chance to renew.
-constexpr int kTicksLateMax = 1;
+constexpr int kRaftTicksLateMax = 1;
 // So many requests and messages take some microseconds.
 constexpr size_t kShortMax = 8;
 
@@ -192,7 +192,7 @@ bool RaftDriver::Tick(MonoTime now) {
     return false;
   }
   const auto late = (now - next_tick_) / tick_;
-  if (late > kTicksLateMax) {
+  if (late > kRaftTicksLateMax) {
     next_tick_ = now;
     shared_.doubt_until_ns.store((now + options_.deposed_leader_max()).count());
   }

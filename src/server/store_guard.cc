@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "server/data_dir.h"
 
@@ -20,9 +21,6 @@ constexpr nanoseconds kCopyAgain = seconds(10);
 constexpr nanoseconds kWarnAgain = minutes(1);
 constexpr nanoseconds kPauseMin = minutes(1);
 constexpr nanoseconds kPauseMax = hours(1);
-constexpr int kAccepted = 202;
-constexpr int kOk = 200;
-constexpr int kNotFound = 404;
 
 }  // namespace
 
@@ -154,8 +152,9 @@ void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
   bool all_heard = true;
   for (const MemberAnswer& one : answers) {
     const int status = one.answer.ok() ? one.answer->status : 0;
-    std::optional<StateFacts> facts = status == kOk ? DecodeFacts(one.answer->body) : std::nullopt;
-    all_heard = all_heard && (facts || status == kNotFound);  // a stock etcd knows no such path
+    std::optional<StateFacts> facts =
+        status == kHttpOk ? DecodeFacts(one.answer->body) : std::nullopt;
+    all_heard = all_heard && (facts || status == kHttpNotFound);  // a stock etcd knows no such path
     if (facts) {
       add(one.member, *std::move(facts));
     }
@@ -342,7 +341,7 @@ void StoreGuard::AskForStore(MonoTime now) {
 }
 
 void StoreGuard::OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer) {
-  if (answer.ok() && answer->status == kAccepted) {
+  if (answer.ok() && answer->status == kHttpAccepted) {
     return;
   }
   next_helper_.fetch_add(1);

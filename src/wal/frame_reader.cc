@@ -5,8 +5,8 @@
 namespace mainstay::wal {
 namespace {
 
-constexpr size_t kPieceBytes = Places::kRunBytes + (64 << 10);
-static_assert(kPieceBytes % kSectorBytes == 0);
+constexpr size_t kReadAheadBytes = Places::kRunBytes + (64 << 10);
+static_assert(kReadAheadBytes % kSectorBytes == 0);
 
 }  // namespace
 
@@ -17,7 +17,7 @@ FrameReader::FrameReader(const File& file, uint64_t offset, uint32_t* crc)
       at_(offset % kSectorBytes) {}
 
 StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
-  size_t wanted = kPieceBytes;
+  size_t wanted = kReadAheadBytes;
   while (true) {
     if (at_ < bytes_.size()) {
       const FrameResult result = ReadFrame(bytes_, at_, crc_, frame);

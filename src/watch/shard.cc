@@ -45,16 +45,16 @@ bool ToRange(CreateRequest* request, KeyRange* out) {
 
 }  // namespace
 
-bool Inbox::TryPush(Message message) {
+bool Inbox::TryPush(ShardMessage message) {
   const auto result = queue_.TryPush(std::move(message));
-  if (result == BoundedQueue<Message>::PushResult::kPushedFirst) {
+  if (result == BoundedQueue<ShardMessage>::PushResult::kPushedFirst) {
     Wake();
   }
-  return result != BoundedQueue<Message>::PushResult::kFull;
+  return result != BoundedQueue<ShardMessage>::PushResult::kFull;
 }
 
-void Inbox::Push(Message message) {
-  if (queue_.Push(std::move(message)) == BoundedQueue<Message>::PushResult::kPushedFirst) {
+void Inbox::Push(ShardMessage message) {
+  if (queue_.Push(std::move(message)) == BoundedQueue<ShardMessage>::PushResult::kPushedFirst) {
     Wake();
   }
 }
@@ -115,7 +115,7 @@ bool Shard::RunOnce() {
   did |= inbox_->PopAll(&messages_);
   // The log is read after the inbox: a request sees at least the revision that its sender saw.
   did |= DrainLog();
-  for (Message& message : messages_) {
+  for (ShardMessage& message : messages_) {
     Handle(std::move(message));
   }
   messages_.clear();
@@ -139,7 +139,7 @@ MonoTime Shard::NextWake() const {
 
 // ---- requests
 
-void Shard::Handle(Message message) {
+void Shard::Handle(ShardMessage message) {
   if (auto* open = std::get_if<message::Open>(&message)) {
     HandleOpen(std::move(*open));
   } else if (const auto* close = std::get_if<message::Close>(&message)) {
@@ -179,7 +179,7 @@ void Shard::HandleOpen(message::Open message) {
   streams_[message.stream] = std::move(stream);
 }
 
-void Shard::HandleRequest(uint64_t number, Message message) {
+void Shard::HandleRequest(uint64_t number, ShardMessage message) {
   Stream* stream = Find(number);
   if (stream == nullptr || stream->failed) {
     return;
@@ -194,7 +194,7 @@ void Shard::HandleRequest(uint64_t number, Message message) {
   }
 }
 
-void Shard::RunRequest(Stream& stream, Message message) {
+void Shard::RunRequest(Stream& stream, ShardMessage message) {
   if (auto* create = std::get_if<message::Create>(&message)) {
     HandleCreate(stream, std::move(create->request));
   } else if (const auto* cancel = std::get_if<message::Cancel>(&message)) {
@@ -339,7 +339,7 @@ void Shard::HandleDrained(const Drained& drained) {
   }
   UpdateBlocked(*stream);
   while (!stream->blocked && !stream->failed && !stream->deferred.empty()) {
-    Message request = std::move(stream->deferred.front());
+    ShardMessage request = std::move(stream->deferred.front());
     stream->deferred.pop_front();
     RunRequest(*stream, std::move(request));
   }

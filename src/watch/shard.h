@@ -69,13 +69,13 @@ struct History {
   HistoryChunk chunk;
 };
 }  // namespace message
-using Message = std::variant<message::Open,
-                             message::Create,
-                             message::Cancel,
-                             message::Progress,
-                             message::Close,
-                             message::Disown,
-                             message::History>;
+using ShardMessage = std::variant<message::Open,
+                                  message::Create,
+                                  message::Cancel,
+                                  message::Progress,
+                                  message::Close,
+                                  message::Disown,
+                                  message::History>;
 
 // So much of what a stream was sent has left the server's memory.
 struct Drained {
@@ -87,9 +87,9 @@ struct Drained {
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
-  [[nodiscard]] bool TryPush(Message message);
-  void Push(Message message);  // never refuses: bounded by what was admitted before
-  bool PopAll(std::vector<Message>* out) { return queue_.PopAll(out); }
+  [[nodiscard]] bool TryPush(ShardMessage message);
+  void Push(ShardMessage message);  // never refuses: bounded by what was admitted before
+  bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
   void Push(Drained drained);
   // `next_wakes`: the next Push(Drained) wakes the shard; else it waits for the shard's next turn.
   void TakeDrained(bool next_wakes, std::vector<Drained>* out);
@@ -98,7 +98,7 @@ class Inbox {
   void SetHandle(TaskHandle* handle);
 
  private:
-  BoundedQueue<Message> queue_;
+  BoundedQueue<ShardMessage> queue_;
   Mutex mu_;
   TaskHandle* handle_ ABSL_GUARDED_BY(mu_) = nullptr;
   Mutex drained_mu_;
@@ -122,12 +122,12 @@ struct Stream {
     size_t bytes, events;
     MonoTime at;
   };
-  std::deque<Posted> posted;     // each message not yet drained
-  bool blocked = false;          // no credit: nothing is sent, cursors stay
-  bool failed = false;           // Fail() was called: nothing is sent any more
-  int64_t sent_revision = 0;     // the highest of any event, bookmark or created answer posted
-  int64_t progress_from = 0;     // the revision seen when the pending manual progress was asked for
-  std::deque<Message> deferred;  // requests that came while blocked
+  std::deque<Posted> posted;  // each message not yet drained
+  bool blocked = false;       // no credit: nothing is sent, cursors stay
+  bool failed = false;        // Fail() was called: nothing is sent any more
+  int64_t sent_revision = 0;  // the highest of any event, bookmark or created answer posted
+  int64_t progress_from = 0;  // the revision seen when the pending manual progress was asked for
+  std::deque<ShardMessage> deferred;  // requests that came while blocked
   MonoTime next_tick = kNever;
   std::chrono::nanoseconds tick_interval{};
 };
@@ -190,7 +190,7 @@ class Shard : public Task {
 
  private:
   // ---- requests (shard.cc)
-  void Handle(Message message);
+  void Handle(ShardMessage message);
   void HandleOpen(message::Open message);
   void HandleCreate(Stream& stream, CreateRequest request);
   void Place(Watcher& watcher);
@@ -199,8 +199,8 @@ class Shard : public Task {
   void HandleDrained(const Drained& drained);
   void HandleDisown(int64_t revision);
   // Runs a request now, or keeps it until the stream has credit.
-  void HandleRequest(uint64_t number, Message message);
-  void RunRequest(Stream& stream, Message message);
+  void HandleRequest(uint64_t number, ShardMessage message);
+  void RunRequest(Stream& stream, ShardMessage message);
   void RefuseCreate(Stream& stream, std::string_view reason);
   Stream* Find(uint64_t number);
   void RemoveWatcher(Watcher& watcher);
@@ -270,7 +270,7 @@ class Shard : public Task {
   SeededRandom random_;
   EventEncoder encoder_;
   BufferArena arena_{4096};  // small blocks: one unsent message must not hold many sent ones
-  std::vector<Message> messages_;
+  std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
   bool drained_wakes_ = true;             // as the inbox was told
   MonoTime quiet_at_ = MonoTime::zero();  // unless more is sent until then

@@ -19,11 +19,6 @@
 namespace mainstay::bench {
 namespace {
 
-[[noreturn]] void Die(const std::string& text) {
-  std::fprintf(stderr, "load: %s\n", text.c_str());
-  std::exit(1);
-}
-
 std::string Frame(std::string_view message) {
   std::string out;
   out.reserve(5 + message.size());
@@ -37,9 +32,15 @@ constexpr int32_t kWindow = 1 << 28;
 
 }  // namespace
 
+void Die(const std::string& text) {
+  std::fprintf(stderr, "load: %s\n", text.c_str());
+  std::exit(1);
+}
+
 class Connection {
  public:
-  Connection(const std::string& host, int port, SSL_CTX* tls, std::string authority) : authority_(std::move(authority)) {
+  Connection(const std::string& host, int port, SSL_CTX* tls, std::string authority)
+      : authority_(std::move(authority)) {
     Connect(host, port);
     if (tls != nullptr) {
       Handshake(tls, host);
@@ -77,8 +78,8 @@ class Connection {
     call.request = Frame(message);
     const auto field = [](std::string_view name, std::string_view value) {
       return nghttp2_nv{reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(), value.size(),
-                        NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE};
+                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(),
+                        value.size(), NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE};
     };
     const nghttp2_nv headers[] = {field(":method", "POST"),
                                   field(":scheme", ssl_ != nullptr ? "https" : "http"),
@@ -87,7 +88,8 @@ class Connection {
                                   field("content-type", "application/grpc"),
                                   field("te", "trailers")};
     nghttp2_data_provider body{{.ptr = &call}, ReadBody};
-    const int32_t id = nghttp2_submit_request(session_, nullptr, headers, std::size(headers), &body, &call);
+    const int32_t id =
+        nghttp2_submit_request(session_, nullptr, headers, std::size(headers), &body, &call);
     if (id < 0) {
       Die(std::string("submit: ") + nghttp2_strerror(id));
     }
@@ -109,7 +111,8 @@ class Connection {
   void Read() {
     char buffer[64 << 10];
     while (true) {
-      const ssize_t n = ssl_ != nullptr ? SslRead(buffer, sizeof buffer) : recv(fd_, buffer, sizeof buffer, 0);
+      const ssize_t n =
+          ssl_ != nullptr ? SslRead(buffer, sizeof buffer) : recv(fd_, buffer, sizeof buffer, 0);
       if (n == 0) {
         Die("the server closed a connection");
       }
@@ -119,7 +122,8 @@ class Connection {
         }
         Die(std::string("read: ") + std::strerror(errno));
       }
-      const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<uint8_t*>(buffer), static_cast<size_t>(n));
+      const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<uint8_t*>(buffer),
+                                                    static_cast<size_t>(n));
       if (used < 0) {
         Die(std::string("protocol: ") + nghttp2_strerror(static_cast<int>(used)));
       }
@@ -147,8 +151,9 @@ class Connection {
         out_at_ = 0;
         return;
       }
-      const ssize_t n = ssl_ != nullptr ? SslWrite(out_.data() + out_at_, out_.size() - out_at_)
-                                        : send(fd_, out_.data() + out_at_, out_.size() - out_at_, MSG_NOSIGNAL);
+      const ssize_t n = ssl_ != nullptr
+                            ? SslWrite(out_.data() + out_at_, out_.size() - out_at_)
+                            : send(fd_, out_.data() + out_at_, out_.size() - out_at_, MSG_NOSIGNAL);
       if (n < 0) {
         if (errno == EAGAIN || errno == EINTR) {
           return;
@@ -203,8 +208,13 @@ class Connection {
     return 0;
   }
 
-  static ssize_t ReadBody(nghttp2_session*, int32_t, uint8_t* to, size_t length, uint32_t* flags,
-                          nghttp2_data_source* source, void*) {
+  static ssize_t ReadBody(nghttp2_session*,
+                          int32_t,
+                          uint8_t* to,
+                          size_t length,
+                          uint32_t* flags,
+                          nghttp2_data_source* source,
+                          void*) {
     Call& call = *static_cast<Call*>(source->ptr);
     const size_t left = call.request.size() - call.sent;
     const size_t n = left < length ? left : length;
@@ -219,9 +229,16 @@ class Connection {
     }
     return static_cast<ssize_t>(n);
   }
-  static int OnHeader(nghttp2_session* session, const nghttp2_frame* frame, const uint8_t* name, size_t name_length,
-                      const uint8_t* value, size_t value_length, uint8_t, void*) {
-    auto* call = static_cast<Call*>(nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
+  static int OnHeader(nghttp2_session* session,
+                      const nghttp2_frame* frame,
+                      const uint8_t* name,
+                      size_t name_length,
+                      const uint8_t* value,
+                      size_t value_length,
+                      uint8_t,
+                      void*) {
+    auto* call =
+        static_cast<Call*>(nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
     const std::string_view key(reinterpret_cast<const char*>(name), name_length);
     const std::string_view text(reinterpret_cast<const char*>(value), value_length);
     if (call != nullptr && key == "grpc-status") {
@@ -231,7 +248,8 @@ class Connection {
     }
     return 0;
   }
-  static int OnData(nghttp2_session* session, uint8_t, int32_t id, const uint8_t* data, size_t length, void*) {
+  static int OnData(
+      nghttp2_session* session, uint8_t, int32_t id, const uint8_t* data, size_t length, void*) {
     auto* call = static_cast<Call*>(nghttp2_session_get_stream_user_data(session, id));
     if (call == nullptr) {
       return 0;
@@ -284,8 +302,9 @@ Client::Client(std::string host, int port, TlsFiles tls, int connections) {
     tls_ = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_verify(tls_, SSL_VERIFY_PEER, nullptr);
     if (SSL_CTX_load_verify_locations(tls_, tls.ca.c_str(), nullptr) != 1 ||
-        (!tls.cert.empty() && (SSL_CTX_use_certificate_chain_file(tls_, tls.cert.c_str()) != 1 ||
-                               SSL_CTX_use_PrivateKey_file(tls_, tls.key.c_str(), SSL_FILETYPE_PEM) != 1))) {
+        (!tls.cert.empty() &&
+         (SSL_CTX_use_certificate_chain_file(tls_, tls.cert.c_str()) != 1 ||
+          SSL_CTX_use_PrivateKey_file(tls_, tls.key.c_str(), SSL_FILETYPE_PEM) != 1))) {
       ERR_print_errors_fp(stderr);
       Die("TLS files");
     }
@@ -311,7 +330,9 @@ Call& Client::Start(int index, std::string_view path, std::string_view message) 
   return Touch(index).Start(path, message);
 }
 
-void Client::Send(int index, Call& call, std::string_view message) { Touch(index).Send(call, message); }
+void Client::Send(int index, Call& call, std::string_view message) {
+  Touch(index).Send(call, message);
+}
 
 Connection& Client::Touch(int index) {
   Connection& connection = *connections_[static_cast<size_t>(index)];
@@ -322,14 +343,17 @@ Connection& Client::Touch(int index) {
   return connection;
 }
 
-void Client::RunOnce(int timeout_ms) { RunOnce(std::chrono::milliseconds(timeout_ms)); }
+void Client::RunOnce(int timeout_ms) {
+  RunOnce(std::chrono::milliseconds(timeout_ms));
+}
 
 void Client::RunOnce(std::chrono::nanoseconds timeout) {
   for (Connection* connection : std::exchange(to_flush_, {})) {
     connection->waits_for_flush = false;
     connection->Flush();
   }
-  const timespec wait{.tv_sec = timeout.count() / 1000000000, .tv_nsec = timeout.count() % 1000000000};
+  const timespec wait{.tv_sec = timeout.count() / 1000000000,
+                      .tv_nsec = timeout.count() % 1000000000};
   epoll_event events[64];
   const int n = epoll_pwait2(epoll_, events, 64, &wait, nullptr);
   for (int i = 0; i < n; ++i) {

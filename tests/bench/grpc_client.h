@@ -18,6 +18,9 @@
 
 namespace mainstay::bench {
 
+// Prints `text` and ends the program with code 1.
+[[noreturn]] void Die(const std::string& text);
+
 struct TlsFiles {
   std::string ca, cert, key;  // `ca` empty: plaintext
 };

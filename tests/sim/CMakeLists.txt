@@ -17,20 +17,6 @@ endif()
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
-# The same with planted faults (common/planted.h): the sources that hold some are compiled once more and
-# stand in front of their libraries, whose objects the linker then leaves alone.
-file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/*.cc)
-set(planted_sources)
-foreach(source ${sources})
-  file(STRINGS ${source} planted REGEX "MS_PLANTED\\(" LIMIT_COUNT 1)
-  if(planted)
-    list(APPEND planted_sources ${source})
-  endif()
-endforeach()
-add_executable(mainstay_sim_teeth EXCLUDE_FROM_ALL sim_main.cc ${planted_sources})
-target_compile_definitions(mainstay_sim_teeth PRIVATE MAINSTAY_PLANTED_FAULTS)
-target_link_libraries(mainstay_sim_teeth PRIVATE ms_sim)
-
 mainstay_test(sim_cluster_test SRCS cluster_test.cc DEPS sim)
 
 # The swarm: ten minutes of a core with fixed seeds; tools/soak runs fresh ones. A sanitizer makes it twenty times as slow.

@@ -2,6 +2,11 @@
 
 # Functions and lines, what a stack trace needs: with variables too, a file takes a third longer to compile.
 add_compile_options(-g1)
+# Objects do not depend on where the checkout lies, so that checkouts can share a ccache.
+add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
+if(MAINSTAY_PLANTED_FAULTS)
+  add_compile_definitions(MAINSTAY_PLANTED_FAULTS)
+endif()
 
 find_package(Threads REQUIRED)
 find_package(absl REQUIRED)
@@ -20,6 +25,8 @@ if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
 else()
   # gcc 12 reports these from inside inlined standard library code at -O2, wrongly (GCC bugs 105329, 105651).
   target_compile_options(mainstay_flags INTERFACE -Wno-restrict -Wno-stringop-overflow)
+  # In a unity build gcc takes each source for a header, where a member of an unnamed namespace would be a mistake.
+  target_compile_options(mainstay_flags INTERFACE -Wno-subobject-linkage)
   if(MAINSTAY_SANITIZER)
     # The instrumentation hides from gcc that a value was written: its own manual advises against this pair.
     target_compile_options(mainstay_flags INTERFACE -Wno-maybe-uninitialized)
@@ -63,8 +70,11 @@ function(mainstay_library name)
   target_link_libraries(${name}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${target}>)
   add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
   add_test(NAME ${name}_headers
-    COMMAND ${CMAKE_SOURCE_DIR}/tools/check_headers ${CMAKE_BINARY_DIR}/compile_commands.json
-            ${CMAKE_CURRENT_SOURCE_DIR})
+    COMMAND ${CMAKE_SOURCE_DIR}/tools/check_headers ${CMAKE_CURRENT_SOURCE_DIR}
+            ${CMAKE_CXX_COMPILER_LAUNCHER} ${CMAKE_CXX_COMPILER} -std=c++${CMAKE_CXX_STANDARD}
+            "-I$<JOIN:$<TARGET_PROPERTY:${target},INCLUDE_DIRECTORIES>,;-I>"
+            "-D$<JOIN:$<TARGET_PROPERTY:${target},COMPILE_DEFINITIONS>;NDEBUG,;-D>"
+    COMMAND_EXPAND_LISTS)
 endfunction()
 
 # What a sanitizer needs to hear in the ctest `name`.

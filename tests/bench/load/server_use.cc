@@ -13,13 +13,10 @@
 
 #include "fmt/format.h"
 
+#include "tests/bench/grpc_client.h"
+
 namespace mainstay::bench {
 namespace {
-
-[[noreturn]] void Die(const std::string& text) {
-  std::fprintf(stderr, "load: %s\n", text.c_str());
-  std::exit(1);
-}
 
 // User plus system time of a process, in microseconds.
 double CpuOf(int pid) {

@@ -11,7 +11,7 @@
 namespace mainstay::auth {
 namespace {
 
-const std::string kAll(1, '\0');
+const std::string kToTheEnd(1, '\0');
 
 class StoreTest : public ::testing::Test {
  protected:
@@ -64,7 +64,7 @@ TEST_F(StoreTest, RowsAreEtcdsMessages) {
   ASSERT_EQ(AddRole("r"), Error::kOk);
   ASSERT_EQ(Grant("alice", "r"), Error::kOk);
   ASSERT_EQ(Permit("r", {kPermitReadWrite, "b", "c"}), Error::kOk);
-  ASSERT_EQ(Permit("r", {kPermitRead, "a", kAll}), Error::kOk);
+  ASSERT_EQ(Permit("r", {kPermitRead, "a", kToTheEnd}), Error::kOk);
 
   authpb::User user;
   user.set_name("alice");
@@ -76,7 +76,7 @@ TEST_F(StoreTest, RowsAreEtcdsMessages) {
   role.set_name("r");
   authpb::Permission* first = role.add_keypermission();
   first->set_key("a");
-  first->set_range_end(kAll);
+  first->set_range_end(kToTheEnd);
   authpb::Permission* second = role.add_keypermission();
   second->set_permtype(authpb::Permission::READWRITE);
   second->set_key("b");
@@ -104,7 +104,7 @@ TEST_F(StoreTest, AStoreThatIsReadBackSaysTheSame) {
     EXPECT_EQ(one.MayUse("alice", 6, Use::kRead, "a", "c"), Error::kAuthOldRevision);
     EXPECT_EQ(one.MayUse("", 0, Use::kRead, "a", "c"), Error::kUserEmpty);
     EXPECT_EQ(one.MayUse("bob", 7, Use::kRead, "a", "c"), Error::kPermissionDenied);
-    EXPECT_EQ(one.MayUse("root", 7, Use::kWrite, "a", kAll), Error::kOk);
+    EXPECT_EQ(one.MayUse("root", 7, Use::kWrite, "a", kToTheEnd), Error::kOk);
     EXPECT_EQ(one.MayManage("root"), Error::kOk);
     EXPECT_EQ(one.MayManage("alice"), Error::kPermissionDenied);
     EXPECT_EQ(one.MayManage("bob"), Error::kUserNotFound);

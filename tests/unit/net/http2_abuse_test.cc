@@ -24,7 +24,7 @@ using testing::kAck;
 using testing::kEndHeaders;
 using testing::kEndStream;
 
-class Host : public SessionHost {
+class AbusedHost : public SessionHost {
  public:
   void WantFlush() override {}
   Loop& loop() override { return loop_; }
@@ -130,7 +130,7 @@ class Http2AbuseTest : public ::testing::Test {
   ServerOptions options;
   ListenerOptions listener;
   Silent silent;
-  Host host;
+  AbusedHost host;
   std::vector<Heard> frames;
   bool alive = true;
 

@@ -7,7 +7,7 @@
 namespace mainstay::raft {
 namespace {
 
-Voters Ids(std::initializer_list<uint64_t> ids) {
+Voters VotersOf(std::initializer_list<uint64_t> ids) {
   Voters out;
   for (uint64_t id : ids) {
     out.emplace_back(id);
@@ -20,15 +20,15 @@ Index Same(MemberId id) {
 }
 
 TEST(MajorityTest, CommitsWhatMoreThanHalfHave) {
-  EXPECT_EQ(MajorityIndex(Ids({1}), Same), Index(10));
-  EXPECT_EQ(MajorityIndex(Ids({1, 2}), Same), Index(10));
-  EXPECT_EQ(MajorityIndex(Ids({1, 2, 3}), Same), Index(20));
-  EXPECT_EQ(MajorityIndex(Ids({1, 2, 3, 4}), Same), Index(20));
-  EXPECT_EQ(MajorityIndex(Ids({1, 2, 3, 4, 5}), Same), Index(30));
+  EXPECT_EQ(MajorityIndex(VotersOf({1}), Same), Index(10));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2}), Same), Index(10));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3}), Same), Index(20));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4}), Same), Index(20));
+  EXPECT_EQ(MajorityIndex(VotersOf({1, 2, 3, 4, 5}), Same), Index(30));
 }
 
 TEST(MajorityTest, VoteIsOpenUntilItCannotChange) {
-  const Voters four = Ids({1, 2, 3, 4});
+  const Voters four = VotersOf({1, 2, 3, 4});
   const MemberId a{1};
   const MemberId b{2};
   const MemberId c{3};
@@ -39,7 +39,7 @@ TEST(MajorityTest, VoteIsOpenUntilItCannotChange) {
 }
 
 TEST(JointQuorumTest, CommitNeedsBothMajorities) {
-  const JointVoters joint{Ids({1, 2, 3}), Ids({3, 4, 5})};
+  const JointVoters joint{VotersOf({1, 2, 3}), VotersOf({3, 4, 5})};
   EXPECT_EQ(joint.CommittedIndex(Same), Index(20));
   EXPECT_EQ(joint.Vote({{MemberId(1), true}, {MemberId(2), true}}), VoteResult::kPending);
   EXPECT_EQ(joint.Vote({{MemberId(2), true}, {MemberId(3), true}, {MemberId(4), true}}),
@@ -48,16 +48,16 @@ TEST(JointQuorumTest, CommitNeedsBothMajorities) {
 }
 
 TEST(JointQuorumTest, AnEmptyOutgoingHalfIsAPlainConfiguration) {
-  const JointVoters plain{Ids({1, 2, 3}), {}};
+  const JointVoters plain{VotersOf({1, 2, 3}), {}};
   EXPECT_FALSE(plain.is_joint());
   EXPECT_EQ(plain.CommittedIndex(Same), Index(20));
   EXPECT_FALSE(plain.IsSole(MemberId(1)));
-  EXPECT_TRUE((JointVoters{Ids({1}), {}}).IsSole(MemberId(1)));
-  EXPECT_FALSE((JointVoters{Ids({1}), Ids({1, 2})}).IsSole(MemberId(1)));
+  EXPECT_TRUE((JointVoters{VotersOf({1}), {}}).IsSole(MemberId(1)));
+  EXPECT_FALSE((JointVoters{VotersOf({1}), VotersOf({1, 2})}).IsSole(MemberId(1)));
 }
 
 TEST(JointQuorumTest, AllListsEachMemberOnce) {
-  EXPECT_EQ((JointVoters{Ids({1, 2, 4}), Ids({2, 3})}).All(), Ids({1, 2, 3, 4}));
+  EXPECT_EQ((JointVoters{VotersOf({1, 2, 4}), VotersOf({2, 3})}).All(), VotersOf({1, 2, 3, 4}));
 }
 
 }  // namespace

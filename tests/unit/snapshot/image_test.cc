@@ -16,7 +16,7 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr char kPath[] = "/snap/db";
+constexpr char kImagePath[] = "/snap/db";
 
 std::string Revision(uint64_t main, uint64_t sub, bool tombstone = false) {
   std::string out;
@@ -55,7 +55,7 @@ class ImageTest : public testing::Test {
   void Write(bool digest, bool right = true) {
     disk_ = std::make_unique<sim::Disk>();
     ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-    const std::unique_ptr<File> file = disk_->Open(kPath, OpenMode::kCreate).value();
+    const std::unique_ptr<File> file = disk_->Open(kImagePath, OpenMode::kCreate).value();
     std::string pages;
     BoltWriter writer(&pages);
     for (const auto& [name, pairs] : buckets_) {
@@ -68,7 +68,7 @@ class ImageTest : public testing::Test {
     const std::string first = BoltWriter::FirstPages(writer.Finish());
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
     if (digest) {
-      const std::string image = disk_->Content(kPath);
+      const std::string image = disk_->Content(kImagePath);
       std::string sum(SHA256_DIGEST_LENGTH, '\0');
       SHA256(reinterpret_cast<const unsigned char*>(image.data()), image.size(),
              reinterpret_cast<unsigned char*>(sum.data()));
@@ -77,7 +77,7 @@ class ImageTest : public testing::Test {
     }
   }
   uint32_t HashAt(int64_t revision) {
-    const auto hash = ReadImageHash(*disk_, kPath, revision);
+    const auto hash = ReadImageHash(*disk_, kImagePath, revision);
     EXPECT_TRUE(hash.ok()) << hash.status().ToString();
     return hash.ok() ? hash->hash : 0;
   }
@@ -88,11 +88,11 @@ class ImageTest : public testing::Test {
 
 TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
   Write(true);
-  const std::string bytes = disk_->Content(kPath);
+  const std::string bytes = disk_->Content(kImagePath);
   ASSERT_EQ(bytes.size(), 12320u);
   EXPECT_EQ(Hex(bytes.substr(0x3000)),
             "72ac55ec8d86740cb367c0b43530c9fbcc916f40f6fe257ccf76dbc395ef6d82");
-  const auto status = ReadImageStatus(*disk_, kPath);
+  const auto status = ReadImageStatus(*disk_, kImagePath);
   ASSERT_TRUE(status.ok()) << status.status().ToString();
   EXPECT_EQ(status->hash, 0xf7b22bc9u);
   EXPECT_EQ(status->revision, 4);
@@ -103,7 +103,7 @@ TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
   EXPECT_EQ(HashAt(3), 1497393236u);
   EXPECT_EQ(HashAt(4), 718558968u);
   EXPECT_EQ(HashAt(0), 718558968u);
-  EXPECT_EQ(Message(ReadImageHash(*disk_, kPath, 5).status()),
+  EXPECT_EQ(Message(ReadImageHash(*disk_, kImagePath, 5).status()),
             "mvcc: required revision is a future revision");
 }
 
@@ -111,7 +111,7 @@ TEST_F(ImageTest, ACompactionIsSeen) {
   buckets_["meta"]["scheduledCompactRev"] = Revision(3, 0);
   Write(false);  // not finished: foo at 2 is still there
   EXPECT_EQ(HashAt(0), 1078105330u);
-  EXPECT_EQ(Message(ReadImageHash(*disk_, kPath, 2).status()),
+  EXPECT_EQ(Message(ReadImageHash(*disk_, kImagePath, 2).status()),
             "mvcc: required revision has been compacted");
   buckets_["key"].erase(Revision(2, 0));
   buckets_["meta"]["scheduledCompactRev"] = Revision(4, 0);
@@ -122,7 +122,7 @@ TEST_F(ImageTest, ACompactionIsSeen) {
 
 TEST_F(ImageTest, AWrongDigestIsRefused) {
   Write(true, false);
-  const Status status = ReadImageStatus(*disk_, kPath).status();
+  const Status status = ReadImageStatus(*disk_, kImagePath).status();
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_NE(status.ToString().find("expected sha256 [115 172 85 236 "), std::string::npos)
       << status.ToString();
@@ -131,7 +131,7 @@ TEST_F(ImageTest, AWrongDigestIsRefused) {
 TEST_F(ImageTest, ForeignContentIsRefused) {
   buckets_["key"]["no revision"] = "x";
   Write(false);
-  EXPECT_TRUE(absl::IsDataLoss(ReadImageStatus(*disk_, kPath).status()));
+  EXPECT_TRUE(absl::IsDataLoss(ReadImageStatus(*disk_, kImagePath).status()));
 }
 
 }  // namespace

@@ -19,7 +19,7 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr char kPath[] = "/snap/db";
+constexpr char kImportPath[] = "/snap/db";
 
 std::string Rev(int64_t main, int64_t sub = 0, bool tombstone = false) {
   return mvcc::RevisionKey({main, sub}, tombstone);
@@ -49,7 +49,7 @@ class ImportTest : public testing::Test {
   void WriteImage() {
     disk_ = std::make_unique<sim::Disk>();
     ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-    const std::unique_ptr<File> file = disk_->Open(kPath, OpenMode::kCreate).value();
+    const std::unique_ptr<File> file = disk_->Open(kImportPath, OpenMode::kCreate).value();
     std::string pages;
     BoltWriter writer(&pages);
     for (const auto& [name, pairs] : buckets_) {
@@ -65,7 +65,7 @@ class ImportTest : public testing::Test {
   StatusOr<Imported> Import(const ImportOptions& options = {}) {
     WriteImage();
     to_ = backend::NewMemoryBackend();
-    return ImportImage(*disk_, kPath, *to_, options);
+    return ImportImage(*disk_, kImportPath, *to_, options);
   }
   std::string Refusal(const ImportOptions& options = {}) {
     const auto imported = Import(options);
@@ -164,16 +164,17 @@ TEST_F(ImportTest, AnImportThatWasCutOffIsNoStore) {
   buckets_["meta"].erase("scheduledCompactRev");
   WriteImage();
   EXPECT_TRUE(
-      absl::IsFailedPrecondition(ImportImage(*disk_, kPath, *to_, ImportOptions{}).status()));
+      absl::IsFailedPrecondition(ImportImage(*disk_, kImportPath, *to_, ImportOptions{}).status()));
 }
 
 TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
   EXPECT_EQ(Refusal({.digest = DigestCheck::kRequired}),
             "snapshot missing hash but --skip-hash-check=false");
-  const std::string image = disk_->Content(kPath);
-  disk_->SetContent(kPath, image + std::string(32, 'x'));
+  const std::string image = disk_->Content(kImportPath);
+  disk_->SetContent(kImportPath, image + std::string(32, 'x'));
   const auto load = [&](DigestCheck check) {
-    return ImportImage(*disk_, kPath, *backend::NewMemoryBackend(), {.digest = check}).status();
+    return ImportImage(*disk_, kImportPath, *backend::NewMemoryBackend(), {.digest = check})
+        .status();
   };
   EXPECT_TRUE(absl::IsDataLoss(load(DigestCheck::kRequired)));
   EXPECT_EQ(Message(load(DigestCheck::kIfPresent)).substr(0, 29), "expected sha256 [120 120 120 ");
@@ -211,10 +212,10 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   BucketRows out;
   out["meta"]["consistent_index"] = Be64(1);
   ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-  ASSERT_TRUE(ExportImage(store.View(), out, *disk_, kPath).ok());
-  EXPECT_EQ(ReadImageHash(*disk_, kPath, 0)->hash, hash);
+  ASSERT_TRUE(ExportImage(store.View(), out, *disk_, kImportPath).ok());
+  EXPECT_EQ(ReadImageHash(*disk_, kImportPath, 0)->hash, hash);
   const auto again = backend::NewMemoryBackend();
-  const auto second = ImportImage(*disk_, kPath, *again, {.bump_revision = 6});
+  const auto second = ImportImage(*disk_, kImportPath, *again, {.bump_revision = 6});
   ASSERT_TRUE(second.ok()) << second.status().ToString();
   EXPECT_EQ(second->revision, 1010);
   EXPECT_TRUE(mvcc::Store::Open(*again, {}).ok());

@@ -222,7 +222,7 @@ void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival su
   EXPECT_TRUE(history.Find(*found).has_value());
 }
 
-TEST(WalCrashTeeth, WithoutSyncsAcknowledgedEntriesAreMissed) {
+TEST(WalCrashMutationTest, WithoutSyncsAcknowledgedEntriesAreMissed) {
   Disk disk;
   SeededRandom random(1);
   ASSERT_TRUE(disk.MakeDirs(kDir).ok());

@@ -31,13 +31,13 @@ constexpr char kSegment[] =
     "ac82c8051a2210021807221c220d0a026b33120776616c75652d33a2060a0885c4e4d7a6c6e8c05200000000"
     "1800000000000000080310c7b193af021a0e08021081a585aefec696db121807";
 
-constexpr char kDir[] = "/wal";
+constexpr char kEtcdDir[] = "/wal";
 constexpr char kPath[] = "/wal/0000000000000000-0000000000000000.wal";
 
 TEST(EtcdLogTest, IsRecovered) {
   sim::Disk disk;
   disk.SetContent(kPath, *Unhex(kSegment));
-  auto found = Recover(disk, kDir, Index(0), {.segment_bytes = 4096});
+  auto found = Recover(disk, kEtcdDir, Index(0), {.segment_bytes = 4096});
   ASSERT_TRUE(found.ok()) << found.status().ToString();
   EXPECT_EQ(found->metadata.member.value(), 1348364334568395393u);
   ASSERT_EQ(found->entries.size(), 7u);
@@ -51,10 +51,10 @@ TEST(EtcdLogTest, WrittenAgainHasTheSameBytes) {
   const std::string segment = *Unhex(kSegment);
   sim::Disk source;
   source.SetContent(kPath, segment);
-  const Metadata metadata = Recover(source, kDir, Index(0), {.segment_bytes = 4096})->metadata;
+  const Metadata metadata = Recover(source, kEtcdDir, Index(0), {.segment_bytes = 4096})->metadata;
   sim::Disk disk;
-  ASSERT_TRUE(disk.MakeDirs(kDir).ok());
-  auto writer = Writer::Create(disk, kDir, metadata, {.segment_bytes = 4096}).value();
+  ASSERT_TRUE(disk.MakeDirs(kEtcdDir).ok());
+  auto writer = Writer::Create(disk, kEtcdDir, metadata, {.segment_bytes = 4096}).value();
   uint32_t crc = 0;
   FrameView frame;
   for (uint64_t offset = 0; offset < segment.size(); offset = frame.end) {
