@@ -8,9 +8,9 @@
 #include "env/file_system.h"
 #include "env/name_service.h"
 #include "membership/member.h"
-#include "server/data_dir.h"
-#include "server/initial_cluster.h"
-#include "server/restore.h"
+#include "storage/data_dir.h"
+#include "storage/initial_cluster.h"
+#include "storage/restore.h"
 
 namespace mainstay::cli {
 namespace {

@@ -9,7 +9,7 @@
 #include "common/log.h"
 #include "main/token_discovery.h"
 #include "membership/member.h"
-#include "server/initial_cluster.h"
+#include "storage/initial_cluster.h"
 
 namespace mainstay::main {
 namespace {

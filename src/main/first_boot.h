@@ -12,7 +12,7 @@
 #include "env/name_service.h"
 #include "main/config.h"
 #include "main/running_cluster.h"
-#include "server/options.h"
+#include "request/options.h"
 
 namespace mainstay::main {
 

@@ -8,7 +8,7 @@
 #include "common/status.h"
 #include "env/file_system.h"
 #include "main/config.h"
-#include "server/options.h"
+#include "request/options.h"
 
 namespace mainstay::main {
 

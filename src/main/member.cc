@@ -35,12 +35,12 @@
 #include "membership/member.h"
 #include "net/grpc.h"
 #include "net/server.h"
+#include "replication/snapshot_image.h"
 #include "rpc/grpc_handler.h"
 #include "rpc/services.h"
-#include "server/data_dir.h"
-#include "server/initial_cluster.h"
 #include "server/server.h"
-#include "server/snapshot_image.h"
+#include "storage/data_dir.h"
+#include "storage/initial_cluster.h"
 #include "transport/network.h"
 
 namespace mainstay::main {

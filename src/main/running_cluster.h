@@ -13,7 +13,7 @@
 #include "common/status.h"
 #include "env/name_service.h"
 #include "membership/member.h"
-#include "server/initial_cluster.h"
+#include "storage/initial_cluster.h"
 #include "transport/network.h"
 
 namespace mainstay::main {

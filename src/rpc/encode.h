@@ -14,7 +14,7 @@
 #include "common/types.h"
 #include "mvcc/request.h"
 #include "mvcc/store.h"
-#include "server/reply.h"
+#include "request/reply.h"
 
 namespace mainstay::rpc {
 

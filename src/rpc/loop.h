@@ -28,9 +28,9 @@
 #include "common/mutex.h"
 #include "env/clock.h"
 #include "env/executor.h"
+#include "request/proposal.h"
+#include "request/reply.h"
 #include "rpc/call.h"
-#include "server/proposal.h"
-#include "server/reply.h"
 
 namespace mainstay::rpc {
 

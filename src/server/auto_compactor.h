@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "env/clock.h"
-#include "server/options.h"
+#include "request/options.h"
 
 namespace mainstay::server {
 

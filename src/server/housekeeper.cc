@@ -6,7 +6,7 @@
 #include "common/coding.h"
 #include "common/log.h"
 #include "common/planted.h"
-#include "server/removal.h"
+#include "request/removal.h"
 
 namespace mainstay::server {
 namespace {

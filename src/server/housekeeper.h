@@ -21,10 +21,10 @@
 #include "env/executor.h"
 #include "lease/lessor.h"
 #include "membership/cluster.h"
-#include "server/alarms.h"
+#include "replication/proposer.h"
+#include "request/alarms.h"
 #include "server/auto_compactor.h"
 #include "server/leader_calls.h"
-#include "server/proposer.h"
 #include "server/version_monitor.h"
 
 namespace mainstay::server {

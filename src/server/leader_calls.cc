@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "raft/types.h"
-#include "server/jobs.h"
+#include "request/jobs.h"
 
 namespace mainstay::server {
 namespace {

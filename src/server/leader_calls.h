@@ -22,9 +22,9 @@
 
 #include "common/mutex.h"
 #include "env/clock.h"
-#include "server/options.h"
-#include "server/reply.h"
-#include "server/shared_state.h"
+#include "request/options.h"
+#include "request/reply.h"
+#include "request/shared_state.h"
 #include "transport/peers.h"
 
 namespace mainstay::server {

@@ -6,7 +6,7 @@
 #include "common/coding.h"
 #include "common/limits.h"
 #include "common/log.h"
-#include "server/version.h"
+#include "request/version.h"
 
 namespace mainstay::server {
 namespace {

@@ -15,7 +15,6 @@ namespace {
 // A member counts as healthy once it has been connected for so long without a break.
 constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
 
-constexpr char kRemovedText[] = "the member has been permanently removed from the cluster";
 
 size_t Quorum(size_t voters) {
   return voters / 2 + 1;
@@ -58,14 +57,6 @@ void LogRefusal(std::string_view what, MemberId self, MemberId id, Error error) 
 }
 
 }  // namespace
-
-Status RemovedFromCluster() {
-  return FailedPrecondition(kRemovedText);
-}
-
-bool WasRemoved(const Status& status) {
-  return Message(status) == kRemovedText;
-}
 
 // ---- --strict-reconfig-check
 

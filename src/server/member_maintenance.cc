@@ -3,8 +3,8 @@
 
 #include "common/coding.h"
 #include "common/log.h"
+#include "request/version.h"
 #include "server/member.h"
-#include "server/version.h"
 
 namespace mainstay::server {
 

@@ -114,21 +114,6 @@ void MemberMetrics::AddUnmoved() {
                          ExponentialBuckets(0.1, 2, 10));
 }
 
-void ShowClusterVersion(MetricRegistry& registry, std::string_view before, std::string_view now) {
-  const auto show = [&](std::string_view version, double value) {
-    if (!version.empty()) {
-      const std::string label(version.substr(0, version.rfind('.')));
-      registry
-          .AddGauge("etcd_cluster_version",
-                    "Which version is running. 1 for 'cluster_version' label with current cluster "
-                    "version",
-                    {{"cluster_version", label}})
-          .Set(value);
-    }
-  };
-  show(before, 0);
-  show(now, 1);
-}
 
 void MemberMetrics::AddRead(const char* name, const char* help, std::function<double()> read) {
   registry_.AddGaugeFn(name, help, std::move(read));

@@ -44,8 +44,4 @@ class MemberMetrics {
   std::vector<std::string> read_names_;
 };
 
-// Sets the series of `now` to 1 and that of `before` to 0; either may be empty. Versions as
-// "3.7.0".
-void ShowClusterVersion(MetricRegistry& registry, std::string_view before, std::string_view now);
-
 }  // namespace mainstay::server

@@ -24,7 +24,7 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "server/reply.h"
+#include "request/reply.h"
 #include "transport/peers.h"
 
 namespace mainstay::server {

@@ -8,10 +8,10 @@
 #include <functional>
 #include <memory>
 
+#include "replication/raft_driver.h"
+#include "replication/snapshot_receiver.h"
+#include "replication/snapshot_sender.h"
 #include "server/peer_calls.h"
-#include "server/raft_driver.h"
-#include "server/snapshot_receiver.h"
-#include "server/snapshot_sender.h"
 #include "transport/peers.h"
 
 namespace mainstay::server {

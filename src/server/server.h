@@ -44,12 +44,13 @@
 #include "membership/cluster.h"
 #include "mvcc/store.h"
 #include "raft/types.h"
-#include "server/authorize.h"
-#include "server/logins.h"
-#include "server/options.h"
-#include "server/proposal.h"
-#include "server/removal.h"
-#include "server/reply.h"
+#include "request/authorize.h"
+#include "request/logins.h"
+#include "request/options.h"
+#include "request/proposal.h"
+#include "request/removal.h"
+#include "request/reply.h"
+#include "storage/pinned_state.h"
 #include "watch/hub.h"
 
 namespace mainstay::server {
@@ -103,19 +104,6 @@ struct HealthInfo {
   // election timeouts: one without a leader is nothing that moving would help against.
   bool serving = true;
   std::vector<AlarmMember> alarms;
-};
-
-// Everything at one applied index: what a snapshot writes out. Holds engine resources: release
-// soon.
-struct PinnedState {
-  mvcc::ReadView view;
-  Index applied_index;
-  Term applied_term;
-  raft::ConfState conf_state;
-  std::shared_ptr<const membership::View> members;
-  // The engine's content at the same moment: the buckets beside `key`.
-  std::shared_ptr<const backend::Backend> backend;
-  std::shared_ptr<const backend::Snapshot> rows;
 };
 
 class Server {

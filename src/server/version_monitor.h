@@ -14,9 +14,9 @@
 #include "common/mutex.h"
 #include "env/clock.h"
 #include "membership/cluster.h"
-#include "server/options.h"
-#include "server/shared_state.h"
-#include "server/version.h"
+#include "request/options.h"
+#include "request/shared_state.h"
+#include "request/version.h"
 #include "transport/peers.h"
 
 namespace mainstay::server {

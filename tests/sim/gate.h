@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "mvcc/request.h"
-#include "server/proposal.h"
-#include "server/reply.h"
+#include "request/proposal.h"
+#include "request/reply.h"
 #include "tests/sim/node.h"
 #include "tests/sim/world.h"
 

@@ -2,7 +2,7 @@
 // told to leaves all others behind and keeps the data.
 // Method: one member stepped by hand over a log that the test writes into; links that only record.
 #include "raft/codec.h"
-#include "server/first_entries.h"
+#include "storage/first_entries.h"
 #include "tests/support/silent_peers.h"
 #include "tests/unit/server/harness.h"
 

@@ -1,6 +1,6 @@
 // Goal: a member whose history differs is found and named, and nobody else is (operations 8.7; case
 // C51). Method: a monitor over hashes that the test sets; peers answer as etcd's do, at once.
-#include "server/corruption.h"
+#include "repair/corruption.h"
 
 #include <gtest/gtest.h>
 

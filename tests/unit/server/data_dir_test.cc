@@ -1,6 +1,6 @@
 // Goal: a data directory is used only if it is ours, whole, writable and nobody else's.
 // Method: real directories under the test's own temporary folder.
-#include "server/data_dir.h"
+#include "storage/data_dir.h"
 
 #include <gtest/gtest.h>
 #include <sys/stat.h>

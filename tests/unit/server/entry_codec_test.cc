@@ -1,13 +1,13 @@
 // Goal: an entry's payload says what was put into it, in bytes that any protobuf library reads the
 // same way, and the cost of a request follows etcd's price list. Method: encode by hand, decode
 // with the generated class (and back); costs of literal requests.
-#include "server/entry_codec.h"
+#include "request/entry_codec.h"
 
 #include <gtest/gtest.h>
 
 #include "proto/etcdserverpb/raft_internal.pb.h"
-#include "server/quota.h"
-#include "server/request_ids.h"
+#include "request/quota.h"
+#include "request/request_ids.h"
 
 namespace mainstay::server {
 namespace {

@@ -1,7 +1,7 @@
 // Goal: what etcd refuses of --initial-cluster and --initial-advertise-peer-urls is refused with
 // the same words. The texts are those of etcd 3.7.1 for the same flags.
 // Method: names that the test resolves.
-#include "server/initial_cluster.h"
+#include "storage/initial_cluster.h"
 
 #include <gtest/gtest.h>
 

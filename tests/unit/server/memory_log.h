@@ -5,7 +5,7 @@
 #include <span>
 #include <vector>
 
-#include "server/durable_log.h"
+#include "storage/durable_log.h"
 
 namespace mainstay::server {
 

@@ -1,14 +1,14 @@
 // Goal: the driver moves proposals and reads through the core in order, answers each once, and
 // keeps its promises about time, without a thread, a disk or a store. Method: its two neighbours
 // are played by hand: "wal" acknowledges or does not, "apply" counts what arrives.
-#include "server/raft_driver.h"
+#include "replication/raft_driver.h"
 
 #include <gtest/gtest.h>
 
 #include <map>
 
 #include "raft/codec.h"
-#include "server/entry_codec.h"
+#include "request/entry_codec.h"
 #include "tests/support/manual_executor.h"
 #include "tests/unit/server/memory_log.h"
 

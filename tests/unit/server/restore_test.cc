@@ -2,7 +2,7 @@
 // the way is named and left as it was.
 // Method: the worked example of the image format, restored on a real disk and opened by the log and
 // store of production, stepped by hand.
-#include "server/restore.h"
+#include "storage/restore.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -5,9 +5,9 @@
 #include "backend/backend.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
-#include "server/alarms.h"
-#include "server/conf_state_json.h"
-#include "server/small_requests.h"
+#include "request/alarms.h"
+#include "request/small_requests.h"
+#include "storage/conf_state_json.h"
 
 namespace mainstay::server {
 namespace {

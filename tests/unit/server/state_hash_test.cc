@@ -3,7 +3,7 @@
 //       their batches were cut; who differs is named only by a quorum.
 // Method: sums fed by hand with rows as apply writes them; verdicts over reports of made-up
 // members.
-#include "server/state_hash.h"
+#include "apply/state_hash.h"
 
 #include <gtest/gtest.h>
 

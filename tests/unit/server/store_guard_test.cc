@@ -5,7 +5,7 @@
 // Method: three members on simulated disks, stepped by hand (install_harness.h). Rows are taken out
 // of
 //         a store while its member is down, which it cannot see itself.
-#include "server/store_guard.h"
+#include "repair/store_guard.h"
 
 #include "mvcc/rows.h"
 #include "tests/unit/server/install_harness.h"

@@ -1,6 +1,6 @@
 // Goal: the version of a cluster follows from those of its members as in etcd (operations 2.5):
 // Method: tables.
-#include "server/version.h"
+#include "request/version.h"
 
 #include <gtest/gtest.h>
 

@@ -1,6 +1,6 @@
 // Goal: a waiter leaves exactly once: by its id or at its deadline, whichever is first, and memory
 // follows the waiters. Method: literal cases, and a seeded run against a plain list.
-#include "server/wait_table.h"
+#include "request/wait_table.h"
 
 #include <gtest/gtest.h>
 

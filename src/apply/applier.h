@@ -1,0 +1,237 @@
+// server::Applier: the one writer of the store. Takes committed entries in order, does what each
+// says, writes whole batches, shows them, and answers who waits.
+//
+// Role        Fed by RaftDriver. Writes mvcc, lease, membership and alarms; feeds the watch hub;
+//             answers.
+// Invariants  I1 entries are applied once each, in order, without a gap.
+//             I2 what an entry does depends on it and on the state before it only.
+//             I3 per batch, in this order: backend, watch hub, published view, applied index,
+//                answers.
+//             I4 every kind of entry moves the applied index in the store, with or without a change
+//                (case C48).
+// Threads     RunOnce(), NextWake(): "apply". Pin(), hash_samples(): any. FailAll(): the owner,
+// when
+//             no thread runs this task.
+// Errors      An entry that this version cannot read, or a failing backend, is fatal: nothing after
+//             it is applied. While SharedState::stand_aside is set nothing is applied either, and
+//             nobody waits here: entries are kept for the store that is to come.
+// Limits      One batch: kBatchBytesMax and kBatchEntriesMax. Compaction works in steps that take
+// at
+//             most a fifth of the time.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "apply/apply_metrics.h"
+#include "apply/compaction_hashes.h"
+#include "apply/state_hash.h"
+#include "backend/backend.h"
+#include "common/metrics.h"
+#include "env/clock.h"
+#include "env/executor.h"
+#include "lease/lessor.h"
+#include "membership/cluster.h"
+#include "mvcc/store.h"
+#include "replication/raft_driver.h"
+#include "request/alarms.h"
+#include "request/authorize.h"
+#include "request/entry_codec.h"
+#include "request/logins.h"
+#include "request/queues.h"
+#include "request/replier.h"
+#include "request/shared_state.h"
+#include "storage/store_keeper.h"
+#include "watch/hub.h"
+
+namespace mainstay::server {
+
+class Applier : public Task {
+ public:
+  struct Params {
+    const Options& options;
+    Clock& clock;
+    MetricRegistry& metrics;
+    SharedState& shared;
+    ApplyQueue& inbox;
+    RaftDriver& driver;
+    StoreKeeper& keeper;
+    mvcc::Store& store;
+    lease::Lessor& lessor;
+    membership::Cluster& cluster;
+    Alarms& alarms;
+    watch::Hub& hub;
+    auth::Store& users;
+    Logins& logins;
+    const Authorizer& authorizer;
+    MemberId self;
+    raft::EntryId applied;       // found in the store
+    raft::ConfState conf_state;  // at `applied`
+    std::function<void()> raise_no_space;
+    std::function<void(CompactionBegun)> compaction_begun;
+    std::function<void()> members_changed;
+    std::function<void()> removed;                    // this member itself
+    std::function<void(const Status&)> store_failed;  // called before that is raised as fatal
+    std::function<void()> faulty_store_replaced;
+  };
+  explicit Applier(Params params);
+
+  bool RunOnce() override;
+  MonoTime NextWake() const override;
+  bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
+  Effort effort() const override;
+
+  // The state at one applied index, everything in it fitting together.
+  struct Pinned {
+    mvcc::ReadView view;
+    raft::EntryId applied;
+    std::shared_ptr<const raft::ConfState> conf_state;
+    std::shared_ptr<const membership::View> members;
+    std::shared_ptr<const backend::Backend> backend;  // before `rows`, which borrow it
+    std::shared_ptr<const backend::Snapshot> rows;
+  };
+  Pinned Pin() const;
+  // Term and configuration at an index between the one given last and the applied one; nullopt if a
+  // snapshot has replaced the store since. Any thread, but one at a time.
+  std::optional<raft::SnapshotMeta> MetaAt(Index index);
+  // How the state hash has grown (state_hash.h), as of the published state.
+  HashSamples hash_samples() const;
+  // Answers everything that still waits here.
+  void FailAll(Error error);
+
+  static constexpr size_t kBatchBytesMax = 1 << 20;
+  // Answers wait for the end of their batch: with more the loops, and clients, have nothing to do
+  // meanwhile.
+  static constexpr size_t kBatchEntriesMax = 128;
+
+ private:
+  struct Answer {
+    Waiter waiter;
+    Reply reply;
+  };
+  // A conf-change entry whose effect on Raft the driver is working out.
+  struct ConfWait {
+    ApplyItem item;
+    raft::ConfChangeV2 effect;
+    membership::Change change;
+    bool has_change = false;
+    Error refusal = Error::kOk;
+  };
+
+  void Take(ApplyItem&& item);
+  void TakeReads(std::unique_ptr<ReadBatch> reads);
+  void TakeLeadership(bool leads, Term term);
+  void TakeEntry(ApplyItem&& item);
+  void StartOfTerm(Term term);
+  void ApplyRequest(ApplyItem& item);
+  Reply Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item);
+  Error Forbidden(uint32_t kind, std::string_view request) const;
+
+  // applier_requests.cc: one per kind.
+  Reply ApplyKeys(const DecodedEntry& entry);
+  Reply ApplyPut(const DecodedEntry& entry);
+  Reply ApplyDeleteRange(const DecodedEntry& entry);
+  Reply ApplyTxn(const DecodedEntry& entry);
+  Reply ApplyCompaction(const DecodedEntry& entry, bool* later, const ApplyItem& item);
+  Reply ApplyLeaseGrant(const DecodedEntry& entry);
+  Reply ApplyLeaseRevoke(const DecodedEntry& entry);
+  Reply ApplyLeaseCheckpoint(const DecodedEntry& entry);
+  Reply ApplyAlarm(const DecodedEntry& entry);
+  Reply ApplyClusterVersion(const DecodedEntry& entry);
+  Reply ApplyMemberAttributes(const DecodedEntry& entry);
+  Reply ApplyDowngradeInfo(const DecodedEntry& entry);
+  Error MayApply(const DecodedEntry& entry, std::span<const Operation> operations) const;
+  template <class Request>
+  Error MayApplyAll(const DecodedEntry& entry, const Request& request) const {
+    if (!p_.authorizer.enabled()) {
+      return Error::kOk;
+    }
+    std::vector<Operation> operations;
+    Flatten(request, &operations);
+    return MayApply(entry, operations);
+  }
+  void TellLessor();
+  Reply Malformed(const DecodedEntry& entry);
+  mvcc::WriteContext Context() { return {batch_, lease_lookup_, lease_changes_}; }
+
+  // applier_auth.cc
+  Reply ApplyLogin(const DecodedEntry& entry, Index index);
+  Reply ApplyAuth(const DecodedEntry& entry);
+
+  // applier_conf.cc
+  void BeginConf(ApplyItem&& item);
+  bool FinishConf();
+  void ApplyMembership(const ConfWait& wait, const raft::ConfState& state);
+
+  // applier_install.cc
+  void Install(PreparedStore& prepared);
+  bool Park();
+  void Unpark();
+
+  void Commit();
+  bool Write(raft::EntryId at);
+  void Publish();
+  // Tells the other tasks how far the store is.
+  void Announce();
+  void AnswerBatch();
+  void AnswerReads(std::vector<PendingRead>& reads);
+  void FailWaiting(Error error);
+  void CompactStep(MonoTime now);
+  bool Full() const;
+  void NoteOwnRole();
+
+  class LeaseAdapter : public mvcc::LeaseLookup {
+   public:
+    explicit LeaseAdapter(const lease::Lessor& lessor) : lessor_(lessor) {}
+    bool Exists(LeaseId id) const override { return lessor_.Exists(id); }
+
+   private:
+    const lease::Lessor& lessor_;
+  };
+
+  // ---- constant, or self-locking
+  Params p_;
+  const LeaseAdapter lease_lookup_;
+  ApplyMetrics metrics_;
+
+  // ---- "apply"
+  std::shared_ptr<backend::Backend> backend_;  // of the store in use
+  std::vector<ApplyItem> popped_;
+  std::deque<ApplyItem> pending_;
+  std::optional<ConfWait> conf_wait_;
+  raft::EntryId last_;            // the last entry processed, committed to the backend or not
+  raft::EntryId written_;         // the last one in the backend
+  StateHash hash_;                // at last_
+  bool forget_hash_ = false;      // with the entry that is being applied
+  std::deque<ApplyItem> parked_;  // entries behind last_, while a store is awaited
+  Term leads_term_;               // 0 = this member does not lead
+  backend::WriteBatch batch_;
+  size_t batch_entries_ = 0;
+  std::vector<mvcc::LeaseChange> lease_changes_;
+  std::vector<Answer> answers_;
+  std::vector<PendingRead> reads_ready_;
+  std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // by index
+  std::vector<Answer> physical_waiting_;  // compactions that wait for the removal
+  raft::ConfState conf_state_;
+  bool conf_state_changed_ = false;
+  MonoTime next_compaction_step_{0};
+  MonoTime compaction_began_{0};
+  std::vector<CompactionBegun> compactions_begun_;  // in the running batch
+  bool compacting_ = false;
+  Replier replier_;
+
+  // ---- guarded
+  mutable Mutex pin_mu_;
+  raft::EntryId pinned_applied_ ABSL_GUARDED_BY(pin_mu_);
+  StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
+  std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
+  // From which batch's last index on which term, and which configuration, holds. Never empty.
+  std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
+  std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
+};
+
+}  // namespace mainstay::server

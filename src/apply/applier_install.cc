@@ -1,0 +1,126 @@
+// A leader's snapshot takes the place of the store, while clients and watchers stay.
+#include <iterator>
+#include <utility>
+
+#include "apply/applier.h"
+#include "common/check.h"
+#include "common/log.h"
+#include "replication/snapshot_image.h"
+
+namespace mainstay::server {
+
+// Entries stay, and nobody waits for what they do: whether it has happened is for the next store to
+// say.
+bool Applier::Park() {
+  bool any = !p_.shared.parked.load();
+  if (any) {
+    p_.shared.parked_at.store(last_.index.value());
+    p_.shared.parked.store(true, std::memory_order_release);
+    p_.shared.timer.Wake();
+  }
+  while (!pending_.empty()) {
+    any = true;
+    ApplyItem item = std::move(pending_.front());
+    pending_.pop_front();
+    switch (item.kind) {
+      case ApplyItem::Kind::kEntry:
+        if (item.waiter) {
+          replier_.Fail(item.waiter->reply_to, Error::kTimeout);
+          item.waiter.reset();
+        }
+        parked_.push_back(std::move(item));
+        break;
+      case ApplyItem::Kind::kReads:
+        reads_waiting_.emplace(item.reads->index.value(), std::move(item.reads->reads));
+        break;
+      case ApplyItem::Kind::kLeadership:
+        TakeLeadership(item.leads, item.term);
+        break;
+      case ApplyItem::Kind::kInstall:
+        FailWaiting(Error::kStoreFault);
+        Install(*item.prepared);
+        return true;
+    }
+  }
+  if (any) {
+    FailWaiting(Error::kStoreFault);
+  }
+  return any;
+}
+
+// Goes on behind the store that has come.
+void Applier::Unpark() {
+  std::erase_if(parked_, [this](const ApplyItem& item) { return item.entry.index <= last_.index; });
+  parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
+                 std::make_move_iterator(pending_.end()));
+  pending_ = std::exchange(parked_, {});
+  p_.shared.parked.store(false);
+  p_.shared.store_fault.store(StoreFault::kNone);
+  p_.shared.stand_aside.store(false, std::memory_order_release);
+}
+
+void Applier::Install(PreparedStore& prepared) {
+  const bool was_parked = p_.shared.parked.load();
+  if (!was_parked) {
+    Commit();  // what is applied may be answered
+  }
+  if (p_.shared.fatal.raised()) {
+    return;
+  }
+  const StoreFault fault = p_.shared.store_fault.load();
+  const raft::SnapshotMeta& meta = prepared.meta;
+  MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
+  MS_LOG(kInfo, "applying snapshot")
+      .Unsigned("current-applied-index", last_.index.value())
+      .Unsigned("incoming-leader-snapshot-index", meta.index.value())
+      .Unsigned("incoming-leader-snapshot-term", meta.term.value());
+  {
+    MutexLock lock(pin_mu_);
+    // Permissions first: nobody may read what they allowed until now. Tokens go, since what would
+    // have ended one of them may have been skipped.
+    p_.users.Adopt(std::move(prepared.users));
+    p_.logins.Clear();
+    // The hub first, as with any new revision (Publish): whoever reads at it and then watches
+    // starts behind it. Watchers go on from their cursors, in the new store's history.
+    std::unique_ptr<mvcc::Store> old = p_.store.Exchange(
+        std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
+    backend_ = std::move(prepared.backend);
+    p_.keeper.Replace(prepared.dir, backend_, std::move(old));
+    p_.lessor.Adopt(*prepared.lessor);
+    p_.cluster.Adopt(*prepared.cluster->view());
+    pinned_applied_ = meta.id();
+    hash_ = pinned_hash_ = StateHash(backend_->applied());
+    pinned_conf_ = std::make_shared<raft::ConfState>(meta.conf_state);
+    term_starts_ = {{meta.index.value(), meta.term}};
+    conf_history_ = {{meta.index.value(), pinned_conf_}};
+  }
+  if (fault == StoreFault::kDiverged) {
+    p_.hub.Disown(p_.store.revision());
+  }
+  p_.alarms.Clear();
+  for (const std::string& key : prepared.alarm_keys) {
+    if (const Status status = p_.alarms.Load(key); !status.ok()) {
+      p_.shared.fatal.Raise(status);
+      return;
+    }
+  }
+  last_ = written_ = meta.id();
+  conf_state_ = meta.conf_state;
+  conf_state_changed_ = false;
+  compacting_ = p_.store.compacting();
+  NoteOwnRole();
+  p_.members_changed();
+  Announce();
+  if (fault != StoreFault::kNone) {
+    p_.faulty_store_replaced();
+    Unpark();
+  }
+  AnswerBatch();
+  p_.shared.installs.fetch_add(1, std::memory_order_release);
+  p_.shared.timer.Wake();
+  MS_LOG(kInfo, "applied snapshot")
+      .Unsigned("applied-index", last_.index.value())
+      .Num("revision", p_.store.revision());
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,68 @@
+// The applier's instruments, made once.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+
+#include "common/metrics.h"
+#include "mvcc/store.h"
+
+namespace mainstay::server {
+
+// Under which names etcd's metrics know a request: "Put" as `type`, and as `op`.
+std::string_view RequestTypeName(uint32_t kind);
+
+class ApplyMetrics {
+ public:
+  explicit ApplyMetrics(MetricRegistry& registry);
+  void ObserveApply(uint32_t kind, bool success, double seconds) {
+    Observe(apply_, kind, success, seconds);
+  }
+  void ObserveRequest(uint32_t kind, bool success, double seconds) {
+    Observe(request_, kind, success, seconds);
+  }
+
+  Gauge& applied_total;
+  Gauge& is_learner;
+  Counter& slow_applies;
+  Histogram& backend_commit;
+  // Counts one request's operations as etcd does: as a txn where there was more than one.
+  void Count(const mvcc::Store::Counts& counts);
+
+  Counter& ranges;
+  Counter& puts;
+  Counter& deletes;
+  Counter& txns;
+  Gauge& put_bytes;
+  Gauge& keys;
+  Histogram& compaction_pause_ms;
+  Histogram& compaction_total_ms;
+  Gauge& compaction_last;
+  Counter& compaction_keys;
+  Histogram& index_compaction_pause_ms;
+
+ private:
+  static constexpr size_t kKinds = 24;
+  using Slots = std::array<Histogram*, 2 * kKinds>;
+  static size_t KindSlot(uint32_t kind);
+  void Observe(Slots& slots, uint32_t kind, bool success, double seconds) {
+    const size_t kind_slot = KindSlot(kind);
+    if (slots[2 * kind_slot] == nullptr) {
+      AddKind(kind_slot);
+    }
+    slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
+  }
+  // Those of authentication appear with their first use: there are many.
+  void AddKind(size_t kind_slot);
+
+  MetricRegistry& registry_;
+  Slots apply_{};
+  Slots request_{};
+};
+
+// Sets the series of `now` to 1 and that of `before` to 0; either may be empty. Versions as
+// "3.7.0".
+void ShowClusterVersion(MetricRegistry& registry, std::string_view before, std::string_view now);
+
+}  // namespace mainstay::server

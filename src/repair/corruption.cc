@@ -1,0 +1,333 @@
+#include "repair/corruption.h"
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "common/http_status.h"
+#include "common/log.h"
+#include "common/planted.h"
+#include "membership/json.h"
+#include "repair/ask_members.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::string_view kPath = "/members/hashkv";
+
+bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
+  return a.compact_revision == b.compact_revision;
+}
+
+}  // namespace
+
+std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
+  HashAnswer out;
+  if (answer.status == kHttpBadRequest) {
+    // etcd tells the two apart by their texts alone.
+    if (answer.body.find("required revision has been compacted") != std::string::npos) {
+      out.error = Error::kCompacted;
+      return out;
+    }
+    if (answer.body.find("required revision is a future revision") != std::string::npos) {
+      out.error = Error::kFutureRev;
+      return out;
+    }
+    return std::nullopt;
+  }
+  if (answer.status != 200) {
+    return std::nullopt;
+  }
+  // {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
+  //  "compact_revision":6,"hash_revision":7}, zeros left out. -1 for "never compacted" is a
+  //  negative number, which the reader of membership rows does not take.
+  const auto number = [&](std::string_view name, size_t from) -> int64_t {
+    const std::string quoted = "\"" + std::string(name) + "\":";
+    const size_t at = answer.body.find(quoted, from);
+    return at == std::string::npos
+               ? 0
+               : std::strtoll(answer.body.c_str() + at + quoted.size(), nullptr, 10);
+  };
+  membership::JsonReader json(answer.body);
+  std::string key;
+  bool has_header = false;
+  if (json.BeginObject()) {
+    while (json.NextKey(&key)) {
+      has_header = has_header || key == "header";
+      json.Skip();
+    }
+  }
+  if (!json.Finish() || !has_header) {
+    return std::nullopt;
+  }
+  out.revision = number("revision", 0);
+  out.hash.hash = static_cast<uint32_t>(number("hash", 0));
+  out.hash.compact_revision = number("compact_revision", 0);
+  out.hash.hash_revision = number("hash_revision", 0);
+  return out;
+}
+
+CorruptionMonitor::CorruptionMonitor(Params params)
+    : p_(std::move(params)),
+      start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialised ||
+                     p_.peers == nullptr),
+      next_periodic_(p_.clock.Now() + p_.options.corrupt_check_time),
+      next_compaction_(p_.clock.Now() + p_.options.compact_hash_check_time) {}
+
+bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const {
+  if (every.count() <= 0 || now < *at) {
+    return false;
+  }
+  *at = now + every;
+  return p_.peers != nullptr && p_.shared.is_leader.load();
+}
+
+void CorruptionMonitor::Tick(MonoTime now) {
+  if (!start_checked() && !start_running_.exchange(true)) {
+    CheckAtStart();
+  }
+  if (Due(&next_periodic_, p_.options.corrupt_check_time, now) &&
+      !periodic_running_.exchange(true)) {
+    CheckPeriodically();
+  }
+  const auto every = p_.options.compact_hash_check ? p_.options.compact_hash_check_time
+                                                   : std::chrono::nanoseconds(0);
+  if (Due(&next_compaction_, every, now) && !compaction_running_.exchange(true)) {
+    CheckCompactions();
+  }
+}
+
+// ---- questions
+
+void CorruptionMonitor::AskPeers(int64_t revision, absl::AnyInvocable<void(Answers)> then) {
+  std::vector<MemberId> others;
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  for (const auto& [id, member] : view->members) {
+    if (id != p_.self) {
+      others.push_back(id);
+    }
+  }
+  transport::Call call;
+  call.path = kPath;
+  call.content_type = "application/json";
+  call.body =
+      "{\"revision\":" + std::to_string(revision - (MS_PLANTED(kHashOtherRevision) ? 1 : 0)) + "}";
+  AskMembers(
+      *p_.peers, others, call, kAskTimeout,
+      [then = std::move(then)](std::vector<MemberAnswer> answers) mutable {
+        Answers all;
+        for (const MemberAnswer& one : answers) {
+          const HashAnswer none{.error = Error::kTimeout};
+          all.push_back(
+              {one.member, one.answer.ok() ? ParseHashAnswer(*one.answer).value_or(none) : none});
+        }
+        then(std::move(all));
+      });
+}
+
+// ---- at start
+
+void CorruptionMonitor::CheckAtStart() {
+  MS_LOG(kInfo, "starting initial corruption check")
+      .Hex("local-member-id", p_.self.value())
+      .Duration("timeout", kAskTimeout);
+  p_.hash(0, [this](const HashAnswer& own) {
+    if (own.error != Error::kOk) {
+      start_running_.store(false);  // the next tick tries again
+      return;
+    }
+    AskPeers(own.hash.hash_revision, [this, own](const Answers& peers) { JudgeStart(own, peers); });
+  });
+}
+
+void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) {
+  int mismatches = 0;
+  std::map<uint32_t, size_t> voters_by_hash;  // of others than this one
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  for (const PeerAnswer& peer : peers) {
+    const HashAnswer& theirs = peer.answer;
+    if (theirs.error != Error::kOk) {
+      MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
+                                                      : "cannot fetch hash from remote peer")
+          .Hex("local-member-id", p_.self.value())
+          .Hex("remote-peer-id", peer.id.value())
+          .Num("local-member-revision", own.hash.hash_revision);
+      continue;
+    }
+    if (theirs.hash.hash == own.hash.hash) {
+      continue;
+    }
+    const bool comparable = SameBase(theirs.hash, own.hash);
+    mismatches += comparable ? 1 : 0;
+    const membership::Member* member = cluster->Find(peer.id);
+    if (comparable && member != nullptr && !member->is_learner) {
+      ++voters_by_hash[theirs.hash.hash];
+    }
+    MS_LOG(kWarn, comparable ? "found different hash values from remote peer"
+                             : "found different compact revision values from remote peer")
+        .Hex("local-member-id", p_.self.value())
+        .Num("local-member-revision", own.hash.hash_revision)
+        .Num("local-member-compact-revision", own.hash.compact_revision)
+        .Unsigned("local-member-hash", own.hash.hash)
+        .Hex("remote-peer-id", peer.id.value())
+        .Num("remote-peer-compact-revision", theirs.hash.compact_revision)
+        .Unsigned("remote-peer-hash", theirs.hash.hash);
+  }
+  const bool outvoted =
+      std::any_of(voters_by_hash.begin(), voters_by_hash.end(),
+                  [&](const auto& group) { return group.second > cluster->Voters().size() / 2; });
+  if (mismatches > 0 && !outvoted) {
+    p_.shared.fatal.Raise(DataLoss("checkInitialHashKV failed: " + p_.options.name +
+                                   " found data inconsistency with peers"));
+    return;
+  }
+  if (outvoted) {
+    p_.diverged("another history than the majority's at revision " +
+                std::to_string(own.hash.hash_revision));
+  } else {
+    MS_LOG(kInfo, "initial corruption checking passed; no corruption")
+        .Hex("local-member-id", p_.self.value());
+  }
+  start_checked_.store(true, std::memory_order_release);
+  p_.shared.timer.Wake();
+}
+
+// ---- periodic
+
+void CorruptionMonitor::CheckPeriodically() {
+  // Twice around a barrier: what the peers had at the first revision is in the second hash's past.
+  p_.hash(0, [this](const HashAnswer& before) {
+    if (before.error != Error::kOk) {
+      periodic_running_.store(false);
+      return;
+    }
+    AskPeers(before.hash.hash_revision, [this, before](Answers peers) {
+      p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
+        if (!reached) {
+          periodic_running_.store(false);
+          return;
+        }
+        p_.hash(0, [this, before, peers = std::move(peers)](const HashAnswer& after) {
+          if (after.error == Error::kOk) {
+            JudgePeriodic(before, after, peers);
+          }
+          periodic_running_.store(false);
+        });
+      });
+    });
+  });
+}
+
+void CorruptionMonitor::JudgePeriodic(const HashAnswer& before,
+                                      const HashAnswer& after,
+                                      const Answers& peers) {
+  std::optional<MemberId> wrong;  // the first one found: an alarm stops all writes as it is
+  const auto found = [&](MemberId id, std::string_view what) {
+    MS_LOG(kWarn, what)
+        .Hex("corrupted-member-id", id.value())
+        .Num("revision", before.hash.hash_revision)
+        .Num("compact-revision", before.hash.compact_revision)
+        .Unsigned("hash", before.hash.hash);
+    wrong = wrong.value_or(id);
+  };
+  if (after.hash.hash_revision == before.hash.hash_revision && SameBase(after.hash, before.hash) &&
+      after.hash.hash != before.hash.hash) {
+    found(p_.self, "found hash mismatch");
+  }
+  int checked = 0;
+  for (const PeerAnswer& peer : peers) {
+    const HashAnswer& theirs = peer.answer;
+    if (theirs.error != Error::kOk) {
+      continue;
+    }
+    ++checked;
+    if (theirs.revision > after.revision) {
+      found(peer.id, "revision from follower must be less than or equal to leader's");
+    } else if (theirs.hash.compact_revision > after.hash.compact_revision) {
+      found(peer.id, "compact revision from follower must be less than or equal to leader's");
+    } else if (SameBase(theirs.hash, before.hash) && theirs.hash.hash != before.hash.hash) {
+      found(peer.id, "same compact revision then hashes must match");
+    }
+  }
+  if (wrong) {
+    p_.raise_alarm(*wrong);
+  }
+  MS_LOG(kInfo, "finished peer corruption check").Num("number-of-peers-checked", checked);
+}
+
+// ---- compactions
+
+void CorruptionMonitor::CheckCompactions() {
+  std::vector<mvcc::ReadView::KvHash> hashes = p_.compactions();
+  std::erase_if(hashes, [this](const auto& hash) {
+    return hash.hash_revision <= compaction_checked_.load();
+  });
+  CheckCompaction(std::move(hashes), 0);
+}
+
+// From the newest down to one that every member still knows.
+void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
+  if (at >= hashes.size() || !p_.shared.accepting.load()) {
+    MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);
+    compaction_running_.store(false);
+    return;
+  }
+  const int64_t revision = hashes[at].hash_revision;
+  AskPeers(revision, [this, hashes = std::move(hashes), at](const Answers& peers) mutable {
+    if (JudgeCompaction(hashes[at], peers)) {
+      compaction_checked_.store(hashes[at].hash_revision);
+      MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at + 1);
+      compaction_running_.store(false);
+      return;
+    }
+    CheckCompaction(std::move(hashes), at + 1);
+  });
+}
+
+bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own, const Answers& peers) {
+  std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {p_.self}}};
+  size_t compared = 0;
+  for (const PeerAnswer& peer : peers) {
+    if (peer.answer.error != Error::kOk || !SameBase(peer.answer.hash, own)) {
+      MS_LOG(kWarn, "skipped checking hash of a peer")
+          .Num("revision", own.hash_revision)
+          .Num("leader-compact-revision", own.compact_revision)
+          .Hex("follower-peer-id", peer.id.value())
+          .Num("follower-compact-revision", peer.answer.hash.compact_revision);
+      continue;
+    }
+    ++compared;
+    by_hash[peer.answer.hash.hash].push_back(peer.id);
+  }
+  if (by_hash.size() == 1) {
+    return compared == peers.size();
+  }
+  const size_t quorum = (peers.size() + 1) / 2 + 1;
+  const auto right = std::find_if(by_hash.begin(), by_hash.end(),
+                                  [&](const auto& one) { return one.second.size() >= quorum; });
+  if (right == by_hash.end()) {
+    MS_LOG(kError, "Detected compaction hash mismatch but cannot identify the corrupted members")
+        .Num("revision", own.hash_revision)
+        .Num("compact-revision", own.compact_revision);
+    p_.raise_alarm(MemberId(0));
+    return true;
+  }
+  for (const auto& [hash, members] : by_hash) {
+    if (hash == right->first) {
+      continue;
+    }
+    for (const MemberId id : members) {
+      MS_LOG(kError, "Detected compaction hash mismatch")
+          .Num("revision", own.hash_revision)
+          .Num("compact-revision", own.compact_revision)
+          .Unsigned("quorum-hash", right->first)
+          .Unsigned("member-hash", hash)
+          .Hex("corrupted-member-id", id.value());
+      p_.raise_alarm(id);
+    }
+  }
+  return true;
+}
+
+}  // namespace mainstay::server

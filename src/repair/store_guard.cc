@@ -1,0 +1,354 @@
+#include "repair/store_guard.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/coding.h"
+#include "common/http_status.h"
+#include "common/log.h"
+#include "storage/data_dir.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::hours;
+using std::chrono::minutes;
+using std::chrono::nanoseconds;
+using std::chrono::seconds;
+
+constexpr nanoseconds kAskAgain = seconds(2);
+constexpr nanoseconds kCopyAgain = seconds(10);
+constexpr nanoseconds kWarnAgain = minutes(1);
+constexpr nanoseconds kPauseMin = minutes(1);
+constexpr nanoseconds kPauseMax = hours(1);
+
+}  // namespace
+
+std::string EncodeStoreRequest(const StoreRequest& request) {
+  std::string out;
+  AppendVarintField(&out, 1, request.member.value());
+  AppendVarintField(&out, 2, request.at.value());
+  return out;
+}
+
+std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes) {
+  StoreRequest out;
+  WireReader r(bytes);
+  while (r.Next()) {
+    if (r.field() == 1) {
+      out.member = MemberId(r.varint());
+    } else if (r.field() == 2) {
+      out.at = Index(r.varint());
+    }
+  }
+  return r.ok() && out.member != MemberId(0) ? std::optional(out) : std::nullopt;
+}
+
+StoreGuard::StoreGuard(Params params)
+    : p_(std::move(params)),
+      faulty_(p_.metrics.AddGauge("mainstay_store_faulty",
+                                  "1 while this member answers nobody because its store is faulty "
+                                  "and being replaced.")),
+      replaced_(p_.metrics.AddCounter("mainstay_store_replaced_total",
+                                      "Faulty stores that were replaced by another member's.")),
+      comparisons_(p_.metrics.AddCounter("mainstay_state_hash_comparisons_total",
+                                         "Comparisons of this member's state with the others'.")),
+      differences_(p_.metrics.AddCounter(
+          "mainstay_state_hash_differences_total",
+          "Comparisons in which members turned out to hold different states.")) {
+  MutexLock lock(mu_);
+  reason_ = p_.fault;
+  if (!reason_.empty()) {
+    p_.keeper.Keep(p_.keeper.dir());
+    marked_.store(true);
+  }
+}
+
+std::vector<MemberId> StoreGuard::Others() const {
+  std::vector<MemberId> out;
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  for (const auto& [id, member] : view->members) {
+    if (id != p_.self) {
+      out.push_back(id);
+    }
+  }
+  return out;
+}
+
+void StoreGuard::Tick(MonoTime now) {
+  if (p_.peers == nullptr) {
+    return;
+  }
+  const bool faulty = p_.shared.store_fault.load() != StoreFault::kNone;
+  if (std::exchange(was_faulty_, faulty) && !faulty) {
+    replaced_.Add();
+    next_ask_ = MonoTime{0};
+    next_helper_.store(0);
+    MS_LOG(kInfo, "the faulty store has been replaced; this member serves again")
+        .Hex("local-member-id", p_.self.value());
+  }
+  faulty_.Set(faulty ? 1 : 0);
+  if (faulty) {
+    StepBack();
+    return AskForStore(now);
+  }
+  CopyMembers(now);
+  if (const Status status = p_.keeper.backend()->failure(); absl::IsDataLoss(status)) {
+    return Fence(StoreFault::kUnreadable, std::string(Message(status)));
+  }
+  Compare();
+}
+
+// An older copy must not take the place of a newer one: hence one after the other, and none of what
+// a start has replayed so far.
+void StoreGuard::CopyMembers(MonoTime now) {
+  if (!p_.ready() || copying_.load() || (copy_failed_.load() && now < next_copy_)) {
+    return;
+  }
+  std::shared_ptr<const membership::View> view = p_.cluster.view();
+  if ((view == copied_ && !copy_failed_.load()) || view->members.empty()) {
+    return;
+  }
+  next_copy_ = now + kCopyAgain;
+  copying_.store(true);
+  const bool taken = p_.pool.TrySubmit([this, view] {
+    const Status status = WriteMembersCopy(p_.files, p_.member_dir, *view);
+    if (!status.ok()) {
+      MS_LOG(kWarn, "failed to note the members beside the store").Error(Message(status));
+    }
+    copy_failed_.store(!status.ok());
+    copying_.store(false);
+  });
+  if (taken) {
+    copied_ = std::move(view);
+  } else {
+    copying_.store(false);
+  }
+}
+
+// ---- comparing
+
+void StoreGuard::Compare() {
+  const std::vector<MemberId> others = Others();
+  if (p_.shared.applied_index.load() == agreed_at_.load() || others.empty() ||
+      comparing_.exchange(true)) {
+    return;
+  }
+  AskMembers(*p_.peers, others, {.path = kStateHashPath}, kAskTimeout,
+             [this](const std::vector<MemberAnswer>& answers) {
+               Judge(answers);
+               comparing_.store(false);
+             });
+}
+
+void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  std::vector<HashReport> reports;
+  const auto add = [&](MemberId id, StateFacts facts) {
+    if (const membership::Member* member = cluster->Find(id); member != nullptr) {
+      reports.push_back({id, !member->is_learner, std::move(facts)});
+    }
+  };
+  bool all_heard = true;
+  for (const MemberAnswer& one : answers) {
+    const int status = one.answer.ok() ? one.answer->status : 0;
+    std::optional<StateFacts> facts =
+        status == kHttpOk ? DecodeFacts(one.answer->body) : std::nullopt;
+    all_heard = all_heard && (facts || status == kHttpNotFound);  // a stock etcd knows no such path
+    if (facts) {
+      add(one.member, *std::move(facts));
+    }
+  }
+  add(p_.self, p_.facts());
+  if (p_.shared.store_fault.load() != StoreFault::kNone || reports.empty() ||
+      reports.back().member != p_.self) {
+    return;  // or not a member yet
+  }
+  comparisons_.Add();
+  const size_t quorum = cluster->Voters().size() / 2 + 1;
+  if (const auto revision = OutvotedAtCompaction(
+          reports.back().facts, std::span(reports).first(reports.size() - 1), quorum)) {
+    differences_.Add();
+    return Fence(StoreFault::kDiverged,
+                 "another history than the majority's at revision " + std::to_string(*revision));
+  }
+  const HashVerdict verdict = JudgeHashes(reports, quorum);
+  if (verdict.kind == HashVerdict::Kind::kSame) {
+    undecided_.store(0);
+    const Index newest = reports.back().facts.samples.back().index;
+    const bool level = std::all_of(reports.begin(), reports.end(), [&](const HashReport& report) {
+      const HashSamples& samples = report.facts.samples;
+      return !samples.empty() && samples.back().index == newest;
+    });
+    if (all_heard && level) {
+      agreed_at_.store(newest.value());
+    }
+    return;
+  }
+  differences_.Add();
+  Decide(verdict, *cluster);
+}
+
+void StoreGuard::Decide(const HashVerdict& verdict, const membership::View& cluster) {
+  const std::string where = "entries behind index " + std::to_string(verdict.after.value()) +
+                            " up to " + std::to_string(verdict.to.value());
+  if (verdict.kind == HashVerdict::Kind::kFound) {
+    undecided_.store(0);
+    for (const MemberId id : verdict.wrong) {
+      MS_LOG(kError, "a member holds another state than the majority")
+          .Hex("corrupted-member-id", id.value())
+          .Str("since", where);
+    }
+    if (std::find(verdict.wrong.begin(), verdict.wrong.end(), p_.self) != verdict.wrong.end()) {
+      Fence(StoreFault::kDiverged, "another state than the majority's since " + where);
+    }
+    return;
+  }
+  MS_LOG(kError, "members hold different states, and there is no majority that agrees")
+      .Unsigned("members", cluster.members.size())
+      .Str("since", where);
+  if (undecided_.fetch_add(1) + 1 >= kUndecidedMax && p_.shared.is_leader.load() &&
+      !p_.alarm_raised()) {
+    undecided_.store(0);
+    p_.raise_alarm(MemberId(0));
+  }
+}
+
+// ---- fencing
+
+void StoreGuard::Fence(StoreFault fault, const std::string& reason) {
+  if (Others().empty()) {
+    p_.shared.fatal.Raise(DataLoss(reason +
+                                   "; no other member has the data: restore a snapshot into "
+                                   "a new --data-dir"));
+    return;
+  }
+  {
+    MutexLock lock(mu_);
+    reason_ = reason;
+  }
+  StoreFault none = StoreFault::kNone;
+  if (!p_.shared.store_fault.compare_exchange_strong(none, fault)) {
+    return;
+  }
+  marked_.store(false);
+  MS_LOG(kError, "the store is faulty: this member answers nobody until it has another one")
+      .Hex("local-member-id", p_.self.value())
+      .Str("path", p_.keeper.dir())
+      .Error(reason);
+  hand_overs_.store(0);
+  MarkOnDisk();
+  StepBack();
+}
+
+// A leader goes on to lead until somebody takes over, unless it cannot even read its store.
+void StoreGuard::StepBack() {
+  if (p_.shared.stand_aside.load() || handing_over_.load()) {
+    return;
+  }
+  const bool may_go_on = p_.shared.store_fault.load() == StoreFault::kDiverged &&
+                         hand_overs_.fetch_add(1) < kHandOversMax;
+  if (!p_.shared.is_leader.load() || !may_go_on) {
+    return StandAside();
+  }
+  handing_over_.store(true);
+  p_.hand_over([this](bool handed_over) {
+    handing_over_.store(false);
+    if (handed_over) {
+      StandAside();
+    }
+  });
+}
+
+void StoreGuard::StandAside() {
+  p_.shared.stand_aside.store(true, std::memory_order_release);
+  p_.shared.raft.Wake();
+  p_.shared.apply.Wake();
+}
+
+void StoreGuard::MarkOnDisk() {
+  const std::string dir = p_.keeper.dir();
+  std::string reason;
+  {
+    MutexLock lock(mu_);
+    reason = reason_;
+  }
+  p_.keeper.Keep(dir);
+  const bool taken = p_.pool.TrySubmit([this, dir, reason] {
+    const Status status = MarkStoreFaulty(p_.files, p_.member_dir, dir, reason);
+    if (!status.ok()) {
+      MS_LOG(kWarn, "failed to mark the faulty store").Str("path", dir).Error(Message(status));
+    }
+    marked_.store(status.ok());
+  });
+  if (!taken) {
+    MS_LOG(kWarn, "the faulty store is marked later: too much work is waiting").Str("path", dir);
+  }
+}
+
+void StoreGuard::MustEnd(const Status& status) {
+  if (p_.peers == nullptr || !absl::IsDataLoss(status) || Others().empty()) {
+    return;
+  }
+  if (const Status marked =
+          MarkStoreFaulty(p_.files, p_.member_dir, p_.keeper.dir(), Message(status));
+      !marked.ok()) {
+    MS_LOG(kWarn, "failed to mark the faulty store").Error(Message(marked));
+  }
+}
+
+// ---- replacing
+
+void StoreGuard::AskForStore(MonoTime now) {
+  if (!p_.shared.parked.load() || p_.receiving()) {
+    return;
+  }
+  if (!marked_.load()) {
+    MarkOnDisk();
+  }
+  if (next_ask_ == MonoTime{0}) {
+    const bool again = fenced_at_ != kNever && now - fenced_at_ < kPauseMax;
+    pause_ = again ? std::clamp(2 * pause_, kPauseMin, kPauseMax) : nanoseconds(0);
+    fenced_at_ = now;
+    next_ask_ = now + pause_;
+  }
+  if (now < next_ask_) {
+    return;
+  }
+  next_ask_ = now + kAskAgain;
+  std::vector<MemberId> helpers = Others();
+  if (p_.shared.leader.load() == 0 || helpers.empty()) {
+    if (now >= next_warning_) {
+      next_warning_ = now + kWarnAgain;
+      MS_LOG(
+          kWarn,
+          "nobody leads who could give this member a store; if all of them are faulty, restore a "
+          "snapshot");
+    }
+    return;  // the next tick may know one
+  }
+  // The leader first. It may be younger than what was noted of the members: then any of them.
+  const auto leader = std::find(helpers.begin(), helpers.end(), MemberId(p_.shared.leader.load()));
+  std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
+  const MemberId helper = helpers[next_helper_.load() % helpers.size()];
+  transport::Call call{.method = "POST", .path = kStorePath};
+  call.content_type = "application/protobuf";
+  call.body = EncodeStoreRequest({p_.self, Index(p_.shared.parked_at.load())});
+  p_.peers->Ask(helper, std::move(call), kAskTimeout,
+                [this, helper](const StatusOr<transport::CallAnswer>& answer) {
+                  OnStoreAnswer(helper, answer);
+                });
+}
+
+void StoreGuard::OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer) {
+  if (answer.ok() && answer->status == kHttpAccepted) {
+    return;
+  }
+  next_helper_.fetch_add(1);
+  MS_LOG(kWarn, "a member cannot give its store; asking another one")
+      .Hex("remote-peer-id", from.value())
+      .Error(answer.ok() ? "status " + std::to_string(answer->status) + ": " + answer->body
+                         : std::string(Message(answer.status())));
+}
+
+}  // namespace mainstay::server

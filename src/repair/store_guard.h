@@ -1,0 +1,139 @@
+// server::StoreGuard: is this member's store fit to answer from? If not, nobody is answered from
+// it, and another one takes its place.
+//
+//   compares   Once a second, if anything was applied, this member holds its state hash
+//              (state_hash.h), and what it hashed to at the newest compactions, against the
+//              others'. Each judges for itself: whoever differs from a quorum of voters that agree
+//              with each other is wrong.
+//   fences     A faulty store serves neither reads nor writes; its member does not lead, and a
+//   leader
+//              hands over first. Its log is whole: it goes on to take entries and to vote.
+//   replaces   The leader, or another member if that cannot, is asked for its store, which comes as
+//   a
+//              snapshot does and takes the place of the faulty one (RaftDriver::SwitchStore()).
+//
+// Role        Fed by the housekeeper's clock, by the engine's errors and by other members' answers.
+// Invariants  I1 nobody is fenced without a quorum against it: then the alarm CORRUPT is raised,
+//                which stops writes until the operator has decided.
+//             I2 a fault outlasts a restart: the store is marked on disk (data_dir.h).
+// Threads     Tick(): "timer". Diverged(), MustEnd(): any; the latter touches the disk.
+// Errors      A member that is alone cannot be helped and ends, saying what to do.
+// Limits      One comparison at a time. Stores that go bad again within an hour are replaced at
+// ever
+//             longer intervals, up to an hour.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+
+#include "apply/state_hash.h"
+#include "common/metrics.h"
+#include "common/mutex.h"
+#include "common/status.h"
+#include "env/clock.h"
+#include "env/executor.h"
+#include "env/file_system.h"
+#include "membership/cluster.h"
+#include "repair/ask_members.h"
+#include "request/shared_state.h"
+#include "storage/store_keeper.h"
+
+namespace mainstay::server {
+
+// GET: the answerer's StateFacts. POST: "give me a store of this index or behind", StoreRequest.
+inline constexpr char kStateHashPath[] = "/mainstay/state-hash";
+inline constexpr char kStorePath[] = "/mainstay/store";
+
+struct StoreRequest {
+  MemberId member;
+  Index at;
+};
+std::string EncodeStoreRequest(const StoreRequest& request);
+std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes);
+
+class StoreGuard {
+ public:
+  struct Params {
+    Clock& clock;
+    MetricRegistry& metrics;
+    FileSystem& files;
+    WorkPool& pool;
+    SharedState& shared;
+    const membership::Cluster& cluster;
+    StoreKeeper& keeper;
+    transport::Peers* peers;  // null: this member is alone
+    MemberId self;
+    std::string member_dir;
+    std::string fault;            // found at the start; empty: none
+    std::function<bool()> ready;  // all that was committed before this start is applied
+    std::function<StateFacts()> facts;
+    std::function<bool()> receiving;  // a store has come and is being loaded
+    std::function<void(absl::AnyInvocable<void(bool)> done)> hand_over;
+    std::function<bool()> alarm_raised;         // CORRUPT, by anybody
+    std::function<void(MemberId)> raise_alarm;  // CORRUPT; 0: it is not known who
+  };
+  explicit StoreGuard(Params params);
+
+  void Tick(MonoTime now);
+  // A quorum of the others holds another state than this member, as somebody else found. Any
+  // thread.
+  void Diverged(const std::string& reason) { Fence(StoreFault::kDiverged, reason); }
+  // The store cannot be written any more, and this member is about to end. If others can help, the
+  // next start gets another store from them.
+  void MustEnd(const Status& status);
+
+  static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(2);
+  // Attempts of a diverged leader to hand over before it steps down without a successor.
+  static constexpr int kHandOversMax = 5;
+  // Comparisons in a row without a quorum for any side, before the alarm is raised: a member that
+  // was away may decide it.
+  static constexpr int kUndecidedMax = 10;
+
+ private:
+  std::vector<MemberId> Others() const;
+  void Compare();
+  void Judge(const std::vector<MemberAnswer>& answers);
+  void Decide(const HashVerdict& verdict, const membership::View& cluster);
+  void Fence(StoreFault fault, const std::string& reason);
+  void StepBack();
+  void StandAside();
+  void MarkOnDisk();
+  void CopyMembers(MonoTime now);
+  void AskForStore(MonoTime now);
+  void OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer);
+
+  Params p_;
+  std::atomic<bool> comparing_{false};
+  std::atomic<uint64_t> agreed_at_{0};  // the index at which all others were last equal
+  std::atomic<int> undecided_{0};       // comparisons in a row
+  std::atomic<size_t> next_helper_{0};  // 0: the leader
+  std::atomic<bool> copying_{false};
+  std::atomic<bool> copy_failed_{false};  // the last one
+  std::atomic<bool> marked_{false};       // the present fault is on disk
+  std::atomic<bool> handing_over_{false};
+  std::atomic<int> hand_overs_{0};  // because of the present fault
+  Mutex mu_;
+  std::string reason_ ABSL_GUARDED_BY(mu_);
+  // ---- "timer"
+  std::shared_ptr<const membership::View> copied_;
+  MonoTime next_copy_{0};  // after a failure
+  bool was_faulty_ = false;
+  MonoTime fenced_at_ = kNever;  // the last time
+  std::chrono::nanoseconds pause_{0};
+  MonoTime next_ask_{0};
+  MonoTime next_warning_{0};
+  // ---- metrics
+  Gauge& faulty_;
+  Counter& replaced_;
+  Counter& comparisons_;
+  Counter& differences_;
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,49 @@
+// server::WalTask: writes the log. Everything that arrived while the last sync ran is written and
+// synced together.
+//
+// Role        Fed by RaftDriver; tells it what is durable.
+// Invariants  I1 a number is reported as persisted only after the sync behind it returned OK.
+//             I2 items are written in the order in which they came.
+//             I3 the log starts anew behind a snapshot only once its store is the one in use.
+// Threads     RunOnce(): "wal".
+// Errors      A failed write or sync is fatal and never tried again: what the disk has then is
+// unknown.
+#pragma once
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/metrics.h"
+#include "env/clock.h"
+#include "env/executor.h"
+#include "env/file_system.h"
+#include "request/queues.h"
+#include "request/shared_state.h"
+#include "storage/durable_log.h"
+
+namespace mainstay::server {
+
+class WalTask : public Task {
+ public:
+  struct Params {
+    SharedState& shared;
+    WalQueue& inbox;
+    DurableLog& log;
+    FileSystem& files;
+    std::string member_dir;
+  };
+  explicit WalTask(Params params) : p_(std::move(params)) {}
+  bool RunOnce() override;
+  bool HasMore() const override { return false; }
+  Effort effort() const override;
+
+ private:
+  Status Write(const WalItem& item, bool* must_sync);
+  Status Install(const WalItem::Install& install, const raft::HardState& state);
+
+  Params p_;
+  std::vector<WalItem> popped_;
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,47 @@
+// From a data directory to the parts of a member: made on first boot, recovered afterwards. A
+// damaged store does not keep a member of several from starting.
+//
+// Errors   As Server::Open().
+// Threads  The caller's; touches the disk, may take seconds.
+#pragma once
+
+#include <memory>
+
+#include "auth/store.h"
+#include "backend/backend.h"
+#include "lease/lessor.h"
+#include "membership/cluster.h"
+#include "mvcc/store.h"
+#include "raft/output.h"
+#include "request/alarms.h"
+#include "request/options.h"
+#include "storage/data_dir.h"
+#include "storage/durable_log.h"
+
+namespace mainstay::server {
+
+struct BootResult {
+  DataDir dir;
+  std::shared_ptr<backend::Backend> backend;
+  std::unique_ptr<mvcc::Store> store;
+  std::unique_ptr<lease::Lessor> lessor;
+  std::unique_ptr<membership::Cluster> cluster;
+  std::unique_ptr<Alarms> alarms;
+  std::unique_ptr<auth::Store> users;
+  std::unique_ptr<DurableLog> log;
+  MemberId self;
+  raft::EntryId applied;  // in the store
+  std::string storage_version;
+  bool was_initialised = false;  // there was a log before this start
+  // Not empty: what is wrong with the store in `dir`. `backend` and all that came of it then stand
+  // in for it, at the log's commit index and without content, until another member has sent its
+  // own.
+  std::string store_fault;
+  raft::InitialState initial;
+};
+
+StatusOr<BootResult> Boot(const Options& options,
+                          const Environment& env,
+                          const LogOpener& open_log);
+
+}  // namespace mainstay::server

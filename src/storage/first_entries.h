@@ -1,0 +1,39 @@
+// The entries of a log that no leader proposed: those with which a cluster begins, and those with
+// which a member leaves all others behind (--force-new-cluster).
+//
+// Threads  The caller's, before the member starts.
+// Errors   InvalidArgument: the options name no such member. FailedPrecondition: this member was
+//          removed from its cluster. Status of the disk.
+// Sources  operations.md 2.4, 2.6.
+#pragma once
+
+#include <vector>
+
+#include "common/status.h"
+#include "membership/cluster.h"
+#include "raft/types.h"
+#include "request/options.h"
+#include "storage/durable_log.h"
+
+namespace mainstay::server {
+
+// Who a member without a log is.
+struct NewMember {
+  LogIdentity ids;
+  // The founders of a new cluster; none when it joins one that runs.
+  std::vector<membership::Member> founders;
+};
+StatusOr<NewMember> NewMemberFrom(const Options& options);
+
+// As etcd writes a cluster's first moment: each founder as a committed entry of term 1.
+std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders);
+Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
+
+// Drops what nobody knows to be committed, then writes committed entries that leave `log.member` as
+// the only member, a voter. `members` is what the store holds, up to `applied`.
+Status WriteLastMember(const membership::View& members,
+                       Index applied,
+                       const Options& options,
+                       RecoveredLog& log);
+
+}  // namespace mainstay::server

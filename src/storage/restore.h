@@ -1,0 +1,34 @@
+// A data directory from a snapshot file: `snapshot restore`. Each member of a new cluster gets one
+// from the same file; started, they find each other as if they had always been that cluster.
+//
+// Role        Imports the image under a new membership and writes the log that belongs to it.
+// Invariants  I1 a directory whose restore was cut off starts no member.  I2 what was made is on
+//             disk when OK is returned.
+// Threads     The caller's; minutes for a big file.
+// Errors      In etcdutl's words: FailedPrecondition where something is in the way, InvalidArgument
+//             for a cluster that does not fit, as snapshot::ImportImage() for the file.
+// Sources     etcd-files.md 10.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "common/status.h"
+#include "env/file_system.h"
+#include "request/options.h"
+
+namespace mainstay::server {
+
+struct RestoreOptions {
+  std::string snapshot;
+  // name, data_dir, wal_dir, initial_cluster, initial_cluster_token count.
+  Options member;
+  bool skip_hash_check = false;
+  uint64_t bump_revision = 0;  // not 0: everything up to the new revision is marked as compacted
+};
+
+Status RestoreMember(FileSystem& files,
+                     const BackendFactory& open_backend,
+                     const RestoreOptions& options);
+
+}  // namespace mainstay::server
