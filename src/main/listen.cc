@@ -1,17 +1,11 @@
 #include "main/listen.h"
 
-#include <unistd.h>
-
-#include <cctype>
-#include <cerrno>
 #include <filesystem>
 #include <map>
-#include <system_error>
-
-#include "fmt/format.h"
 
 #include "common/log.h"
 #include "env/file_system.h"
+#include "net/url.h"
 
 namespace mainstay::main {
 namespace {
@@ -80,6 +74,14 @@ bool NeedsTls(const Config& config) {
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
   // As etcd, also where nothing is encrypted.
   MS_RETURN_IF_ERROR(net::CheckCipherSuites(config.cipher_suites));
+  for (const std::string& url : config.listen_client_urls) {
+    if (config.client_tls.client_cert_auth && !Split(url).tls()) {
+      MS_LOG(kWarn,
+             "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert "
+             "auth for this URL")
+          .Str("client-url", url);
+    }
+  }
   if (!NeedsTls(config)) {
     if (!config.client_tls.empty()) {
       MS_LOG(kWarn,
@@ -87,7 +89,6 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
     }
     return std::unique_ptr<net::TlsContext>();
   }
-  MS_RETURN_IF_ERROR(CheckFiles(config.client_tls));
   net::TlsOptions options;
   options.cert_file = config.client_tls.cert_file;
   options.key_file = config.client_tls.key_file;
@@ -106,18 +107,6 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
   return net::NewTlsContext(std::move(options));
 }
 
-Status CheckFiles(const TlsConfig& tls) {
-  for (const std::string* path : {&tls.cert_file, &tls.key_file, &tls.trusted_ca_file,
-                                  &tls.client_cert_file, &tls.client_key_file}) {
-    if (!path->empty() && ::access(path->c_str(), R_OK) != 0) {
-      std::string reason = std::generic_category().message(errno);
-      reason[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(reason[0])));
-      return InvalidArgument(fmt::format("open {}: {}", *path, reason));
-    }
-  }
-  return absl::OkStatus();
-}
-
 Status MakeSelfSigned(const Config& config,
                       const std::string& side,
                       const std::vector<std::string>& urls,
@@ -132,8 +121,8 @@ Status MakeSelfSigned(const Config& config,
   }
   std::vector<std::string> hosts;
   for (const std::string& url : urls) {
-    const std::string rest = Split(url).rest;
-    hosts.push_back(rest.substr(0, rest.rfind(':')));
+    MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
+    hosts.push_back(parsed.server_name());
   }
   MS_RETURN_IF_ERROR(net::WriteSelfSigned(
       *cert_file, *key_file, hosts, static_cast<int>(config.self_signed_cert_validity_years)));

@@ -21,9 +21,6 @@ struct Handlers {
 // The TLS settings of the client port; null when no URL needs them. Makes the self-signed pair for
 // --auto-tls.
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config);
-// "open FILE: no such file or directory" for the first of the files that cannot be read: OpenSSL
-// would not say why.
-Status CheckFiles(const TlsConfig& tls);
 // The self-signed pair of --auto-tls and --peer-auto-tls, <data-dir>/fixtures/<side>: made for the
 // hosts of `urls` if it is not there yet.
 Status MakeSelfSigned(const Config& config,

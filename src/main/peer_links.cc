@@ -32,6 +32,8 @@ net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool s
   out.cert_file = tls.client_cert_file.empty() ? tls.cert_file : tls.client_cert_file;
   out.key_file = tls.client_key_file.empty() ? tls.key_file : tls.client_key_file;
   out.ca_file = tls.trusted_ca_file;
+  // A revoked member must not be dialled either: messages flow both ways on what we dial.
+  out.crl_file = tls.crl_file;
   // With DNS discovery and the system's authorities, members share a certificate for the domain.
   out.server_name = tls.trusted_ca_file.empty() ? config.discovery_srv : "";
   out.skip_verify = self_signed;
@@ -73,14 +75,13 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
   out.listen_urls = config.listen_peer_urls;
   out.advertise_urls = config.initial_advertise_peer_urls;
   for (const std::string& url : config.listen_peer_urls) {
-    if (!url.starts_with("https://")) {
+    if (!url.starts_with("https:") && !url.starts_with("unixs:")) {
       WarnOfUnusedTls(url, tls);
     } else if (tls.empty()) {
       return InvalidArgument(
           fmt::format("cannot listen on TLS for {}: KeyFile and CertFile are not presented",
                       url.substr(url.find("://") + 3)));
     } else {
-      MS_RETURN_IF_ERROR(CheckFiles(tls));
       out.server_tls = ServerTls(config, tls);
     }
   }

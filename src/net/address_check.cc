@@ -1,7 +1,6 @@
 #include "net/address_check.h"
 
 #include <netdb.h>
-#include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <array>
@@ -16,37 +15,14 @@
 #include "common/mutex.h"
 #include "net/address.h"
 #include "net/detached.h"
+#include "x509/names.h"
 
 namespace mainstay::net {
 namespace {
 
-struct Names {
-  bool has_ip = false;
-  std::vector<std::string> dns;
-};
-
-Names NamesOf(X509* leaf) {
-  Names out;
-  auto* const all =
-      static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(leaf, NID_subject_alt_name, nullptr, nullptr));
-  for (int i = 0; i < sk_GENERAL_NAME_num(all); ++i) {
-    const GENERAL_NAME* const name = sk_GENERAL_NAME_value(all, i);
-    if (name->type == GEN_IPADD) {
-      out.has_ip = true;
-    } else if (name->type == GEN_DNS) {
-      const ASN1_STRING* const text = name->d.dNSName;
-      out.dns.emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
-                           static_cast<size_t>(ASN1_STRING_length(text)));
-    }
-  }
-  GENERAL_NAMES_free(all);
-  return out;
-}
-
-// "ip:port" without the port and an IPv6 address's brackets.
+// The IP address of "ip:port". An IPv4 client of a dual-stack listener counts as IPv4.
 std::string HostOf(const std::string& address) {
-  const std::string host = address.substr(0, address.rfind(':'));
-  return host.starts_with('[') ? host.substr(1, host.size() - 2) : host;
+  return x509::CanonicalAddress(address.substr(0, address.rfind(':'))).value_or(address);
 }
 
 // Addresses of a name, or the one that the text is.
@@ -89,7 +65,7 @@ bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names)
   return !self.empty() &&
          std::any_of(dns_names.begin(), dns_names.end(), [&self](const std::string& dns) {
            const std::vector<SocketAddress> found =
-               dns.starts_with("*.") ? std::vector<SocketAddress>() : AddressesOf(dns, 0);
+               x509::IsHostName(dns) ? AddressesOf(dns, 0) : std::vector<SocketAddress>();
            return std::any_of(found.begin(), found.end(), [&self](const SocketAddress& address) {
              return address.text() == self[0].text();
            });
@@ -102,27 +78,33 @@ bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names)
 struct AddressCheck::State {
   Mutex mu;
   size_t lookups ABSL_GUARDED_BY(mu) = 0;
-  std::map<std::string, MonoTime> good_until ABSL_GUARDED_BY(mu);  // by address and names
+  // The key is the address and the DNS names.
+  std::map<std::pair<std::string, std::vector<std::string>>, MonoTime> good_until
+      ABSL_GUARDED_BY(mu);
 };
 
 AddressCheck::AddressCheck(Clock& clock) : clock_(clock), state_(std::make_shared<State>()) {}
 
 std::optional<std::string> AddressCheck::Check(X509* leaf, const std::string& address, Done done) {
   const std::string host = HostOf(address);
-  const Names names = NamesOf(leaf);
-  if (names.has_ip && X509_check_ip_asc(leaf, host.c_str(), 0) == 1) {
+  const StatusOr<x509::Names> read = x509::ReadNames(*leaf);
+  if (!read.ok()) {
+    return std::string(Message(read.status()));
+  }
+  const x509::Names& names = *read;
+  if (names.Cover(host) || (names.dns.empty() && names.addresses.empty())) {
     return "";
   }
   if (names.dns.empty()) {
-    return names.has_ip ? fmt::format("x509: certificate is not valid for {}", host) : "";
+    return fmt::format("x509: certificate is not valid for {} ({})", host, x509::Describe(*leaf));
   }
   std::string all;
   for (const std::string& name : names.dns) {
     all += fmt::format("{}\"{}\"", all.empty() ? "" : " ", name);
   }
-  const std::string refusal =
-      fmt::format("tls: \"{}\" does not match any of DNSNames [{}]", host, all);
-  const std::string key = host + " " + all;
+  const std::string refusal = fmt::format("tls: \"{}\" does not match any of DNSNames [{}] ({})",
+                                          host, all, x509::Describe(*leaf));
+  const std::pair key(host, names.dns);
   const MonoTime now = clock_.Now();
   {
     MutexLock lock(state_->mu);

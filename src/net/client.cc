@@ -193,13 +193,15 @@ void Exchange::Connection::Connected() {
   if (!user_->url_.tls) {
     return Opened();
   }
-  SSL* const ssl =
-      client_.options_.tls != nullptr ? client_.options_.tls->NewClient(user_->url_.host) : nullptr;
-  if (ssl == nullptr) {
-    return Fail(EPROTO, "tls: no usable certificate or authorities");
+  if (client_.options_.tls == nullptr) {
+    return Fail(EPROTO, "tls: not configured");
   }
-  SSL_set_connect_state(ssl);
-  io_.StartTls(ssl);
+  const StatusOr<SSL*> ssl = client_.options_.tls->NewClient(user_->url_.server_name());
+  if (!ssl.ok()) {
+    return Fail(EPROTO, std::string(Message(ssl.status())));
+  }
+  SSL_set_connect_state(*ssl);
+  io_.StartTls(*ssl);
   phase_ = Phase::kHandshake;
   deadline_.Set(client_.options_.handshake_timeout,
                 [this] { Fail(ETIMEDOUT, "tls: handshake timeout"); });
@@ -210,11 +212,6 @@ bool Exchange::Connection::Handshake() {
   errno = 0;
   const int n = SSL_do_handshake(io_.ssl());
   if (n == 1) {
-    if (const std::string refusal = client_.options_.tls->CheckServer(io_.ssl());
-        !refusal.empty()) {
-      Fail(EPROTO, refusal);
-      return false;
-    }
     return true;
   }
   const int saved = errno;
@@ -222,15 +219,8 @@ bool Exchange::Connection::Handshake() {
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
     return false;
   }
-  std::string text = saved != 0 ? ErrorText(saved) : "EOF";
-  if (const long verify = SSL_get_verify_result(io_.ssl()); verify != X509_V_OK) {
-    text = X509_verify_cert_error_string(verify);
-  } else if (const unsigned long code = ERR_get_error(); code != 0) {
-    std::array<char, 256> buffer{};
-    ERR_error_string_n(code, buffer.data(), buffer.size());
-    text = buffer.data();
-  }
-  Fail(EPROTO, "tls: " + text);
+  const std::string failure = TlsFailure(io_.ssl());
+  Fail(EPROTO, !failure.empty() ? failure : "tls: " + (saved != 0 ? ErrorText(saved) : "EOF"));
   return false;
 }
 
@@ -309,6 +299,10 @@ void Exchange::Connection::Read() {
       case IoResult::kClosed:
         if (user_ != nullptr && parser_.EndsAtClose() && io_.error() == 0) {
           return Complete();
+        }
+        if (io_.ssl() != nullptr && io_.error() == EPROTO) {
+          // In TLS 1.3 the refusal of our certificate arrives after the handshake.
+          return Lose(Ended::Kind::kLost, TlsFailure(io_.ssl()));
         }
         return Lose(Ended::Kind::kLost,
                     io_.error() == 0 ? "EOF" : "read: " + ErrorText(io_.error()));

@@ -109,14 +109,14 @@ bool Connection::Sniff() {
     phase_ = Phase::kPreface;
     return true;
   }
-  SSL* const ssl = listener_.tls->NewServer();
-  if (ssl == nullptr) {
-    RejectLog("tls: no usable certificate");
+  const StatusOr<SSL*> ssl = listener_.tls->NewServer();
+  if (!ssl.ok()) {
+    RejectLog(Message(ssl.status()));
     Close();
     return false;
   }
-  SSL_set_accept_state(ssl);
-  io_.StartTls(ssl);
+  SSL_set_accept_state(*ssl);
+  io_.StartTls(*ssl);
   peer_.tls = true;
   phase_ = Phase::kHandshake;
   return true;
@@ -134,25 +134,18 @@ bool Connection::Handshake() {
     readable_ = false;
     return false;
   }
-  std::array<char, 256> text{};
-  const unsigned long code = ERR_get_error();
-  ERR_error_string_n(code, text.data(), text.size());
-  if (code == 0) {
+  if (const std::string failure = TlsFailure(io_.ssl()); failure.empty()) {
     MS_LOG(kDebug, "rejected connection on " + options_.name + " endpoint")
         .Str("remote-addr", peer_.address)
         .Str("error", "EOF");
   } else {
-    RejectLog(text.data());
+    RejectLog(failure);
   }
   Close();
   return false;
 }
 
 void Connection::HandshakeDone() {
-  if (const std::string refusal = listener_.tls->CheckPeer(io_.ssl()); !refusal.empty()) {
-    RejectLog(refusal);
-    return Close();
-  }
   X509* const leaf = SSL_get0_peer_certificate(io_.ssl());
   if (leaf != nullptr && listener_.address_check != nullptr) {
     phase_ = Phase::kVetting;
@@ -175,14 +168,7 @@ void Connection::Vetted(const std::string& refusal) {
     RejectLog(refusal);
     return Close();
   }
-  if (X509* const leaf = SSL_get0_peer_certificate(io_.ssl());
-      leaf != nullptr && SSL_get_verify_result(io_.ssl()) == X509_V_OK) {
-    std::array<char, 256> name{};
-    if (X509_NAME_get_text_by_NID(X509_get_subject_name(leaf), NID_commonName, name.data(),
-                                  name.size()) > 0) {
-      peer_.common_name = name.data();
-    }
-  }
+  peer_.common_name = ClientCommonName(io_.ssl());
   const unsigned char* chosen = nullptr;
   unsigned length = 0;
   SSL_get0_alpn_selected(io_.ssl(), &chosen, &length);

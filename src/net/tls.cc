@@ -4,182 +4,51 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
-#include <sys/stat.h>
 
-#include <algorithm>
-#include <array>
-#include <cerrno>
-#include <cstdio>
 #include <memory>
-#include <mutex>
 
-#include "fmt/format.h"
-
+#include "common/check.h"
 #include "common/log.h"
-#include "common/mutex.h"
 #include "env/file_system.h"
 #include "net/tls_common.h"
+#include "x509/names.h"
 
 namespace mainstay::net {
 namespace {
 
-struct CrlFree {
-  void operator()(X509_CRL* crl) const { X509_CRL_free(crl); }
-};
-
-// h2 if the client offers it. A client that offers only http/1.1 is served without a result, as
-// Go's server does.
-int SelectAlpn(SSL*,
-               const unsigned char** out,
-               unsigned char* out_length,
-               const unsigned char* in,
-               unsigned in_length,
-               void*) {
-  for (unsigned at = 0; at < in_length; at += 1U + in[at]) {
-    if (in[at] == 2 && at + 2 < in_length && in[at + 1] == 'h' && in[at + 2] == '2') {
-      *out = in + at + 1;
-      *out_length = 2;
-      return SSL_TLSEXT_ERR_OK;
-    }
-  }
-  return SSL_TLSEXT_ERR_NOACK;
-}
-
-class Context : public TlsContext {
+class ListenerTls : public TlsContext {
  public:
-  explicit Context(TlsOptions options) : options_(std::move(options)) {}
-
-  Status Load() {
-    MS_ASSIGN_OR_RETURN(CtxPtr ctx, Build());
-    MutexLock lock(mu_);
-    cert_mark_ = MarkOf(options_.cert_file);
-    key_mark_ = MarkOf(options_.key_file);
-    ca_mark_ = MarkOf(options_.ca_file);
-    ctx_ = std::move(ctx);
-    return absl::OkStatus();
-  }
-
-  SSL* NewServer() override {
-    CtxPtr ctx = Current();
-    return ctx != nullptr ? SSL_new(ctx.get()) : nullptr;
-  }
-
-  std::string CheckPeer(SSL* ssl) override {
-    if (!RequiresClient()) {
-      return {};
-    }
-    X509* leaf = SSL_get0_peer_certificate(ssl);
-    if (leaf == nullptr) {
-      return "tls: client didn't provide a certificate";
-    }
-    if (!IsAllowed(leaf, options_.allowed_names, options_.allowed_common_names)) {
-      return "client certificate authentication failed";
-    }
-    return options_.crl_file.empty() ? std::string() : CheckRevoked(ssl);
-  }
+  explicit ListenerTls(TlsOptions options)
+      : factory_(TlsFactory::Side::kServer, std::move(options)) {}
+  Status Load() { return factory_.Load().status(); }
+  StatusOr<SSL*> NewServer() override { return factory_.NewSsl(std::nullopt); }
 
  private:
-  bool RequiresClient() const { return options_.client_auth || !options_.ca_file.empty(); }
-
-  static std::string RevokedText(X509* certificate) {
-    std::string hex;
-    const ASN1_INTEGER* serial = X509_get0_serialNumber(certificate);
-    for (int i = 0; i < serial->length; ++i) {
-      fmt::format_to(std::back_inserter(hex), "{:02x}", serial->data[i]);
-    }
-    return "transport: certificate serial " + hex + " revoked";
-  }
-
-  // By serial number alone, in every certificate that was presented, as etcd does it.
-  std::string CheckRevoked(SSL* ssl) const {
-    FILE* file = std::fopen(options_.crl_file.c_str(), "rb");
-    if (file == nullptr) {
-      return "open " + options_.crl_file + ": " + std::generic_category().message(errno);
-    }
-    const std::unique_ptr<X509_CRL, CrlFree> crl(d2i_X509_CRL_fp(file, nullptr));
-    std::fclose(file);
-    if (crl == nullptr) {
-      return "read " + options_.crl_file + ": " + LastTlsError();
-    }
-    const STACK_OF(X509)* chain = SSL_get_peer_cert_chain(ssl);
-    const auto revoked = [&](X509* certificate) {
-      X509_REVOKED* entry = nullptr;
-      return X509_CRL_get0_by_serial(crl.get(), &entry, X509_get_serialNumber(certificate)) == 1;
-    };
-    if (X509* leaf = SSL_get0_peer_certificate(ssl); leaf != nullptr && revoked(leaf)) {
-      return RevokedText(leaf);
-    }
-    for (int i = 0; chain != nullptr && i < sk_X509_num(chain); ++i) {
-      if (X509* const one = sk_X509_value(chain, i); revoked(one)) {
-        return RevokedText(one);
-      }
-    }
-    return {};
-  }
-
-  CtxPtr Current() {
-    const FileMark cert = MarkOf(options_.cert_file);
-    const FileMark key = MarkOf(options_.key_file);
-    const FileMark ca = MarkOf(options_.ca_file);
-    MutexLock lock(mu_);
-    if (cert == cert_mark_ && key == key_mark_ && ca == ca_mark_) {
-      return ctx_;
-    }
-    StatusOr<CtxPtr> fresh = Build();
-    if (!fresh.ok()) {
-      // No way back to the old pair: the operator has replaced it.
-      MS_LOG(kWarn, "failed to create peer certificate")
-          .Str("cert-file", options_.cert_file)
-          .Error(fresh.status().ToString());
-      return nullptr;
-    }
-    MS_LOG(kInfo, "loaded the certificate again").Str("cert-file", options_.cert_file);
-    cert_mark_ = cert;
-    key_mark_ = key;
-    ca_mark_ = ca;
-    ctx_ = *std::move(fresh);
-    return ctx_;
-  }
-
-  StatusOr<CtxPtr> Build() const {
-    ERR_clear_error();
-    const CtxPtr ctx = NewCtx(TLS_server_method());
-    SSL_CTX_set_options(ctx.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
-                                       SSL_OP_CIPHER_SERVER_PREFERENCE);
-    SSL_CTX_set_mode(ctx.get(), SSL_MODE_ENABLE_PARTIAL_WRITE |
-                                    SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
-    // One recv() for all records that are there, not two for each.
-    SSL_CTX_set_read_ahead(ctx.get(), 1);
-    SSL_CTX_set_alpn_select_cb(ctx.get(), SelectAlpn, nullptr);
-    MS_RETURN_IF_ERROR(
-        SetProtocol(*ctx, options_.min_version, options_.max_version, options_.cipher_suites));
-    MS_RETURN_IF_ERROR(UsePair(*ctx, options_.cert_file, options_.key_file));
-    if (RequiresClient()) {
-      SSL_CTX_set_verify(ctx.get(), SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
-      MS_RETURN_IF_ERROR(UseAuthorities(*ctx, options_.ca_file));
-      if (!options_.ca_file.empty()) {
-        SSL_CTX_set_client_CA_list(ctx.get(), SSL_load_client_CA_file(options_.ca_file.c_str()));
-      }
-    }
-    static constexpr unsigned char kSessionContext[] = "mainstay";
-    SSL_CTX_set_session_id_context(ctx.get(), kSessionContext, sizeof kSessionContext - 1);
-    return ctx;
-  }
-
-  const TlsOptions options_;
-  Mutex mu_;
-  CtxPtr ctx_ ABSL_GUARDED_BY(mu_);
-  FileMark cert_mark_ ABSL_GUARDED_BY(mu_);
-  FileMark key_mark_ ABSL_GUARDED_BY(mu_);
-  FileMark ca_mark_ ABSL_GUARDED_BY(mu_);
+  TlsFactory factory_;
 };
 
 }  // namespace
 
 StatusOr<std::unique_ptr<TlsContext>> NewTlsContext(TlsOptions options) {
-  auto context = std::make_unique<Context>(std::move(options));
+  options.client_auth = options.client_auth || !options.ca_file.empty();
+  if (!options.client_auth && !(options.crl_file.empty() && options.allowed_names.empty() &&
+                                options.allowed_common_names.empty())) {
+    MS_LOG(kWarn, "allowed names and the revocation list have no effect without a trusted CA file")
+        .Str("cert-file", options.cert_file);
+  }
+  auto context = std::make_unique<ListenerTls>(std::move(options));
   MS_RETURN_IF_ERROR(context->Load());
   return std::unique_ptr<TlsContext>(std::move(context));
+}
+
+std::string ClientCommonName(const SSL* ssl) {
+  const X509* const leaf = SSL_get0_peer_certificate(ssl);
+  if (leaf == nullptr) {
+    return {};
+  }
+  const StatusOr<x509::Names> names = x509::ReadNames(*leaf);
+  MS_CHECK(names.ok());  // The handshake has refused all others.
+  return names->common_name;
 }
 
 Status WriteSelfSigned(const std::string& cert_file,
@@ -204,10 +73,8 @@ Status WriteSelfSigned(const std::string& cert_file,
   X509_set_pubkey(cert.get(), key.get());
   std::string names;
   for (const std::string& host : hosts) {
-    const bool is_ip =
-        host.find(':') != std::string::npos ||
-        (!host.empty() && host.find_first_not_of("0123456789.") == std::string::npos);
-    names += (names.empty() ? "" : ",") + std::string(is_ip ? "IP:" : "DNS:") + host;
+    const std::optional<std::string> address = x509::CanonicalAddress(host);
+    names += (names.empty() ? "" : ",") + (address ? "IP:" + *address : "DNS:" + host);
   }
   const auto extend = [&](int nid, const std::string& value) {
     X509V3_CTX ctx;

@@ -1,10 +1,11 @@
-// TlsContext: what a TLS listener needs, read again when the files change, as operations.md 3 has
-// it.
+// TLS for listeners (TlsContext) and for outgoing connections (TlsDialler).
 //
-// Threads  Any.
-// Errors   A file that cannot be used at start: a Status naming it. Later a bad pair fails the
-// handshakes that meet it,
-//          with a warning; existing connections go on.
+// Role        Makes the SSL object of a connection. Every check of the other end's certificate runs
+//             inside the handshake (x509/verify.h), against the files as they are at that moment.
+// Invariants  A session is resumed only if a full handshake with its certificates would succeed.
+// Threads     Any.
+// Errors      A file that cannot be used is a Status that names it. After the start this fails new
+//             handshakes until the file is repaired; existing connections continue.
 #pragma once
 
 #include <memory>
@@ -29,16 +30,14 @@ struct TlsOptions {
   std::vector<std::string> allowed_common_names = {};
   std::vector<std::string> cipher_suites = {};  // Go's names; TLS 1.2
   std::string min_version = "TLS1.2", max_version = {};
+  const Clock* clock = &SystemClock();  // for the dates in certificates
 };
 
 class TlsContext {
  public:
   virtual ~TlsContext() = default;
-  // A server-side SSL for a new connection, with the files as they are now; null if they cannot be
-  // used.
-  virtual ssl_st* NewServer() = 0;
-  // After the handshake: allow-lists and revocation. Empty if the peer may stay, or why not.
-  virtual std::string CheckPeer(ssl_st* ssl) = 0;
+  // A server-side SSL for a new connection. The caller frees it.
+  virtual StatusOr<ssl_st*> NewServer() = 0;
 };
 
 StatusOr<std::unique_ptr<TlsContext>> NewTlsContext(TlsOptions options);
@@ -47,8 +46,9 @@ StatusOr<std::unique_ptr<TlsContext>> NewTlsContext(TlsOptions options);
 struct ClientTlsOptions {
   std::string cert_file = {}, key_file = {};  // shown when the server asks
   std::string ca_file = {};                   // authorities for servers; empty: the system's
-  std::string server_name = {};               // instead of the URL's host, for SNI and the check
-  bool skip_verify = false;                   // --peer-auto-tls: any certificate will do
+  std::string crl_file = {};
+  std::string server_name = {};  // instead of the URL's host, for SNI and the check
+  bool skip_verify = false;      // --peer-auto-tls: any certificate will do
   // One of them must match the server's leaf, where any is given.
   std::vector<std::string> allowed_names = {};
   std::vector<std::string> allowed_common_names = {};
@@ -61,15 +61,19 @@ class TlsDialler {
  public:
   virtual ~TlsDialler() = default;
   // A client-side SSL that will check the server's certificate against `host`, which also is the
-  // SNI unless it is an address; null if the files cannot be used.
-  virtual ssl_st* NewClient(const std::string& host) = 0;
-  // After the handshake: allow-lists. Empty if the server may stay, or why not.
-  virtual std::string CheckServer(ssl_st* ssl) = 0;
+  // SNI unless it is an address. The caller frees it.
+  virtual StatusOr<ssl_st*> NewClient(const std::string& host) = 0;
 };
 
 StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options);
 
-// InvalidArgument names the first suite that Go does not know.
+// Why the last call on `ssl` failed, for a log line. Empty if the other end just went away.
+std::string TlsFailure(const ssl_st* ssl);
+
+// The common name of the client's verified certificate. Empty if none was asked for.
+std::string ClientCommonName(const ssl_st* ssl);
+
+// InvalidArgument if Go does not know a suite, or if the list has only 3DES and RC4.
 Status CheckCipherSuites(const std::vector<std::string>& names);
 
 // Makes a self-signed certificate and its key (--auto-tls): ECDSA P-521, `years` of validity, SANs

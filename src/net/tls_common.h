@@ -1,48 +1,44 @@
-// What both ends of TLS share: files, versions, ciphers, allow-lists.
+// TlsFactory: the part of net/tls.h that listeners and the dialler share.
+//
+// Invariants  Each version of the files gets its own SSL_CTX and so its own ticket keys: a session
+//             does not outlive the authorities and the revocation list that admitted it.
+// Threads     Any.
 #pragma once
 
 #include <openssl/ssl.h>
-#include <sys/stat.h>
 
+#include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
-#include <vector>
 
+#include "common/mutex.h"
 #include "common/status.h"
+#include "net/tls.h"
 
 namespace mainstay::net {
 
-using CtxPtr = std::shared_ptr<SSL_CTX>;
-CtxPtr NewCtx(const SSL_METHOD* method);
-
-// The oldest error on OpenSSL's stack of this thread, which is empty afterwards.
+// The reason of the oldest error on this thread's OpenSSL stack, which is empty afterwards.
 std::string LastTlsError();
 
-// What tells whether a file is the one that was read.
-struct FileMark {
-  ino_t inode = 0;
-  off_t size = 0;
-  timespec changed{};
-  bool operator==(const FileMark& o) const {
-    return inode == o.inode && size == o.size && changed.tv_sec == o.changed.tv_sec &&
-           changed.tv_nsec == o.changed.tv_nsec;
-  }
+class TlsFactory {
+ public:
+  enum class Side : uint8_t { kServer, kClient };
+  struct Loaded;
+
+  // On either side, `options.client_auth` says whether the other end's certificate is verified.
+  TlsFactory(Side side, TlsOptions options) : side_(side), options_(std::move(options)) {}
+
+  // Reads the files, and parses them if their content has changed.
+  StatusOr<std::shared_ptr<const Loaded>> Load();
+  // `server_name` is the host that the server must prove; it is nullopt on the server's side.
+  StatusOr<SSL*> NewSsl(std::optional<std::string> server_name);
+
+ private:
+  const Side side_;
+  const TlsOptions options_;
+  Mutex mu_;
+  std::shared_ptr<const Loaded> loaded_ ABSL_GUARDED_BY(mu_);
 };
-FileMark MarkOf(const std::string& path);
-
-// Versions are "TLS1.2", "TLS1.3" or empty; ciphers have Go's names.
-Status SetProtocol(SSL_CTX& ctx,
-                   const std::string& min_version,
-                   const std::string& max_version,
-                   const std::vector<std::string>& cipher_suites);
-Status UsePair(SSL_CTX& ctx, const std::string& cert_file, const std::string& key_file);
-// Authorities to verify the other side with; an empty path: the system's.
-Status UseAuthorities(SSL_CTX& ctx, const std::string& ca_file);
-
-// True if one of `names` is a SAN of the leaf, and its common name is in `common_names`; empty
-// lists allow all.
-bool IsAllowed(X509* leaf,
-               const std::vector<std::string>& names,
-               const std::vector<std::string>& common_names);
 
 }  // namespace mainstay::net

@@ -4,6 +4,8 @@
 
 #include "fmt/format.h"
 
+#include "x509/names.h"
+
 namespace mainstay::net {
 
 std::string Url::authority() const {
@@ -14,8 +16,13 @@ std::string Url::authority() const {
                                              : fmt::format("[{}]:{}", host, port);
 }
 
+std::string Url::server_name() const {
+  return unix_socket ? x509::HostOfSocket(host) : host;
+}
+
 std::string Url::target() const {
-  return (unix_socket ? "unix " : tls ? "https " : "http ") + (unix_socket ? host : authority());
+  return fmt::format("{}{}://{}", unix_socket ? "unix" : "http", tls ? "s" : "",
+                     unix_socket ? host : authority());
 }
 
 StatusOr<Url> ParseUrl(std::string_view text) {
@@ -24,17 +31,19 @@ StatusOr<Url> ParseUrl(std::string_view text) {
   };
   Url url;
   url.text = text;
+  if (text.starts_with("unix:") || text.starts_with("unixs:")) {
+    const std::string_view path = text.substr(text.find(':') + 1);
+    url.unix_socket = true;
+    url.tls = text.starts_with("unixs:");
+    url.host = path.substr(path.starts_with("//") ? 2 : 0);
+    return url.host.empty() ? StatusOr<Url>(bad("no path")) : url;
+  }
   const size_t mark = text.find("://");
   if (mark == std::string_view::npos) {
     return bad("no scheme");
   }
   const std::string_view scheme = text.substr(0, mark);
   std::string_view rest = text.substr(mark + 3);
-  if (scheme == "unix") {
-    url.unix_socket = true;
-    url.host = rest;
-    return rest.empty() ? StatusOr<Url>(bad("no path")) : url;
-  }
   if (scheme != "http" && scheme != "https") {
     return bad("unsupported scheme");
   }

@@ -19,12 +19,14 @@ struct Url {
 
   // "host:port" as a Host header has it.
   std::string authority() const;
+  // The name that the server's certificate must have.
+  std::string server_name() const;
   // Equal for URLs that lead to the same socket.
   std::string target() const;
 };
 
-// http, https (ports 80 and 443 where none is named) and unix; "unix://name" is a path relative to
-// the working directory. InvalidArgument for everything else.
+// Accepts http and https (ports 80 and 443 by default), unix and unixs. "unix://name" and
+// "unix:name" are relative to the working directory. InvalidArgument for everything else.
 StatusOr<Url> ParseUrl(std::string_view text);
 
 }  // namespace mainstay::net

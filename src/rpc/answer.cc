@@ -47,7 +47,9 @@ ErrorOr<server::RequestInfo> WhoAsks(const Call& call) {
   server::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
     server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
-    if (const_cast<Call&>(call).loop().services().options().client_certificates) {
+    // The certificate of a gateway proxy does not identify the clients behind it.
+    if (const_cast<Call&>(call).loop().services().options().client_certificates &&
+        !call.Metadata("grpcgateway-accept").has_value()) {
       credentials.certificate = call.certificate_name();
     }
     if (const Error error = server.logins().Identify(credentials, &who); error != Error::kOk) {

@@ -125,23 +125,23 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
       caller(context) {}
 
 Status NetworkImpl::Listen() {
-  const auto is_tls = [](const std::string& url) { return url.starts_with("https://"); };
   if (options_.server_tls) {
     MS_ASSIGN_OR_RETURN(server_tls_, net::NewTlsContext(*options_.server_tls));
   }
   MS_ASSIGN_OR_RETURN(client_tls_, net::NewTlsDialler(options_.client_tls));
   for (const std::string& text : options_.listen_urls) {
     MS_ASSIGN_OR_RETURN(const net::Url url, net::ParseUrl(text));
-    if (is_tls(text) && server_tls_ == nullptr) {
+    if (url.tls && server_tls_ == nullptr) {
       return InvalidArgument(fmt::format("{}: no certificate for the peer port", text));
     }
     net::ListenerOptions listener;
     listener.address = url.unix_socket ? url.host : url.authority();
     listener.unix_socket = url.unix_socket;
-    listener.plaintext = !is_tls(text);
-    listener.tls = is_tls(text) ? server_tls_.get() : nullptr;
-    // Without a client certificate there is nothing to check.
-    listener.address_check = options_.check_client_san ? &address_check_ : nullptr;
+    listener.plaintext = !url.tls;
+    listener.tls = url.tls ? server_tls_.get() : nullptr;
+    // The client of a unix socket has no address.
+    listener.address_check =
+        options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
     listener.protocols = net::Protocols::kHttpOnly;
     listener.http = &acceptor_;
     MS_RETURN_IF_ERROR(server_.Listen(std::move(listener)));

@@ -29,7 +29,7 @@
 namespace mainstay::transport {
 
 struct NetworkOptions {
-  std::vector<std::string> listen_urls{};     // --listen-peer-urls; http, https or unix
+  std::vector<std::string> listen_urls{};     // --listen-peer-urls; http(s) or unix(s)
   std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls: told to others
   std::string version = "3.7.1";              // X-Server-Version; strict semver
 

@@ -9,6 +9,8 @@
 #include <cstdio>
 #include <memory>
 #include <string>
+#include <utility>
+#include <vector>
 
 namespace mainstay::testing {
 
@@ -18,11 +20,24 @@ struct FreeTls {
   void operator()(X509_CRL* p) const { X509_CRL_free(p); }
 };
 
+struct CertificateSpec {
+  std::vector<std::string> common_names = {"name"};  // the bytes as they go into the certificate
+  int string_type = V_ASN1_UTF8STRING;
+  std::vector<std::pair<int, std::string>> extensions = {};  // NID and OpenSSL's text form
+  long serial = 1;
+  long begin_s = -60, end_s = 3600;  // from now
+};
+
 // An authority that signs certificates and revokes them.
 class Authority {
  public:
-  explicit Authority(const std::string& dir) : dir_(dir), key_(EVP_EC_gen("P-256")) {
-    cert_ = Sign(key_.get(), "test authority", "", 1, "critical,CA:TRUE", nullptr);
+  // With a `parent` it is an intermediate, and appends itself to the certificates that it issues.
+  explicit Authority(const std::string& dir,
+                     const Authority* parent = nullptr,
+                     CertificateSpec spec = {.common_names = {"test authority"}})
+      : dir_(dir), intermediate_(parent != nullptr), key_(EVP_EC_gen("P-256")) {
+    spec.extensions.emplace_back(NID_basic_constraints, "critical,CA:TRUE");
+    cert_ = (intermediate_ ? parent : this)->Sign(key_.get(), spec);
     WritePem(dir + "/ca", cert_.get(), nullptr);
   }
   std::string ca_file() const { return dir_ + "/ca"; }
@@ -31,9 +46,18 @@ class Authority {
              const std::string& common_name,
              const std::string& sans,
              long serial) {
+    CertificateSpec spec{.common_names = {common_name}, .serial = serial};
+    if (!sans.empty()) {
+      spec.extensions.emplace_back(NID_subject_alt_name, sans);
+    }
+    Issue(name, spec);
+  }
+  void Issue(const std::string& name, const CertificateSpec& spec) {
     const std::unique_ptr<EVP_PKEY, FreeTls> key(EVP_EC_gen("P-256"));
-    const auto cert = Sign(key.get(), common_name, sans, serial, "CA:FALSE", cert_.get());
-    WritePem(dir_ + "/" + name + ".cert", cert.get(), nullptr);
+    WritePem(dir_ + "/" + name + ".cert", Sign(key.get(), spec).get(), nullptr);
+    if (intermediate_) {
+      WritePem(dir_ + "/" + name + ".cert", cert_.get(), nullptr, "ab");
+    }
     WritePem(dir_ + "/" + name + ".key", nullptr, key.get());
   }
   // dir/crl in DER, as etcd reads it.
@@ -60,28 +84,21 @@ class Authority {
   }
 
  private:
-  std::unique_ptr<X509, FreeTls> Sign(EVP_PKEY* key,
-                                      const std::string& common_name,
-                                      const std::string& sans,
-                                      long serial,
-                                      const char* constraints,
-                                      X509* issuer) {
+  std::unique_ptr<X509, FreeTls> Sign(EVP_PKEY* key, const CertificateSpec& spec) const {
     std::unique_ptr<X509, FreeTls> cert(X509_new());
     X509_set_version(cert.get(), 2);
-    ASN1_INTEGER_set(X509_get_serialNumber(cert.get()), serial);
-    X509_gmtime_adj(X509_getm_notBefore(cert.get()), -60);
-    X509_gmtime_adj(X509_getm_notAfter(cert.get()), 3600);
-    X509_NAME_add_entry_by_txt(X509_get_subject_name(cert.get()), "CN", MBSTRING_ASC,
-                               reinterpret_cast<const unsigned char*>(common_name.c_str()), -1, -1,
-                               0);
-    if (issuer == nullptr) {
-      issuer = cert.get();
+    ASN1_INTEGER_set(X509_get_serialNumber(cert.get()), spec.serial);
+    X509_gmtime_adj(X509_getm_notBefore(cert.get()), spec.begin_s);
+    X509_gmtime_adj(X509_getm_notAfter(cert.get()), spec.end_s);
+    for (const std::string& name : spec.common_names) {
+      X509_NAME_add_entry_by_txt(X509_get_subject_name(cert.get()), "CN", spec.string_type,
+                                 reinterpret_cast<const unsigned char*>(name.data()),
+                                 static_cast<int>(name.size()), -1, 0);
     }
-    X509_set_issuer_name(cert.get(), X509_get_subject_name(issuer));
+    X509_set_issuer_name(cert.get(), X509_get_subject_name((cert_ ? cert_ : cert).get()));
     X509_set_pubkey(cert.get(), key);
-    Extend(cert.get(), NID_basic_constraints, constraints);
-    if (!sans.empty()) {
-      Extend(cert.get(), NID_subject_alt_name, sans);
+    for (const auto& [nid, value] : spec.extensions) {
+      Extend(cert.get(), nid, value);
     }
     EXPECT_GT(X509_sign(cert.get(), key_.get(), EVP_sha256()), 0);
     return cert;
@@ -93,8 +110,11 @@ class Authority {
     EXPECT_EQ(X509_add_ext(cert, extension, -1), 1) << value;
     X509_EXTENSION_free(extension);
   }
-  static void WritePem(const std::string& path, X509* cert, EVP_PKEY* key) {
-    FILE* const file = std::fopen(path.c_str(), "wb");
+  static void WritePem(const std::string& path,
+                       X509* cert,
+                       EVP_PKEY* key,
+                       const char* mode = "wb") {
+    FILE* const file = std::fopen(path.c_str(), mode);
     ASSERT_NE(file, nullptr) << path;
     EXPECT_EQ(cert != nullptr
                   ? PEM_write_X509(file, cert)
@@ -103,6 +123,7 @@ class Authority {
     std::fclose(file);
   }
   const std::string dir_;
+  const bool intermediate_;
   const std::unique_ptr<EVP_PKEY, FreeTls> key_;
   std::unique_ptr<X509, FreeTls> cert_;
 };

@@ -27,7 +27,7 @@ using std::chrono::seconds;
 class ShiftClock : public Clock {
  public:
   MonoTime Now() const override { return SystemClock().Now() + shift_.load(); }
-  WallTime WallNow() const override { return SystemClock().WallNow(); }
+  WallTime WallNow() const override { return SystemClock().WallNow() + shift_.load(); }
   void Advance(std::chrono::nanoseconds by) { shift_.store(shift_.load() + by); }
 
  private:

@@ -2,6 +2,7 @@
 // nobody for ever.
 // Method: loopback; authorities, certificates and revocation lists made here; time-outs on a clock
 // that the test moves.
+#include <gmock/gmock.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -11,14 +12,40 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/log.h"
 #include "common/mutex.h"
 #include "tests/integration/net/fixture.h"
 #include "tests/support/authority.h"
+#include "x509/files.h"
+#include "x509/names.h"
 
 namespace mainstay::net {
 namespace {
 
+using namespace std::string_literals;
 using testing::Authority;
+using testing::CertificateSpec;
+using ::testing::HasSubstr;
+
+// Collects the log while it exists.
+class TlsLog : public LogSink {
+ public:
+  TlsLog() { SetLogSink(this); }
+  ~TlsLog() override { SetLogSink(nullptr); }
+  void Write(LogLevel, std::string_view line) override {
+    MutexLock lock(mu_);
+    lines_.emplace_back(line);
+  }
+  void Flush() override {}
+  bool HasLine(const std::string& regex) {
+    MutexLock lock(mu_);
+    return ::testing::Value(lines_, ::testing::Contains(::testing::ContainsRegex(regex)));
+  }
+
+ private:
+  Mutex mu_;
+  std::vector<std::string> lines_ ABSL_GUARDED_BY(mu_);
+};
 
 class TlsTest : public NetTest {
  protected:
@@ -38,18 +65,24 @@ class TlsTest : public NetTest {
   void ServeTls(TlsOptions options) {
     options.cert_file = dir + "/cert";
     options.key_file = dir + "/key";
+    options.clock = &clock;
+    server = nullptr;
     auto made = NewTlsContext(options);
     ASSERT_TRUE(made.ok()) << made.status().ToString();
     tls = *std::move(made);
     Serve({.loops = 1}, {.address = {}, .tls = tls.get()});
   }
   struct Result {
-    bool shaken = false;
-    std::string alpn, text, names;
+    bool shaken = false, resumed = false;
+    std::shared_ptr<SSL_SESSION> session;
+    std::string alpn, text, names, cipher;
     int version = 0;
   };
   // `own`: the client shows dir/own.cert.
-  Result Ask(const std::string& alpn, int version_max = 0, const std::string& own = "") {
+  Result Ask(const std::string& alpn,
+             int version_max = 0,
+             const std::string& own = "",
+             SSL_SESSION* resume = nullptr) {
     Result out;
     Socket socket(port);
     SSL_CTX* ctx = SSL_CTX_new(TLS_client_method());
@@ -60,6 +93,8 @@ class TlsTest : public NetTest {
       EXPECT_EQ(SSL_CTX_use_PrivateKey_file(ctx, (base + ".key").c_str(), SSL_FILETYPE_PEM), 1);
     }
     SSL* ssl = SSL_new(ctx);
+    SSL_set_options(ssl, client_options);
+    SSL_set_session(ssl, resume);
     if (!alpn.empty()) {
       SSL_set_alpn_protos(ssl, reinterpret_cast<const unsigned char*>(alpn.data()),
                           static_cast<unsigned>(alpn.size()));
@@ -83,11 +118,16 @@ class TlsTest : public NetTest {
           out.text.append(buffer, static_cast<size_t>(got));
         }
       }
+      out.cipher = SSL_get_cipher_name(ssl);
+      out.resumed = SSL_session_reused(ssl) == 1;
+      out.session.reset(SSL_SESSION_dup(SSL_get_session(ssl)), SSL_SESSION_free);
     }
     SSL_free(ssl);
     SSL_CTX_free(ctx);
     return out;
   }
+  TlsLog log;
+  uint64_t client_options = 0;
   std::string dir;
   std::unique_ptr<TlsContext> tls;
 };
@@ -158,6 +198,44 @@ class ClientCertTest : public TlsTest {
     EXPECT_EQ(Ask("", TLS1_2_VERSION, own).text.find("/tls") != std::string::npos, served);
     return served;
   }
+  // The user that a client with this certificate is, or "refused".
+  std::string UserOf(const CertificateSpec& spec) {
+    authority.Issue("it", spec);
+    if (!Served("it")) {
+      return "refused";
+    }
+    MutexLock lock(pages.mu);
+    return pages.last_common_name;
+  }
+  std::string Folder(const std::string& name) {
+    std::filesystem::create_directory(dir + "/" + name);
+    return dir + "/" + name;
+  }
+  // Writes the files one after the other into dir/bundle.
+  std::string Bundle(const std::vector<std::string>& files) {
+    std::ofstream out(dir + "/bundle");
+    for (const std::string& file : files) {
+      out << std::ifstream(file).rdbuf();
+    }
+    return dir + "/bundle";
+  }
+  // Sessions of both versions are resumed before `change`, and refused after it.
+  void ExpectEndsSessions(const std::string& own, const std::function<void()>& change) {
+    std::vector<Result> saved;
+    for (const int version : {TLS1_2_VERSION, TLS1_3_VERSION}) {
+      Result got = Ask("", version, own);
+      for (int i = 0; i < 2; ++i) {
+        got = Ask("", version, own, got.session.get());
+        EXPECT_THAT(got.text, HasSubstr("/tls"));
+        EXPECT_TRUE(got.resumed || client_options == SSL_OP_NO_TICKET);
+      }
+      saved.push_back(got);
+    }
+    change();
+    for (const Result& old : saved) {
+      EXPECT_EQ(Ask("", old.version, own, old.session.get()).text, "");
+    }
+  }
   Authority authority;
 };
 
@@ -224,6 +302,153 @@ TEST_F(ClientCertTest, TheCommonNameReachesTheHandler) {
   EXPECT_TRUE(Served("alice"));
   MutexLock lock(pages.mu);
   EXPECT_EQ(pages.last_common_name, "alice");
+}
+
+TEST_F(ClientCertTest, M01TheCommonNameIsReadAsGoReadsIt) {
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_EQ(UserOf({{"root\0.example"s}}), "root\0.example"s);
+  EXPECT_EQ(UserOf({{"root", "guest"}}), "guest");
+  EXPECT_EQ(UserOf({{"root", ""}}), "");
+  EXPECT_EQ(UserOf({{std::string(300, 'x')}}), std::string(300, 'x'));
+  EXPECT_EQ(UserOf({{"\0b\0o\0b"s}, V_ASN1_BMPSTRING}), "bob");
+  EXPECT_EQ(UserOf({{"root"}, V_ASN1_BMPSTRING}), "\u726f\u6f74");
+  EXPECT_EQ(UserOf({{"j\xf6rg"}, V_ASN1_T61STRING}), "j\u00f6rg");
+  EXPECT_EQ(UserOf({{"a@b"}, V_ASN1_IA5STRING}), "a@b");
+  EXPECT_EQ(UserOf({{"a\xff"}, V_ASN1_IA5STRING}), "refused");
+  EXPECT_EQ(UserOf({{"root\0"s}, V_ASN1_PRINTABLESTRING}), "refused");
+  EXPECT_EQ(UserOf({{"root"}, V_ASN1_NUMERICSTRING}), "refused");
+  EXPECT_EQ(UserOf({{"\0\0\0r"s}, V_ASN1_UNIVERSALSTRING}), "refused");
+}
+
+TEST_F(ClientCertTest, M01AllowListsSeeTheSameNames) {
+  ServeTls({.ca_file = authority.ca_file(), .allowed_common_names = {"peer"}});
+  EXPECT_EQ(UserOf({{"peer\0.example"s}}), "refused");
+  EXPECT_EQ(UserOf({{"peer", "guest"}}), "refused");
+  EXPECT_EQ(UserOf({{"guest", "peer"}}), "peer");
+  ServeTls({.ca_file = authority.ca_file(), .allowed_names = {"api.a.example"}});
+  EXPECT_EQ(UserOf({.extensions = {{NID_subject_alt_name, "DNS:*.a.example"}}}), "name");
+  EXPECT_EQ(UserOf({.extensions = {{NID_subject_alt_name, "DNS:a*.a.example"}}}), "refused");
+  EXPECT_EQ(UserOf({{"api.a.example"}}), "refused");
+}
+
+TEST(CertificateNamesTest, M01HostsMatchAsInGo) {
+  const x509::Names names{.common_name = "common",
+                          .dns = {"*.svc", "Db.Example", "10.0.0.2", "a\0.evil"s, "*", "x.*.y"},
+                          .addresses = {"10.0.0.1", "::1"}};
+  for (const char* host :
+       {"a.svc", "a_b.svc.", "*.svc", "db.EXAMPLE.", "10.0.0.1", "::ffff:10.0.0.1", "[0::1]"}) {
+    EXPECT_TRUE(names.Cover(host)) << host;
+  }
+  for (const char* host :
+       {"svc", ".svc", "a.b.svc", ".example", "10.0.0.2", "a", "common", "x.a.y", ""}) {
+    EXPECT_FALSE(names.Cover(host)) << host;
+  }
+}
+
+TEST_F(ClientCertTest, M02ASessionEndsWithItsCertificate) {
+  ServeTls({.ca_file = authority.ca_file()});
+  authority.Issue("short", {.end_s = 600});
+  ExpectEndsSessions("short", [&] { clock.Advance(seconds(601)); });
+  client_options = SSL_OP_NO_TICKET;  // asks for resumption by session id
+  ExpectEndsSessions("alice", [&] { clock.Advance(seconds(3000)); });
+}
+
+TEST_F(ClientCertTest, M02ASessionEndsWithAnyLinkOfItsChain) {
+  Authority middle(Folder("middle"), &authority,
+                   {.common_names = {"middle"}, .serial = 7, .end_s = 600});
+  middle.Issue("carol", {.serial = 8});
+  ServeTls({.ca_file = Bundle({authority.ca_file()}), .crl_file = authority.Revoke(99)});
+  for (const long serial : {7, 8}) {
+    ExpectEndsSessions("middle/carol", [&] { authority.Revoke(serial); });
+    authority.Revoke(99);
+  }
+  ExpectEndsSessions("middle/carol", [&] { clock.Advance(seconds(601)); });
+  ExpectEndsSessions("alice", [&] { Bundle({middle.ca_file()}); });
+}
+
+TEST_F(ClientCertTest, M03EachCertificateOfTheFileIsAnAnchor) {
+  Authority middle(Folder("middle"), &authority, {{"middle"}});
+  Authority sister(Folder("sister"), &authority, {{"sister"}});
+  Authority namesake(Folder("namesake"));
+  for (Authority* issuer : {&middle, &sister, &namesake}) {
+    issuer->Issue("carol", {});
+  }
+  ServeTls({.ca_file = Bundle({middle.ca_file()})});
+  EXPECT_TRUE(Served("middle/carol"));
+  EXPECT_FALSE(Served("sister/carol"));
+  EXPECT_FALSE(Served("alice"));
+  Bundle({dir + "/alice.cert"});
+  EXPECT_TRUE(Served("alice"));
+  EXPECT_FALSE(Served("bob"));
+  Bundle({namesake.ca_file(), authority.ca_file()});
+  EXPECT_TRUE(Served("namesake/carol"));
+  EXPECT_TRUE(Served("middle/carol"));
+}
+
+TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_EQ(UserOf({.extensions = {{NID_ext_key_usage, "anyExtendedKeyUsage"}}}), "name");
+  EXPECT_EQ(UserOf({.extensions = {{NID_key_usage, "keyEncipherment"}}}), "name");
+  EXPECT_EQ(UserOf({.extensions = {{NID_netscape_cert_type, "server"}}}), "name");
+  EXPECT_EQ(UserOf({.serial = -5}), "refused");
+  const auto served_under = [&](int nid, const char* value, const char* sans) {
+    Authority middle(Folder("m"), &authority, {.extensions = {{nid, value}}});
+    middle.Issue("it", "first.last", sans, 2);
+    return Served("m/it");
+  };
+  EXPECT_FALSE(served_under(NID_ext_key_usage, "serverAuth", ""));
+  EXPECT_FALSE(served_under(NID_key_usage, "digitalSignature", ""));
+  EXPECT_FALSE(served_under(NID_name_constraints, "permitted;DNS:a.example", "DNS:b.example"));
+  EXPECT_TRUE(served_under(NID_name_constraints, "permitted;DNS:a.example", ""));
+}
+
+TEST_F(TlsTest, M04TheListSelectsSuitesButDoesNotRankThem) {
+  ServeTls({.cipher_suites = {"TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+                              "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"}});
+  EXPECT_EQ(Ask("", TLS1_2_VERSION).cipher, "ECDHE-ECDSA-AES256-GCM-SHA384");
+  EXPECT_TRUE(log.HasLine("ignoring.*RC4"));
+  ServeTls({.cipher_suites = {"TLS_AES_128_GCM_SHA256"}});
+  EXPECT_FALSE(Ask("", TLS1_2_VERSION).shaken);
+  EXPECT_TRUE(Ask("").shaken);
+  EXPECT_THAT(CheckCipherSuites({"TLS_RSA_WITH_3DES_EDE_CBC_SHA"}).ToString(), HasSubstr("3DES"));
+}
+
+TEST_F(ClientCertTest, M05ARefusalIsLoggedWithAddressReasonAndSubject) {
+  ServeTls({.ca_file = authority.ca_file()});
+  authority.Issue("old", {.common_names = {"old"}, .end_s = -1});
+  authority.Issue("early", {.common_names = {"early"}, .begin_s = 600});
+  authority.Issue("web",
+                  {.common_names = {"web"}, .extensions = {{NID_ext_key_usage, "serverAuth"}}});
+  Authority(Folder("far"), nullptr, {{"far"}}).Issue("eve", {{"eve"}});
+  for (const auto& row : {std::pair{"old", "expired.* is after .*CN=old"},
+                          {"early", "not yet valid.* is before .*CN=early"},
+                          {"web", "incompatible key usage.*CN=web"},
+                          {"far/eve", "unknown authority.*CN=eve; issuer CN=far"},
+                          {"", "didn't provide a certificate"}}) {
+    EXPECT_FALSE(Served(row.first));
+    EXPECT_TRUE(Eventually([&] { return log.HasLine("127.0.0.1:.*"s + row.second); }))
+        << row.second;
+  }
+}
+
+TEST_F(ClientCertTest, M05AnUnusableFileIsNamedWithItsReason) {
+  std::ofstream(dir + "/empty").close();
+  const auto pair =
+      x509::ParseKeyPair(*x509::ReadFile(dir + "/cert"), *x509::ReadFile(dir + "/key"));
+  BIO* const locked = BIO_new_file((dir + "/locked").c_str(), "w");
+  char phrase[] = "secret";
+  PEM_write_bio_PrivateKey(locked, pair->key.get(), EVP_aes_128_cbc(), nullptr, 0, nullptr, phrase);
+  BIO_free(locked);
+  const auto error = [&](const char* cert, const char* key) {
+    return NewTlsContext({.cert_file = dir + cert, .key_file = dir + key}).status().ToString();
+  };
+  EXPECT_THAT(error("/cert", "/empty"), HasSubstr("key input (" + dir + "/empty is empty)"));
+  EXPECT_THAT(error("/empty", "/key"), HasSubstr("any PEM data in certificate input"));
+  EXPECT_THAT(error("/cert", "/locked"), HasSubstr("encrypted"));
+  EXPECT_THAT(error("/cert", "/bob.key"), HasSubstr("private key does not match public key"));
+  EXPECT_THAT(error("/cert", "/cert"), HasSubstr("a certificate rather than a key"));
+  EXPECT_THAT(error("/key", "/cert"), HasSubstr("switched"));
+  EXPECT_THAT(error("/cert", "/"), HasSubstr("is a directory"));
 }
 
 TEST_F(TlsTest, ABrokenPairFailsHandshakesUntilItIsMended) {

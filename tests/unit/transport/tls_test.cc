@@ -122,6 +122,47 @@ TEST_F(PeerTlsTest, TheAddressIsNotAskedForWhenTheOperatorSaysSo) {
   Run(false);
 }
 
+TEST_F(PeerTlsTest, M01ANameWithAZeroByteLeadsToNoAddress) {
+  // The only alternative name is DNS:"localhost\0.x".
+  authority_->Issue("b-dials", "member", "DER:300e820c6c6f63616c686f7374002e78", 12);
+  a_options_ = Options("a", "a");
+  b_options_ = Options("b", "b-dials");
+  Run(true);
+}
+
+TEST_F(PeerTlsTest, M03AnIntermediateIsAnAnchorInBothDirections) {
+  testing::Authority middle(dir_, authority_.get(), {{"middle"}});  // replaces the trusted file
+  middle.Issue("a", "member", "IP:127.0.0.1", 20);
+  a_options_ = b_options_ = Options("a", "a");
+  Run(false);
+  EXPECT_FALSE(CallUrl(a_->url(), {}, Options("b", "b").client_tls, seconds(20)).ok());
+}
+
+TEST_F(PeerTlsTest, M05TheDiallerSaysWhyItRefusesAServer) {
+  a_options_ = b_options_ = Options("a", "a");
+  Run(false);
+  const auto error = [&] {
+    return CallUrl(b_->url(), {}, a_options_.client_tls, seconds(20)).status().ToString();
+  };
+  a_options_.client_tls.server_name = "elsewhere";
+  EXPECT_NE(error().find("valid for 127.0.0.1, not elsewhere (subject CN=member"),
+            std::string::npos);
+  a_options_.client_tls.crl_file = authority_->Revoke(10);
+  EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
+}
+
+TEST_F(PeerTlsTest, M52MembersTalkOverUnixSocketsWithTls) {
+  authority_->Issue("a", "member", "DNS:localhost,DNS:m2", 20);
+  a_options_ = b_options_ = Options("a", "a");
+  a_options_.listen_urls = {"unixs://" + dir_ + "/socket"};
+  b_options_.listen_urls = {"unixs:" + dir_ + "/m2:2380"};
+  Node a(1, a_options_), b(2, b_options_);
+  a.peer_urls = a_options_.listen_urls;
+  b.peer_urls = b_options_.listen_urls;
+  StartAll({&a, &b});
+  EXPECT_TRUE(AllConnected({&a, &b}));
+}
+
 TEST_F(PeerTlsTest, WhoNamesNoFilesTrustsTheSystemsAuthorities) {
   b_options_ = Options("b", "b-dials");
   b_options_.server_tls->client_auth = false;
