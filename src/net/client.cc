@@ -161,6 +161,9 @@ void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   // A kept connection may end under the request. What changes nothing is asked again.
   const bool again = reused_ && !heard_ && kind == Ended::Kind::kLost && user != nullptr &&
                      user->request_.method == "GET";
+  if (user != nullptr && !reused_ && (!heard_ || kind == Ended::Kind::kBadResponse)) {
+    client_.backoff_.Failed(target_, reason, client_.loop_.clock().Now());
+  }
   Close();
   if (again) {
     user->request_.reuse = false;
@@ -329,6 +332,9 @@ void Exchange::Connection::Take(std::string_view input) {
       case ResponseParser::Event::kNeedMore:
         return;
       case ResponseParser::Event::kHead:
+        if (!reused_) {
+          client_.backoff_.Reset(target_);
+        }
         user_->sink_.OnHead(parser_.status(), parser_.headers());
         break;
       case ResponseParser::Event::kBody:
@@ -407,6 +413,9 @@ void Exchange::Begin() {
       return Begin();
     }
   }
+  if (auto failure = client_.backoff_.Paused(url_.target(), client_.loop_.clock().Now())) {
+    return End(Ended::Kind::kNotReached, *std::move(failure));
+  }
   if (url_.unix_socket) {
     sockaddr_un address{};
     address.sun_family = AF_UNIX;
@@ -471,6 +480,9 @@ void Exchange::DialNext() {
 }
 
 void Exchange::DialFailed(int error, std::string reason) {
+  if (error == EPROTO) {
+    client_.backoff_.Failed(url_.target(), reason, client_.loop_.clock().Now());
+  }
   all_refused_ = all_refused_ && (error == ECONNREFUSED || error == ENOENT);
   last_failure_ = std::move(reason);
   DialNext();

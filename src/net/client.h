@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "common/buffer.h"
+#include "net/backoff.h"
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/loop_timer.h"
@@ -121,12 +122,15 @@ class Client {
   ~Client();
   // The sink outlives the exchange, and hears nothing before this returns.
   std::unique_ptr<Exchange> Start(Url url, ClientRequest request, ResponseSink& sink);
+  // Exchanges with a target in back-off end as kNotReached without a dial. This ends the back-off.
+  void ResetBackoff(const Url& url) { backoff_.Reset(url.target()); }
 
  private:
   friend class Exchange;
   Loop& loop_;
   const ClientOptions options_;
   Resolver resolver_;
+  DialBackoff backoff_;
   std::map<std::string, std::vector<Exchange::Connection*>> idle_;  // by Url::target()
   std::vector<Exchange::Connection*> all_;
 };

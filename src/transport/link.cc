@@ -130,6 +130,13 @@ void Link::Beat() {
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
+  // The member has reached us, so the cause of our failed dials has probably been repaired.
+  for (const net::Url& url : picker_.InOrder()) {
+    context_.streams.ResetBackoff(url);
+    context_.posts.ResetBackoff(url);
+  }
+  message_reader_->ResetBackoff();
+  app_reader_->ResetBackoff();
   return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(stream);
 }
 

@@ -39,7 +39,11 @@ class Pipeline::Post : public net::ResponseSink {
       }
       failure = fmt::format("{} ({})", text_.substr(0, text_.find('\n')), status_);
     }
+    if (status_ == 412) {
+      pipeline_.mismatches_.Failed(pipeline_.context_.loop.now());
+    }
     if (failure.empty()) {
+      pipeline_.mismatches_.Reset();
       pipeline_.events_.OnSent(bytes_);
     } else {
       pipeline_.urls_.Failed(url_);
@@ -65,7 +69,8 @@ Pipeline::Pipeline(const LinkContext& context,
 Pipeline::~Pipeline() = default;
 
 bool Pipeline::Offer(raft::Message& message) {
-  if (queue_.size() >= kPipelineQueueMax || urls_.size() == 0) {
+  if (queue_.size() >= kPipelineQueueMax || urls_.size() == 0 ||
+      mismatches_.Paused(context_.loop.now())) {
     return false;
   }
   queue_.push_back(std::move(message));

@@ -24,7 +24,7 @@ class Pipeline {
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
-  // False: too much waits, and the message is unchanged.
+  // False if the queue is full or the member is in back-off. The message is then unchanged.
   bool Offer(raft::Message& message);
 
  private:
@@ -38,7 +38,8 @@ class Pipeline {
   StreamEvents& events_;
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
-  std::string logged_;  // the last refusal in the log: each is told once
+  net::Backoff mismatches_;  // answers that name another cluster or version
+  std::string logged_;       // the last refusal in the log: each is told once
 };
 
 // True if an answer says that this member was removed from the cluster. etcd's members answer 403

@@ -60,6 +60,13 @@ void StreamReader::Dial() {
   Watch();
 }
 
+void StreamReader::ResetBackoff() {
+  refusals_.Reset();
+  if (redial_.armed()) {
+    Dial();
+  }
+}
+
 void StreamReader::Watch() {
   watch_.Set(silence_max_ / 8, [this] {
     if (context_.loop.now() - heard_ <= silence_max_) {
@@ -91,6 +98,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   decoder_ = NewStreamDecoder(type_, context_.identity.self, remote_);
   up_since_ = heard_;
   logged_.clear();
+  refusals_.Reset();
   Watch();
   events_.OnStreamUp(NameOf(type_));
 }
@@ -149,8 +157,9 @@ void StreamReader::Refused(const std::string& text) {
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
         .Error(reason);
   }
-  // 404: the member does not know us yet. That passes soon.
-  DialAfter(status_ == 404 ? kRedialMax : kAfterRefusal);
+  // 404 means that the member does not know us yet, which usually passes soon.
+  refusals_.Failed(context_.loop.clock().Now());
+  DialAfter(std::max(refusals_.pause(), status_ == 404 ? kRedialMax : kAfterRefusal));
 }
 
 void StreamReader::Lost(const std::string& reason) {

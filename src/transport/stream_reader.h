@@ -38,6 +38,8 @@ class StreamReader : public net::ResponseSink {
   ~StreamReader() override = default;
   // Dials now; a stream that is up stays. For when there are other URLs.
   void Dial();
+  // Ends the pause between two dials, if there is one.
+  void ResetBackoff();
 
   void OnHead(int status, const net::Headers& headers) override;
   void OnBody(std::string_view bytes) override;
@@ -67,6 +69,7 @@ class StreamReader : public net::ResponseSink {
   MonoTime up_since_{};
   std::chrono::nanoseconds next_step_{};  // until the next dial, if this one fails
   std::string logged_;                    // the last refusal in the log: each is told once
+  net::Backoff refusals_;
   net::LoopTimer redial_;
   net::LoopTimer watch_;
 };

@@ -1,8 +1,10 @@
 // Goal: members hear only whom their certificates, allow-lists and revocation lists admit, with the
 // files as they are now.
 // Method: two members over mutual TLS; the test's own authority signs, revokes and signs again.
+#include "net/backoff.h"
 #include "tests/support/authority.h"
 #include "tests/unit/transport/node.h"
+#include "tests/unit/transport/relay.h"
 
 namespace mainstay::transport {
 namespace {
@@ -149,6 +151,43 @@ TEST_F(PeerTlsTest, M05TheDiallerSaysWhyItRefusesAServer) {
             std::string::npos);
   a_options_.client_tls.crl_file = authority_->Revoke(10);
   EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
+}
+
+// Either end may be the one that refuses.
+TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
+  for (const bool server_refuses : {true, false}) {
+    a_options_ = b_options_ = Options("a", "a");
+    (server_refuses ? b_options_.server_tls->allowed_common_names
+                    : a_options_.client_tls.allowed_common_names) = {"another"};
+    Relay relay;
+    Node a(1, a_options_), b(2, b_options_);
+    relay.Start(b.port());
+    b.peer_urls = {fmt::format("https://127.0.0.1:{}", relay.port())};
+    const MonoTime began = SystemClock().Now();
+    StartAll({&b});
+    a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+    for (size_t calls = 1; calls <= 300; ++calls) {
+      a.network->Ask(b.id, {}, seconds(20), [&](const StatusOr<CallAnswer>& answer) {
+        EXPECT_FALSE(answer.ok());
+        a.host->OnUnreachable(MemberId(99));
+      });
+      ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
+    }
+    // After each pause the two streams, the prober and one call may dial.
+    const int dials = relay.accepted();
+    EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
+  }
+}
+
+TEST(BackoffTest, M06PausesDoubleUpToTheirLimit) {
+  net::Backoff backoff;
+  int attempts = 0;
+  for (MonoTime now{}; now < MonoTime{} + seconds(60); now += std::chrono::milliseconds(1)) {
+    attempts += backoff.Paused(now) ? 0 : 1;
+    backoff.Failed(now);
+  }
+  EXPECT_EQ(attempts, 10 + 14);
+  EXPECT_EQ(backoff.pause(), net::Backoff::kPauseMax);
 }
 
 TEST_F(PeerTlsTest, M52MembersTalkOverUnixSocketsWithTls) {
