@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "apply/applier.h"
-#include "auth/base64.h"
 #include "common/coding.h"
+#include "common/go_text.h"
 #include "request/proposal.h"
 
 namespace mainstay::server {
@@ -41,7 +41,7 @@ bool ReadPermission(const Fields& fields, std::optional<auth::Permission>* out) 
 }
 
 std::optional<std::string> Hash(std::string_view text) {
-  return auth::FromBase64(text, auth::Alphabet::kStandardPadded);
+  return FromBase64(text);
 }
 
 }  // namespace

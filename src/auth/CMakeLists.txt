@@ -3,6 +3,6 @@ find_package(Protobuf REQUIRED)
 
 # libxcrypt's crypt_r() knows bcrypt.
 mainstay_library(auth
-  SRCS base64.cc intervals.cc jwt.cc password.cc records.cc store.cc tokens.cc view.cc
+  SRCS intervals.cc jwt.cc password.cc records.cc store.cc tokens.cc view.cc
   DEPS common backend
   LIBS OpenSSL::Crypto crypt protobuf::libprotobuf fmt::fmt)

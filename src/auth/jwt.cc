@@ -19,8 +19,8 @@
 #include "google/protobuf/struct.pb.h"
 #include "google/protobuf/util/json_util.h"
 
-#include "auth/base64.h"
 #include "common/coding.h"
+#include "common/go_text.h"
 #include "common/log.h"
 
 namespace mainstay::auth {
@@ -168,7 +168,7 @@ JsonValue DecodeValue(std::string_view bytes) {
 // By way of google.protobuf.Struct's bytes: under TSan its maps are laid out in another way here
 // than in Debian's library.
 std::optional<JsonObject> ParseObject(std::string_view text) {
-  const std::optional<std::string> json = FromBase64(text, Alphabet::kUrlBare);
+  const std::optional<std::string> json = FromBase64(text, Base64Form::kUrlBare);
   google::protobuf::Struct parsed;
   if (!json.has_value() || !google::protobuf::util::JsonStringToMessage(*json, &parsed).ok()) {
     return std::nullopt;
@@ -255,7 +255,7 @@ class KeyedJwt : public Jwt {
   }
 
  private:
-  static constexpr Alphabet kText = Alphabet::kUrlBare;
+  static constexpr Base64Form kText = Base64Form::kUrlBare;
 
   size_t number_size() const { return static_cast<size_t>(method_.curve_bits + 7) / 8; }
   const EVP_MD* digest() const { return method_.digest == nullptr ? nullptr : method_.digest(); }

@@ -12,8 +12,8 @@
 
 #include "cli/commands.h"
 #include "cli/fetch.h"
-#include "cli/go_text.h"
 #include "cli/session.h"
+#include "common/go_text.h"
 #include "common/mutex.h"
 #include "common/status.h"
 

@@ -5,8 +5,9 @@
 #include <thread>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/session.h"
+#include "common/go_text.h"
+#include "common/log.h"
 #include "common/status.h"
 
 namespace mainstay::cli {

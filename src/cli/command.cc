@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {

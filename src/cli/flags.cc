@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {
@@ -48,9 +48,9 @@ std::string CheckValue(FlagType type, std::string_view value) {
     case FlagType::kBool:
       return GoParseBool(value).error;
     case FlagType::kInt:
-      return GoParseInt(value, 10).error;
+      return GoParseInt(value, 0).error;
     case FlagType::kUint:
-      return GoParseUint(value, 10).error;
+      return GoParseUint(value, 0).error;
     case FlagType::kDuration:
       return GoParseDuration(value).error;
     case FlagType::kString:
@@ -206,10 +206,10 @@ const std::string& FlagSet::String(std::string_view name) const {
   return values_.at(std::string(name)).text;
 }
 int64_t FlagSet::Int(std::string_view name) const {
-  return GoParseInt(String(name), 10).value;
+  return GoParseInt(String(name), 0).value;
 }
 uint64_t FlagSet::Uint(std::string_view name) const {
-  return GoParseUint(String(name), 10).value;
+  return GoParseUint(String(name), 0).value;
 }
 std::chrono::nanoseconds FlagSet::Duration(std::string_view name) const {
   return GoParseDuration(String(name)).value;

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {
@@ -99,7 +99,7 @@ class Writer {
     }
     if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
       const std::string text = reflection.GetRepeatedString(message, &field, i);
-      return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + Base64(text) + "\""
+      return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + ToBase64(text) + "\""
                                                          : JsonString(text);
     }
     return fmt::format("{}", reflection.GetRepeatedUInt64(message, &field, i));
@@ -109,7 +109,7 @@ class Writer {
     if (text.empty()) {
       return "";
     }
-    return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + Base64(text) + "\""
+    return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + ToBase64(text) + "\""
                                                        : JsonString(text);
   }
 

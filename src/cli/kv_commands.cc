@@ -3,10 +3,10 @@
 #include <iostream>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/kv_requests.h"
 #include "cli/session.h"
 #include "cli/txn_language.h"
+#include "common/go_text.h"
 #include "common/status.h"
 
 namespace mainstay::cli {

@@ -7,7 +7,7 @@
 #include <iterator>
 #include <thread>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 #include "mainstay/client.h"
 
 namespace mainstay::cli {

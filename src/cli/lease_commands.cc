@@ -1,8 +1,8 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/session.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {

@@ -1,9 +1,9 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/kv_requests.h"
 #include "cli/session.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {

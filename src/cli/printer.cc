@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 #include <google/protobuf/message.h>
 
-#include "cli/go_text.h"
 #include "cli/json.h"
+#include "common/go_text.h"
 #include "mainstay/client.h"
 
 namespace mainstay::cli {

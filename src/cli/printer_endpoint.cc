@@ -1,9 +1,9 @@
 // The answers that come one from each endpoint.
 #include <fmt/format.h>
 
-#include "cli/go_text.h"
 #include "cli/json.h"
 #include "cli/printer.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {

@@ -2,9 +2,9 @@
 // shows in their JSON (flat) and protobuf (the header only) forms.
 #include <fmt/format.h>
 
-#include "cli/go_text.h"
 #include "cli/json.h"
 #include "cli/printer.h"
+#include "common/go_text.h"
 
 namespace mainstay::cli {
 namespace {
@@ -68,7 +68,7 @@ Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bo
   if (format_ == Format::kJson) {
     std::string list;
     for (const std::string& key : response.keys()) {
-      list += (list.empty() ? "\"" : ",\"") + Base64(key) + "\"";
+      list += (list.empty() ? "\"" : ",\"") + ToBase64(key) + "\"";
     }
     return FlatJson(response.header(),
                     fmt::format("\"id\":{},\"ttl\":{},\"granted-ttl\":{},\"keys\":{}",

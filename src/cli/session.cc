@@ -11,7 +11,7 @@
 #include <iostream>
 #include <set>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 #include "common/mutex.h"
 #include "common/status.h"
 

@@ -4,7 +4,7 @@
 
 #include <optional>
 
-#include "cli/go_text.h"
+#include "common/go_text.h"
 #include "common/status.h"
 
 namespace mainstay::cli {

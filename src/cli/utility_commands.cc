@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/printer.h"
 #include "cli/table.h"
+#include "common/go_text.h"
 #include "common/status.h"
 #include "env/file_system.h"
 #include "snapshot/image_status.h"

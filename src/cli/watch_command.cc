@@ -7,9 +7,9 @@
 #include <thread>
 
 #include "cli/commands.h"
-#include "cli/go_text.h"
 #include "cli/session.h"
 #include "cli/txn_language.h"
+#include "common/go_text.h"
 #include "common/mutex.h"
 #include "common/status.h"
 

@@ -1,221 +1,191 @@
-// The YAML configuration file (operations.md 1.2): keys are flag names but for the nested maps;
-// unknown keys are ignored; durations are whole nanoseconds.
+// The YAML configuration file. Keys are flag names, except in the nested maps; durations are whole
+// nanoseconds. Scalars follow YAML 1.1, as in etcd: `yes` is true and `8e9` is a number.
 #include <yaml-cpp/yaml.h>
 
 #include <array>
 #include <cctype>
 #include <cerrno>
+#include <cmath>
 #include <cstdio>
-#include <functional>
+#include <map>
 #include <memory>
+#include <set>
 #include <system_error>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
+#include "fmt/ranges.h"
 
+#include "common/go_text.h"
 #include "main/config.h"
 #include "main/flag_table.h"
 
 namespace mainstay::main {
 namespace {
 
-std::string Lower(std::string text) {
-  for (char& c : text) {
-    c = static_cast<char>(c >= 'A' && c <= 'Z' ? c + 32 : c);
-  }
-  return text;
-}
+// Aliases can make a small file endless.
+constexpr size_t kYamlMapsMax = 1000;
 
-// The child under `key`, whatever its case; an undefined node if absent.
-YAML::Node Child(const YAML::Node& map, std::string_view key) {
-  for (const auto& pair : map) {
-    if (pair.first.IsScalar() && Lower(pair.first.Scalar()) == key) {
-      return pair.second;
+// The flag behind each key of the file. Nested keys are joined with '/'.
+std::map<std::string, std::string> FlagsByKey() {
+  std::map<std::string, std::string> out = {
+      {"socket-options/reuse-port", "socket-reuse-port"},
+      {"socket-options/reuse-address", "socket-reuse-address"},
+      {"peer-transport-security/skip-client-san-verification", "peer-skip-client-san-verification"},
+      {"discovery-config/token", "discovery-token"},
+      {"discovery-config/client/auth/username", "discovery-user"},
+      {"discovery-config/client/auth/password", "discovery-password"}};
+  for (const std::string name : {"cert-file", "key-file", "client-cert-file", "client-key-file",
+                                 "trusted-ca-file", "client-cert-auth", "auto-tls"}) {
+    out["client-transport-security/" + name] = name;
+    out["peer-transport-security/" + name] = "peer-" + name;
+  }
+  for (const std::string name :
+       {"endpoints", "dial-timeout", "request-timeout", "keepalive-time", "keepalive-timeout"}) {
+    out["discovery-config/client/" + name] = "discovery-" + name;
+  }
+  for (const std::string name :
+       {"cert", "key", "cacert", "insecure-transport", "insecure-skip-tls-verify"}) {
+    out["discovery-config/client/secure/" + name] = "discovery-" + name;
+  }
+  std::set<std::string> not_at_top = {"config-file",
+                                      "raft-read-timeout",
+                                      "raft-write-timeout",
+                                      "discovery-fallback",
+                                      "client-crl-file",
+                                      "peer-crl-file",
+                                      "peer-cert-allowed-cn",
+                                      "peer-cert-allowed-hostname",
+                                      "client-cert-allowed-hostname"};
+  for (const auto& [key, flag] : out) {
+    not_at_top.insert(flag);
+  }
+  for (const FlagRow& row : FlagTable()) {
+    if (const std::string name(row.name); !not_at_top.contains(name)) {
+      out[name] = name;
     }
   }
-  return YAML::Node(YAML::NodeType::Undefined);
+  return out;
 }
 
-bool IsDurationFlag(std::string_view name) {
-  for (const std::string_view duration :
-       {"backend-batch-interval", "grpc-keepalive-min-time", "grpc-keepalive-interval",
-        "grpc-keepalive-timeout", "warning-apply-duration", "warning-unary-request-duration",
-        "corrupt-check-time", "compact-hash-check-time", "compaction-sleep-interval",
-        "watch-progress-notify-interval", "downgrade-check-time"}) {
-    if (name == duration) {
-      return true;
+// The items of a sequence, or of a scalar with commas. Throws for anything deeper.
+std::vector<std::string> YamlItems(const YAML::Node& node) {
+  if (!node.IsScalar()) {
+    return node.as<std::vector<std::string>>();
+  }
+  return node.Scalar().empty() ? std::vector<std::string>() : SplitComma(node.Scalar());
+}
+
+// The value as the command line would spell it.
+std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
+  if (!node.IsScalar()) {
+    return fmt::format("{}", fmt::join(YamlItems(node), ","));
+  }
+  if (bool on = false; type == FlagValue::Type::kSwitch && YAML::convert<bool>::decode(node, on)) {
+    return on ? "true" : "false";
+  }
+  if (double number = 0; type != FlagValue::Type::kText && !GoParseUint(node.Scalar(), 0).ok() &&
+                         YAML::convert<double>::decode(node, number) &&
+                         number == std::floor(number)) {
+    return fmt::format("{:.0f}", number);
+  }
+  return node.Scalar();
+}
+
+// Methods return nothing, or what is wrong. They let yaml-cpp's exceptions pass.
+class YamlLoader {
+ public:
+  YamlLoader(Config* config, std::vector<ParseOutcome::Note>* notes)
+      : config_(*config), notes_(*notes) {}
+
+  // Keys are matched in any case. Of two equal keys the later one wins.
+  std::string LoadMap(const YAML::Node& map, const std::string& prefix) {
+    if (!map.IsMap() || ++maps_ > kYamlMapsMax) {
+      return prefix.empty() ? "error unmarshaling JSON: the configuration file is no map"
+                            : "invalid " + prefix.substr(0, prefix.size() - 1);
     }
-  }
-  return false;
-}
-bool IsUrlFlag(std::string_view name) {
-  return name.ends_with("-urls");
-}
-
-// Flags that the file spells another way or cannot hold.
-bool IsFlagOnly(std::string_view name) {
-  static const FlagRow* first = FlagTable().data();
-  const FlagRow* row = FindFlag(name);
-  if (row == nullptr || first == nullptr) {
-    return true;
-  }
-  const bool top_level_security = name == "self-signed-cert-validity" || name == "cipher-suites" ||
-                                  name.starts_with("tls-") || name == "cors" ||
-                                  name == "host-whitelist";
-  return (row->section == "Security" && !top_level_security) || name.starts_with("socket-reuse") ||
-         name.starts_with("raft-") || name == "config-file" ||
-         (name.starts_with("discovery-") && !name.starts_with("discovery-srv"));
-}
-
-std::string AsText(const YAML::Node& node) {
-  if (node.IsSequence()) {
-    std::string out;
-    for (const auto& item : node) {
-      out += (out.empty() ? "" : ",") + item.Scalar();
+    for (const auto& pair : map) {
+      const std::string name = absl::AsciiStrToLower(pair.first.Scalar());
+      if (std::string error =
+              name == "<<" ? Merge(pair.second, prefix) : Load(prefix + name, pair.second);
+          !error.empty()) {
+        return error;
+      }
     }
-    return out;
-  }
-  return node.IsScalar() ? node.Scalar() : "";
-}
-
-std::string LoadTls(const YAML::Node& root, std::string_view key, TlsConfig* tls) {
-  const YAML::Node map = Child(root, key);
-  if (!map.IsDefined() || map.IsNull()) {
     return {};
   }
-  if (!map.IsMap()) {
-    return fmt::format("invalid {}", key);
-  }
-  *tls = {};
-  const auto text = [&](std::string_view name, std::string* to) {
-    if (const YAML::Node node = Child(map, name); node.IsScalar()) {
-      *to = node.Scalar();
-    }
-  };
-  std::string error;
-  const auto flag = [&](std::string_view name, bool* to) {
-    if (const YAML::Node node = Child(map, name); node.IsScalar() && !node.Scalar().empty()) {
-      const auto parsed = ParseGoBool(node.Scalar());
-      if (!parsed) {
-        error = fmt::format("error unmarshaling JSON: {}.{} is no boolean", key, name);
-        return;
-      }
-      *to = *parsed;
-    }
-  };
-  const auto list = [&](std::string_view name, std::vector<std::string>* to) {
-    if (const YAML::Node node = Child(map, name); node.IsDefined() && !node.IsNull()) {
-      *to = SplitComma(AsText(node));
-    }
-  };
-  text("cert-file", &tls->cert_file);
-  text("key-file", &tls->key_file);
-  text("client-cert-file", &tls->client_cert_file);
-  text("client-key-file", &tls->client_key_file);
-  text("trusted-ca-file", &tls->trusted_ca_file);
-  flag("client-cert-auth", &tls->client_cert_auth);
-  flag("auto-tls", &tls->auto_tls);
-  flag("skip-client-san-verification", &tls->skip_client_san_verification);
-  list("allowed-cn", &tls->allowed_cn);
-  list("allowed-hostname", &tls->allowed_hostname);
-  return error;
-}
 
-std::string LoadTopLevel(const YAML::Node& root, Config* config) {
-  for (const FlagRow& row : FlagTable()) {
-    if (IsFlagOnly(row.name)) {
-      continue;
+ private:
+  // "<<: *map" or "<<: [*first, *second]", where the first one wins.
+  std::string Merge(const YAML::Node& node, const std::string& prefix) {
+    if (!node.IsSequence()) {
+      return LoadMap(node, prefix);
     }
-    const YAML::Node node = Child(root, row.name);
-    if (!node.IsDefined() || node.IsNull()) {
-      continue;
+    std::string error;
+    for (size_t i = node.size(); i > 0 && error.empty(); --i) {
+      error = LoadMap(node[i - 1], prefix);
     }
-    std::string text = AsText(node);
-    if (IsDurationFlag(row.name)) {
-      if (!ParseGoInt(text)) {
+    return error;
+  }
+
+  std::string Load(const std::string& key, const YAML::Node& node) {
+    if (node.IsNull()) {
+      return {};
+    }
+    if (const auto flag = flags_.find(key); flag != flags_.end()) {
+      return SetFlag(*FindFlag(flag->second), node);
+    }
+    if (const auto below = flags_.lower_bound(key + "/");
+        below != flags_.end() && below->first.starts_with(key + "/")) {
+      return LoadMap(node, key + "/");
+    }
+    // These lists do not go through a flag, because a name may contain a comma.
+    TlsConfig& tls = key.starts_with("peer") ? config_.peer_tls : config_.client_tls;
+    if (key.ends_with("-transport-security/allowed-cn")) {
+      tls.allowed_cn = YamlItems(node);
+    } else if (key.ends_with("-transport-security/allowed-hostname")) {
+      tls.allowed_hostname = YamlItems(node);
+    } else {
+      notes_.push_back({true, "ignoring an unknown key of the configuration file", {{"key", key}}});
+    }
+    return {};
+  }
+
+  std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
+    std::string text = YamlAsFlagText(node, row.value.type);
+    if (row.value.type == FlagValue::Type::kDuration) {
+      const Parsed<int64_t> count = GoParseInt(text, 0);
+      if (!count.ok()) {
         return fmt::format("error unmarshaling JSON: cannot unmarshal \"{}\" into {} (nanoseconds)",
                            text, row.name);
       }
-      text += "ns";
+      text = fmt::format("{}ns", count.value);
     }
-    const bool empty_means_default = text.empty() && row.name != "initial-cluster";
-    if (empty_means_default) {
-      continue;
+    if (text.empty() && row.name != "initial-cluster") {
+      return {};
     }
     if (row.name == "initial-cluster-state" && text != "new" && text != "existing") {
       return fmt::format("unexpected clusterState \"{}\"", text);
     }
-    if (const std::string reason = row.set(*config, text); !reason.empty()) {
-      return IsUrlFlag(row.name)
+    if (const std::string reason = row.value.set(config_, text); !reason.empty()) {
+      return row.name.ends_with("-urls")
                  ? fmt::format("unexpected error setting up {}: {}", row.name, reason)
                  : fmt::format("error unmarshaling JSON: {}: {}", row.name, reason);
     }
-    // With a file, listen-client-urls alone does not ask for advertise-client-urls.
+    // In a file, listen-client-urls does not require advertise-client-urls.
     if (row.name != "listen-client-urls") {
-      config->set[std::string(row.name)] = true;
+      config_.set[std::string(row.name)] = true;
     }
-  }
-  return {};
-}
-
-// The discovery flags in nested maps.
-std::string LoadDiscovery(const YAML::Node& root, Config* config) {
-  const auto inside = [](const YAML::Node& map, std::string_view key) {
-    return map.IsMap() ? Child(map, key) : YAML::Node(YAML::NodeType::Undefined);
-  };
-  const YAML::Node map = inside(root, "discovery-config");
-  const YAML::Node client = inside(map, "client");
-  const YAML::Node secure = inside(client, "secure");
-  const YAML::Node auth = inside(client, "auth");
-  struct Key {
-    YAML::Node node;
-    std::string flag;
-    bool is_duration = false;
-  };
-  for (const Key& key : std::initializer_list<Key>{
-           {inside(map, "token"), "discovery-token"},
-           {inside(client, "endpoints"), "discovery-endpoints"},
-           {inside(client, "dial-timeout"), "discovery-dial-timeout", true},
-           {inside(client, "request-timeout"), "discovery-request-timeout", true},
-           {inside(secure, "cert"), "discovery-cert"},
-           {inside(secure, "key"), "discovery-key"},
-           {inside(secure, "cacert"), "discovery-cacert"},
-           {inside(secure, "insecure-transport"), "discovery-insecure-transport"},
-           {inside(secure, "insecure-skip-tls-verify"), "discovery-insecure-skip-tls-verify"},
-           {inside(auth, "username"), "discovery-user"},
-           {inside(auth, "password"), "discovery-password"}}) {
-    const std::string text = key.node.IsDefined() ? AsText(key.node) : "";
-    if (text.empty()) {
-      continue;
-    }
-    if (const std::string reason =
-            FindFlag(key.flag)->set(*config, text + (key.is_duration ? "ns" : ""));
-        !reason.empty()) {
-      return fmt::format("error unmarshaling JSON: discovery-config: {}: {}", key.flag, reason);
-    }
-    config->set[key.flag] = true;
-  }
-  return {};
-}
-
-std::string LoadSockets(const YAML::Node& root, Config* config) {
-  const YAML::Node map = Child(root, "socket-options");
-  if (!map.IsMap()) {
     return {};
   }
-  for (const auto& [name, field] : {std::pair{"reuse-port", &config->socket_reuse_port},
-                                    std::pair{"reuse-address", &config->socket_reuse_address}}) {
-    if (const YAML::Node node = Child(map, name); node.IsScalar()) {
-      const auto parsed = ParseGoBool(node.Scalar());
-      if (!parsed) {
-        return fmt::format("error unmarshaling JSON: socket-options.{} is no boolean", name);
-      }
-      *field = *parsed;
-    }
-  }
-  return {};
-}
 
-// As Go tells it: "open /etc/x: no such file or directory".
+  const std::map<std::string, std::string> flags_ = FlagsByKey();
+  Config& config_;
+  std::vector<ParseOutcome::Note>& notes_;
+  size_t maps_ = 0;
+};
+
+// In Go's words: "open /etc/x: no such file or directory".
 std::string ErrorOf(std::string_view what, const std::string& path) {
   std::string reason = std::generic_category().message(errno);
   reason[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(reason[0])));
@@ -237,38 +207,24 @@ std::string ReadWhole(const std::string& path, std::string* out) {
 
 }  // namespace
 
-std::string LoadConfigFile(const std::string& path, Config* config) {
+std::string LoadConfigFile(const std::string& path,
+                           Config* config,
+                           std::vector<ParseOutcome::Note>* notes) {
   std::string text;
   if (std::string error = ReadWhole(path, &text); !error.empty()) {
     return error;
   }
-  YAML::Node root;
   try {  // yaml-cpp reports by exception; none leaves this function
-    root = YAML::Load(text);
+    const YAML::Node root = YAML::Load(text);
+    if (std::string error = root.IsNull() ? "" : YamlLoader(config, notes).LoadMap(root, "");
+        !error.empty()) {
+      return error;
+    }
   } catch (const YAML::Exception& e) {
     return fmt::format("error converting YAML to JSON: yaml: {}", e.what());
   }
-  if (root.IsNull()) {
-    return {};
-  }
-  if (!root.IsMap()) {
-    return "error unmarshaling JSON: the configuration file is no map";
-  }
-  for (const auto& load : std::initializer_list<std::function<std::string()>>{
-           [&] { return LoadTopLevel(root, config); },
-           [&] { return LoadTls(root, "client-transport-security", &config->client_tls); },
-           [&] { return LoadTls(root, "peer-transport-security", &config->peer_tls); },
-           [&] { return LoadDiscovery(root, config); },
-           [&] { return LoadSockets(root, config); }}) {
-    if (std::string error = load(); !error.empty()) {
-      return error;
-    }
-  }
   if (config->self_signed_cert_validity_years == 0) {
     config->self_signed_cert_validity_years = 1;
-  }
-  if (config->initial_cluster_state.empty()) {
-    config->initial_cluster_state = "new";
   }
   return {};
 }

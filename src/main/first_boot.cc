@@ -178,7 +178,7 @@ Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::O
         JoinRunningCluster({.name = config.name,
                             .cluster = cluster,
                             .timeout = options->request_timeout(),
-                            .learners_max = static_cast<size_t>(config.max_learners)},
+                            .learners_max = static_cast<size_t>(config.member.learners_max)},
                            tools.ask_peer, tools.names));
     return absl::OkStatus();
   }

@@ -2,358 +2,475 @@
 
 #include <algorithm>
 #include <array>
+#include <span>
+#include <type_traits>
+#include <utility>
+
+#include "common/go_text.h"
 
 namespace mainstay::main {
 namespace {
 
-using Setter = std::function<std::string(Config&, std::string_view)>;
-constexpr const char* kParseError = "parse error";
+template <class T>
+constexpr FlagValue::Type kFlagTypeOf = std::is_same_v<T, bool>         ? FlagValue::Type::kSwitch
+                                        : std::is_integral_v<T>         ? FlagValue::Type::kNumber
+                                        : std::is_same_v<T, Config::Ns> ? FlagValue::Type::kDuration
+                                                                        : FlagValue::Type::kText;
 
-Setter Text(std::string Config::*field) {
-  return [field](Config& c, std::string_view v) {
-    c.*field = v;
-    return std::string();
+// Reads `text` as Go's flag package reads a value of this type.
+template <class T>
+std::string ParseFlagValue(std::string_view text, T& into) {
+  [[maybe_unused]] const auto store = [&into](const auto& parsed) {
+    into = static_cast<T>(parsed.value);
+    return !parsed.ok() ? "parse error" : into != parsed.value ? "value out of range" : "";
   };
-}
-Setter Bool(bool Config::*field) {
-  return [field](Config& c, std::string_view v) -> std::string {
-    const auto parsed = ParseGoBool(v);
-    if (!parsed) {
-      return kParseError;
-    }
-    c.*field = *parsed;
+  if constexpr (std::is_same_v<T, bool>) {
+    return store(GoParseBool(text));
+  } else if constexpr (std::is_unsigned_v<T>) {
+    return store(GoParseUint(text, 0));
+  } else if constexpr (std::is_signed_v<T>) {
+    return store(GoParseInt(text, 0));
+  } else if constexpr (std::is_same_v<T, Config::Ns>) {
+    return store(GoParseDuration(text));
+  } else if constexpr (std::is_same_v<T, std::string>) {
+    into = text;
     return {};
-  };
-}
-Setter Uint(uint64_t Config::*field) {
-  return [field](Config& c, std::string_view v) -> std::string {
-    const auto parsed = ParseGoUint(v);
-    if (!parsed) {
-      return kParseError;
-    }
-    c.*field = *parsed;
+  } else {
+    into = text.empty() ? T() : SplitComma(text);
     return {};
-  };
+  }
 }
-Setter Int(int64_t Config::*field) {
-  return [field](Config& c, std::string_view v) -> std::string {
-    const auto parsed = ParseGoInt(v);
-    if (!parsed) {
-      return kParseError;
-    }
-    c.*field = *parsed;
-    return {};
-  };
+
+template <class T>
+FlagValue Into(T Config::*field) {
+  return {kFlagTypeOf<T>,
+          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*field); }};
 }
-Setter Duration(std::chrono::nanoseconds Config::*field) {
-  return [field](Config& c, std::string_view v) -> std::string {
-    const auto parsed = ParseGoDuration(v);
-    if (!parsed) {
-      return kParseError;
-    }
-    c.*field = *parsed;
-    return {};
-  };
+template <class Part, class T>
+FlagValue Into(Part Config::*part, T Part::*field) {
+  return {kFlagTypeOf<T>,
+          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*part.*field); }};
 }
-Setter Urls(std::vector<std::string> Config::*field) {
-  return [field](Config& c, std::string_view v) -> std::string {
-    if (v.empty()) {
-      (c.*field).clear();
-      return {};
-    }
-    return ParseUrls(v, &(c.*field));
-  };
+template <class T>
+FlagValue Into(T server::Options::*field) {
+  return Into(&Config::member, field);
 }
-Setter List(std::vector<std::string> Config::*field) {
-  return [field](Config& c, std::string_view v) {
-    c.*field = v.empty() ? std::vector<std::string>() : SplitComma(v);
-    return std::string();
-  };
+// Checks the value and drops it.
+template <class T>
+FlagValue Discard() {
+  return {kFlagTypeOf<T>, [](Config&, std::string_view v) {
+            T unused{};
+            return ParseFlagValue(v, unused);
+          }};
 }
-Setter OneOf(std::string Config::*field, std::vector<std::string> allowed, std::string reason) {
-  return [=](Config& c, std::string_view v) -> std::string {
-    if (std::find(allowed.begin(), allowed.end(), v) == allowed.end()) {
-      return reason.empty() ? "invalid value \"" + std::string(v) + "\"" : reason;
-    }
-    c.*field = v;
-    return {};
-  };
+FlagValue Urls(std::vector<std::string> Config::*field) {
+  return {FlagValue::Type::kText, [=](Config& c, std::string_view v) {
+            (c.*field).clear();
+            return v.empty() ? std::string() : ParseUrls(v, &(c.*field));
+          }};
 }
-Setter TlsText(TlsConfig Config::*tls, std::string TlsConfig::*field) {
-  return [=](Config& c, std::string_view v) {
-    c.*tls.*field = v;
-    return std::string();
-  };
-}
-Setter TlsBool(TlsConfig Config::*tls, bool TlsConfig::*field) {
-  return [=](Config& c, std::string_view v) -> std::string {
-    const auto parsed = ParseGoBool(v);
-    if (!parsed) {
-      return kParseError;
-    }
-    c.*tls.*field = *parsed;
-    return {};
-  };
-}
-Setter TlsList(TlsConfig Config::*tls, std::vector<std::string> TlsConfig::*field) {
-  return [=](Config& c, std::string_view v) {
-    c.*tls.*field = v.empty() ? std::vector<std::string>() : SplitComma(v);
-    return std::string();
-  };
+FlagValue OneOf(std::string Config::*field, std::vector<std::string> allowed, std::string reason) {
+  return {FlagValue::Type::kText, [=](Config& c, std::string_view v) -> std::string {
+            if (std::find(allowed.begin(), allowed.end(), v) == allowed.end()) {
+              return reason.empty() ? "invalid value \"" + std::string(v) + "\"" : reason;
+            }
+            c.*field = v;
+            return {};
+          }};
 }
 std::string SetStreams(Config& c, std::string_view v) {
-  const auto parsed = ParseGoUint(v);
-  if (!parsed || *parsed > UINT32_MAX) {
-    return "strconv.ParseUint: parsing \"" + std::string(v) +
-           "\": " + (parsed ? "value out of range" : "invalid syntax");
-  }
-  c.max_concurrent_streams = static_cast<uint32_t>(*parsed);
-  return {};
+  const Parsed<uint64_t> parsed = GoParseUint(v, 0);
+  c.max_concurrent_streams = static_cast<uint32_t>(parsed.value);
+  return parsed.value > UINT32_MAX
+             ? "strconv.ParseUint: parsing " + GoQuote(v) + ": value out of range"
+             : parsed.error;
 }
 std::string SetCors(Config& c, std::string_view v) {
-  if (v == "*") {
-    c.cors = {"*"};
-    return {};
-  }
-  return ParseUrls(v, &c.cors);
+  c.cors = {"*"};
+  return v == "*" ? std::string() : ParseUrls(v, &c.cors);
+}
+std::string SetGates(Config& c, std::string_view v) {
+  return ParseFeatureGates(v, &c.feature_gates);
 }
 
-void AddMember(std::vector<FlagRow>* t) {
-  constexpr std::string_view kSection = "Member";
-  const auto add = [&](std::string_view name, Setter set, std::string_view help,
-                       bool is_bool = false) {
-    t->push_back({kSection, name, is_bool, std::move(set), help});
-  };
-  add("name", Text(&Config::name), "Name of this member, for people.");
-  add("data-dir", Text(&Config::data_dir),
-      "Directory of this member's data ('<name>.etcd' if empty).");
-  add("wal-dir", Text(&Config::wal_dir),
-      "Directory of the log, when it is to live apart from the data.");
-  add("snapshot-count", Uint(&Config::snapshot_count), "Applied entries between two snapshots.");
-  add("snapshot-catchup-entries", Uint(&Config::snapshot_catchup_entries),
-      "Log entries kept behind a snapshot for slow followers.");
-  add("max-snapshots", Uint(&Config::max_snapshots), "Snapshot files to keep. Deprecated.");
-  add("max-wals", Uint(&Config::max_wals), "Log segments to keep (0: all).");
-  add("heartbeat-interval", Uint(&Config::heartbeat_ms), "Milliseconds between heartbeats.");
-  add("election-timeout", Uint(&Config::election_ms),
-      "Milliseconds without a leader before an election.");
-  add("initial-election-tick-advance", Bool(&Config::initial_election_tick_advance),
-      "Advance the election clock at boot, for a faster first election.", true);
-  add("listen-peer-urls", Urls(&Config::listen_peer_urls), "URLs to listen on for other members.");
-  add("listen-client-urls", Urls(&Config::listen_client_urls),
-      "URLs to listen on for clients, gRPC and HTTP.");
-  add("listen-client-http-urls", Urls(&Config::listen_client_http_urls),
-      "URLs for HTTP clients only; the client URLs then serve gRPC only.");
-  add("listen-metrics-urls", Urls(&Config::listen_metrics_urls),
-      "Further URLs that answer /metrics and health.");
-  add("quota-backend-bytes", Int(&Config::quota_backend_bytes),
-      "Size at which writes stop with an alarm (0: 2 GiB; negative: no quota).");
-  add("backend-bbolt-freelist-type", Text(&Config::bbolt_freelist_type),
-      "Accepted; Mainstay has no such list.");
-  add("backend-batch-interval", Duration(&Config::backend_batch_interval),
-      "Accepted; the log is the commit point.");
-  add("backend-batch-limit", Int(&Config::backend_batch_limit),
-      "Accepted; the log is the commit point.");
-  add("max-txn-ops", Uint(&Config::max_txn_ops), "Operations allowed in one transaction.");
-  add("max-request-bytes", Uint(&Config::max_request_bytes), "Largest request, in bytes.");
-  add("max-concurrent-streams", SetStreams, "Streams that one connection may have open.");
-  add("grpc-keepalive-min-time", Duration(&Config::grpc_keepalive_min_time),
-      "Shortest time between two pings of a client.");
-  add("grpc-keepalive-interval", Duration(&Config::grpc_keepalive_interval),
-      "Time between pings to a silent client (0: none).");
-  add("grpc-keepalive-timeout", Duration(&Config::grpc_keepalive_timeout),
-      "How long to wait for its answer.");
-  add("socket-reuse-port", Bool(&Config::socket_reuse_port), "SO_REUSEPORT on listeners.", true);
-  add("socket-reuse-address", Bool(&Config::socket_reuse_address), "SO_REUSEADDR on listeners.",
-      true);
-  add("raft-read-timeout", Duration(&Config::raft_read_timeout),
-      "Read timeout of peer connections (at least 5s).");
-  add("raft-write-timeout", Duration(&Config::raft_write_timeout),
-      "Write timeout of peer connections (at least 5s).");
-  add("memory-mlock", Bool(&Config::memory_mlock), "Keep memory from being swapped out.", true);
-  add("enable-grpc-gateway", Bool(&Config::enable_grpc_gateway), "Serve JSON under /v3/.", true);
-  add(
-      "feature-gates",
-      [](Config& c, std::string_view v) { return ParseFeatureGates(v, &c.feature_gates); },
-      "Feature switches, Name=bool, comma separated.");
-}
+const FlagRow kMemberFlags[] = {
+    {.name = "name", .value = Into(&Config::name), .help = "Human-readable name of this member."},
+    {.name = "data-dir",
+     .value = Into(&Config::data_dir),
+     .help = "Directory of this member's data ('<name>.etcd' if empty)."},
+    {.name = "wal-dir",
+     .value = Into(&Config::wal_dir),
+     .help = "Directory of the log, when it is to live apart from the data."},
+    {.name = "snapshot-count",
+     .value = Into(&server::Options::snapshot_count),
+     .help = "Applied entries between two truncations of the log."},
+    {.name = "snapshot-catchup-entries",
+     .value = Into(&server::Options::snapshot_catchup_entries),
+     .help = "Log entries kept behind a snapshot for slow followers."},
+    {.name = "max-snapshots",
+     .value = Discard<uint64_t>(),
+     .no_effect = "snapshots are not kept as files"},
+    {.name = "max-wals",
+     .value = Into(&Config::max_wals),
+     .help = "Log segments to keep (0: all)."},
+    {.name = "heartbeat-interval",
+     .value = Into(&Config::heartbeat_ms),
+     .help = "Milliseconds between heartbeats."},
+    {.name = "election-timeout",
+     .value = Into(&Config::election_ms),
+     .help = "Milliseconds without a leader before an election."},
+    {.name = "initial-election-tick-advance",
+     .value = Into(&server::Options::initial_election_tick_advance),
+     .help = "Advance the election clock at boot, for a faster first election."},
+    {.name = "listen-peer-urls",
+     .value = Urls(&Config::listen_peer_urls),
+     .help = "URLs to listen on for other members."},
+    {.name = "listen-client-urls",
+     .value = Urls(&Config::listen_client_urls),
+     .help = "URLs to listen on for clients, gRPC and HTTP."},
+    {.name = "listen-client-http-urls",
+     .value = Urls(&Config::listen_client_http_urls),
+     .help = "URLs for HTTP clients only; the client URLs then serve gRPC only."},
+    {.name = "listen-metrics-urls",
+     .value = Urls(&Config::listen_metrics_urls),
+     .help = "Further URLs that answer /metrics and health."},
+    {.name = "quota-backend-bytes",
+     .value = Into(&server::Options::quota_backend_bytes),
+     .help = "Size at which writes stop with an alarm (0: 2 GiB; negative: no quota)."},
+    {.name = "backend-bbolt-freelist-type",
+     .value = Discard<std::string>(),
+     .no_effect = "the store is not bbolt"},
+    {.name = "backend-batch-interval",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "the store is written after each batch of applied entries"},
+    {.name = "backend-batch-limit",
+     .value = Discard<int64_t>(),
+     .no_effect = "the store is written after each batch of applied entries"},
+    {.name = "max-txn-ops",
+     .value = Into(&Config::max_txn_ops),
+     .help = "Operations allowed in one transaction."},
+    {.name = "max-request-bytes",
+     .value = Into(&server::Options::max_request_bytes),
+     .help = "Largest request, in bytes."},
+    {.name = "max-concurrent-streams",
+     .value = {FlagValue::Type::kNumber, SetStreams},
+     .help = "Streams that one connection may have open."},
+    {.name = "grpc-keepalive-min-time",
+     .value = Into(&Config::grpc_keepalive_min_time),
+     .help = "Shortest time between two pings of a client."},
+    {.name = "grpc-keepalive-interval",
+     .value = Into(&Config::grpc_keepalive_interval),
+     .help = "Time between pings to a silent client (0: none)."},
+    {.name = "grpc-keepalive-timeout",
+     .value = Into(&Config::grpc_keepalive_timeout),
+     .help = "How long to wait for the answer to such a ping."},
+    {.name = "socket-reuse-port",
+     .value = Into(&Config::socket_reuse_port),
+     .help = "SO_REUSEPORT on listeners."},
+    {.name = "socket-reuse-address",
+     .value = Discard<bool>(),
+     .no_effect = "listeners always set SO_REUSEADDR"},
+    {.name = "raft-read-timeout",
+     .value = Into(&Config::raft_read_timeout),
+     .help = "Read timeout of peer connections (at least 5s)."},
+    {.name = "raft-write-timeout",
+     .value = Into(&Config::raft_write_timeout),
+     .help = "Write timeout of peer connections (at least 5s)."},
+    {.name = "memory-mlock",
+     .value = Into(&Config::memory_mlock),
+     .help = "Lock memory once it is used. Needs CAP_IPC_LOCK or 'ulimit -l unlimited'."},
+    {.name = "enable-grpc-gateway",
+     .value = Into(&Config::enable_grpc_gateway),
+     .help = "Serve JSON under /v3/."},
+    {.name = "feature-gates",
+     .value = {FlagValue::Type::kText, SetGates},
+     .help = "Feature switches, Name=bool, comma separated."},
+};
 
-void AddClustering(std::vector<FlagRow>* t) {
-  constexpr std::string_view kSection = "Clustering";
-  const auto add = [&](std::string_view name, Setter set, std::string_view help,
-                       bool is_bool = false) {
-    t->push_back({kSection, name, is_bool, std::move(set), help});
-  };
-  add("initial-advertise-peer-urls", Urls(&Config::initial_advertise_peer_urls),
-      "Peer URLs that other members are told.");
-  add("initial-cluster", Text(&Config::initial_cluster),
-      "Members at first boot: name=url,name=url.");
-  add("initial-cluster-state",
-      OneOf(&Config::initial_cluster_state, {"new", "existing"}, "invalid value"),
-      "'new', or 'existing' to join a running cluster.");
-  add("initial-cluster-token", Text(&Config::initial_cluster_token),
-      "Tells clusters with equal URLs apart.");
-  add("advertise-client-urls", Urls(&Config::advertise_client_urls),
-      "Client URLs that the cluster tells clients.");
-  add("discovery-endpoints", List(&Config::discovery_endpoints),
-      "Endpoints of a discovery cluster.");
-  add("discovery-token", Text(&Config::discovery_token),
-      "Token of this cluster in the discovery cluster.");
-  add("discovery-dial-timeout", Duration(&Config::discovery_dial_timeout),
-      "Discovery: dial timeout.");
-  add("discovery-request-timeout", Duration(&Config::discovery_request_timeout),
-      "Discovery: request timeout.");
-  add("discovery-keepalive-time", Duration(&Config::discovery_keepalive_time),
-      "Discovery: keep-alive period.");
-  add("discovery-keepalive-timeout", Duration(&Config::discovery_keepalive_timeout),
-      "Discovery: keep-alive timeout.");
-  add("discovery-insecure-transport", Bool(&Config::discovery_insecure_transport),
-      "Discovery: no TLS.", true);
-  add("discovery-insecure-skip-tls-verify", Bool(&Config::discovery_insecure_skip_tls_verify),
-      "Discovery: do not verify the server.", true);
-  add("discovery-cert", Text(&Config::discovery_cert), "Discovery: client certificate.");
-  add("discovery-key", Text(&Config::discovery_key), "Discovery: its key.");
-  add("discovery-cacert", Text(&Config::discovery_cacert), "Discovery: certificate authorities.");
-  add("discovery-user", Text(&Config::discovery_user), "Discovery: user[:password].");
-  add("discovery-password", Text(&Config::discovery_password), "Discovery: password.");
-  add("discovery-srv", Text(&Config::discovery_srv),
-      "DNS domain whose SRV records name the members.");
-  add("discovery-srv-name", Text(&Config::discovery_srv_name), "Suffix of the SRV service name.");
-  add("discovery-fallback", OneOf(&Config::discovery_fallback, {"exit", "proxy"}, ""), "Accepted.");
-  add("strict-reconfig-check", Bool(&Config::strict_reconfig_check),
-      "Refuse member changes that would lose the quorum.", true);
-  add("pre-vote", Bool(&Config::pre_vote), "Ask before raising the term in an election.", true);
-  add("auto-compaction-mode", Text(&Config::auto_compaction_mode), "'periodic' or 'revision'.");
-  add("auto-compaction-retention", Text(&Config::auto_compaction_retention),
-      "History to keep: a duration, hours or a number of revisions (0: no automatic compaction).");
-  add("v2-deprecation",
-      OneOf(&Config::v2_deprecation,
-            {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"}, ""),
-      "Accepted. Deprecated.");
-}
+const FlagRow kClusteringFlags[] = {
+    {.name = "initial-advertise-peer-urls",
+     .value = Urls(&Config::initial_advertise_peer_urls),
+     .help = "Peer URLs advertised to the other members."},
+    {.name = "initial-cluster",
+     .value = Into(&Config::initial_cluster),
+     .help = "Members at first boot: name=url,name=url."},
+    {.name = "initial-cluster-state",
+     .value = OneOf(&Config::initial_cluster_state, {"new", "existing"}, "invalid value"),
+     .help = "'new', or 'existing' to join a running cluster."},
+    {.name = "initial-cluster-token",
+     .value = Into(&Config::initial_cluster_token),
+     .help = "Tells clusters with equal URLs apart."},
+    {.name = "advertise-client-urls",
+     .value = Urls(&Config::advertise_client_urls),
+     .help = "Client URLs advertised to clients."},
+    {.name = "discovery-endpoints",
+     .value = Into(&Config::discovery_endpoints),
+     .help = "Endpoints of a discovery cluster."},
+    {.name = "discovery-token",
+     .value = Into(&Config::discovery_token),
+     .help = "Token of this cluster in the discovery cluster."},
+    {.name = "discovery-dial-timeout",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
+    {.name = "discovery-request-timeout",
+     .value = Into(&Config::discovery_request_timeout),
+     .help = "Discovery: request timeout."},
+    {.name = "discovery-keepalive-time",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
+    {.name = "discovery-keepalive-timeout",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
+    {.name = "discovery-insecure-transport",
+     .value = Into(&Config::discovery_insecure_transport),
+     .help = "Discovery: no TLS."},
+    {.name = "discovery-insecure-skip-tls-verify",
+     .value = Into(&Config::discovery_insecure_skip_tls_verify),
+     .help = "Discovery: do not verify the server."},
+    {.name = "discovery-cert",
+     .value = Into(&Config::discovery_cert),
+     .help = "Discovery: client certificate."},
+    {.name = "discovery-key",
+     .value = Into(&Config::discovery_key),
+     .help = "Key of --discovery-cert."},
+    {.name = "discovery-cacert",
+     .value = Into(&Config::discovery_cacert),
+     .help = "Discovery: certificate authorities."},
+    {.name = "discovery-user",
+     .value = Into(&Config::discovery_user),
+     .help = "Discovery: user[:password]."},
+    {.name = "discovery-password",
+     .value = Into(&Config::discovery_password),
+     .help = "Discovery: password."},
+    {.name = "discovery-srv",
+     .value = Into(&Config::discovery_srv),
+     .help = "DNS domain whose SRV records name the members."},
+    {.name = "discovery-srv-name",
+     .value = Into(&Config::discovery_srv_name),
+     .help = "Suffix of the SRV service name."},
+    {.name = "discovery-fallback",
+     .value = OneOf(&Config::discovery_fallback, {"exit", "proxy"}, ""),
+     .no_effect = "a failed discovery always ends the process"},
+    {.name = "strict-reconfig-check",
+     .value = Into(&server::Options::strict_reconfig_check),
+     .help = "Refuse member changes that would lose the quorum."},
+    {.name = "pre-vote",
+     .value = Into(&server::Options::pre_vote),
+     .help = "Ask before raising the term in an election."},
+    {.name = "auto-compaction-mode",
+     .value = Into(&Config::auto_compaction_mode),
+     .help = "'periodic' or 'revision'."},
+    {.name = "auto-compaction-retention",
+     .value = Into(&Config::auto_compaction_retention),
+     .help = "History to keep: a duration, hours or a number of revisions (0: no automatic "
+             "compaction)."},
+    {.name = "v2-deprecation",
+     .value = OneOf(&Config::v2_deprecation,
+                    {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
+                    ""),
+     .no_effect = "there is no v2 store"},
+};
 
-void AddSecurity(std::vector<FlagRow>* t) {
-  constexpr std::string_view kSection = "Security";
-  const auto add = [&](std::string_view name, Setter set, std::string_view help,
-                       bool is_bool = false) {
-    t->push_back({kSection, name, is_bool, std::move(set), help});
-  };
-  const auto client = &Config::client_tls;
-  const auto peer = &Config::peer_tls;
-  add("cert-file", TlsText(client, &TlsConfig::cert_file), "Server certificate for clients.");
-  add("key-file", TlsText(client, &TlsConfig::key_file), "Its key.");
-  add("client-cert-file", TlsText(client, &TlsConfig::client_cert_file),
-      "Certificate for dialling the client port.");
-  add("client-key-file", TlsText(client, &TlsConfig::client_key_file), "Its key.");
-  add("client-cert-auth", TlsBool(client, &TlsConfig::client_cert_auth),
-      "Require client certificates.", true);
-  add("trusted-ca-file", TlsText(client, &TlsConfig::trusted_ca_file),
-      "Authorities for client certificates; set alone it requires them.");
-  add("client-crl-file", TlsText(client, &TlsConfig::crl_file),
-      "Revoked client certificates (DER).");
-  add("client-cert-allowed-hostname", TlsList(client, &TlsConfig::allowed_hostname),
-      "Names, one of which a client certificate must carry.");
-  add("auto-tls", TlsBool(client, &TlsConfig::auto_tls),
-      "Make a self-signed certificate for clients.", true);
-  add("peer-cert-file", TlsText(peer, &TlsConfig::cert_file),
-      "Certificate for other members, both ways.");
-  add("peer-key-file", TlsText(peer, &TlsConfig::key_file), "Its key.");
-  add("peer-client-cert-file", TlsText(peer, &TlsConfig::client_cert_file),
-      "Certificate for dialling members.");
-  add("peer-client-key-file", TlsText(peer, &TlsConfig::client_key_file), "Its key.");
-  add("peer-client-cert-auth", TlsBool(peer, &TlsConfig::client_cert_auth),
-      "Require certificates of members.", true);
-  add("peer-trusted-ca-file", TlsText(peer, &TlsConfig::trusted_ca_file),
-      "Authorities for members.");
-  add("peer-crl-file", TlsText(peer, &TlsConfig::crl_file), "Revoked member certificates (DER).");
-  add("peer-cert-allowed-cn", TlsList(peer, &TlsConfig::allowed_cn),
-      "Common names allowed for members.");
-  add("peer-cert-allowed-hostname", TlsList(peer, &TlsConfig::allowed_hostname),
-      "Names allowed for members.");
-  add("peer-auto-tls", TlsBool(peer, &TlsConfig::auto_tls),
-      "Make self-signed certificates for members.", true);
-  add("peer-skip-client-san-verification", TlsBool(peer, &TlsConfig::skip_client_san_verification),
-      "Do not compare a member's address with its certificate.", true);
-  add("self-signed-cert-validity", Uint(&Config::self_signed_cert_validity_years),
-      "Years for which self-signed certificates hold.");
-  add("cipher-suites", List(&Config::cipher_suites), "TLS 1.2 cipher suites, comma separated.");
-  add("tls-min-version", Text(&Config::tls_min_version), "TLS1.2 or TLS1.3.");
-  add("tls-max-version", Text(&Config::tls_max_version), "TLS1.2 or TLS1.3 (empty: newest).");
-  add("cors", SetCors, "Origins allowed to use the JSON API from a browser.");
-  add("host-whitelist", List(&Config::host_whitelist),
-      "Host names accepted from plaintext HTTP clients.");
-}
+const FlagRow kSecurityFlags[] = {
+    {.name = "cert-file",
+     .value = Into(&Config::client_tls, &TlsConfig::cert_file),
+     .help = "Server certificate for clients."},
+    {.name = "key-file",
+     .value = Into(&Config::client_tls, &TlsConfig::key_file),
+     .help = "Key of --cert-file."},
+    {.name = "client-cert-file",
+     .value = Into(&Config::client_tls, &TlsConfig::client_cert_file),
+     .no_effect = "the JSON gateway does not dial the client port"},
+    {.name = "client-key-file",
+     .value = Into(&Config::client_tls, &TlsConfig::client_key_file),
+     .no_effect = "the JSON gateway does not dial the client port"},
+    {.name = "client-cert-auth",
+     .value = Into(&Config::client_tls, &TlsConfig::client_cert_auth),
+     .help = "Require client certificates."},
+    {.name = "trusted-ca-file",
+     .value = Into(&Config::client_tls, &TlsConfig::trusted_ca_file),
+     .help = "Authorities for client certificates; set alone it requires them."},
+    {.name = "client-crl-file",
+     .value = Into(&Config::client_tls, &TlsConfig::crl_file),
+     .help = "Revoked client certificates (DER)."},
+    {.name = "client-cert-allowed-hostname",
+     .value = Into(&Config::client_tls, &TlsConfig::allowed_hostname),
+     .help = "Names, one of which a client certificate must carry."},
+    {.name = "auto-tls",
+     .value = Into(&Config::client_tls, &TlsConfig::auto_tls),
+     .help = "Make a self-signed certificate for clients."},
+    {.name = "peer-cert-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::cert_file),
+     .help = "Certificate for other members, both ways."},
+    {.name = "peer-key-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::key_file),
+     .help = "Key of --peer-cert-file."},
+    {.name = "peer-client-cert-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::client_cert_file),
+     .help = "Certificate for dialling members."},
+    {.name = "peer-client-key-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::client_key_file),
+     .help = "Key of --peer-client-cert-file."},
+    {.name = "peer-client-cert-auth",
+     .value = Into(&Config::peer_tls, &TlsConfig::client_cert_auth),
+     .help = "Require certificates of members."},
+    {.name = "peer-trusted-ca-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::trusted_ca_file),
+     .help = "Authorities for members."},
+    {.name = "peer-crl-file",
+     .value = Into(&Config::peer_tls, &TlsConfig::crl_file),
+     .help = "Revoked member certificates (DER)."},
+    {.name = "peer-cert-allowed-cn",
+     .value = Into(&Config::peer_tls, &TlsConfig::allowed_cn),
+     .help = "Common names allowed for members."},
+    {.name = "peer-cert-allowed-hostname",
+     .value = Into(&Config::peer_tls, &TlsConfig::allowed_hostname),
+     .help = "Names allowed for members."},
+    {.name = "peer-auto-tls",
+     .value = Into(&Config::peer_tls, &TlsConfig::auto_tls),
+     .help = "Make self-signed certificates for members."},
+    {.name = "peer-skip-client-san-verification",
+     .value = Into(&Config::peer_tls, &TlsConfig::skip_client_san_verification),
+     .help = "Do not compare a member's address with its certificate."},
+    {.name = "self-signed-cert-validity",
+     .value = Into(&Config::self_signed_cert_validity_years),
+     .help = "Years for which self-signed certificates hold."},
+    {.name = "cipher-suites",
+     .value = Into(&Config::cipher_suites),
+     .help = "Allowed TLS 1.2 cipher suites, comma separated, in any order."},
+    {.name = "tls-min-version",
+     .value = Into(&Config::tls_min_version),
+     .help = "TLS1.2 or TLS1.3."},
+    {.name = "tls-max-version",
+     .value = Into(&Config::tls_max_version),
+     .help = "TLS1.2 or TLS1.3 (empty: newest)."},
+    {.name = "cors",
+     .value = {FlagValue::Type::kText, SetCors},
+     .help = "Origins allowed to use the JSON API from a browser."},
+    {.name = "host-whitelist",
+     .value = Into(&Config::host_whitelist),
+     .help = "Host names accepted from plaintext HTTP clients."},
+};
 
-void AddRest(std::vector<FlagRow>* t) {
-  std::string_view section;
-  const auto add = [&](std::string_view name, Setter set, std::string_view help,
-                       bool is_bool = false) {
-    t->push_back({section, name, is_bool, std::move(set), help});
-  };
-  section = "Auth";
-  add("auth-token", Text(&Config::auth_token), "'simple', or 'jwt' with its options.");
-  add("bcrypt-cost", Uint(&Config::bcrypt_cost), "Cost of hashing passwords, 4 to 31.");
-  add("auth-token-ttl", Uint(&Config::auth_token_ttl_s),
-      "Seconds that a simple token lives unused.");
-  section = "Monitoring and logging";
-  add("enable-pprof", Bool(&Config::enable_pprof), "Accepted; Mainstay has no Go profiles.", true);
-  add("metrics", Text(&Config::metrics), "'basic', or 'extensive' for request histograms.");
-  add("logger", Text(&Config::logger), "'zap'.");
-  add("log-outputs", List(&Config::log_outputs),
-      "'default', 'stderr', 'stdout', 'systemd/journal' or files.");
-  add("log-level", Text(&Config::log_level), "debug, info, warn, error, panic or fatal.");
-  add("log-format", Text(&Config::log_format), "'json' or 'console'.");
-  add("enable-log-rotation", Bool(&Config::enable_log_rotation), "Rotate the one log file.", true);
-  add("log-rotation-config-json", Text(&Config::log_rotation_config_json), "How to rotate it.");
-  add("warning-apply-duration", Duration(&Config::warning_apply_duration),
-      "Warn of applies slower than this.");
-  add("warning-unary-request-duration", Duration(&Config::warning_unary_request_duration),
-      "Warn of requests slower than this.");
-  section = "Tracing";
-  add("enable-distributed-tracing", Bool(&Config::enable_distributed_tracing), "Accepted.", true);
-  add("distributed-tracing-address", Text(&Config::distributed_tracing_address),
-      "Address of the collector.");
-  add("distributed-tracing-service-name", Text(&Config::distributed_tracing_service_name),
-      "Service name.");
-  add("distributed-tracing-instance-id", Text(&Config::distributed_tracing_instance_id),
-      "Instance.");
-  add("distributed-tracing-sampling-rate", Int(&Config::distributed_tracing_sampling_rate),
-      "Samples per million.");
-  section = "Features";
-  add("corrupt-check-time", Duration(&Config::corrupt_check_time),
-      "Period of comparing hashes (0: off).");
-  add("compact-hash-check-time", Duration(&Config::compact_hash_check_time),
-      "Period of comparing compaction hashes.");
-  add("compaction-batch-limit", Int(&Config::compaction_batch_limit),
-      "Revisions removed in one step (0: 1000).");
-  add("compaction-sleep-interval", Duration(&Config::compaction_sleep_interval),
-      "Pause between two steps (0: 10ms).");
-  add("watch-progress-notify-interval", Duration(&Config::watch_progress_notify_interval),
-      "Period of progress notifications (0: 10m).");
-  add("downgrade-check-time", Duration(&Config::downgrade_check_time),
-      "Period of checking on a downgrade.");
-  add("bootstrap-defrag-threshold-megabytes", Uint(&Config::bootstrap_defrag_threshold_mb),
-      "Accepted; space comes back by itself.");
-  add("max-learners", Int(&Config::max_learners), "Learners allowed at a time.");
-  section = "Unsafe";
-  add("force-new-cluster", Bool(&Config::force_new_cluster),
-      "Start a one-member cluster from this data.", true);
-  add("unsafe-no-fsync", Bool(&Config::unsafe_no_fsync),
-      "Do not wait for the disk. Loses data at a crash.", true);
-}
+const FlagRow kAuthFlags[] = {
+    {.name = "auth-token",
+     .value = Into(&Config::auth_token),
+     .help = "'simple', or 'jwt' with its options."},
+    {.name = "bcrypt-cost",
+     .value = Into(&Config::bcrypt_cost),
+     .help = "Cost of hashing passwords, 4 to 31."},
+    {.name = "auth-token-ttl",
+     .value = Into(&Config::auth_token_ttl_s),
+     .help = "Seconds that a simple token lives unused."},
+};
+
+const FlagRow kMonitoringFlags[] = {
+    {.name = "enable-pprof", .value = Discard<bool>(), .no_effect = "there are no Go profiles"},
+    {.name = "metrics",
+     .value = Into(&Config::metrics),
+     .help = "'basic', or 'extensive' for request histograms."},
+    {.name = "logger", .value = Into(&Config::logger), .help = "'zap'."},
+    {.name = "log-outputs",
+     .value = Into(&Config::log_outputs),
+     .help = "'default', 'stderr', 'stdout', 'systemd/journal' or files."},
+    {.name = "log-level",
+     .value = Into(&Config::log_level),
+     .help = "debug, info, warn, error, panic or fatal."},
+    {.name = "log-format", .value = Into(&Config::log_format), .help = "'json' or 'console'."},
+    {.name = "enable-log-rotation",
+     .value = Into(&Config::enable_log_rotation),
+     .help = "Rotate the one log file."},
+    {.name = "log-rotation-config-json",
+     .value = Into(&Config::log_rotation_config_json),
+     .help = "JSON with maxsize (MiB), maxage (days), maxbackups, localtime, compress."},
+    {.name = "warning-apply-duration",
+     .value = Into(&server::Options::warning_apply_duration),
+     .help = "Warn of applies slower than this."},
+    {.name = "warning-unary-request-duration",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "slow requests are not logged; see --warning-apply-duration and --metrics"},
+};
+
+const FlagRow kTracingFlags[] = {
+    {.name = "enable-distributed-tracing",
+     .value = Discard<bool>(),
+     .no_effect = "tracing is not supported"},
+    {.name = "distributed-tracing-address",
+     .value = Discard<std::string>(),
+     .no_effect = "tracing is not supported"},
+    {.name = "distributed-tracing-service-name",
+     .value = Discard<std::string>(),
+     .no_effect = "tracing is not supported"},
+    {.name = "distributed-tracing-instance-id",
+     .value = Discard<std::string>(),
+     .no_effect = "tracing is not supported"},
+    {.name = "distributed-tracing-sampling-rate",
+     .value = Discard<int64_t>(),
+     .no_effect = "tracing is not supported"},
+};
+
+const FlagRow kFeatureFlags[] = {
+    {.name = "corrupt-check-time",
+     .value = Into(&server::Options::corrupt_check_time),
+     .help = "Period of comparing hashes (0: off)."},
+    {.name = "compact-hash-check-time",
+     .value = Into(&server::Options::compact_hash_check_time),
+     .help = "Period of comparing compaction hashes under the gate CompactHashCheck."},
+    {.name = "compaction-batch-limit",
+     .value = Discard<int64_t>(),
+     .no_effect = "compaction sets its own pace"},
+    {.name = "compaction-sleep-interval",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "compaction sets its own pace"},
+    {.name = "watch-progress-notify-interval",
+     .value = Into(&server::Options::watch_progress_interval),
+     .help = "Period of progress notifications (0: 10m)."},
+    {.name = "downgrade-check-time",
+     .value = Discard<Config::Ns>(),
+     .no_effect = "versions are checked at a fixed interval"},
+    {.name = "bootstrap-defrag-threshold-megabytes",
+     .value = Discard<uint64_t>(),
+     .no_effect = "the store frees space by itself"},
+    {.name = "max-learners",
+     .value = Into(&server::Options::learners_max),
+     .help = "Learners allowed at a time."},
+};
+
+const FlagRow kUnsafeFlags[] = {
+    {.name = "force-new-cluster",
+     .value = Into(&Config::force_new_cluster),
+     .help = "Start a one-member cluster from this data."},
+    {.name = "unsafe-no-fsync",
+     .value = Into(&server::Options::unsafe_no_fsync),
+     .help = "Do not wait for the disk. Loses data at a crash."},
+};
+
+const FlagRow kOtherFlags[] = {
+    {.name = "config-file",
+     .value = Into(&Config::config_file),
+     .help = "Read the configuration from this file; flags and environment are then ignored."},
+};
 
 }  // namespace
 
 const std::vector<FlagRow>& FlagTable() {
   static const std::vector<FlagRow> table = [] {
-    std::vector<FlagRow> t;
-    AddMember(&t);
-    AddClustering(&t);
-    AddSecurity(&t);
-    AddRest(&t);
-    t.push_back({"Other", "config-file", false, Text(&Config::config_file),
-                 "Read the configuration from this file; flags and environment are then ignored."});
-    return t;
+    std::vector<FlagRow> all;
+    const auto add = [&all](std::string_view section, std::span<const FlagRow> rows) {
+      for (const FlagRow& row : rows) {
+        all.emplace_back(row).section = section;
+      }
+    };
+    add("Member", kMemberFlags);
+    add("Clustering", kClusteringFlags);
+    add("Security", kSecurityFlags);
+    add("Auth", kAuthFlags);
+    add("Monitoring and logging", kMonitoringFlags);
+    add("Tracing", kTracingFlags);
+    add("Features", kFeatureFlags);
+    add("Unsafe", kUnsafeFlags);
+    add("Other", kOtherFlags);
+    return all;
   }();
   return table;
 }

@@ -1,7 +1,8 @@
-// The table of flags: name, how its value is read, where it goes, what help says. The environment
-// and the configuration file use the same rows.
+// The table of flags. A row gives a flag's name, the field that it sets (and so its type and
+// default) and its help text. The environment and the configuration file use the same rows.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <string>
 #include <string_view>
@@ -11,13 +12,22 @@
 
 namespace mainstay::main {
 
-struct FlagRow {
-  std::string_view section;
-  std::string_view name;
-  bool is_bool = false;
-  // Stores the value. Empty, or the reason as etcd prints it after "invalid value ...: ".
+struct FlagValue {
+  enum class Type : uint8_t { kText, kSwitch, kNumber, kDuration };
+  Type type;
+  // Stores the value. Returns nothing, or the reason as etcd prints it after "invalid value ...: ".
   std::function<std::string(Config&, std::string_view)> set;
-  std::string_view help;
+};
+
+struct FlagRow {
+  std::string_view name;
+  FlagValue value;
+  std::string_view help{};
+  // Instead of `help`: why this flag of etcd does nothing here. Setting it logs a warning.
+  std::string_view no_effect{};
+  std::string_view section{};  // filled in by FlagTable()
+
+  bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
 };
 
 const std::vector<FlagRow>& FlagTable();

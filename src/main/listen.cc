@@ -57,18 +57,6 @@ Status ListenOn(const std::vector<std::string>& urls,
   return absl::OkStatus();
 }
 
-bool NeedsTls(const Config& config) {
-  for (const auto* urls :
-       {&config.listen_client_urls, &config.listen_client_http_urls, &config.listen_metrics_urls}) {
-    for (const std::string& url : *urls) {
-      if (Split(url).tls()) {
-        return true;
-      }
-    }
-  }
-  return false;
-}
-
 }  // namespace
 
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
@@ -82,7 +70,7 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
           .Str("client-url", url);
     }
   }
-  if (!NeedsTls(config)) {
+  if (!config.serves_client_tls()) {
     if (!config.client_tls.empty()) {
       MS_LOG(kWarn,
              "scheme is HTTP while key and cert files are present; ignoring key and cert files");

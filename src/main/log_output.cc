@@ -13,7 +13,9 @@
 #include <atomic>
 #include <chrono>
 #include <mutex>
+#include <set>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
 namespace mainstay::main {
@@ -153,8 +155,8 @@ StatusOr<Rotation> ParseRotation(const std::string& json) {
 
 StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
   std::vector<spdlog::sink_ptr> sinks;
-  const auto& outputs = config.log_outputs;
-  if (std::find(outputs.begin(), outputs.end(), "/dev/null") != outputs.end()) {
+  const std::set<std::string> outputs(config.log_outputs.begin(), config.log_outputs.end());
+  if (outputs.contains("/dev/null")) {
     sinks.push_back(std::make_shared<spdlog::sinks::null_sink_mt>());
     return std::make_unique<SpdlogSink>(std::move(sinks));
   }
@@ -187,11 +189,11 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
 
 std::string SetLogLevelByName(const std::string& name) {
   static constexpr std::pair<std::string_view, LogLevel> kLevels[] = {
-      {"debug", LogLevel::kDebug}, {"info", LogLevel::kInfo},   {"", LogLevel::kInfo},
-      {"warn", LogLevel::kWarn},   {"error", LogLevel::kError}, {"dpanic", LogLevel::kDpanic},
-      {"panic", LogLevel::kPanic}, {"fatal", LogLevel::kFatal}};
+      {"debug", LogLevel::kDebug},   {"info", LogLevel::kInfo},    {"", LogLevel::kInfo},
+      {"warn", LogLevel::kWarn},     {"warning", LogLevel::kWarn}, {"error", LogLevel::kError},
+      {"dpanic", LogLevel::kDpanic}, {"panic", LogLevel::kPanic},  {"fatal", LogLevel::kFatal}};
   for (const auto& [text, level] : kLevels) {
-    if (name == text) {
+    if (absl::AsciiStrToLower(name) == text) {
       SetLogLevel(level);
       return {};
     }

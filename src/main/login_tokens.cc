@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "auth/jwt.h"
+#include "common/go_text.h"
 #include "common/log.h"
 
 namespace mainstay::main {
@@ -35,11 +36,11 @@ Status SetJwt(Settings settings, FileSystem& files, server::Options* out) {
   auth::JwtOptions options;
   options.method = std::move(settings["sign-method"]);
   if (const std::string& ttl = settings["ttl"]; !ttl.empty()) {
-    const std::optional<std::chrono::nanoseconds> parsed = ParseGoDuration(ttl);
-    if (!parsed.has_value()) {
+    const Parsed<std::chrono::nanoseconds> parsed = GoParseDuration(ttl);
+    if (!parsed.ok()) {
       return InvalidArgument("auth: invalid auth options");
     }
-    options.ttl = *parsed;
+    options.ttl = parsed.value;
   }
   for (const auto& [name, content] :
        {std::pair{"pub-key", &options.public_key}, std::pair{"priv-key", &options.private_key}}) {

@@ -66,28 +66,8 @@ void OnSignal(int signal) {
   [[maybe_unused]] const ssize_t n = ::write(g_event, &one, sizeof one);
 }
 
-void SetAutoCompaction(const Config& config, server::Options* out) {
-  const std::optional<int64_t> number = ParseGoInt(config.auto_compaction_retention);
-  if (config.auto_compaction_mode == "revision") {
-    // A duration here is its nanoseconds, as in etcd.
-    const int64_t revisions =
-        number ? *number : ParseGoDuration(config.auto_compaction_retention)->count();
-    if (revisions > 0) {
-      out->auto_compaction_mode = server::AutoCompactionMode::kRevision;
-      out->auto_compaction_revisions = revisions;
-    }
-    return;
-  }
-  const std::chrono::nanoseconds period =
-      number ? std::chrono::hours(*number) : *ParseGoDuration(config.auto_compaction_retention);
-  if (period.count() > 0) {
-    out->auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
-    out->auto_compaction_retention = period;
-  }
-}
-
 server::Options ServerOptions(const Config& config) {
-  server::Options out;
+  server::Options out = config.member;
   out.name = config.name;
   out.data_dir = config.data_dir;
   out.wal_dir = config.wal_dir;
@@ -95,30 +75,16 @@ server::Options ServerOptions(const Config& config) {
   out.advertise_client_urls = config.advertise_client_urls;
   out.heartbeat = std::chrono::milliseconds(config.heartbeat_ms);
   out.election_timeout = std::chrono::milliseconds(config.election_ms);
-  out.pre_vote = config.pre_vote;
-  out.initial_election_tick_advance = config.initial_election_tick_advance;
-  out.strict_reconfig_check = config.strict_reconfig_check;
-  out.learners_max = static_cast<int>(config.max_learners);
-  out.quota_backend_bytes = config.quota_backend_bytes;
-  out.max_request_bytes = config.max_request_bytes;
-  out.snapshot_count = config.snapshot_count;
-  out.snapshot_catchup_entries = config.snapshot_catchup_entries;
-  out.unsafe_no_fsync = config.unsafe_no_fsync;
-  SetAutoCompaction(config, &out);
   out.initial_corrupt_check = config.gate("InitialCorruptCheck");
-  out.corrupt_check_time = config.corrupt_check_time;
   out.compact_hash_check = config.gate("CompactHashCheck");
-  out.compact_hash_check_time = config.compact_hash_check_time;
-  out.warning_apply_duration = config.warning_apply_duration;
   out.lease_checkpoint = config.gate("LeaseCheckpoint");
-  out.watch_progress_interval = config.watch_progress_notify_interval;
   return out;
 }
 
 rpc::ServicesOptions RpcOptions(const Config& config) {
   rpc::ServicesOptions out;
   out.txn_ops_max = config.max_txn_ops;
-  out.request_bytes_max = config.max_request_bytes;
+  out.request_bytes_max = config.member.max_request_bytes;
   out.extensive_metrics = config.metrics == "extensive";
   out.client_certificates = config.client_tls.client_cert_auth;
   return out;
@@ -185,7 +151,7 @@ class Member {
     front.metrics_only = true;
     metrics_front_ = std::make_unique<http::HttpFront>(*services_, front);
     grpc_handler_ = net::NewGrpcHandler(
-        *grpc_front_, {.receive_bytes_max = config_.max_request_bytes + kGrpcOverheadBytes});
+        *grpc_front_, {.receive_bytes_max = config_.member.max_request_bytes + kGrpcOverheadBytes});
     const Handlers handlers{grpc_handler_.get(), http_front_.get(), metrics_front_.get()};
     const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
     net_ =
@@ -410,7 +376,7 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
       .Str("name", config.name)
       .Str("data-dir", config.data_dir)
       .Str("initial-cluster", config.initial_cluster)
-      .Num("quota-backend-bytes", config.quota_backend_bytes);
+      .Num("quota-backend-bytes", config.member.quota_backend_bytes);
   if (config.memory_mlock && mlockall(MCL_CURRENT | MCL_FUTURE) != 0) {
     return Fatal("failed to lock memory", ErrnoStatus("mlockall", errno));
   }

@@ -4,6 +4,7 @@
 
 #include "fmt/format.h"
 
+#include "common/go_text.h"
 #include "main/config.h"
 #include "main/flag_table.h"
 
@@ -39,7 +40,9 @@ std::string AllFlags() {
       section = row.section;
       out += fmt::format("\n{}:\n", section);
     }
-    out += fmt::format("  --{}\n    {}\n", row.name, row.help);
+    out += fmt::format("  --{}\n    {}\n", row.name,
+                       row.no_effect.empty() ? std::string(row.help)
+                                             : fmt::format("No effect: {}.", row.no_effect));
   }
   return out;
 }
@@ -78,7 +81,7 @@ class Parser {
   ParseOutcome RunFile(const std::string& file) {
     Config from_file;
     from_file.config_file = file;
-    if (std::string error = LoadConfigFile(file, &from_file); !error.empty()) {
+    if (std::string error = LoadConfigFile(file, &from_file, &out_.notes); !error.empty()) {
       return Fail(std::move(error));
     }
     out_.notes.push_back(
@@ -133,15 +136,16 @@ class Parser {
       return false;
     }
     if (name == "version") {
-      const auto on = ParseGoBool(value.value_or("true"));
-      if (!on) {
+      const auto on = GoParseBool(value.value_or("true"));
+      if (!on.ok()) {
         return BadUsage(
             fmt::format("invalid boolean value \"{}\" for -version: parse error", *value));
       }
-      version_ = *on;
+      version_ = on.value;
       return true;
     }
     if (IsIgnoredFlag(name)) {
+      out_.notes.push_back({true, "flag is no longer supported - ignoring", {{"flag", name}}});
       return true;
     }
     std::string flag = name;
@@ -152,7 +156,7 @@ class Parser {
     if (row == nullptr) {
       return BadUsage(fmt::format("flag provided but not defined: -{}", name));
     }
-    const bool takes_word = !(row->is_bool || (replaced && target == "feature-gates"));
+    const bool takes_word = !(row->is_switch() || (replaced && target == "feature-gates"));
     if (!value) {
       if (!takes_word) {
         value = "true";
@@ -168,9 +172,9 @@ class Parser {
                             {{"flag", name}, {"use", target}}});
       value = ReplaceExperimental(name, *value).value;
     }
-    if (const std::string reason = row->set(out_.config, *value); !reason.empty()) {
+    if (const std::string reason = row->value.set(out_.config, *value); !reason.empty()) {
       return BadUsage(
-          row->is_bool
+          row->is_switch()
               ? fmt::format("invalid boolean value \"{}\" for -{}: {}", *value, name, reason)
               : fmt::format("invalid value \"{}\" for flag -{}: {}", *value, name, reason));
     }
@@ -218,7 +222,7 @@ class Parser {
       if (value.empty()) {
         continue;
       }
-      if (const std::string reason = row.set(out_.config, value); !reason.empty()) {
+      if (const std::string reason = row.value.set(out_.config, value); !reason.empty()) {
         return fmt::format("invalid value \"{}\" for {}: {}", value, name, reason);
       }
       out_.config.set[std::string(row.name)] = true;
@@ -244,10 +248,11 @@ class Parser {
       }
       if (const Replacement now = ReplaceExperimental(flag, entry.substr(equals + 1));
           !now.flag.empty()) {
-        if (const std::string reason = FindFlag(now.flag)->set(out_.config, now.value);
+        if (const std::string reason = FindFlag(now.flag)->value.set(out_.config, now.value);
             !reason.empty()) {
           return fmt::format("invalid value \"{}\" for {}: {}", now.value, name, reason);
         }
+        out_.config.set[now.flag] = true;
         out_.notes.push_back({true,
                               "this variable was removed in etcd 3.7; its present name is used",
                               {{"variable-name", name}, {"use", EnvironmentName(now.flag)}}});

@@ -29,8 +29,9 @@ net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
 
 net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool self_signed) {
   net::ClientTlsOptions out;
-  out.cert_file = tls.client_cert_file.empty() ? tls.cert_file : tls.client_cert_file;
-  out.key_file = tls.client_key_file.empty() ? tls.key_file : tls.client_key_file;
+  const bool own_pair = !tls.empty() && !tls.client_cert_file.empty();
+  out.cert_file = own_pair ? tls.client_cert_file : tls.cert_file;
+  out.key_file = own_pair ? tls.client_key_file : tls.key_file;
   out.ca_file = tls.trusted_ca_file;
   // A revoked member must not be dialled either: messages flow both ways on what we dial.
   out.crl_file = tls.crl_file;
@@ -92,7 +93,6 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
   out.read_timeout = std::max(config.raft_read_timeout, shortest);
   out.write_timeout = std::max(config.raft_write_timeout, shortest);
   out.reuse_port = config.socket_reuse_port;
-  out.reuse_address = config.socket_reuse_address;
   return out;
 }
 

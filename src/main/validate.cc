@@ -6,9 +6,11 @@
 
 #include "fmt/format.h"
 
+#include "common/go_text.h"
 #include "common/status.h"
 #include "main/config.h"
 #include "main/default_host.h"
+#include "main/flag_table.h"
 
 namespace mainstay::main {
 namespace {
@@ -24,6 +26,7 @@ Url SplitUrl(const std::string& text) {
   const size_t mark = text.find("://");
   if (mark == std::string::npos) {
     url.scheme = text.substr(0, text.find(':'));
+    url.host = text.substr(text.find(':') + 1);
     return url;
   }
   url.scheme = text.substr(0, mark);
@@ -132,8 +135,10 @@ std::string CheckTls(Config* c) {
     }
     return {};
   };
+  // Like etcd, check only what is used. The peer files are used for dialling in any case.
   for (const TlsConfig* tls : {&c->client_tls, &c->peer_tls}) {
-    if (std::string error = pair(*tls); !error.empty()) {
+    const bool used = tls == &c->peer_tls ? !tls->empty() : c->serves_client_tls();
+    if (std::string error = pair(*tls); used && !error.empty()) {
       return error;
     }
   }
@@ -187,14 +192,14 @@ std::string CheckLogging(const Config& c) {
       std::find(c.log_outputs.begin(), c.log_outputs.end(), "default") != c.log_outputs.end()) {
     return "multi logoutput for \"default\" is not supported yet";
   }
-  if (c.log_format != "json" && c.log_format != "console") {
+  if (!c.log_format.empty() && c.log_format != "json" && c.log_format != "console") {
     return fmt::format("unknown log format: {}, supported values json, console", c.log_format);
   }
   if (c.enable_log_rotation) {
-    const bool one_file = c.log_outputs.size() == 1 && c.log_outputs[0] != "default" &&
-                          c.log_outputs[0] != "stderr" && c.log_outputs[0] != "stdout" &&
-                          c.log_outputs[0] != "systemd/journal";
-    if (!one_file) {
+    const auto files = std::count_if(c.log_outputs.begin(), c.log_outputs.end(), [](auto& name) {
+      return name != "default" && name != "stderr" && name != "stdout" && name != "systemd/journal";
+    });
+    if (files > 1 || (files == 0 && c.log_outputs.size() < 2)) {
       return "--log-outputs requires a single file path when --log-rotate-config-json is defined";
     }
   }
@@ -217,33 +222,45 @@ std::string CheckTiming(const Config& c) {
     return fmt::format("--election-timeout[{}ms] is too long, and should be set less than 50000ms",
                        c.election_ms);
   }
-  if (c.auto_compaction_mode.empty()) {
-    return "undefined auto-compaction-mode";
-  }
-  if (c.auto_compaction_mode != "periodic" && c.auto_compaction_mode != "revision") {
-    return fmt::format("unknown auto-compaction-mode \"{}\"", c.auto_compaction_mode);
-  }
-  const std::optional<int64_t> retention = ParseGoInt(c.auto_compaction_retention);
-  if (retention && *retention < 0) {  // etcd then reads it as a duration
-    return fmt::format("error parsing CompactionRetention: time: missing unit in duration \"{}\"",
-                       c.auto_compaction_retention);
-  }
-  if (!retention && !ParseGoDuration(c.auto_compaction_retention)) {
-    return fmt::format("error parsing CompactionRetention: time: invalid duration \"{}\"",
-                       c.auto_compaction_retention);
-  }
   const std::string token = c.auth_token.substr(0, c.auth_token.find(','));
   if (!token.empty() && token != "simple" && token != "jwt") {
     return "auth: invalid auth options";
   }
-  if (c.compact_hash_check_time <= std::chrono::nanoseconds(0)) {
+  if (c.member.compact_hash_check_time <= std::chrono::nanoseconds(0)) {
     return fmt::format("--compact-hash-check-time must be >0 (set to {}ns)",
-                       c.compact_hash_check_time.count());
+                       c.member.compact_hash_check_time.count());
   }
   return {};
 }
 
-// URLs that nobody set, for a port that is open to all: others must be told of more than localhost.
+std::string SetAutoCompaction(Config* c) {
+  if (c->auto_compaction_mode.empty()) {
+    return "undefined auto-compaction-mode";
+  }
+  if (c->auto_compaction_mode != "periodic" && c->auto_compaction_mode != "revision") {
+    return fmt::format("unknown auto-compaction-mode \"{}\"", c->auto_compaction_mode);
+  }
+  // A plain number counts hours or revisions. As revisions, a duration counts its nanoseconds.
+  const bool periodic = c->auto_compaction_mode == "periodic";
+  std::string text = c->auto_compaction_retention.empty() ? "0" : c->auto_compaction_retention;
+  if (const Parsed<int64_t> number = GoParseInt(text, 10); number.ok() && number.value >= 0) {
+    text += periodic ? "h" : "ns";
+  }
+  const Parsed<Config::Ns> retention = GoParseDuration(text);
+  if (!retention.ok()) {
+    return "error parsing CompactionRetention: " + retention.error;
+  }
+  if (retention.value.count() > 0 && periodic) {
+    c->member.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+    c->member.auto_compaction_retention = retention.value;
+  } else if (retention.value.count() > 0) {
+    c->member.auto_compaction_mode = server::AutoCompactionMode::kRevision;
+    c->member.auto_compaction_revisions = retention.value.count();
+  }
+  return {};
+}
+
+// A member that listens on all addresses advertises this machine's address, not the default URL.
 void AdvertiseThisHost(Config* c, Notes* notes) {
   const auto is_default = [](const std::vector<std::string>& advertised,
                              const std::vector<std::string>& listened, std::string_view url) {
@@ -308,22 +325,22 @@ void FillDefaults(Config* c, Notes* notes) {
     c->data_dir = c->name + ".etcd";
     notes->push_back({true, "'data-dir' was empty; using default", {{"data-dir", c->data_dir}}});
   }
-  if (c->snapshot_count == 0) {
-    c->snapshot_count = 10000;
+  if (c->log_outputs.empty()) {
+    c->log_outputs = {"default"};
   }
-  if (c->snapshot_catchup_entries == 0) {
-    c->snapshot_catchup_entries = 5000;
+  if (c->member.snapshot_count == 0) {
+    c->member.snapshot_count = 10000;
+  }
+  if (c->member.snapshot_catchup_entries == 0) {
+    c->member.snapshot_catchup_entries = 5000;
   }
   const std::chrono::nanoseconds shortest = std::chrono::milliseconds(100);
-  if (c->watch_progress_notify_interval.count() == 0) {
-    c->watch_progress_notify_interval = std::chrono::minutes(10);
-  } else if (c->watch_progress_notify_interval < shortest) {
+  if (c->member.watch_progress_interval.count() == 0) {
+    c->member.watch_progress_interval = std::chrono::minutes(10);
+  } else if (c->member.watch_progress_interval < shortest) {
     notes->push_back(
         {true, "set watch progress notify interval to the minimum", {{"minimum", "100ms"}}});
-    c->watch_progress_notify_interval = shortest;
-  }
-  if (c->warning_unary_request_duration.count() == 0) {
-    c->warning_unary_request_duration = std::chrono::milliseconds(300);
+    c->member.watch_progress_interval = shortest;
   }
   if (c->bcrypt_cost < 4 || c->bcrypt_cost > 31) {
     notes->push_back({true,
@@ -344,21 +361,43 @@ void FillDefaults(Config* c, Notes* notes) {
          "Running http and grpc server on single port. This is not recommended for production.",
          {}});
   }
-  for (const char* flag : {"max-snapshots", "v2-deprecation"}) {
-    if (c->was_set(flag)) {
-      notes->push_back({true, "deprecated flag is set", {{"flag", flag}}});
+}
+
+void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
+  const auto warn = [notes](std::string kind, std::string_view name, std::string_view reason) {
+    notes->push_back({true,
+                      "this " + kind + " has no effect in Mainstay",
+                      {{kind, std::string(name)}, {"reason", std::string(reason)}}});
+  };
+  for (const FlagRow& row : FlagTable()) {
+    if (!row.no_effect.empty() && c.was_set(std::string(row.name))) {
+      warn("flag", row.name, row.no_effect);
+    }
+  }
+  for (const FeatureGate& gate : KnownFeatureGates()) {
+    if (!gate.no_effect.empty() && c.gate(std::string(gate.name)) != gate.on_by_default) {
+      warn("feature", gate.name, gate.no_effect);
     }
   }
 }
 
 }  // namespace
 
+bool Config::serves_client_tls() const {
+  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls}) {
+    if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return IsTls(SplitUrl(url)); })) {
+      return true;
+    }
+  }
+  return false;
+}
+
 std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
   AdvertiseThisHost(config, notes);
   for (const auto& check : std::initializer_list<std::string (*)(Config*)>{
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
-           [](Config* c) { return CheckTiming(*c); }}) {
+           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction}) {
     if (std::string error = check(config); !error.empty()) {
       return error;
     }
@@ -368,6 +407,7 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
            "LeaseCheckpoint";
   }
   FillDefaults(config, notes);
+  WarnOfSettingsWithoutEffect(*config, notes);
   return {};
 }
 

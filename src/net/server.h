@@ -40,7 +40,7 @@ struct ServerOptions {
   std::chrono::nanoseconds ping_min_interval = std::chrono::seconds(5);  // 0: any
   std::chrono::nanoseconds keepalive_interval = std::chrono::hours(2);   // 0: none
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(20);
-  bool reuse_port = false, reuse_address = true;
+  bool reuse_port = false;
   // What we sent must be acknowledged by the other kernel within this time; 0: the system's rule.
   std::chrono::nanoseconds unacked_timeout{0};
   std::string name = "client";  // of the endpoint, in logs

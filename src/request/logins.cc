@@ -3,8 +3,8 @@
 #include <cstring>
 #include <utility>
 
-#include "auth/base64.h"
 #include "auth/password.h"
+#include "common/go_text.h"
 #include "common/log.h"
 
 namespace mainstay::server {
@@ -89,7 +89,7 @@ ErrorOr<std::string> Logins::HashPassword(std::string_view password) {
   if (!hash.ok()) {
     return hash.error();
   }
-  return auth::ToBase64(*hash, auth::Alphabet::kStandardPadded);
+  return ToBase64(*hash);
 }
 
 // etcd names the place in the log before the login's own.

@@ -96,7 +96,6 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   // Not sooner: a busy member takes its time, and it is the reader of a stream that replaces it.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
-  out.reuse_address = options.reuse_address;
   return out;
 }
 

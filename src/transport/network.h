@@ -46,7 +46,7 @@ struct NetworkOptions {
       std::chrono::seconds(1);                                       // a dead link is noticed in it
   std::chrono::nanoseconds read_timeout = std::chrono::seconds(5);   // --raft-read-timeout
   std::chrono::nanoseconds write_timeout = std::chrono::seconds(5);  // --raft-write-timeout
-  bool reuse_port = false, reuse_address = false;                    // --socket-reuse-*
+  bool reuse_port = false;                                           // --socket-reuse-port
   size_t queue_bytes_max = 64 << 20;  // messages that wait for one peer; more are dropped
 };
 

@@ -8,7 +8,7 @@
 #include <openssl/pem.h>
 #include <openssl/rsa.h>
 
-#include "auth/base64.h"
+#include "common/go_text.h"
 
 namespace mainstay::auth {
 namespace {
@@ -92,8 +92,8 @@ TEST(JwtMethodTest, TheTokenDoesNotChooseItsMethod) {
   const auto jwt = *Jwt::Open({"HS256", "", "secret", seconds(10)});
   const auto other = *Jwt::Open({"HS512", "", "secret", seconds(10)});
   EXPECT_FALSE(jwt->Verify(*other->Sign({"alice", 1}, seconds(0)), seconds(0)).has_value());
-  const std::string bare = ToBase64(R"({"alg":"none","typ":"JWT"})", Alphabet::kUrlBare) + "." +
-                           ToBase64(R"({"revision":1,"username":"root"})", Alphabet::kUrlBare) +
+  const std::string bare = ToBase64(R"({"alg":"none","typ":"JWT"})", Base64Form::kUrlBare) + "." +
+                           ToBase64(R"({"revision":1,"username":"root"})", Base64Form::kUrlBare) +
                            ".";
   EXPECT_FALSE(jwt->Verify(bare, seconds(0)).has_value());
 }

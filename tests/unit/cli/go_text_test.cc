@@ -1,9 +1,11 @@
 // Goal: text is read and written as Go does it, since scripts compare it.
 // Method: values taken from Go's documentation of strconv, encoding/json and time, and from
 // etcdctl 3.7.1's output.
-#include "cli/go_text.h"
+#include "common/go_text.h"
 
 #include <gtest/gtest.h>
+
+#include "common/log.h"
 
 namespace mainstay::cli {
 namespace {
@@ -48,11 +50,11 @@ TEST(JsonStringTest, EscapesAsEncodingJson) {
 }
 
 TEST(Base64Test, PadsToFour) {
-  EXPECT_EQ(Base64(""), "");
-  EXPECT_EQ(Base64("f"), "Zg==");
-  EXPECT_EQ(Base64("fo"), "Zm8=");
-  EXPECT_EQ(Base64("foo"), "Zm9v");
-  EXPECT_EQ(Base64("\xff\xfe"), "//4=");
+  EXPECT_EQ(ToBase64(""), "");
+  EXPECT_EQ(ToBase64("f"), "Zg==");
+  EXPECT_EQ(ToBase64("fo"), "Zm8=");
+  EXPECT_EQ(ToBase64("foo"), "Zm9v");
+  EXPECT_EQ(ToBase64("\xff\xfe"), "//4=");
 }
 
 TEST(HexEscapedTest, TwoDigitsEach) {
@@ -103,6 +105,15 @@ TEST(HumanBytesTest, OneDecimalBelowTen) {
   EXPECT_EQ(HumanBytes(20480), "20 kB");
   EXPECT_EQ(HumanBytes(98304), "98 kB");
   EXPECT_EQ(HumanBytes(2147483648), "2.1 GB");
+}
+
+TEST(Base64Test, DecodesOnlyWhatGoDecodes) {
+  EXPECT_EQ(FromBase64("+/\r\n8="), "\xfb\xff");
+  EXPECT_EQ(FromBase64("-_8", Base64Form::kUrlBare), "\xfb\xff");
+  for (const char* bad : {"+/8", "+/8.", "+/ 8", "-_8=", "QQ==QQ==", "Q===", "====", "QQ=Q"}) {
+    EXPECT_EQ(FromBase64(bad), std::nullopt) << bad;
+    EXPECT_EQ(FromBase64(bad, Base64Form::kUrlBare), std::nullopt) << bad;
+  }
 }
 
 }  // namespace

@@ -8,6 +8,9 @@
 #include <algorithm>
 #include <fstream>
 
+#include "common/go_text.h"
+#include "main/log_output.h"
+
 namespace mainstay::main {
 namespace {
 
@@ -33,8 +36,8 @@ TEST(FlagTest, BothDashesAndBothValueForms) {
   ASSERT_FALSE(out.exit_code) << out.to_stderr;
   EXPECT_EQ(out.config.name, "a");
   EXPECT_EQ(out.config.data_dir, "d");
-  EXPECT_FALSE(out.config.pre_vote);
-  EXPECT_TRUE(out.config.strict_reconfig_check);
+  EXPECT_FALSE(out.config.member.pre_vote);
+  EXPECT_TRUE(out.config.member.strict_reconfig_check);
   EXPECT_EQ(out.config.initial_cluster, "a=http://localhost:2380");
 }
 
@@ -111,7 +114,7 @@ TEST(FlagTest, BrokenRulesEndWithOne) {
         "--advertise-client-urls=https://127.0.0.1:2379"},
        "TLS key/cert (--cert-file, --key-file) must be provided for client url "
        "https://127.0.0.1:2379 with HTTPS scheme"},
-      {{"--cert-file=a"}, "KeyFile and CertFile must both be present[key: , cert: a]"},
+      {{"--peer-cert-file=a"}, "KeyFile and CertFile must both be present[key: , cert: a]"},
       {{"--discovery-token=x"}, "both --discovery-token and --discovery-endpoints must be set"},
       {{"--feature-gates=LeaseCheckpointPersist=true"},
        "enabling feature gate LeaseCheckpointPersist requires enabling feature gate "
@@ -141,7 +144,7 @@ TEST(FlagTest, KubeadmCommandLineIsTaken) {
   EXPECT_TRUE(out.config.gate("InitialCorruptCheck"));
   EXPECT_THAT(out.config.listen_client_urls,
               ElementsAre("https://10.0.0.1:2379", "https://127.0.0.1:2379"));
-  EXPECT_EQ(out.config.watch_progress_notify_interval, std::chrono::seconds(5));
+  EXPECT_EQ(out.config.member.watch_progress_interval, std::chrono::seconds(5));
 }
 
 TEST(FlagTest, RemovedExperimentalNamesWorkWithAWarning) {
@@ -151,7 +154,7 @@ TEST(FlagTest, RemovedExperimentalNamesWorkWithAWarning) {
   ASSERT_FALSE(out.exit_code) << out.to_stderr;
   EXPECT_TRUE(out.config.gate("InitialCorruptCheck"));
   EXPECT_TRUE(out.config.gate("CompactHashCheck"));
-  EXPECT_EQ(out.config.watch_progress_notify_interval, std::chrono::seconds(5));
+  EXPECT_EQ(out.config.member.watch_progress_interval, std::chrono::seconds(5));
 }
 
 TEST(EnvironmentTest, EveryFlagHasAVariable) {
@@ -160,7 +163,7 @@ TEST(EnvironmentTest, EveryFlagHasAVariable) {
                            "ETCD_WAL_DIR=", "ETCD_PORT_2379_TCP=tcp://1.2.3.4", "HOME=/root"});
   ASSERT_FALSE(out.exit_code);
   EXPECT_EQ(out.config.data_dir, "/d");
-  EXPECT_EQ(out.config.quota_backend_bytes, 16);
+  EXPECT_EQ(out.config.member.quota_backend_bytes, 16);
   bool warned = false;
   for (const auto& note : out.notes) {
     warned |= note.warn && note.message == "unrecognized environment variable";
@@ -209,7 +212,7 @@ TEST_F(ConfigFileTest, FlagsAndEnvironmentAreIgnored) {
   EXPECT_EQ(out.config.name, "f");
   EXPECT_EQ(out.config.data_dir, "/data");
   EXPECT_EQ(out.config.election_ms, 5000u);
-  EXPECT_EQ(out.config.watch_progress_notify_interval, std::chrono::seconds(5));
+  EXPECT_EQ(out.config.member.watch_progress_interval, std::chrono::seconds(5));
   EXPECT_EQ(out.config.client_tls.cert_file, "c");
   EXPECT_TRUE(out.config.client_tls.client_cert_auth);
   EXPECT_TRUE(out.config.socket_reuse_port);
@@ -231,6 +234,62 @@ TEST_F(ConfigFileTest, DiscoveryIsNested) {
   EXPECT_EQ(out.config.discovery_password, "p");
 }
 
+bool WarnsOf(const ParseOutcome& out, std::string_view name) {
+  return std::any_of(out.notes.begin(), out.notes.end(), [&](const auto& note) {
+    return note.warn && !note.fields.empty() && note.fields[0].second == name;
+  });
+}
+
+TEST(FlagTest, M52TakesWhatEtcdTakes) {
+  for (const char* flag :
+       {"--cert-file=a", "--key-file=a", "--peer-client-cert-file=a",
+        "--log-format=", "--auto-compaction-retention=", "--auto-compaction-retention=08",
+        "--listen-peer-urls=HTTP://127.0.0.1:1", "--listen-peer-urls=unix:socket"}) {
+    EXPECT_FALSE(Parse({flag}).exit_code) << flag;
+  }
+  EXPECT_FALSE(Parse({"--enable-log-rotation", "--log-outputs=stderr,file"}).exit_code);
+  EXPECT_EQ(Parse({"--cert-file=a", "--listen-metrics-urls=https://127.0.0.1:1"}).exit_code, 1);
+  EXPECT_EQ(Parse({"--auto-compaction-retention=010"}).config.member.auto_compaction_retention,
+            std::chrono::hours(10));
+  EXPECT_EQ(SetLogLevelByName("Warning"), "");
+  EXPECT_EQ(SetLogLevelByName("INFO"), "");
+}
+
+TEST_F(ConfigFileTest, M52ReadsYamlAsEtcdDoes) {
+  const ParseOutcome out = Load(R"(
+name: first
+Name: second
+pre-vote: Off
+quota-backend-bytes: 8e9
+corrupt-check-time: 1_000
+client-transport-security: &tls {client-cert-auth: yes, allowed-cn: []}
+peer-transport-security:
+  <<: *tls
+  allowed-cn: ["Acme, Inc."]
+)");
+  ASSERT_FALSE(out.exit_code) << FailureOf(out);
+  EXPECT_EQ(out.config.name, "second");
+  EXPECT_FALSE(out.config.member.pre_vote);
+  EXPECT_EQ(out.config.member.quota_backend_bytes, 8'000'000'000);
+  EXPECT_EQ(out.config.member.corrupt_check_time.count(), 1000);
+  EXPECT_TRUE(out.config.peer_tls.client_cert_auth);
+  EXPECT_THAT(out.config.client_tls.allowed_cn, ElementsAre());
+  EXPECT_THAT(out.config.peer_tls.allowed_cn, ElementsAre("Acme, Inc."));
+  EXPECT_EQ(Load("data-dir: {a: b}").exit_code, 1);
+  EXPECT_EQ(Load("&loop {<<: *loop}").exit_code, 1);
+}
+
+TEST_F(ConfigFileTest, M58ASettingWithoutEffectSaysSo) {
+  EXPECT_THAT(Parse({"--help"}).to_stdout, HasSubstr("--compaction-batch-limit\n    No effect"));
+  EXPECT_FALSE(WarnsOf(Parse({}), "enable-pprof"));
+  EXPECT_TRUE(WarnsOf(Parse({"--enable-pprof"}), "enable-pprof"));
+  EXPECT_TRUE(
+      WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT=1"}), "compaction-batch-limit"));
+  EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=SetMemberLocalAddr=true"}), "SetMemberLocalAddr"));
+  EXPECT_TRUE(WarnsOf(Load("max-snapshots: 1"), "max-snapshots"));
+  EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));  // belongs in a map
+}
+
 TEST_F(ConfigFileTest, DurationTextIsRefused) {
   EXPECT_EQ(Load("watch-progress-notify-interval: 5s\n").exit_code, 1);
 }
@@ -241,23 +300,23 @@ TEST_F(ConfigFileTest, MalformedTlsMapIsNamed) {
 
 TEST(GoValuesTest, DurationsAsGo) {
   using std::chrono::milliseconds;
-  EXPECT_EQ(ParseGoDuration("1h30m"), std::chrono::minutes(90));
-  EXPECT_EQ(ParseGoDuration("1.5s"), milliseconds(1500));
-  EXPECT_EQ(ParseGoDuration("-2ms"), milliseconds(-2));
-  EXPECT_EQ(ParseGoDuration("0"), milliseconds(0));
+  EXPECT_EQ(GoParseDuration("1h30m").value, std::chrono::minutes(90));
+  EXPECT_EQ(GoParseDuration("1.5s").value, milliseconds(1500));
+  EXPECT_EQ(GoParseDuration("-2ms").value, milliseconds(-2));
+  EXPECT_EQ(GoParseDuration("0").value, milliseconds(0));
   for (const char* bad : {"", "5", "1x", ".s", "s", "1m5"}) {
-    EXPECT_FALSE(ParseGoDuration(bad)) << bad;
+    EXPECT_FALSE(GoParseDuration(bad).ok()) << bad;
   }
 }
 
 TEST(GoValuesTest, IntegersWithBases) {
-  EXPECT_EQ(ParseGoUint("0x1F"), 31u);
-  EXPECT_EQ(ParseGoUint("0b11"), 3u);
-  EXPECT_EQ(ParseGoUint("017"), 15u);
-  EXPECT_EQ(ParseGoUint("1_000"), 1000u);
-  EXPECT_EQ(ParseGoInt("-9223372036854775808"), INT64_MIN);
+  EXPECT_EQ(GoParseUint("0x1F", 0).value, 31u);
+  EXPECT_EQ(GoParseUint("0b11", 0).value, 3u);
+  EXPECT_EQ(GoParseUint("017", 0).value, 15u);
+  EXPECT_EQ(GoParseUint("1_000", 0).value, 1000u);
+  EXPECT_EQ(GoParseInt("-9223372036854775808", 0).value, INT64_MIN);
   for (const char* bad : {"", "1__0", "_1", "1_", "0x", "9223372036854775808", "1e9"}) {
-    EXPECT_FALSE(ParseGoInt(bad)) << bad;
+    EXPECT_FALSE(GoParseInt(bad, 0).ok()) << bad;
   }
 }
 

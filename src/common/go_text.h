@@ -1,5 +1,5 @@
-// Text as Go's standard library reads and writes it, since the tools we stand in for are Go
-// programs: quoted strings, numbers and their error texts, durations, JSON strings, sizes.
+// Text as Go's standard library reads and writes it, since etcd and its tools are Go
+// programs: quoted strings, numbers and their error texts, durations, JSON, base64, sizes.
 //
 // Threads  Any; all functions are pure.
 #pragma once
@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-namespace mainstay::cli {
+namespace mainstay {
 
 // Length in bytes of the UTF-8 sequence at the start of `s`, and its code point; length 1 and
 // U+FFFD with valid = false where the bytes are no UTF-8. REQUIRES: s is not empty.
@@ -20,7 +20,6 @@ struct Rune {
   bool valid;
 };
 Rune DecodeRune(std::string_view s);
-void AppendRune(char32_t code, std::string& out);
 
 // strconv.Quote, that is %q.
 std::string GoQuote(std::string_view s);
@@ -28,7 +27,6 @@ std::string GoQuote(std::string_view s);
 std::optional<std::string> GoUnquote(std::string_view quoted);
 // A JSON string with quotes, as encoding/json writes it (with <, > and & escaped).
 std::string JsonString(std::string_view s);
-std::string Base64(std::string_view bytes);
 // "\x61\x62", as --hex prints keys and values.
 std::string HexEscaped(std::string_view bytes);
 
@@ -39,13 +37,20 @@ struct Parsed {
   std::string error;
   bool ok() const { return error.empty(); }
 };
+// Base 0 is what flags use: it allows the prefixes 0x, 0o, 0b and 0, and underscores.
 Parsed<int64_t> GoParseInt(std::string_view text, int base);
 Parsed<uint64_t> GoParseUint(std::string_view text, int base);
 Parsed<bool> GoParseBool(std::string_view text);
 Parsed<std::chrono::nanoseconds> GoParseDuration(std::string_view text);
-std::string GoDuration(std::chrono::nanoseconds duration);  // "1.5s"
+
+// Go's base64.StdEncoding and base64.RawURLEncoding.
+enum class Base64Form : uint8_t { kStandardPadded, kUrlBare };
+std::string ToBase64(std::string_view bytes, Base64Form form = Base64Form::kStandardPadded);
+// Skips line ends. Nullopt if the text is not in exactly that form.
+std::optional<std::string> FromBase64(std::string_view text,
+                                      Base64Form form = Base64Form::kStandardPadded);
 
 // "98 kB", "2.1 GB": base 1000, one decimal below 10.
 std::string HumanBytes(uint64_t bytes);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay

@@ -1,13 +1,19 @@
-#include "cli/go_text.h"
+#include "common/go_text.h"
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
 #include <cmath>
+#include <cstdlib>
 #include <limits>
-#include <vector>
 
-namespace mainstay::cli {
+#include "absl/strings/escaping.h"
+
+#include "common/status.h"
+#include "common/utf8.h"
+
+namespace mainstay {
 namespace {
 
 bool IsPrintable(char32_t c) {
@@ -46,6 +52,22 @@ int Digit(char c) {
 
 std::string NumberError(std::string_view function, std::string_view text, std::string_view why) {
   return fmt::format("strconv.{}: parsing {}: {}", function, GoQuote(text), why);
+}
+
+// Removes the base prefix and well-placed underscores from a number, and returns its base.
+int StripNumberPrefix(std::string& digits) {
+  int base = 10;
+  const bool well_placed =
+      !digits.starts_with('_') && !digits.ends_with('_') && digits.find("__") == std::string::npos;
+  if (digits.size() > 1 && digits[0] == '0') {
+    const char mark = static_cast<char>(digits[1] | 0x20);
+    base = mark == 'x' ? 16 : mark == 'b' ? 2 : 8;
+    digits.erase(0, base != 8 || mark == 'o' ? 2 : 1);
+  }
+  if (well_placed) {
+    std::erase(digits, '_');
+  }
+  return base;
 }
 
 // The escape after a backslash. Returns false where Go calls it invalid.
@@ -87,7 +109,7 @@ bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
     if (value > 0x10ffff || (value >= 0xd800 && value < 0xe000)) {
       return false;
     }
-    AppendRune(static_cast<char32_t>(value), out);
+    AppendUtf8(&out, static_cast<uint32_t>(value));
     return true;
   }
   if (value > 255) {
@@ -100,59 +122,15 @@ bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
 }  // namespace
 
 Rune DecodeRune(std::string_view s) {
-  const auto byte = [&](size_t i) -> uint32_t {
-    return i < s.size() ? static_cast<unsigned char>(s[i]) : 0U;
-  };
-  const Rune bad{0xfffd, 1, false};
-  const uint32_t first = byte(0);
-  if (first < 0x80) {
-    return {first, 1, true};
+  const size_t size = Utf8Length(s);
+  if (size == 0) {
+    return {0xfffd, 1, false};
   }
-  size_t size = 0;
-  uint32_t code = 0;
-  if (first >= 0xc2 && first < 0xe0) {
-    size = 2;
-    code = first & 0x1f;
-  } else if (first >= 0xe0 && first < 0xf0) {
-    size = 3;
-    code = first & 0x0f;
-  } else if (first >= 0xf0 && first < 0xf5) {
-    size = 4;
-    code = first & 0x07;
-  } else {
-    return bad;
-  }
-  for (size_t i = 1; i < size; ++i) {
-    if ((byte(i) & 0xc0) != 0x80) {
-      return bad;
-    }
-    code = code << 6 | (byte(i) & 0x3f);
-  }
-  const bool overlong = (size == 3 && code < 0x800) || (size == 4 && code < 0x10000);
-  if (overlong || code > 0x10ffff || (code >= 0xd800 && code < 0xe000)) {
-    return bad;
+  uint32_t code = static_cast<uint8_t>(s[0]) & (0xffU >> size);
+  for (const char c : s.substr(1, size - 1)) {
+    code = code << 6 | (static_cast<uint8_t>(c) & 0x3fU);
   }
   return {code, size, true};
-}
-
-void AppendRune(char32_t code, std::string& out) {
-  const auto put = [&](uint32_t byte) { out.push_back(static_cast<char>(byte)); };
-  const uint32_t c = code;
-  if (c < 0x80) {
-    put(c);
-  } else if (c < 0x800) {
-    put(0xc0 | c >> 6);
-    put(0x80 | (c & 0x3f));
-  } else if (c < 0x10000) {
-    put(0xe0 | c >> 12);
-    put(0x80 | (c >> 6 & 0x3f));
-    put(0x80 | (c & 0x3f));
-  } else {
-    put(0xf0 | c >> 18);
-    put(0x80 | (c >> 12 & 0x3f));
-    put(0x80 | (c >> 6 & 0x3f));
-    put(0x80 | (c & 0x3f));
-  }
 }
 
 std::string GoQuote(std::string_view s) {
@@ -237,20 +215,22 @@ std::string JsonString(std::string_view s) {
   return out;
 }
 
-std::string Base64(std::string_view bytes) {
-  static constexpr std::string_view kAlphabet =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+std::string ToBase64(std::string_view bytes, Base64Form form) {
+  return form == Base64Form::kUrlBare ? absl::WebSafeBase64Escape(ToAbsl(bytes))
+                                      : absl::Base64Escape(ToAbsl(bytes));
+}
+
+std::optional<std::string> FromBase64(std::string_view text, Base64Form form) {
+  std::string joined(text);
+  std::erase_if(joined, [](char c) { return c == '\r' || c == '\n'; });
+  // Unlike Go, Abseil skips blanks, stops at a zero byte, takes '.' for '=' and needs no padding.
+  constexpr std::string_view kRefusedByGo(" \t\v\f.\0", 6);
   std::string out;
-  for (size_t i = 0; i < bytes.size(); i += 3) {
-    uint32_t group = 0;
-    for (size_t j = 0; j < 3; ++j) {
-      group = group << 8 | (i + j < bytes.size() ? static_cast<unsigned char>(bytes[i + j]) : 0U);
-    }
-    for (size_t j = 0; j < 4; ++j) {
-      out.push_back(i + j > bytes.size() ? '=' : kAlphabet[group >> (18 - 6 * j) & 0x3f]);
-    }
-  }
-  return out;
+  const bool ok = joined.find_first_of(kRefusedByGo) == std::string::npos &&
+                  (form == Base64Form::kUrlBare
+                       ? !joined.ends_with('=') && absl::WebSafeBase64Unescape(joined, &out)
+                       : joined.size() % 4 == 0 && absl::Base64Unescape(joined, &out));
+  return ok ? std::optional(std::move(out)) : std::nullopt;
 }
 
 std::string HexEscaped(std::string_view bytes) {
@@ -263,12 +243,16 @@ std::string HexEscaped(std::string_view bytes) {
 
 Parsed<uint64_t> GoParseUint(std::string_view text, int base) {
   const std::string_view kName = "ParseUint";
-  if (text.empty()) {
+  std::string digits(text);
+  if (base == 0) {
+    base = StripNumberPrefix(digits);
+  }
+  if (digits.empty()) {
     return {0, NumberError(kName, text, "invalid syntax")};
   }
   uint64_t value = 0;
   bool overflow = false;
-  for (const char c : text) {
+  for (const char c : digits) {
     const int digit = Digit(c);
     if (digit >= base) {
       return {0, NumberError(kName, text, "invalid syntax")};
@@ -368,44 +352,13 @@ Parsed<std::chrono::nanoseconds> GoParseDuration(std::string_view text) {
     if (scale == 0) {
       return fail("unknown unit", unit);
     }
-    total += std::stold(std::string(digits)) * scale;
+    total += std::strtold(std::string(digits).c_str(), nullptr) * scale;
   }
   if (total > static_cast<long double>(std::numeric_limits<int64_t>::max())) {
     return fail("invalid duration");
   }
   const auto ns = static_cast<int64_t>(std::llroundl(total));
   return {std::chrono::nanoseconds(negative ? -ns : ns), {}};
-}
-
-std::string GoDuration(std::chrono::nanoseconds duration) {
-  const int64_t total = duration.count();
-  if (total == 0) {
-    return "0s";
-  }
-  const uint64_t ns = total < 0 ? ~static_cast<uint64_t>(total) + 1 : static_cast<uint64_t>(total);
-  const auto decimal = [](uint64_t value, uint64_t unit) {
-    std::string fraction = fmt::format("{:09}", (value % unit) * (1'000'000'000 / unit));
-    fraction.erase(fraction.find_last_not_of('0') + 1);
-    return fmt::format("{}{}{}", value / unit, fraction.empty() ? "" : ".", fraction);
-  };
-  std::string out = total < 0 ? "-" : "";
-  if (ns < 1'000) {
-    return out + fmt::format("{}ns", ns);
-  }
-  if (ns < 1'000'000) {
-    return out + decimal(ns, 1'000) + "µs";
-  }
-  if (ns < 1'000'000'000) {
-    return out + decimal(ns, 1'000'000) + "ms";
-  }
-  const uint64_t minute = 60'000'000'000;
-  if (ns >= 60 * minute) {
-    out += fmt::format("{}h", ns / (60 * minute));
-  }
-  if (ns >= minute) {
-    out += fmt::format("{}m", ns / minute % 60);
-  }
-  return out + decimal(ns % minute, 1'000'000'000) + "s";
 }
 
 std::string HumanBytes(uint64_t bytes) {
@@ -420,4 +373,4 @@ std::string HumanBytes(uint64_t bytes) {
   return fmt::format("{:.{}f} {}", value, value < 10 ? 1 : 0, kUnits[power]);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay
