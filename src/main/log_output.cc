@@ -4,10 +4,8 @@
 #include <spdlog/sinks/base_sink.h>
 #include <spdlog/sinks/basic_file_sink.h>
 #include <spdlog/sinks/null_sink.h>
-#include <spdlog/sinks/rotating_file_sink.h>
 #include <spdlog/sinks/stdout_sinks.h>
 #include <systemd/sd-journal.h>
-#include <yaml-cpp/yaml.h>
 
 #include <algorithm>
 #include <atomic>
@@ -17,6 +15,8 @@
 
 #include "absl/strings/ascii.h"
 #include "fmt/format.h"
+
+#include "main/rotating_log.h"
 
 namespace mainstay::main {
 namespace {
@@ -127,29 +127,23 @@ class SpdlogSink : public LogSink {
   std::shared_ptr<spdlog::async_logger> logger_;
 };
 
-struct Rotation {
-  size_t bytes_max = 100 << 20;
-  size_t backups_max = 0;
-};
+class RotatingSink : public spdlog::sinks::base_sink<std::mutex> {
+ public:
+  RotatingSink(const std::string& path, Rotation rotation) : file_(path, rotation, SystemClock()) {}
+  Status Open() { return file_.Open(); }
 
-StatusOr<Rotation> ParseRotation(const std::string& json) {
-  Rotation out;
-  try {  // JSON is YAML; nothing thrown leaves this function
-    const YAML::Node node = YAML::Load(json);
-    if (!node.IsMap()) {
-      return InvalidArgument("improperly formatted log rotation config: not an object");
+ protected:
+  void sink_it_(const spdlog::details::log_msg& msg) override {
+    const std::string line(msg.payload.data(), msg.payload.size());
+    if (const Status status = file_.Append(line); !status.ok()) {
+      std::fprintf(stderr, "%s: %s\n", std::string(Message(status)).c_str(), line.c_str());
     }
-    if (node["maxsize"] && node["maxsize"].as<int64_t>() > 0) {
-      out.bytes_max = static_cast<size_t>(node["maxsize"].as<int64_t>()) << 20;
-    }
-    if (node["maxbackups"] && node["maxbackups"].as<int64_t>() > 0) {
-      out.backups_max = static_cast<size_t>(node["maxbackups"].as<int64_t>());
-    }
-  } catch (const YAML::Exception& e) {
-    return InvalidArgument(fmt::format("improperly formatted log rotation config: {}", e.what()));
   }
-  return out;
-}
+  void flush_() override {}
+
+ private:
+  RotatingLog file_;
+};
 
 }  // namespace
 
@@ -172,10 +166,9 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
         if (config.enable_log_rotation) {
           MS_ASSIGN_OR_RETURN(const Rotation rotation,
                               ParseRotation(config.log_rotation_config_json));
-          // spdlog keeps a fixed number of old files; "all of them" (0) becomes its largest.
-          const size_t files = rotation.backups_max == 0 ? 200000 : rotation.backups_max;
-          sinks.push_back(std::make_shared<spdlog::sinks::rotating_file_sink_mt>(
-              output, rotation.bytes_max, files));
+          const auto sink = std::make_shared<RotatingSink>(output, rotation);
+          MS_RETURN_IF_ERROR(sink->Open());
+          sinks.push_back(sink);
         } else {
           sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));
         }

@@ -5,13 +5,17 @@
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <zlib.h>
 
 #include <atomic>
 #include <cstdio>
 #include <fstream>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
+
+#include "main/rotating_log.h"
 
 namespace mainstay::main {
 namespace {
@@ -46,6 +50,47 @@ TEST(LogOutputTest, AFlushLeavesNothingBehind) {
     thread.join();
   }
   std::remove(path.c_str());
+}
+
+TEST(LogOutputTest, M53RotationHonoursEveryKey) {
+  struct FixedClock : Clock {
+    MonoTime Now() const override { return {}; }
+    WallTime WallNow() const override { return std::chrono::days(19); }
+  } clock;
+  const std::string dir = testing::TempDir() + "log_rotation." + std::to_string(getpid()) + "/";
+  using Files = std::set<std::string>;
+  const auto write = [&](const std::string& json, int lines) {
+    {
+      RotatingLog log(dir + "m1.log", ParseRotation(json).value(), clock);
+      EXPECT_EQ(log.Open(), absl::OkStatus());
+      for (int i = 0; i < lines; ++i) {
+        EXPECT_EQ(log.Append(std::string(600'000, 'x')), absl::OkStatus());
+      }
+    }
+    Files files;
+    for (const auto& file : std::filesystem::directory_iterator(dir)) {
+      files.insert(file.path().filename());
+    }
+    return files;
+  };
+  EXPECT_EQ(write("{}", 1), Files{"m1.log"});
+  const std::string other = "m2-1970-01-02T00-00-00.000.log";
+  std::ofstream(dir + other).close();
+  std::ofstream(dir + "m1-1970-01-02T00-00-00.000.log.gz").close();
+  EXPECT_EQ(write(R"({"MaxSize": 1, "maxage": 7})", 1),
+            (Files{"m1.log", other, "m1-1970-01-20T00-00-00.000.log"}));
+  ::setenv("TZ", "EAST-3", 1);
+  ::tzset();
+  const std::string packed = "m1-1970-01-20T03-00-00.001.log.gz";
+  EXPECT_EQ(write(R"({"maxsize": 1, "maxbackups": 1, "localtime": true, "compress": true})", 2),
+            (Files{"m1.log", other, packed}));
+  ::unsetenv("TZ");
+  std::string text(1 << 20, '\0');
+  const gzFile in = gzopen((dir + packed).c_str(), "rb");
+  EXPECT_EQ(gzread(in, text.data(), 1 << 20), 600'001);
+  gzclose(in);
+  EXPECT_FALSE(ParseRotation(R"({"maxage": "old"})").ok());
+  std::filesystem::remove_all(dir);
 }
 
 // Such as a full pipe whose reader hangs.
