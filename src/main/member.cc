@@ -354,6 +354,27 @@ void Wait() {
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
 }
 
+// Locks each page when it is first used. Reserved address space, such as stacks, stays free.
+Status LockMemory() {
+  constexpr std::string_view kAdvice = "--memory-mlock needs CAP_IPC_LOCK or 'ulimit -l unlimited'";
+  rlimit limit{};
+  if (::mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 ||
+      ::getrlimit(RLIMIT_MEMLOCK, &limit) != 0) {
+    return ErrnoStatus(kAdvice, errno);
+  }
+  if (limit.rlim_cur == RLIM_INFINITY) {
+    return absl::OkStatus();
+  }
+  // Under a limit that the kernel enforces, some later allocation would fail and end the member.
+  const size_t size = limit.rlim_cur + 1;
+  void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (probe == MAP_FAILED) {
+    return errno == EAGAIN ? FailedPrecondition(kAdvice) : absl::OkStatus();
+  }
+  ::munmap(probe, size);
+  return absl::OkStatus();
+}
+
 void NotifyInit() {
   if (::getenv("NOTIFY_SOCKET") == nullptr) {
     return;
@@ -377,8 +398,8 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
       .Str("data-dir", config.data_dir)
       .Str("initial-cluster", config.initial_cluster)
       .Num("quota-backend-bytes", config.member.quota_backend_bytes);
-  if (config.memory_mlock && mlockall(MCL_CURRENT | MCL_FUTURE) != 0) {
-    return Fatal("failed to lock memory", ErrnoStatus("mlockall", errno));
+  if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
+    return Fatal("failed to lock memory", locked);
   }
   auto member = std::make_unique<Member>(config, command_line);
   if (const Status built = member->Build(); !built.ok()) {

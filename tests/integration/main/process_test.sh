@@ -14,10 +14,14 @@ check() { # check WHAT GOT WANTED
   if [ "$2" = "$3" ]; then echo "ok: $1"; else echo "FAILED: $1: got '$2', want '$3'"; failed=1; fi
 }
 ctl() { "$bin/mainstayctl" --endpoints "127.0.0.1:$port" "$@"; }
-start() {
+launch() {
+  : >"$work/log"
   "$bin/mainstay" --name t --data-dir "$work/data" --listen-client-urls "http://127.0.0.1:$port" \
     --advertise-client-urls "http://127.0.0.1:$port" --listen-metrics-urls "http://127.0.0.1:$((port + 1))" >"$work/log" 2>&1 &
   pid=$!
+}
+start() {
+  launch
   for _ in $(seq 600); do
     grep -q 'ready to serve client requests' "$work/log" && return
     kill -0 "$pid" 2>/dev/null || break
@@ -71,6 +75,18 @@ kill -KILL "$pid"; wait "$pid" 2>/dev/null
 start
 check "an acknowledged put survives SIGKILL" "$(ctl get k --print-value-only)" v2
 kill -TERM "$pid"; wait "$pid" 2>/dev/null; pid=
+start
+resident() { awk '/^VmRSS/ {print int($2 / 1024)}' "/proc/$pid/status"; }
+unlocked=$(resident)
+kill -TERM "$pid"; wait "$pid" 2>/dev/null
+ETCD_MEMORY_MLOCK=true launch
+await "$work/log" 'ready to serve client requests\|failed to lock memory'
+if grep -q 'ready to serve' "$work/log"; then
+  check "M23: --memory-mlock takes only what is used" $(($(resident) < unlocked + 50)) 1
+else
+  grep -q 'needs CAP_IPC_LOCK' "$work/log"; check "M23: --memory-mlock names the right that it lacks" $? 0
+fi
+kill -TERM "$pid" 2>/dev/null; wait "$pid" 2>/dev/null; pid=
 mkdir -p "$work/foreign/member/snap"; : >"$work/foreign/member/snap/db"
 "$bin/mainstay" --name t --data-dir "$work/foreign" --listen-client-urls "http://127.0.0.1:$port" \
   --advertise-client-urls "http://127.0.0.1:$port" >"$work/log3" 2>&1; check "a stock etcd data directory is refused" $? 1
