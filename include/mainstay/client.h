@@ -1,22 +1,17 @@
 // mainstay::client::Client: a client of a Mainstay or etcd cluster.
 //
-// Role        What applications, mainstayctl and the integration tests use. Requests and responses
-// are
-//             the API's own protobuf messages (package etcdserverpb); the short forms below need
-//             none.
-// Threads     Every method may be called from any thread, at once. Calls block until answered,
-// failed
-//             or timed out. A Watch and a LeaseKeeper run one thread each.
+// Role        Used by applications, mainstayctl and the integration tests. Requests and responses
+//             are the API's protobuf messages (package etcdserverpb), except in the short forms.
+// Threads     Any, concurrently. A call blocks until it is answered, fails or times out. A Watch and
+//             a LeaseKeeper run one thread each.
 // Ownership   A Client owns its connections. Watches and LeaseKeepers share them, so they may
 //             outlive the Client.
-// Errors      absl::Status whose code is the gRPC code and whose message is the server's text, for
-//             example OutOfRange "etcdserver: mvcc: required revision has been compacted". Throws
-//             nothing.
-// Retries     Reads are sent again, to the next endpoint, when the answer is Unavailable. Writes
-// are sent
-//             again only if they were never sent: after they may have reached a server the error is
-//             returned, and the write may have happened. An expired auth token is renewed once a
-//             call.
+// Errors      absl::Status with the gRPC code and the server's text, for example OutOfRange
+//             "etcdserver: mvcc: required revision has been compacted". Throws nothing.
+//             A call is tried up to 100 times, as by etcd's Go client. Any call is retried if it was
+//             refused for an old token or auth revision, or by a learner. Reads, lease grants and
+//             revokes, Alarm and MoveLeader are also retried after Unavailable. Other writes then
+//             return the error, and may have been applied.
 // Limits      One connection an endpoint. Queues of undelivered events are bounded (WatchOptions).
 #pragma once
 
@@ -67,6 +62,9 @@ struct Options {
   std::chrono::nanoseconds keepalive_timeout{std::chrono::seconds(10)};
   int send_bytes_max = 2 << 20;
   int receive_bytes_max = INT32_MAX;
+  // Called for each endpoint when none can be reached: at the call's deadline, or after two seconds
+  // if it has none. Runs on the thread that waits.
+  std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
 };
 
 struct CallOptions {

@@ -1,5 +1,6 @@
 #include <fmt/format.h>
 
+#include <cctype>
 #include <iostream>
 
 #include "cli/commands.h"
@@ -92,7 +93,11 @@ int RunAuthStatus(Invocation& in) {
 
 int ReadNewPassword(const Invocation& in, const std::string& user, std::string& password) {
   if (!in.flags.Bool("interactive")) {
-    std::cin >> password;
+    // Like Go's Scanf("%s"), this takes the first word of the first line, which may have none.
+    while (std::isblank(std::cin.peek()) != 0) {
+      std::cin.ignore();
+    }
+    std::cin >> std::noskipws >> password;
     return kExitOk;
   }
   password = AskPassword(fmt::format("Password of {}: ", user));

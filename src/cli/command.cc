@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <csignal>
 
 #include "common/go_text.h"
 
@@ -269,8 +271,13 @@ int Fail(int code, std::string_view text) {
 }
 
 void Out(std::string_view text) {
-  std::fwrite(text.data(), 1, text.size(), stdout);
-  std::fflush(stdout);
+  const bool written =
+      std::fwrite(text.data(), 1, text.size(), stdout) == text.size() && std::fflush(stdout) == 0;
+  if (!written && errno == EPIPE) {
+    // SIGPIPE is ignored for the sake of sockets, but `watch | head` must end, as in Go.
+    std::signal(SIGPIPE, SIG_DFL);
+    std::raise(SIGPIPE);
+  }
 }
 
 void Err(std::string_view text) {

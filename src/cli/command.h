@@ -24,6 +24,7 @@ inline constexpr int kExitBadConnection = 2;
 inline constexpr int kExitInvalidInput = 3;
 inline constexpr int kExitBadFeature = 4;  // a known flag with a value it does not take
 inline constexpr int kExitInterrupted = 5;
+inline constexpr int kExitMissing = 7;  // only with --fail-if-missing, which etcdctl lacks
 inline constexpr int kExitBadArguments = 128;
 
 struct Invocation;

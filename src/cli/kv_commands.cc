@@ -39,7 +39,9 @@ int RunGet(Invocation& in) {
     }
     to.session.set_values_only();
   }
-  return Print(to.session.printer().Get(*response));
+  return to.session.ExitCode(
+      Print(to.session.printer().Get(*response)),
+      request.count_only() ? response->count() == 0 : response->kvs().empty());
 }
 
 int RunPut(Invocation& in) {
@@ -66,7 +68,8 @@ int RunDelete(Invocation& in) {
     return code;
   }
   const auto response = to.client->DeleteRange(request, to.session.Timed());
-  return response.ok() ? Print(to.session.printer().Delete(*response))
+  return response.ok() ? to.session.ExitCode(Print(to.session.printer().Delete(*response)),
+                                             response->deleted() == 0)
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
@@ -196,7 +199,8 @@ int RunTxn(Invocation& in) {
     return code;
   }
   const auto response = to.client->Txn(request);
-  return response.ok() ? Print(to.session.printer().Txn(*response))
+  return response.ok() ? to.session.ExitCode(Print(to.session.printer().Txn(*response)),
+                                             !response->succeeded())
                        : Fail(kExitError, ErrorText(response.status()));
 }
 

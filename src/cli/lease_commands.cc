@@ -66,8 +66,10 @@ int RunTimeToLive(Invocation& in) {
   }
   const bool keys = in.flags.Bool("keys");
   const auto response = to.client->LeaseTimeToLive(id, keys);
-  return response.ok() ? Print(to.session.printer().LeaseTimeToLive(*response, keys))
-                       : Fail(kExitBadConnection, ErrorText(response.status()));
+  return response.ok()
+             ? to.session.ExitCode(Print(to.session.printer().LeaseTimeToLive(*response, keys)),
+                                   response->ttl() < 0)
+             : Fail(kExitBadConnection, ErrorText(response.status()));
 }
 
 int RunLeaseList(Invocation& in) {
@@ -104,10 +106,13 @@ int RunKeepAlive(Invocation& in) {
       return code;
     }
   }
+  if (!keeper->status().ok()) {
+    Err(fmt::format("failed to keep the lease alive ({})\n", ErrorText(keeper->status())));
+  }
   if (printer.format() == Format::kSimple) {
     Out(fmt::format("lease {:016x} expired or revoked.\n", static_cast<uint64_t>(id)));
   }
-  return kExitOk;
+  return to.session.ExitCode(kExitOk, true);
 }
 
 }  // namespace

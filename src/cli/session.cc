@@ -11,6 +11,8 @@
 #include <iostream>
 #include <set>
 
+#include "absl/strings/ascii.h"
+
 #include "common/go_text.h"
 #include "common/mutex.h"
 #include "common/status.h"
@@ -31,10 +33,10 @@ std::string EnvironmentName(std::string_view flag) {
 }
 
 // `field` is a further "name":value, or empty.
-void LogLine(std::string_view level,
-             std::string_view caller,
-             std::string_view message,
-             std::string_view field) {
+void PrintLogLine(std::string_view level,
+                  std::string_view caller,
+                  std::string_view message,
+                  std::string_view field) {
   const auto now = std::chrono::system_clock::now();
   const auto micros =
       std::chrono::duration_cast<std::chrono::microseconds>(now.time_since_epoch()).count() %
@@ -50,31 +52,42 @@ std::string VariableField(std::string_view variable) {
   return "\"environment-variable\":" + JsonString(variable);
 }
 
-// Why a connection fails (a certificate, mostly) is worth a line; the same line at each attempt is
-// not.
-void LogOnce(gpr_log_func_args* args) {
-  static Mutex& mu = *new Mutex;
-  static auto& seen = *new std::set<std::string>;
-  if (args->severity != GPR_LOG_SEVERITY_ERROR) {
-    return;
+// Prints once for each endpoint why it cannot be reached. gRPC's own log is not printed, because it
+// also reports harmless things as errors; but only that log has the TLS alert that a server sent.
+class ConnectionLog {
+ public:
+  static void OnGrpcLog(gpr_log_func_args* args) {
+    const std::string_view text = args->message;
+    if (text.find("SSL routines:") != std::string_view::npos) {
+      ConnectionLog& log = Instance();
+      MutexLock lock(log.mu_);
+      log.tls_error_ = text.substr(text.rfind(':') + 1);
+    }
   }
-  std::string_view file = args->file;
-  file = file.substr(file.rfind('/') + 1);
-  MutexLock lock(mu);
-  if (seen.insert(args->message).second) {
-    LogLine("warn", fmt::format("{}:{}", file, args->line), args->message, "\"logger\":\"grpc\"");
+  static void OnUnreachable(const std::string& endpoint, const std::string& reason) {
+    ConnectionLog& log = Instance();
+    MutexLock lock(log.mu_);
+    if (log.reported_.insert(endpoint).second) {
+      PrintLogLine(
+          "warn", "cli/session.cc", "cannot connect",
+          fmt::format(
+              "\"endpoint\":{},\"error\":{}{}", JsonString(endpoint), JsonString(reason),
+              log.tls_error_.empty() ? "" : ",\"last-tls-error\":" + JsonString(log.tls_error_)));
+    }
   }
-}
+
+ private:
+  static ConnectionLog& Instance() {
+    static ConnectionLog& log = *new ConnectionLog;  // gRPC's threads outlive main().
+    return log;
+  }
+  Mutex mu_;
+  std::set<std::string> reported_ ABSL_GUARDED_BY(mu_);
+  std::string tls_error_ ABSL_GUARDED_BY(mu_);
+};
 
 const char* Environment(const std::string& name) {
   return std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread starts
-}
-
-std::string Trimmed(std::string_view s) {
-  const size_t first = s.find_first_not_of(" \t");
-  return first == std::string_view::npos
-             ? ""
-             : std::string(s.substr(first, s.find_last_not_of(" \t") - first + 1));
 }
 
 }  // namespace
@@ -87,10 +100,13 @@ const std::vector<FlagSpec>& GlobalFlags() {
       {"write-out", 'w', kString, "simple",
        "output format: fields, json, protobuf, simple or table", true},
       {"hex", 0, kBool, "false", "print keys, values and ids in hexadecimal", true},
-      {"dial-timeout", 0, kDuration, "2s", "longest wait for a connection", true},
+      {"fail-if-missing", 0, kBool, "false",
+       "exit with 7 if a lease or key is not found (get, del, lease) or a txn fails", true},
+      {"dial-timeout", 0, kDuration, "2s", "longest wait for the login of --user", true},
       {"command-timeout", 0, kDuration, "5s",
-       "longest wait for the answer of a short command, after the connection stands", true},
-      {"keepalive-time", 0, kDuration, "2s", "idle time after which a connection is probed", true},
+       "longest wait for the answer of a short command, connecting included", true},
+      {"keepalive-time", 0, kDuration, "2s",
+       "idle time after which a connection is probed (at least 10s)", true},
       {"keepalive-timeout", 0, kDuration, "6s", "longest wait for a probe's answer", true},
       {"max-request-bytes", 0, kInt, "0", "largest request to send (0 = 2 MiB)", true},
       {"max-recv-bytes", 0, kInt, "0", "largest answer to accept (0 = 2147483647)", true},
@@ -138,14 +154,16 @@ int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>
       continue;
     }
     if (std::find(shadowed.begin(), shadowed.end(), name) != shadowed.end()) {
-      LogLine("fatal", "flags/flag.go:86",
-              "conflicting environment variable is shadowed by corresponding command-line flag "
-              "(either unset environment variable or disable flag))",
-              VariableField(name));
+      PrintLogLine(
+          "fatal", "flags/flag.go:86",
+          "conflicting environment variable is shadowed by corresponding command-line flag "
+          "(either unset environment variable or disable flag))",
+          VariableField(name));
       return kExitError;
     }
     if (text.starts_with(kPrefix) && name != "ETCDCTL_TABLE_STYLE") {
-      LogLine("warn", "flags/flag.go:94", "unrecognized environment variable", VariableField(text));
+      PrintLogLine("warn", "flags/flag.go:94", "unrecognized environment variable",
+                   VariableField(text));
     }
   }
   return kExitOk;
@@ -213,11 +231,21 @@ int Session::Open(Invocation& invocation) {
     }
   }
   if (!flags.Bool("debug")) {
-    gpr_set_log_function(LogOnce);
+    gpr_set_log_function(ConnectionLog::OnGrpcLog);
   }
+  options_.on_unreachable = ConnectionLog::OnUnreachable;
+  fail_if_missing_ = flags.Bool("fail-if-missing");
   options_.endpoints.clear();
   for (const std::string& endpoint : flags.Strings("endpoints")) {
-    options_.endpoints.push_back(Trimmed(endpoint));
+    options_.endpoints.emplace_back(absl::StripAsciiWhitespace(endpoint));
+  }
+  if (const std::string& domain = flags.String("discovery-srv"); !domain.empty()) {
+    const auto found = DiscoverEndpoints(SystemNames(), domain, flags.String("discovery-srv-name"),
+                                         flags.Bool("insecure-discovery"));
+    if (!found.ok()) {
+      return Fail(kExitError, Message(found.status()));
+    }
+    options_.endpoints = *found;
   }
   dial_timeout_ = flags.Duration("dial-timeout");
   // Without time nothing is done; the client library takes zero for "no limit".
@@ -253,7 +281,7 @@ int Session::Connect(std::unique_ptr<client::Client>& into) const {
     return kExitOk;
   }
   if (made.status().code() == absl::StatusCode::kInvalidArgument &&
-      Message(made.status()).starts_with("open ")) {
+      !Message(made.status()).starts_with("etcd")) {
     return Fail(kExitBadArguments, Message(made.status()));
   }
   return Fail(kExitBadConnection, ErrorText(made.status()));
@@ -263,6 +291,37 @@ int Session::Connect(const std::string& endpoint, std::unique_ptr<client::Client
   Session one = *this;
   one.options_.endpoints = {endpoint};
   return one.Connect(into);
+}
+
+int Session::ExitCode(int code, bool missing) const {
+  return code == kExitOk && missing && fail_if_missing_ ? kExitMissing : code;
+}
+
+StatusOr<std::vector<std::string>> DiscoverEndpoints(NameService& names,
+                                                     const std::string& domain,
+                                                     const std::string& suffix,
+                                                     bool allow_plaintext) {
+  std::vector<std::string> out;
+  std::string errors;
+  const auto look_up = [&](std::string_view service, std::string_view scheme) {
+    const auto found = names.Services(
+        fmt::format("_{}{}{}._tcp.{}", service, suffix.empty() ? "" : "-", suffix, domain));
+    if (!found.ok()) {
+      errors += fmt::format("{}{}", errors.empty() ? "" : " and ", Message(found.status()));
+      return;
+    }
+    for (const NameService::Service& server : *found) {
+      out.push_back(fmt::format("{}://{}:{}", scheme, server.host, server.port));
+    }
+  };
+  look_up("etcd-client-ssl", "https");
+  if (allow_plaintext) {
+    look_up("etcd-client", "http");
+  }
+  if (out.empty()) {
+    return NotFound("dns lookup errors: " + errors);
+  }
+  return out;
 }
 
 int Print(const Printed& printed) {

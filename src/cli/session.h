@@ -14,6 +14,7 @@
 
 #include "cli/command.h"
 #include "cli/printer.h"
+#include "env/name_service.h"
 #include "mainstay/client.h"
 
 namespace mainstay::cli {
@@ -27,6 +28,12 @@ std::string ErrorText(const absl::Status& status);
 
 // Prints an answer; returns its exit code.
 int Print(const Printed& printed);
+
+// The client URLs in the SRV records of `domain` (--discovery-srv). NotFound if there are none.
+StatusOr<std::vector<std::string>> DiscoverEndpoints(NameService& names,
+                                                     const std::string& domain,
+                                                     const std::string& suffix,
+                                                     bool allow_plaintext);
 
 class Session {
  public:
@@ -42,6 +49,8 @@ class Session {
   std::chrono::nanoseconds dial_timeout() const { return dial_timeout_; }
   // Call options with --command-timeout.
   client::CallOptions Timed() const { return {.timeout = command_timeout_}; }
+  // `code`, or kExitMissing if it is kExitOk, `missing` is true and --fail-if-missing is set.
+  int ExitCode(int code, bool missing) const;
   void set_values_only() { printer_.emplace(printer_->format(), hex_, true); }
 
  private:
@@ -52,6 +61,7 @@ class Session {
   std::chrono::nanoseconds dial_timeout_{};
   std::chrono::nanoseconds command_timeout_{};
   bool hex_ = false;
+  bool fail_if_missing_ = false;
   std::optional<Printer> printer_;
 };
 

@@ -8,7 +8,7 @@
 namespace mainstay::client {
 namespace {
 
-enum class Kind { kRead, kWrite };
+enum class Kind { kRepeatable, kOnce };
 
 // Runs `method` of `Service`'s stub with `request`.
 template <class Service, class Request, class Response, class Stub>
@@ -21,7 +21,7 @@ absl::StatusOr<Response> Run(Transport& transport,
                                                           Response*)) {
   Response response;
   const absl::Status status = transport.Unary(
-      kind == Kind::kRead, call,
+      kind == Kind::kRepeatable, call,
       [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
         auto stub = Service::NewStub(channel);
         return (*stub.*method)(&context, request, &response);
@@ -106,7 +106,7 @@ absl::StatusOr<int64_t> Client::Delete(std::string_view key, std::string_view ra
 }
 
 absl::StatusOr<pb::RangeResponse> Client::Range(const pb::RangeRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kRead, call, request, &pb::KV::Stub::Range);
+  return Run<pb::KV>(*transport_, Kind::kRepeatable, call, request, &pb::KV::Stub::Range);
 }
 
 absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& request,
@@ -130,21 +130,21 @@ absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& re
 }
 
 absl::StatusOr<pb::PutResponse> Client::Put(const pb::PutRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kWrite, call, request, &pb::KV::Stub::Put);
+  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Put);
 }
 
 absl::StatusOr<pb::DeleteRangeResponse> Client::DeleteRange(const pb::DeleteRangeRequest& request,
                                                             CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kWrite, call, request, &pb::KV::Stub::DeleteRange);
+  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::DeleteRange);
 }
 
 absl::StatusOr<pb::TxnResponse> Client::Txn(const pb::TxnRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kWrite, call, request, &pb::KV::Stub::Txn);
+  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Txn);
 }
 
 absl::StatusOr<pb::CompactionResponse> Client::Compact(const pb::CompactionRequest& request,
                                                        CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kWrite, call, request, &pb::KV::Stub::Compact);
+  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Compact);
 }
 
 std::unique_ptr<Watch> Client::StartWatch(WatchOptions options) {
@@ -157,13 +157,15 @@ absl::StatusOr<pb::LeaseGrantResponse> Client::LeaseGrant(int64_t ttl_s,
   pb::LeaseGrantRequest request;
   request.set_ttl(ttl_s);
   request.set_id(id);
-  return Run<pb::Lease>(*transport_, Kind::kWrite, call, request, &pb::Lease::Stub::LeaseGrant);
+  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
+                        &pb::Lease::Stub::LeaseGrant);
 }
 
 absl::StatusOr<pb::LeaseRevokeResponse> Client::LeaseRevoke(int64_t id, CallOptions call) {
   pb::LeaseRevokeRequest request;
   request.set_id(id);
-  return Run<pb::Lease>(*transport_, Kind::kWrite, call, request, &pb::Lease::Stub::LeaseRevoke);
+  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
+                        &pb::Lease::Stub::LeaseRevoke);
 }
 
 absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
@@ -172,11 +174,12 @@ absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
   pb::LeaseTimeToLiveRequest request;
   request.set_id(id);
   request.set_keys(keys);
-  return Run<pb::Lease>(*transport_, Kind::kRead, call, request, &pb::Lease::Stub::LeaseTimeToLive);
+  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
+                        &pb::Lease::Stub::LeaseTimeToLive);
 }
 
 absl::StatusOr<pb::LeaseLeasesResponse> Client::LeaseList(CallOptions call) {
-  return Run<pb::Lease>(*transport_, Kind::kRead, call, pb::LeaseLeasesRequest(),
+  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, pb::LeaseLeasesRequest(),
                         &pb::Lease::Stub::LeaseLeases);
 }
 
@@ -211,7 +214,8 @@ std::unique_ptr<LeaseKeeper> Client::KeepAlive(int64_t id) {
 absl::StatusOr<pb::MemberListResponse> Client::MemberList(bool linearizable, CallOptions call) {
   pb::MemberListRequest request;
   request.set_linearizable(linearizable);
-  return Run<pb::Cluster>(*transport_, Kind::kRead, call, request, &pb::Cluster::Stub::MemberList);
+  return Run<pb::Cluster>(*transport_, Kind::kRepeatable, call, request,
+                          &pb::Cluster::Stub::MemberList);
 }
 
 absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::string>& peer_urls,
@@ -222,13 +226,13 @@ absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::s
     request.add_peerurls(url);
   }
   request.set_islearner(learner);
-  return Run<pb::Cluster>(*transport_, Kind::kWrite, call, request, &pb::Cluster::Stub::MemberAdd);
+  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberAdd);
 }
 
 absl::StatusOr<pb::MemberRemoveResponse> Client::MemberRemove(uint64_t id, CallOptions call) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
-  return Run<pb::Cluster>(*transport_, Kind::kWrite, call, request,
+  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
                           &pb::Cluster::Stub::MemberRemove);
 }
 
@@ -239,49 +243,49 @@ absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
   for (const std::string& url : peer_urls) {
     request.add_peerurls(url);
   }
-  return Run<pb::Cluster>(*transport_, Kind::kWrite, call, request,
+  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
                           &pb::Cluster::Stub::MemberUpdate);
 }
 
 absl::StatusOr<pb::MemberPromoteResponse> Client::MemberPromote(uint64_t id, CallOptions call) {
   pb::MemberPromoteRequest request;
   request.set_id(id);
-  return Run<pb::Cluster>(*transport_, Kind::kWrite, call, request,
+  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
                           &pb::Cluster::Stub::MemberPromote);
 }
 
 absl::StatusOr<pb::StatusResponse> Client::Status(CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kRead, call, pb::StatusRequest(),
+  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, pb::StatusRequest(),
                               &pb::Maintenance::Stub::Status);
 }
 
 absl::StatusOr<pb::AlarmResponse> Client::Alarm(const pb::AlarmRequest& request, CallOptions call) {
-  const Kind kind = request.action() == pb::AlarmRequest::GET ? Kind::kRead : Kind::kWrite;
-  return Run<pb::Maintenance>(*transport_, kind, call, request, &pb::Maintenance::Stub::Alarm);
+  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
+                              &pb::Maintenance::Stub::Alarm);
 }
 
 absl::StatusOr<pb::DefragmentResponse> Client::Defragment(CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kWrite, call, pb::DefragmentRequest(),
+  return Run<pb::Maintenance>(*transport_, Kind::kOnce, call, pb::DefragmentRequest(),
                               &pb::Maintenance::Stub::Defragment);
 }
 
 absl::StatusOr<pb::HashKVResponse> Client::HashKv(int64_t revision, CallOptions call) {
   pb::HashKVRequest request;
   request.set_revision(revision);
-  return Run<pb::Maintenance>(*transport_, Kind::kRead, call, request,
+  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
                               &pb::Maintenance::Stub::HashKV);
 }
 
 absl::StatusOr<pb::MoveLeaderResponse> Client::MoveLeader(uint64_t target, CallOptions call) {
   pb::MoveLeaderRequest request;
   request.set_targetid(target);
-  return Run<pb::Maintenance>(*transport_, Kind::kWrite, call, request,
+  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
                               &pb::Maintenance::Stub::MoveLeader);
 }
 
 absl::StatusOr<pb::DowngradeResponse> Client::Downgrade(const pb::DowngradeRequest& request,
                                                         CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kWrite, call, request,
+  return Run<pb::Maintenance>(*transport_, Kind::kOnce, call, request,
                               &pb::Maintenance::Stub::Downgrade);
 }
 
@@ -290,8 +294,7 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
   SnapshotInfo info;
   absl::Status sink_status;
   const absl::Status status = transport_->Unary(
-      false, call,
-      [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
+      true, call, [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
         auto stub = pb::Maintenance::NewStub(channel);
         auto reader = stub->Snapshot(&context, pb::SnapshotRequest());
         pb::SnapshotResponse part;
@@ -303,7 +306,13 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
         if (!sink_status.ok()) {
           context.TryCancel();
         }
-        return reader->Finish();
+        const grpc::Status ended = reader->Finish();
+        if (info.bytes == 0 && sink_status.ok()) {
+          return ended;
+        }
+        sink_status.Update(
+            FromGrpc(ended));  // Once the sink has bytes, there is no second attempt.
+        return grpc::Status();
       });
   if (!sink_status.ok()) {
     return sink_status;

@@ -12,13 +12,13 @@ using Method = grpc::Status (pb::Auth::Stub::*)(grpc::ClientContext*, const Requ
 
 template <class Request, class Response>
 absl::StatusOr<Response> Run(Transport& transport,
-                             bool is_read,
+                             bool repeatable,
                              const CallOptions& call,
                              const Request& request,
                              Method<Request, Response> method) {
   Response response;
   const absl::Status status = transport.Unary(
-      is_read, call,
+      repeatable, call,
       [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
         auto stub = pb::Auth::NewStub(channel);
         return (*stub.*method)(&context, request, &response);

@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kAnswersMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
 // Until the first answer tells the TTL, as long as a client waits for one.
-constexpr std::chrono::seconds kFirstPatience{5};
+constexpr std::chrono::seconds kFirstAnswerTimeout{5};
 
 }  // namespace
 
@@ -78,7 +78,7 @@ class LeaseKeeper::Impl {
   }
 
   void Run() {
-    alive_until_ = Transport::Clock::now() + kFirstPatience;
+    alive_until_ = Transport::Clock::now() + kFirstAnswerTimeout;
     while (!stopped() && !finished_) {
       const std::shared_ptr<grpc::Channel> channel =
           transport_->Connected(alive_until_, [this] { return stopped(); });
@@ -86,13 +86,16 @@ class LeaseKeeper::Impl {
         break;
       }
       const grpc::Status status = RunStream(channel);
-      const bool again = status.error_code() == grpc::StatusCode::UNAVAILABLE || status.ok();
-      if (!finished_ && !again && !stopped()) {
-        MutexLock lock(mu_);
-        status_ = FromGrpc(status);
+      if (finished_ || stopped()) {
         break;
       }
-      if (finished_ || Transport::Clock::now() >= alive_until_ || !Pause(kReopenPause)) {
+      if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
+          !reopen.ok()) {
+        MutexLock lock(mu_);
+        status_ = std::move(reopen);
+        break;
+      }
+      if (Transport::Clock::now() >= alive_until_ || !Pause(kReopenPause)) {
         break;
       }
     }
@@ -123,12 +126,15 @@ class LeaseKeeper::Impl {
       }
       const std::chrono::seconds ttl(response.ttl());
       alive_until_ = Transport::Clock::now() + ttl;
+      refusals_ = 0;
       Push(response);
       if (!Pause(std::chrono::nanoseconds(ttl) / 3)) {
         break;
       }
     }
-    context.TryCancel();
+    if (finished_) {  // Cancelling a broken stream could hide why it broke.
+      context.TryCancel();
+    }
     const grpc::Status status = stream->Finish();
     MutexLock lock(mu_);
     context_ = nullptr;
@@ -149,6 +155,7 @@ class LeaseKeeper::Impl {
 
   // Owned by thread_.
   bool finished_ = false;
+  int refusals_ = 0;
   Transport::TimePoint alive_until_;
 
   Mutex mu_;

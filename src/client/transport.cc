@@ -7,12 +7,13 @@
 
 #include <algorithm>
 #include <climits>
-#include <fstream>
-#include <iterator>
 #include <string_view>
+#include <thread>
 #include <utility>
 
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
+#include "x509/names.h"
+#include "x509/verify.h"
 
 namespace mainstay::client {
 namespace {
@@ -20,13 +21,18 @@ namespace {
 constexpr std::string_view kApiVersion = "3.7.1";
 // How long one look at an endpoint lasts while none is connected.
 constexpr std::chrono::milliseconds kConnectSlice{20};
-constexpr int kReadAttemptsMax = 100;
+constexpr std::chrono::seconds kReportAfter{2};
+constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
 
 struct Target {
   std::string address;  // as gRPC wants it
   std::string host;
   enum class Security { kNever, kAlways, kIfEnabled } security = Security::kIfEnabled;
+
+  bool secure(const TlsOptions& tls) const {
+    return security == Security::kAlways || (security == Security::kIfEnabled && tls.enabled);
+  }
 };
 
 Target ParseEndpoint(std::string_view endpoint) {
@@ -46,55 +52,101 @@ Target ParseEndpoint(std::string_view endpoint) {
       endpoint.remove_prefix(2);
     }
     target.address = "unix:" + std::string(endpoint);
-    target.host = "localhost";
+    target.host = x509::HostOfSocket(endpoint);
     return target;
   }
   strip("https://", Target::Security::kAlways) || strip("http://", Target::Security::kNever);
   endpoint = endpoint.substr(0, endpoint.find('/'));
   target.address = "dns:///" + std::string(endpoint);
-  target.host = std::string(endpoint.substr(0, endpoint.rfind(':')));
+  target.host =
+      std::string(endpoint.ends_with(']') ? endpoint : endpoint.substr(0, endpoint.rfind(':')));
   return target;
 }
 
-absl::StatusOr<std::string> ReadFile(const std::string& path) {
-  std::ifstream in(path, std::ios::binary);
-  if (!in) {
-    return absl::InvalidArgumentError("open " + path + ": no such file or directory");
-  }
-  return std::string(std::istreambuf_iterator<char>(in), {});
-}
+// Replaces gRPC's own check of the server, which takes only self-signed anchors, falls back to the
+// common name and does not say why it refuses.
+class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
+ public:
+  using Request = grpc::experimental::TlsCustomVerificationCheckRequest;
+  ServerVerifier(x509::Policy policy, std::string host)
+      : policy_(std::move(policy)), host_(std::move(host)) {}
 
-absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls) {
-  std::string ca, cert, key;
-  for (const auto& [path, into] : {std::pair(&tls.ca_file, &ca), std::pair(&tls.cert_file, &cert),
-                                   std::pair(&tls.key_file, &key)}) {
-    if (path->empty()) {
-      continue;
-    }
-    absl::StatusOr<std::string> text = ReadFile(*path);
-    if (!text.ok()) {
-      return text.status();
-    }
-    *into = std::move(*text);
+  bool Verify(Request* request, std::function<void(grpc::Status)>, grpc::Status* status) override {
+    const grpc::string_ref pem = request->peer_cert_full_chain();
+    const auto chain = x509::ParseCertificates({"the server's chain", {pem.data(), pem.size()}});
+    const std::string refusal =
+        chain.ok() ? x509::Verify(policy_, *chain, host_, std::time(nullptr)).reason
+                   : std::string(Message(chain.status()));
+    *status = refusal.empty() ? grpc::Status::OK
+                              : grpc::Status(grpc::StatusCode::UNAUTHENTICATED, refusal);
+    return true;  // The verdict is in `status`; the callback is not used.
   }
-  if (!tls.skip_verify) {
-    grpc::SslCredentialsOptions options;
-    options.pem_root_certs = ca;
-    options.pem_cert_chain = cert;
-    options.pem_private_key = key;
-    return grpc::SslCredentials(options);
-  }
+  void Cancel(Request*) override {}
+
+ private:
+  const x509::Policy policy_;
+  const std::string host_;
+};
+
+StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls,
+                                                                   const std::string& host) {
   namespace e = grpc::experimental;
+  MS_ASSIGN_OR_RETURN(const x509::File ca, x509::ReadFile(tls.ca_file));
+  MS_ASSIGN_OR_RETURN(const x509::File cert, x509::ReadFile(tls.cert_file));
+  MS_ASSIGN_OR_RETURN(const x509::File key, x509::ReadFile(tls.key_file));
+  std::vector<e::IdentityKeyCertPair> identity;
+  if (!cert.path.empty()) {
+    MS_RETURN_IF_ERROR(x509::ParseKeyPair(cert, key).status());
+    identity.push_back({.private_key = key.bytes, .certificate_chain = cert.bytes});
+  }
+  std::shared_ptr<e::CertificateVerifier> verifier = std::make_shared<e::NoOpCertificateVerifier>();
+  if (!tls.skip_verify) {
+    MS_ASSIGN_OR_RETURN(x509::Policy policy, x509::Trust(ca));
+    verifier = e::ExternalCertificateVerifier::Create<ServerVerifier>(
+        std::move(policy), tls.server_name.empty() ? host : tls.server_name);
+  }
   e::TlsChannelCredentialsOptions options;
   options.set_verify_server_certs(false);
   options.set_check_call_host(false);
-  options.set_certificate_verifier(std::make_shared<e::NoOpCertificateVerifier>());
-  if (!cert.empty()) {
-    options.set_certificate_provider(std::make_shared<e::StaticDataCertificateProvider>(
-        ca, std::vector<e::IdentityKeyCertPair>{{.private_key = key, .certificate_chain = cert}}));
+  options.set_certificate_verifier(std::move(verifier));
+  if (!ca.bytes.empty() || !identity.empty()) {
+    options.set_certificate_provider(
+        std::make_shared<e::StaticDataCertificateProvider>(ca.bytes, identity));
+  }
+  if (!ca.bytes.empty()) {
+    options.watch_root_certs();  // Otherwise gRPC would load the system's, which may be missing.
+  }
+  if (!identity.empty()) {
     options.watch_identity_key_cert_pairs();
   }
   return e::TlsCredentials(options);
+}
+
+// gRPC reveals why a channel is down only as the status of a call that does not wait for it.
+std::string WhyUnreachable(const std::shared_ptr<grpc::Channel>& channel, bool secure) {
+  grpc::ClientContext context;
+  context.set_deadline(Transport::Clock::now() + std::chrono::milliseconds(100));
+  pb::StatusResponse response;
+  const grpc::Status status = pb::Maintenance::NewStub(channel)->Status(&context, {}, &response);
+  if (status.error_code() != grpc::StatusCode::UNAVAILABLE) {
+    return "no answer in time from the name service or the server";
+  }
+  std::string text = status.error_message();
+  for (const std::string_view preamble :
+       {"last error: ", "UNKNOWN: ", "UNAVAILABLE: ", "UNAUTHENTICATED: "}) {
+    if (const size_t at = text.find(preamble); at != std::string::npos) {
+      text.erase(0, at + preamble.size());
+    }
+  }
+  for (const std::string_view clear : {"Failed to connect", "DNS resolution", "x509: ",
+                                       "No such file", "Connection refused", "unreachable"}) {
+    if (text.find(clear) != std::string::npos) {
+      return text;
+    }
+  }
+  // The server has accepted the connection and then ended it.
+  return text + (secure ? "; the server may want another client certificate, or no TLS"
+                        : "; the server may expect TLS (https://)");
 }
 
 int Milliseconds(std::chrono::nanoseconds duration) {
@@ -121,6 +173,13 @@ grpc::ChannelArguments Arguments(const Options& options) {
   return args;
 }
 
+void PrepareAnonymous(grpc::ClientContext& context, Transport::TimePoint deadline) {
+  if (deadline != Transport::TimePoint::max()) {
+    context.set_deadline(deadline);
+  }
+  context.AddMetadata("client-api-version", std::string(kApiVersion));
+}
+
 }  // namespace
 
 absl::Status FromGrpc(const grpc::Status& status) {
@@ -134,16 +193,10 @@ absl::StatusOr<std::shared_ptr<Transport>> Transport::Create(Options options) {
   std::shared_ptr<Transport> transport(new Transport());
   for (const std::string& endpoint : options.endpoints) {
     const Target target = ParseEndpoint(endpoint);
-    const bool secure = target.security == Target::Security::kAlways ||
-                        (target.security == Target::Security::kIfEnabled && options.tls.enabled);
     grpc::ChannelArguments args = Arguments(options);
     std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
-    if (secure) {
-      absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> tls = TlsCredentials(options.tls);
-      if (!tls.ok()) {
-        return tls.status();
-      }
-      credentials = std::move(*tls);
+    if (target.secure(options.tls)) {
+      MS_ASSIGN_OR_RETURN(credentials, TlsCredentials(options.tls, target.host));
       if (!options.tls.server_name.empty()) {
         args.SetSslTargetNameOverride(options.tls.server_name);
       }
@@ -161,7 +214,8 @@ absl::StatusOr<std::shared_ptr<Transport>> Transport::Create(Options options) {
 std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
                                                     const std::function<bool()>& stopped) {
   const size_t first = next_.fetch_add(1, std::memory_order_relaxed);
-  while (true) {
+  TimePoint report_at = deadline == TimePoint::max() ? Clock::now() + kReportAfter : deadline;
+  for (bool waited = false;; waited = true) {
     for (size_t i = 0; i < channels_.size(); ++i) {
       const auto& channel = channels_[(first + i) % channels_.size()];
       if (channel->GetState(true) == GRPC_CHANNEL_READY) {
@@ -169,6 +223,10 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
       }
     }
     const TimePoint now = Clock::now();
+    if (waited && now >= report_at) {
+      report_at = TimePoint::max();
+      ReportUnreachable();
+    }
     if (now >= deadline || (stopped && stopped())) {
       return nullptr;
     }
@@ -177,6 +235,14 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
     if (state != GRPC_CHANNEL_READY) {
       channel->WaitForStateChange(state, std::min(deadline, now + kConnectSlice));
     }
+  }
+}
+
+void Transport::ReportUnreachable() {
+  for (size_t i = 0; options_.on_unreachable && i < channels_.size(); ++i) {
+    const std::string& endpoint = options_.endpoints[i];
+    options_.on_unreachable(
+        endpoint, WhyUnreachable(channels_[i], ParseEndpoint(endpoint).secure(options_.tls)));
   }
 }
 
@@ -189,10 +255,7 @@ Transport::TimePoint Transport::Deadline(const CallOptions& call) const {
 }
 
 void Transport::Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader) {
-  if (deadline != TimePoint::max()) {
-    context.set_deadline(deadline);
-  }
-  context.AddMetadata("client-api-version", std::string(kApiVersion));
+  PrepareAnonymous(context, deadline);
   if (require_leader) {
     context.AddMetadata("hasleader", "true");
   }
@@ -206,69 +269,82 @@ absl::Status Transport::Login(TimePoint deadline) {
   if (options_.user.empty() || !options_.token.empty()) {
     return absl::OkStatus();
   }
-  return Authenticate(deadline);
-}
-
-absl::Status Transport::Authenticate(TimePoint deadline) {
-  const std::shared_ptr<grpc::Channel> channel = Connected(deadline);
-  if (channel == nullptr) {
-    return absl::DeadlineExceededError("context deadline exceeded");
-  }
-  grpc::ClientContext context;
-  context.AddMetadata("client-api-version", std::string(kApiVersion));
-  if (deadline != TimePoint::max()) {
-    context.set_deadline(deadline);
-  }
-  etcdserverpb::AuthenticateRequest request;
+  pb::AuthenticateRequest request;
   request.set_name(options_.user);
   request.set_password(options_.password);
-  etcdserverpb::AuthenticateResponse response;
-  const grpc::Status status =
-      etcdserverpb::Auth::NewStub(channel)->Authenticate(&context, request, &response);
-  if (status.ok()) {
-    MutexLock lock(mu_);
-    token_ = response.token();
-  } else if (status.error_message() == "etcdserver: authentication is not enabled") {
-    return absl::OkStatus();
+  pb::AuthenticateResponse response;
+  const absl::Status status =
+      Retry({.repeatable = true, .with_token = false, .deadline = deadline},
+            [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
+              return pb::Auth::NewStub(channel)->Authenticate(&context, request, &response);
+            });
+  if (!status.ok() && status.message() != "etcdserver: authentication is not enabled") {
+    return status;
   }
-  return FromGrpc(status);
+  MutexLock lock(mu_);
+  token_ = response.token();
+  return absl::OkStatus();
 }
 
-absl::Status Transport::Unary(bool is_read, const CallOptions& call, const Send& send) {
-  const TimePoint deadline = Deadline(call);
-  bool token_renewed = false;
+bool Transport::NeedsLogin(std::string_view text) const {
+  // A client that is known by its certificate has no login to repeat, but retries all the same.
+  return options_.token.empty() &&
+         (text.ends_with("etcdserver: invalid auth token") ||
+          text.ends_with("etcdserver: revision of auth store is old") ||
+          (text.ends_with("etcdserver: user name is empty") && !options_.user.empty()));
+}
+
+bool Transport::NeedsOtherEndpoint(std::string_view text) const {
+  return text == "etcdserver: rpc not supported for learner" && channels_.size() > 1;
+}
+
+absl::Status Transport::PrepareReopen(const absl::Status& ended, int& refusals) {
+  if (ended.ok() || absl::IsUnavailable(ended) || absl::IsInternal(ended)) {
+    return absl::OkStatus();
+  }
+  const bool login = NeedsLogin(Message(ended));
+  if ((!login && !NeedsOtherEndpoint(Message(ended))) || ++refusals >= kAttemptsMax) {
+    return ended;
+  }
+  const absl::Status status = login ? Login(Clock::now() + kStreamLoginMax) : absl::OkStatus();
+  // If the cluster did not answer, the next stream is refused and leads to another login.
+  return absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ? absl::OkStatus()
+                                                                         : status;
+}
+
+absl::Status Transport::Unary(bool repeatable, const CallOptions& call, const Send& send) {
+  return Retry({.repeatable = repeatable, .with_token = true, .deadline = Deadline(call)}, send);
+}
+
+absl::Status Transport::Retry(const Attempts& how, const Send& send) {
+  bool logged_in = false;
   for (int attempt = 1;; ++attempt) {
-    const std::shared_ptr<grpc::Channel> channel = Connected(deadline);
+    const std::shared_ptr<grpc::Channel> channel = Connected(how.deadline);
     if (channel == nullptr) {
       return absl::DeadlineExceededError("context deadline exceeded");
     }
     grpc::ClientContext context;
-    Prepare(context, deadline);
-    const grpc::Status status = send(channel, context);
-    if (status.ok()) {
-      return absl::OkStatus();
+    how.with_token ? Prepare(context, how.deadline) : PrepareAnonymous(context, how.deadline);
+    const absl::Status status = FromGrpc(send(channel, context));
+    const std::string_view text = Message(status);
+    if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
+      return status;
     }
-    const bool token_expired =
-        status.error_message() == "etcdserver: invalid auth token" ||
-        status.error_message() == "etcdserver: revision of auth store is old";
-    if (token_expired && !token_renewed && !options_.user.empty() && options_.token.empty()) {
-      token_renewed = true;
-      if (const absl::Status login = Authenticate(deadline); !login.ok()) {
-        return login;
-      }
-      continue;
+    // After a fresh login, "user name is empty" is about the request, as in UserAdd("").
+    const bool login =
+        how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
+    // Our deadline has not passed, so a timeout or a cancellation was the server's own.
+    const bool transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
+                           absl::IsCancelled(status);
+    if (!login && !NeedsOtherEndpoint(text) && !(how.repeatable && transient)) {
+      return status;
     }
-    // A member that knows it has no leader has not taken the write, but only a read may go
-    // elsewhere without asking: the text alone does not prove what happened to a write.
-    const bool again = is_read && status.error_code() == grpc::StatusCode::UNAVAILABLE &&
-                       attempt < kReadAttemptsMax;
-    if (!again) {
-      return FromGrpc(status);
+    if (static_cast<size_t>(attempt) % channels_.size() == 0) {  // Each endpoint has had its turn.
+      std::this_thread::sleep_until(std::min(how.deadline, Clock::now() + kRetryPause));
     }
-    if (static_cast<size_t>(attempt) % channels_.size() == 0) {
-      // All endpoints had their turn. WaitForStateChange is gRPC's own timed wait.
-      const TimePoint until = std::min(deadline, Clock::now() + kRetryPause);
-      channel->WaitForStateChange(channel->GetState(false), until);
+    if (login) {
+      logged_in = true;
+      MS_RETURN_IF_ERROR(Login(how.deadline));
     }
   }
 }

@@ -2,9 +2,8 @@
 // Internal.
 //
 // Role        Picks a connected endpoint for each call and repeats what may be repeated.
-// Invariants  I1 a write is handed to gRPC at most once, and only on a connected channel; if that
-// call is then
-//             answered Unavailable, it is not repeated.
+// Invariants  I1 a call that is not repeatable is sent again only after an answer that proves that
+//             it was not applied.
 // Threads     Any.
 #pragma once
 
@@ -31,6 +30,7 @@ class Transport {
  public:
   using Clock = std::chrono::system_clock;  // gRPC's deadlines
   using TimePoint = Clock::time_point;
+  static constexpr int kAttemptsMax = 100;
 
   static absl::StatusOr<std::shared_ptr<Transport>> Create(Options options);
 
@@ -46,16 +46,30 @@ class Transport {
   // Metadata of every call: the client API's version and the token.
   void Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader = false);
 
+  // Ok if a stream that has ended with `ended` should be opened again; logs in first if that is
+  // needed. `refusals` counts the refusals since the stream last worked.
+  absl::Status PrepareReopen(const absl::Status& ended, int& refusals);
+  // True if the server's error `text` says that it did nothing and that another attempt may succeed:
+  // after a new login, or at another endpoint.
+  bool NeedsLogin(std::string_view text) const;
+  bool NeedsOtherEndpoint(std::string_view text) const;
+
   // One unary call with the rules above. `send` makes it on a channel.
   using Send =
       std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext&)>;
-  absl::Status Unary(bool is_read, const CallOptions& call, const Send& send);
+  absl::Status Unary(bool repeatable, const CallOptions& call, const Send& send);
 
   const Options& options() const { return options_; }
 
  private:
   Transport() = default;
-  absl::Status Authenticate(TimePoint deadline);
+  struct Attempts {
+    bool repeatable;
+    bool with_token;
+    TimePoint deadline;
+  };
+  absl::Status Retry(const Attempts& how, const Send& send);
+  void ReportUnreachable();
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;

@@ -12,11 +12,6 @@ namespace {
 
 constexpr std::chrono::milliseconds kResumePause{50};
 
-// Only a lost connection or a server's own trouble is worth another try.
-bool MayResume(grpc::StatusCode code) {
-  return code == grpc::StatusCode::UNAVAILABLE || code == grpc::StatusCode::INTERNAL;
-}
-
 }  // namespace
 
 class Watch::Impl {
@@ -102,10 +97,11 @@ class Watch::Impl {
       if (finished_ || stopped()) {
         break;
       }
-      if (!MayResume(status.error_code())) {
+      if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
+          !reopen.ok()) {
         WatchAnswer last;
         last.canceled = true;
-        last.status = FromGrpc(status);
+        last.status = std::move(reopen);
         End(std::move(last));
         break;
       }
@@ -132,21 +128,27 @@ class Watch::Impl {
     std::unique_ptr<Stream> stream = stub->Watch(&context);
     stream->Write(CreateRequest());
     partial_ = {};
+    std::string refusal;
     etcdserverpb::WatchResponse response;
     while (!finished_ && stream->Read(&response)) {
+      if (response.canceled() && transport_->NeedsLogin(response.cancel_reason())) {
+        refusal = response.cancel_reason();
+        break;
+      }
       if (response.created() && !response.canceled()) {
+        refusals_ = 0;
         Show(stream.get());
       }
       Handle(response);
     }
     Show(nullptr);
-    if (finished_) {
+    if (finished_ || !refusal.empty()) {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
     MutexLock lock(mu_);
     context_ = nullptr;
-    return status;
+    return refusal.empty() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, refusal);
   }
 
   void Show(Stream* stream) {
@@ -244,6 +246,7 @@ class Watch::Impl {
   // Owned by thread_.
   int64_t next_revision_;
   bool finished_ = false;
+  int refusals_ = 0;
   WatchAnswer partial_;  // fragments so far
 
   Mutex write_mu_;

@@ -4,6 +4,9 @@ add_test(NAME main_systemd_unit
 set_tests_properties(main_systemd_unit PROPERTIES SKIP_RETURN_CODE 77)
 mainstay_sanitized(main_process)
 set_tests_properties(main_process main_systemd_unit PROPERTIES TIMEOUT 120)
+add_test(NAME main_ctl COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/ctl_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR}/bin)
+mainstay_sanitized(main_ctl)
+set_tests_properties(main_ctl PROPERTIES TIMEOUT 120 LABELS integration)
 foreach(transport plain tls)
   add_test(NAME main_cluster_${transport}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cluster_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR}/bin

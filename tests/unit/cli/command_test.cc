@@ -8,6 +8,8 @@
 
 #include "cli/commands.h"
 #include "cli/completion.h"
+#include "cli/session.h"
+#include "tests/support/fake_names.h"
 
 namespace mainstay::cli {
 namespace {
@@ -91,6 +93,16 @@ TEST(CompletionTest, KnowsCommandsAndFlagsOfEachShell) {
     EXPECT_NE(script.find("--print-value-only"), std::string::npos) << shell;
   }
   EXPECT_EQ(CompletionScript("etcdctl", root, "csh"), "");
+}
+
+TEST(DiscoveryTest, M58DiscoverySrvNamesTheEndpoints) {
+  testing::FakeNames names;
+  names.services = {{"_etcd-client-ssl-x._tcp.example", {{"a", 1}}},
+                    {"_etcd-client-x._tcp.example", {{"b", 2}}}};
+  using Urls = std::vector<std::string>;
+  EXPECT_EQ(*DiscoverEndpoints(names, "example", "x", true), (Urls{"https://a:1", "http://b:2"}));
+  EXPECT_EQ(*DiscoverEndpoints(names, "example", "x", false), Urls{"https://a:1"});
+  EXPECT_FALSE(DiscoverEndpoints(names, "example", "", true).ok());
 }
 
 }  // namespace

@@ -54,6 +54,13 @@ struct FakeLease : pb::Lease::Service {
   grpc::Status LeaseKeepAlive(ServerContext*, LeaseStream* stream) override {
     return keep_alive(*stream);
   }
+  grpc::Status LeaseGrant(ServerContext*,
+                          const pb::LeaseGrantRequest*,
+                          pb::LeaseGrantResponse*) override {
+    return ++grants < 3 ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "no leader")
+                        : grpc::Status::OK;
+  }
+  std::atomic<int> grants{0};
   std::function<grpc::Status(LeaseStream&)> keep_alive;
 };
 
@@ -87,6 +94,7 @@ class ClientTest : public testing::Test {
     builder.RegisterService(&auth_);
     server_ = builder.BuildAndStart();
     before.push_back("127.0.0.1:" + std::to_string(port));
+    before.resize(before.size() + extra_endpoints_, std::string(before.back()));
     options.endpoints = before;
     absl::StatusOr<std::unique_ptr<Client>> made = Client::Create(options);
     EXPECT_TRUE(made.ok()) << made.status();
@@ -94,6 +102,7 @@ class ClientTest : public testing::Test {
     return *client_;
   }
 
+  size_t extra_endpoints_ = 0;  // that lead to the same server
   FakeKv kv_;
   FakeWatch watch_;
   FakeLease lease_;
@@ -209,6 +218,54 @@ TEST_F(ClientTest, TokenIsSentAndRenewedOnce) {
   options.password = "pw";
   EXPECT_EQ(Start({}, options).Put("k", "v"), absl::OkStatus());
   EXPECT_EQ(logins, 2);
+}
+
+TEST_F(ClientTest, M56RefusalsThatAppliedNothingAreRetried) {
+  std::atomic<int> calls{0};
+  kv_.put = [&](ServerContext&) {
+    const char* const text = ++calls < 4 ? "etcdserver: revision of auth store is old"
+                                         : "etcdserver: rpc not supported for learner";
+    return calls < 6 ? grpc::Status(grpc::StatusCode::INVALID_ARGUMENT, text) : grpc::Status::OK;
+  };
+  extra_endpoints_ = 1;
+  Client& client = Start();
+  EXPECT_EQ(client.Put("k", "v"), absl::OkStatus());
+  EXPECT_EQ(calls, 6);
+  EXPECT_EQ(client.LeaseGrant(5).status(), absl::OkStatus());
+}
+
+TEST_F(ClientTest, M56CallsAndStreamsLogInAgain) {
+  std::atomic<int> logins{0};
+  auth_.authenticate = [&](const pb::AuthenticateRequest&, pb::AuthenticateResponse&) {
+    ++logins;
+    return grpc::Status::OK;
+  };
+  kv_.put = [&](ServerContext&) {
+    return logins < 2
+               ? grpc::Status(grpc::StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty")
+               : grpc::Status::OK;
+  };
+  watch_.watch = [&](int, const pb::WatchRequest&, WatchStream& stream) {
+    pb::WatchResponse refusal = Created(4);
+    refusal.set_canceled(true);
+    refusal.set_cancel_reason(
+        "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+    stream.Write(logins < 3 ? refusal : Events({5}));
+    Hold(stream);
+    return grpc::Status::OK;
+  };
+  lease_.keep_alive = [&](LeaseStream&) {
+    return grpc::Status(grpc::StatusCode::UNAUTHENTICATED,
+                        logins < 4 ? "etcdserver: invalid auth token" : "final");
+  };
+  Options options;
+  options.user = "root";
+  Client& client = Start({}, options);
+  EXPECT_EQ(client.Put("k", "v"), absl::OkStatus());
+  EXPECT_EQ(Revisions(client.StartWatch({.key = "k"})->Next()), std::vector<int64_t>{5});
+  const auto keeper = client.KeepAlive(7);
+  EXPECT_FALSE(keeper->Next().has_value());
+  EXPECT_EQ(keeper->status().message(), "final");
 }
 
 TEST_F(ClientTest, AServerWithoutAuthIsNoError) {
