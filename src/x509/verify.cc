@@ -15,7 +15,12 @@
 namespace mainstay::x509 {
 namespace {
 
-constexpr int kSecurityLevel = 2;  // OpenSSL's name for 112 bits
+constexpr int kSecurityBits = 112;
+constexpr int kSecurityLevel = 2;  // OpenSSL's name for kSecurityBits
+
+Period Overlap(Period a, Period b) {
+  return {std::max(a.begin, b.begin), std::min(a.end, b.end)};
+}
 
 struct FreeStack {
   void operator()(STACK_OF(X509) * stack) const { sk_X509_free(stack); }
@@ -83,6 +88,9 @@ struct ChainSearch {
         continue;
       }
       Verdict verdict = Try(is_leaf ? presented.first(1) : presented, {&anchor, 1});
+      if (verdict.error == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
+        verdict = TryWithSameSubject(anchor);
+      }
       if (verdict.ok()) {
         return verdict;
       }
@@ -119,6 +127,25 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
+  // OpenSSL mistakes a leaf with its issuer's subject and no key identifier for self-signed. This
+  // checks the link between the two, and then each one alone. Name constraints would go unchecked,
+  // so an anchor that has them is refused.
+  Verdict TryWithSameSubject(const Certificate& anchor) const {
+    X509* const leaf = presented[0].get();
+    int bits = 0;
+    if (X509_check_ca(anchor.get()) != 1 || X509_check_issued(anchor.get(), leaf) != X509_V_OK ||
+        X509_get_ext_by_NID(anchor.get(), NID_name_constraints, -1) >= 0 ||
+        X509_get_signature_info(leaf, nullptr, nullptr, &bits, nullptr) != 1 ||
+        bits < kSecurityBits || X509_verify(leaf, X509_get0_pubkey(anchor.get())) != 1) {
+      ERR_clear_error();
+      return Refuse(X509_V_ERR_CERT_SIGNATURE_FAILURE, *leaf);
+    }
+    const Verdict issuer = Try({&anchor, 1}, {&anchor, 1});
+    Verdict out = issuer.ok() ? Try(presented.first(1), presented.first(1)) : issuer;
+    out.valid = Overlap(out.valid, issuer.valid);
+    return out;
+  }
+
   // Go looks only at the extended key usage, accepts "any", and asks every issuer of version 3 for
   // basic constraints. OpenSSL's purposes differ in all three.
   Verdict CheckChain(const STACK_OF(X509) * chain) const {
@@ -131,8 +158,7 @@ struct ChainSearch {
       if (i > 0 && (X509_get_extension_flags(link) & (EXFLAG_CA | EXFLAG_V1)) == 0) {
         return Refuse(X509_V_ERR_INVALID_CA, *link);
       }
-      const Period valid = ValidityOf(*link);
-      out.valid = {std::max(out.valid.begin, valid.begin), std::min(out.valid.end, valid.end)};
+      out.valid = Overlap(out.valid, ValidityOf(*link));
     }
     return out;
   }

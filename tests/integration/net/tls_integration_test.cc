@@ -385,6 +385,15 @@ TEST_F(ClientCertTest, M03EachCertificateOfTheFileIsAnAnchor) {
   EXPECT_TRUE(Served("middle/carol"));
 }
 
+TEST_F(ClientCertTest, M03ALeafMayHaveTheSubjectOfItsAuthority) {
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = -1}), "refused");
+  EXPECT_EQ(UserOf({.common_names = {"test authority"}, .end_s = 9000}), "test authority");
+  Authority(Folder("forger")).Issue("it", {{"test authority"}});
+  EXPECT_FALSE(Served("forger/it"));
+  ExpectEndsSessions("it", [&] { clock.Advance(seconds(3601)); });
+}
+
 TEST_F(ClientCertTest, M03UsagesAndConstraintsAreGos) {
   ServeTls({.ca_file = authority.ca_file()});
   EXPECT_EQ(UserOf({.extensions = {{NID_ext_key_usage, "anyExtendedKeyUsage"}}}), "name");
