@@ -75,13 +75,19 @@ Bio Memory(const std::string& bytes) {
   return Bio(BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
 }
 
+// Without this callback OpenSSL would wait for a pass phrase on the terminal.
+int NoPassPhrase(char*, int, int, void*) {
+  return -1;
+}
+
 Key ReadPrivate(const std::string& pem) {
-  return Key(PEM_read_bio_PrivateKey(Memory(pem).get(), nullptr, nullptr, nullptr));
+  return Key(PEM_read_bio_PrivateKey(Memory(pem).get(), nullptr, NoPassPhrase, nullptr));
 }
 
 // A key, or a certificate that has it.
 Key ReadPublic(const std::string& pem) {
-  if (Key key(PEM_read_bio_PUBKEY(Memory(pem).get(), nullptr, nullptr, nullptr)); key != nullptr) {
+  if (Key key(PEM_read_bio_PUBKEY(Memory(pem).get(), nullptr, NoPassPhrase, nullptr));
+      key != nullptr) {
     return key;
   }
   const std::unique_ptr<X509, Deleter<X509_free>> certificate(
@@ -232,11 +238,14 @@ class KeyedJwt : public Jwt {
     if (first == std::string_view::npos || second == std::string_view::npos) {
       return std::nullopt;
     }
+    // The signature comes first, so that the JSON parser never sees a stranger's bytes.
+    const std::optional<std::string> signature = FromBase64(token.substr(second + 1), kText);
+    if (!signature.has_value() || !Signed(token.substr(0, second), *signature)) {
+      return std::nullopt;
+    }
     const auto head = ParseObject(token.substr(0, first));
     const JsonValue* const method = head ? Find(*head, "alg") : nullptr;
-    const std::optional<std::string> signature = FromBase64(token.substr(second + 1), kText);
-    if (method == nullptr || method->text != method_.name || !signature.has_value() ||
-        !Signed(token.substr(0, second), *signature)) {
+    if (method == nullptr || method->text != method_.name) {
       return std::nullopt;
     }
     const auto claims = ParseObject(token.substr(first + 1, second - first - 1));
@@ -300,7 +309,7 @@ class KeyedJwt : public Jwt {
   bool Signed(std::string_view text, std::string_view signature) const {
     if (method_.family == Family::kHmac) {
       const std::string mac = Mac(text);
-      return mac.size() == signature.size() &&
+      return !mac.empty() && mac.size() == signature.size() &&
              CRYPTO_memcmp(mac.data(), signature.data(), mac.size()) == 0;
     }
     std::string der(signature);
@@ -347,7 +356,9 @@ StatusOr<std::unique_ptr<Jwt>> Jwt::Open(JwtOptions options) {
     const bool unread = (!options.public_key.empty() && given == nullptr) ||
                         (!options.private_key.empty() && key == nullptr);
     if (unread) {
-      return InvalidArgument("auth: a key cannot be read");
+      return InvalidArgument(options.private_key.find("ENCRYPTED") == std::string::npos
+                                 ? "auth: a key cannot be read"
+                                 : "auth: the private key is encrypted; remove the pass phrase");
     }
     if (key != nullptr && given != nullptr && EVP_PKEY_eq(key.get(), given.get()) != 1) {
       return InvalidArgument("auth: public and private keys don't match");

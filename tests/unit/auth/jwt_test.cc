@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 #include <openssl/ec.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/pem.h>
 #include <openssl/rsa.h>
 
@@ -80,6 +81,69 @@ TEST_P(JwtTest, APublicKeyOnlyVerifies) {
   const ErrorOr<std::string> token = signing->Sign({"alice", 7}, seconds(1000));
   EXPECT_TRUE(verifying->Verify(*token, seconds(1000)).has_value());
   EXPECT_EQ(verifying->Sign({"alice", 7}, seconds(1000)).error(), Error::kVerifyOnly);
+}
+
+std::string TokenPart(std::string_view bytes) {
+  return ToBase64(bytes, Base64Form::kUrlBare);
+}
+
+std::string Hs256Token(std::string_view head, std::string_view claims, const std::string& key) {
+  const std::string text = TokenPart(head) + "." + TokenPart(claims);
+  std::string mac(32, '\0');
+  HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+       reinterpret_cast<const unsigned char*>(text.data()), text.size(),
+       reinterpret_cast<unsigned char*>(mac.data()), nullptr);
+  return text + "." + TokenPart(mac);
+}
+
+// The attacks of RFC 8725, section 2, and of the CVEs named.
+TEST_P(JwtTest, RefusesThePublishedForgeries) {
+  const auto jwt = Open(keys_.public_key, keys_.private_key);
+  const std::string good = *jwt->Sign({"root", 1}, seconds(0));
+  const std::string text = good.substr(0, good.rfind('.') + 1);
+  const std::string signature = *FromBase64(good.substr(text.size()), Base64Form::kUrlBare);
+  const std::string claims = R"({"revision":1,"username":"root"})";
+  for (const std::string& forged : {
+           TokenPart(R"({"alg":"none"})") + "." + TokenPart(claims) + ".",
+           TokenPart(R"({"alg":"nOnE"})") + "." + TokenPart(claims) + "." + TokenPart(signature),
+           // The public key as an HMAC secret (CVE-2015-9235).
+           Hs256Token(R"({"alg":"HS256"})", claims, keys_.public_key),
+           // A key that the token brings or names (CVE-2018-0114).
+           Hs256Token(R"({"alg":"HS256","jwk":{"kty":"oct","k":"eA"}})", claims, "x"),
+           Hs256Token(R"({"alg":"HS256","kid":"/dev/null"})", claims, ""),
+           // A signature of zeros (CVE-2022-21449), none, half of one, and more than one.
+           text + TokenPart(std::string(signature.size(), '\0')),
+           text,
+           text + TokenPart(signature.substr(0, signature.size() / 2)),
+           good + ".",
+           good + std::string(1, '\0'),
+       }) {
+    EXPECT_FALSE(jwt->Verify(forged, seconds(0)).has_value()) << forged;
+  }
+}
+
+TEST(JwtMethodTest, ClaimsMustHaveTheirTypes) {
+  const auto jwt = *Jwt::Open({"HS256", "", "secret", seconds(10)});
+  const auto accepts = [&](std::string_view claims) {
+    return jwt->Verify(Hs256Token(R"({"alg":"HS256"})", claims, "secret"), seconds(5)).has_value();
+  };
+  EXPECT_TRUE(accepts(R"({"revision":1,"username":"a"})"));
+  for (const char* bad :
+       {R"({"revision":1,"username":"a","exp":"9"})", R"({"revision":1,"username":"a","nbf":6})",
+        R"({"revision":-1,"username":"a"})", R"({"revision":1,"username":["a"]})",
+        R"({"username":"a"})", "[]"}) {
+    EXPECT_FALSE(accepts(bad)) << bad;
+  }
+}
+
+TEST(JwtMethodTest, M05AnEncryptedKeyIsRefusedWithoutAPrompt) {
+  EVP_PKEY* const key = EVP_EC_gen("P-256");
+  BIO* const pem = BIO_new(BIO_s_mem());
+  char phrase[] = "secret";
+  PEM_write_bio_PrivateKey(pem, key, EVP_aes_128_cbc(), nullptr, 0, nullptr, phrase);
+  EVP_PKEY_free(key);
+  EXPECT_EQ(Message(Jwt::Open({"ES256", "", Text(pem)}).status()),
+            "auth: the private key is encrypted; remove the pass phrase");
 }
 
 INSTANTIATE_TEST_SUITE_P(
