@@ -112,6 +112,8 @@ struct HubOptions {
   size_t all_streams_bytes_max = 256 << 20;
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);
   size_t stream_requests_max = 1000;
+  // The memory of all watchers with their keys. One stream may use half; beyond it creates are refused.
+  size_t watcher_bytes_max = 512 << 20;
   size_t inbox_max = 65536;
   // One catch-up step reads at most so much history.
   int64_t chunk_revisions_max = 1000;

@@ -43,6 +43,14 @@ bool ToRange(CreateRequest* request, KeyRange* out) {
   return true;
 }
 
+constexpr std::string_view kWatcherBudgetText =
+    "mainstay: the memory budget for watchers is used up";
+
+// The index has an entry of about the watcher's size, with a copy of the range.
+size_t WatcherBytes(const KeyRange& range) {
+  return 2 * (sizeof(Watcher) + range.key.size() + range.end.size());
+}
+
 }  // namespace
 
 bool Inbox::TryPush(ShardMessage message) {
@@ -229,6 +237,12 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
     RefuseCreate(stream, kEmptyRangeText);
     return;
   }
+  const size_t bytes = WatcherBytes(range);
+  if (stream.watcher_bytes + bytes > options_.watcher_bytes_max / 2 ||
+      stats_->watcher_bytes + bytes > options_.watcher_bytes_max) {
+    RefuseCreate(stream, kWatcherBudgetText);
+    return;
+  }
   int64_t id = request.watch_id;
   if (id == 0) {
     while (stream.watchers.contains(stream.next_id)) {
@@ -253,6 +267,8 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   stream.watchers.emplace(id, std::move(owned));
   ++stream.live_watchers;
   ++stats_->watchers;
+  stream.watcher_bytes += bytes;
+  stats_->watcher_bytes += bytes;
   index_.Add(watcher.range, &watcher, &watcher.index_slot);
   PostHead(stream, {.header = MakeHeader(seen_), .watch_id = id, .created = true});
   Place(watcher);
@@ -372,6 +388,8 @@ void Shard::RemoveWatcher(Watcher& watcher) {
     }
   }
   --stats_->watchers;
+  stream.watcher_bytes -= WatcherBytes(watcher.range);
+  stats_->watcher_bytes -= WatcherBytes(watcher.range);
   stream.watchers.erase(watcher.id);
 }
 

@@ -33,6 +33,7 @@ namespace mainstay::watch {
 struct Stats {
   std::atomic<int64_t> streams{0};
   std::atomic<int64_t> watchers{0};
+  std::atomic<size_t> watcher_bytes{0};
   std::atomic<int64_t> slow_watchers{0};
   std::atomic<int64_t> pending_events{0};
   std::atomic<int64_t> events{0};
@@ -117,6 +118,7 @@ struct Stream {
   absl::btree_set<int64_t> unsynced;                            // ids
   std::multiset<int64_t> future_starts;  // start revisions that the store had not reached
   size_t live_watchers = 0;              // not dead
+  size_t watcher_bytes = 0;
   size_t unwritten_bytes = 0;
   struct Posted {
     size_t bytes, events;

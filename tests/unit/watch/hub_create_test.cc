@@ -252,5 +252,23 @@ TEST_F(HubCreateTest, AFullInboxRefuses) {
   EXPECT_EQ(Metric("etcd_debugging_mvcc_watch_stream_total"), 0);
 }
 
+TEST_F(HubCreateTest, M20WatchersHaveAMemoryBudget) {
+  Start({.watcher_bytes_max = 50'000});
+  const CreateRequest large{.key = std::string(10'000, 'k')};
+  TestStream& first = Open();
+  const auto refusal = [&](TestStream& s) {
+    Create(s, large);
+    Run();
+    return Next(s).cancel_reason();
+  };
+  EXPECT_EQ(refusal(first), "");
+  EXPECT_EQ(refusal(first), "mainstay: the memory budget for watchers is used up");
+  EXPECT_EQ(refusal(Open()), "");
+  EXPECT_NE(refusal(Open()), "");
+  Cancel(first, 0);
+  Run();
+  EXPECT_EQ(refusal(Open()), "");
+}
+
 }  // namespace
 }  // namespace mainstay::watch
