@@ -252,7 +252,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.file_checksum_gen_factory = NewFileChecksums();  // for CheckFiles()
     // From the first write on: until then the store is being loaded, with all cores.
     o.disable_auto_compactions = true;
-    o.max_open_files = 512;
+    o.max_open_files = options_.open_files_max;
+    o.table_cache_numshardbits = 3;          // Each shard rounds its part of that limit up.
     o.avoid_unnecessary_blocking_io = true;  // such as to delete files where a reader ends
     o.use_fsync = false;
     o.info_log = std::make_shared<WarningsOnly>();

@@ -1,11 +1,6 @@
 #include "http/exchange.h"
 
 namespace mainstay::http {
-namespace {
-
-constexpr uint32_t kHttp2InternalError = 2;
-
-}  // namespace
 
 net::FieldList Exchange::AllFields(const net::FieldList& own) const {
   net::FieldList all;
@@ -48,7 +43,7 @@ void Exchange::End() {
 
 void Exchange::Reset() {
   if (net::Stream* const stream = std::exchange(stream_, nullptr)) {
-    stream->Reset(kHttp2InternalError);
+    stream->Reset(net::kHttp2InternalError);
   }
 }
 

@@ -10,6 +10,7 @@
 #include "http/gateway.h"
 #include "http/gateway_socket.h"
 #include "http/websocket.h"
+#include "net/http_text.h"
 #include "rpc/grpc_handler.h"
 
 namespace mainstay::http {
@@ -17,6 +18,8 @@ namespace {
 
 constexpr std::string_view kGatewayPrefix = "/v3/";
 constexpr std::string_view kOldPrefix = "/v3beta/";
+// Scrapes share the pool with reads, so they must not fill its queue.
+constexpr double kScrapesMax = 128;
 
 bool Contains(const std::vector<std::string>& list, std::string_view value) {
   return std::find(list.begin(), list.end(), value) != list.end();
@@ -218,14 +221,19 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
   // Some hundred kilobytes of text: not the loop's work.
   auto text = std::make_shared<std::string>();
   scrapes_.in_flight.Add(1);
-  const bool taken = loop.RunInPool(
-      [text, &registry = services_.metric_registry()] { *text = registry.RenderText(); },
-      [this, text, exchange] {
-        scrapes_.in_flight.Add(-1);
-        scrapes_.ok.Add();
-        exchange->Respond(200, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
-                          *text);
-      });
+  const bool gzip = net::AcceptsGzip(exchange->head().headers.Get("accept-encoding"));
+  const auto render = [text, gzip, &registry = services_.metric_registry()] {
+    *text = gzip ? net::GzipCompress(registry.RenderText()) : registry.RenderText();
+  };
+  const auto respond = [this, text, gzip, exchange] {
+    scrapes_.in_flight.Add(-1);
+    scrapes_.ok.Add();
+    if (gzip) {
+      exchange->AddField("content-encoding", "gzip");
+    }
+    exchange->Respond(200, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}}, *text);
+  };
+  const bool taken = scrapes_.in_flight.value() <= kScrapesMax && loop.RunInPool(render, respond);
   if (!taken) {
     scrapes_.in_flight.Add(-1);
     scrapes_.unavailable.Add();

@@ -49,6 +49,12 @@ class GatewayCall : public rpc::Call {
   bool input_paused() const { return handler_full_ || output_full_; }
   // The sink that hears when input goes on; null once it is gone.
   void set_sink(GatewaySink* sink) { sink_ = sink; }
+  void Deliver(Buffer request) {
+    unanswered_bytes_ += request.size();
+    Incoming(std::move(request));
+  }
+  // Requests delivered since the last answer. The service may still hold them.
+  size_t unanswered_bytes() const { return unanswered_bytes_; }
   void OutputLeft() {
     if (written_ > 0 && exchange_->alive() && exchange_->stream().unsent_bytes() == 0) {
       Written(std::exchange(written_, 0));
@@ -59,18 +65,22 @@ class GatewayCall : public rpc::Call {
 
  protected:
   void DoSend(BufferChain message) override {
+    unanswered_bytes_ = 0;
     if (method().type == MethodType::kUnary) {
       answer_ = std::move(message);
     } else {
       WriteMessage(message.Flatten().view(), message.size());
     }
   }
-  void DoSendBegin(uint64_t length) override { too_big_ = length > kAnswerBytesMax; }
+  void DoSendBegin(uint64_t length) override {
+    // Base64 makes the JSON a third longer than the message.
+    if (length > kAnswerBytesMax || !Reserve(length / 3 * 4)) {
+      Finish(rpc::ToStatus(Error::kOverloaded));
+    }
+  }
   void DoSendPart(BufferChain part) override {
     const size_t bytes = part.size();
-    if (!too_big_) {
-      answer_.Append(std::move(part));
-    }
+    answer_.Append(std::move(part));
     // It is in memory now, as JSON needs it: the sender may go on, but not from inside this call.
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
@@ -78,16 +88,18 @@ class GatewayCall : public rpc::Call {
     if (method().type != MethodType::kUnary) {
       return EndStream(status);
     }
+    BufferChain answer = std::exchange(answer_, {});
     if (!status.ok()) {
       return RespondStatus(*exchange_, status.code, status.message);
     }
-    if (too_big_ || answer_.size() > kAnswerBytesMax) {
-      return RespondStatus(*exchange_, Code::kResourceExhausted,
-                           rpc::ErrorText(Error::kOverloaded));
-    }
-    StatusOr<std::string> json = BytesToJson(method().response_type, answer_.Flatten().view());
+    const Buffer message = std::exchange(answer, {}).Flatten();
+    StatusOr<std::string> json = BytesToJson(method().response_type, message.view());
     if (!json.ok()) {
       return RespondStatus(*exchange_, Code::kInternal, Message(json.status()));
+    }
+    if (!Reserve(json->size())) {
+      return RespondStatus(*exchange_, Code::kResourceExhausted,
+                           rpc::ErrorText(Error::kOverloaded));
     }
     exchange_->Respond(
         200, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}}, *json);
@@ -100,6 +112,7 @@ class GatewayCall : public rpc::Call {
   }
 
  private:
+  bool Reserve(size_t bytes) { return exchange_->alive() && exchange_->stream().Reserve(bytes); }
   void WriteMessage(std::string_view bytes, size_t size) {
     StatusOr<std::string> json = BytesToJson(method().response_type, bytes);
     if (!json.ok()) {
@@ -136,7 +149,7 @@ class GatewayCall : public rpc::Call {
 
   const ExchangePtr exchange_;
   BufferChain answer_;
-  bool too_big_ = false;
+  size_t unanswered_bytes_ = 0;
   bool started_ = false;
   // Bytes of messages handed to the stream whose JSON has not left: given back when it is empty, as
   // JSON and message differ in length.
@@ -175,7 +188,7 @@ class GatewaySink : public net::StreamSink {
   ~GatewaySink() override { call_->set_sink(nullptr); }
 
   void OnBody(Buffer data) override {
-    if (!refused_ && !call_->ended()) {
+    if (!refused_ && !call_->ended() && Wanted()) {
       splitter_.Add(data.view());
       Feed();
     }
@@ -187,7 +200,12 @@ class GatewaySink : public net::StreamSink {
     }
   }
   void OnWritten(size_t) override { call_->OutputLeft(); }
-  size_t held_bytes() const override { return splitter_.held_bytes(); }
+  size_t held_bytes() const override { return splitter_.held_bytes() + call_->unanswered_bytes(); }
+  bool mid_message() const override { return bidi() ? !refused_ && splitter_.pending() : !fed_; }
+  bool open_ended() const override {
+    const std::string_view name = call_->method().name;
+    return name == "Watch" || name == "Observe" || name == "Lock" || name == "Campaign";
+  }
   void OnClosed() override {
     exchange_->Detach();
     call_->Gone(Code::kCancelled);
@@ -216,7 +234,7 @@ class GatewaySink : public net::StreamSink {
     call_->HalfClosed();
   }
   void Feed() {
-    while (!call_->ended() && !call_->input_paused()) {
+    while (!call_->ended() && !call_->input_paused() && Wanted()) {
       std::optional<std::string> document = splitter_.Next();
       if (!document.has_value()) {
         break;
@@ -262,7 +280,7 @@ class GatewaySink : public net::StreamSink {
     if (bytes->size() > receive_bytes_max_) {
       return TooLarge(bytes->size());
     }
-    call_->Incoming(Buffer::Copy(*bytes));
+    call_->Deliver(Buffer::Copy(*bytes));
   }
 
   const size_t receive_bytes_max_;
@@ -298,7 +316,7 @@ class DoneSink : public net::StreamSink {
 };
 
 // False: refused.
-bool SetDeadline(rpc::Loop& loop, const std::shared_ptr<GatewayCall>& call, Exchange& exchange) {
+bool SetDeadline(GatewayCall& call, Exchange& exchange) {
   const std::string_view text = exchange.head().headers.Get("grpc-timeout");
   if (text.data() == nullptr) {
     return true;
@@ -308,11 +326,7 @@ bool SetDeadline(rpc::Loop& loop, const std::shared_ptr<GatewayCall>& call, Exch
     RespondStatus(exchange, Code::kInvalidArgument, "invalid grpc-timeout: " + std::string(text));
     return false;
   }
-  loop.host().After(*timeout, [weak = std::weak_ptr<GatewayCall>(call)] {
-    if (const auto waiting = weak.lock()) {
-      waiting->Finish(rpc::ToStatus(Error::kContextDeadlineExceeded));
-    }
-  });
+  call.SetTimeout(*timeout);
   return true;
 }
 
@@ -333,7 +347,7 @@ std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
     return std::make_unique<DoneSink>();
   }
   auto call = std::make_shared<GatewayCall>(loop, *method, exchange);
-  if (!SetDeadline(loop, call, *exchange)) {
+  if (!SetDeadline(*call, *exchange)) {
     return std::make_unique<DoneSink>();
   }
   services.Begin(call);

@@ -83,6 +83,8 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   size_t held_bytes() const override {
     return reader_.held_bytes() + (inner_ != nullptr ? inner_->held_bytes() : 0);
   }
+  bool mid_message() const override { return reader_.held_bytes() > 0; }
+  bool open_ended() const override { return true; }
   void OnClosed() override {
     outer_ = nullptr;
     Cancel();
@@ -96,7 +98,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     for (size_t end; (end = line_.find('\n', at)) != std::string::npos; at = end + 1) {
       SendText(std::string_view(line_).substr(at, end - at));
     }
-    line_.erase(0, at);
+    line_.substr(at).swap(line_);
   }
   void End(const net::FieldList&) override {
     SendText(std::exchange(line_, {}));
@@ -111,6 +113,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     }
   }
   size_t unsent_bytes() const override { return outer_ != nullptr ? outer_->unsent_bytes() : 0; }
+  bool Reserve(size_t bytes) override { return outer_ != nullptr && outer_->Reserve(bytes); }
   void SetInputPaused(bool paused) override {
     inner_paused_ = paused;
     Throttle();

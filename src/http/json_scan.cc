@@ -252,7 +252,7 @@ std::optional<std::string> DocumentSplitter::End() {
 // not kept either, as it has no limit.
 void DocumentSplitter::Compact() {
   if (start_ > text_.size() / 2) {
-    text_.erase(0, start_);
+    text_.substr(start_).swap(text_);  // This also frees the room of a long document.
     at_ -= start_;
     start_ = 0;
   }

@@ -85,9 +85,9 @@ class DocumentSplitter {
   const std::string& error() const { return scanner_.error(); }
   // True if something that is no white space waits for its end.
   bool pending() const;
-  size_t held_bytes() const { return text_.size() - start_; }
+  size_t held_bytes() const { return text_.capacity(); }
   // True if the document that waits is longer than allowed.
-  bool too_long() const { return held_bytes() > bytes_max_; }
+  bool too_long() const { return text_.size() - start_ > bytes_max_; }
 
  private:
   std::string Cut();

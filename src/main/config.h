@@ -41,6 +41,7 @@ struct Config {
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
   std::vector<std::string> listen_client_http_urls, listen_metrics_urls;
   uint64_t max_txn_ops = 128;
+  uint64_t max_client_memory_bytes = 512 << 20;
   uint32_t max_concurrent_streams = UINT32_MAX;
   Ns grpc_keepalive_min_time = std::chrono::seconds(5);
   Ns grpc_keepalive_interval = std::chrono::hours(2);

@@ -152,6 +152,10 @@ const FlagRow kMemberFlags[] = {
     {.name = "max-request-bytes",
      .value = Into(&server::Options::max_request_bytes),
      .help = "Largest request, in bytes."},
+    {.name = "max-client-memory-bytes",
+     .value = Into(&Config::max_client_memory_bytes),
+     .help = "Memory for the requests and unsent answers of all clients; one connection may use "
+             "half. Never less than 16 of the largest requests."},
     {.name = "max-concurrent-streams",
      .value = {FlagValue::Type::kNumber, SetStreams},
      .help = "Streams that one connection may have open."},

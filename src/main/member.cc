@@ -30,6 +30,7 @@
 #include "main/first_boot.h"
 #include "main/listen.h"
 #include "main/login_tokens.h"
+#include "main/open_files.h"
 #include "main/peer_links.h"
 #include "main/process_metrics.h"
 #include "membership/member.h"
@@ -46,7 +47,7 @@
 namespace mainstay::main {
 namespace {
 
-constexpr int kReservedDescriptors = 150;
+constexpr size_t kMetricsMemoryBytes = 64 << 20;
 // For what somebody waits for, and for what nobody should notice: hashes, snapshots and
 // defragmentation take as long as the store is large.
 constexpr int kReadThreads = 3;  // one may be busy with the log's next segment
@@ -90,15 +91,30 @@ rpc::ServicesOptions RpcOptions(const Config& config) {
   return out;
 }
 
-net::ServerOptions NetOptions(const Config& config, int loops, size_t connections_max) {
+// A budget is raised until the largest request fits several times, also as JSON.
+size_t MemoryBudgetBytes(const Config& config, size_t wanted) {
+  const size_t request = std::min<size_t>(config.member.max_request_bytes, UINT32_MAX);
+  return std::max(wanted, 16 * (request + kGrpcOverheadBytes));
+}
+
+net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections) {
   net::ServerOptions out;
   out.loops = loops;
-  out.connections_max = connections_max;
+  out.connections = &connections;
+  out.memory_bytes_max = MemoryBudgetBytes(config, config.max_client_memory_bytes);
   out.max_concurrent_streams = config.max_concurrent_streams;
   out.ping_min_interval = config.grpc_keepalive_min_time;
   out.keepalive_interval = config.grpc_keepalive_interval;
   out.keepalive_timeout = config.grpc_keepalive_timeout;
   out.reuse_port = config.socket_reuse_port;
+  return out;
+}
+
+net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections) {
+  net::ServerOptions out = NetOptions(config, 1, connections);
+  out.name = "metrics";
+  out.kind = net::ConnectionKind::kMetrics;
+  out.memory_bytes_max = kMetricsMemoryBytes;
   return out;
 }
 
@@ -119,13 +135,8 @@ class Member {
   ~Member() { TakeApart(); }
 
   Status Build() {
-    rlimit files{};
-    getrlimit(RLIMIT_NOFILE, &files);
-    if (files.rlim_cur <= kReservedDescriptors) {
-      return FailedPrecondition(
-          "file descriptor limit of etcd process is too low; please set higher");
-    }
-    const auto connections_max = static_cast<size_t>(files.rlim_cur - kReservedDescriptors);
+    MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
+    connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
     metrics_ = std::make_unique<MetricRegistry>();
     AddProcessMetrics(*metrics_);
     AddBuildMetrics(*metrics_, config_);
@@ -154,16 +165,16 @@ class Member {
         *grpc_front_, {.receive_bytes_max = config_.member.max_request_bytes + kGrpcOverheadBytes});
     const Handlers handlers{grpc_handler_.get(), http_front_.get(), metrics_front_.get()};
     const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
-    net_ =
-        std::make_unique<net::Server>(NetOptions(config_, loops, connections_max), SystemClock());
+    net_ = std::make_unique<net::Server>(NetOptions(config_, loops, *connections_), SystemClock());
     MS_RETURN_IF_ERROR(ListenClients(config_, handlers, tls_.get(), net_.get()));
     metrics_net_ =
-        std::make_unique<net::Server>(NetOptions(config_, 1, connections_max), SystemClock());
+        std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
     MS_RETURN_IF_ERROR(ListenMetrics(config_, handlers, tls_.get(), metrics_net_.get()));
     for (net::Server* server : {net_.get(), metrics_net_.get()}) {
       for (const std::unique_ptr<net::Loop>& loop : server->loops()) {
         net_loops_.push_back(std::make_unique<rpc::NetLoop>(*services_, *loop));
       }
+      server->AddMetrics(*metrics_);
       MS_RETURN_IF_ERROR(server->Start());
     }
     return absl::OkStatus();
@@ -261,6 +272,8 @@ class Member {
 
   const Config& config_;
   const std::vector<std::string> command_line_;
+  OpenFileShares open_files_;
+  std::unique_ptr<net::ConnectionLimit> connections_;
   std::unique_ptr<MetricRegistry> metrics_;
   std::unique_ptr<WorkPool> read_pool_;
   std::unique_ptr<WorkPool> long_answer_pool_;
@@ -273,6 +286,8 @@ class Member {
     MS_LOG(kInfo, "configuring peer listeners")
         .Str("listen-peer-urls", fmt::format("{}", fmt::join(config_.listen_peer_urls, ",")));
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
+    network.connections = connections_.get();
+    network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
     const FirstBootTools tools{
         .names = SystemNames(),
         .ask_peer = AskWith(network.client_tls),
@@ -302,7 +317,9 @@ class Member {
   StatusOr<std::unique_ptr<server::Server>> OpenServer(const server::Options& options) {
     constexpr std::chrono::milliseconds kRetry(100);
     constexpr int kRetriesPerLine = 100;
-    const auto open = [](const std::string& dir) { return backend::OpenRocks(dir, {}); };
+    backend::RocksOptions rocks;
+    rocks.open_files_max = open_files_.store;
+    const auto open = [rocks](const std::string& dir) { return backend::OpenRocks(dir, rocks); };
     for (int i = 0;; ++i) {
       StatusOr<std::unique_ptr<server::Server>> server = server::Server::Open(
           options, {SystemClock(), PosixFileSystem(), SystemRandom(), *executor_, *read_pool_,

@@ -17,7 +17,7 @@
 #include "fmt/format.h"
 
 #include "common/check.h"
-#include "net/response_parser.h"
+#include "net/http1_parser.h"
 #include "net/socket_io.h"
 
 namespace mainstay::net {
@@ -113,7 +113,7 @@ class Exchange::Connection : public Pollable {
   const std::string peer_;  // for messages
   Exchange* user_ = nullptr;
   Phase phase_ = Phase::kConnecting;
-  ResponseParser parser_;
+  Http1Parser parser_;
   OutQueue out_;
   LoopTimer deadline_;
   MonoTime kept_since_{};
@@ -258,7 +258,7 @@ void Exchange::Connection::Serve(Exchange& user) {
     out_.Add(part);
   }
   user.request_.body.clear();
-  parser_.Start(request.method);
+  parser_.StartResponse(request.method);
   WantFlush();
 }
 
@@ -329,21 +329,21 @@ void Exchange::Connection::Take(std::string_view input) {
       return input.empty() ? void() : Close();  // nobody asked
     }
     switch (parser_.Next(&input)) {
-      case ResponseParser::Event::kNeedMore:
+      case Http1Parser::Event::kNeedMore:
         return;
-      case ResponseParser::Event::kHead:
+      case Http1Parser::Event::kHead:
         if (!reused_) {
           client_.backoff_.Reset(target_);
         }
         user_->sink_.OnHead(parser_.status(), parser_.headers());
         break;
-      case ResponseParser::Event::kBody:
+      case Http1Parser::Event::kBody:
         user_->sink_.OnBody(parser_.body());
         break;
-      case ResponseParser::Event::kEnd:
+      case Http1Parser::Event::kEnd:
         Complete();
         break;
-      case ResponseParser::Event::kBad:
+      case Http1Parser::Event::kBad:
         return Lose(Ended::Kind::kBadResponse, "malformed HTTP response");
     }
   }

@@ -22,6 +22,13 @@ constexpr size_t kReadPerWakeup = 512 << 10;
 constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
 // A peer that takes nothing for so long is gone.
 constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
+// A peer that has closed its side waits at most so long for the next byte of a response.
+constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
+// A connection whose input has taken so long waits for the next wake-up.
+constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
+constexpr size_t kSmallReadBytes = 2 << 10;
+// With fewer free slots than this, unused connections are closed.
+constexpr size_t kFewSlots = 4;
 
 }  // namespace
 
@@ -29,6 +36,7 @@ Connection::Connection(int fd,
                        Loop& loop,
                        const ServerOptions& options,
                        const ListenerOptions& listener,
+                       MemoryBudget& budget,
                        std::string address,
                        absl::AnyInvocable<void()> on_gone)
     : io_(fd),
@@ -36,6 +44,7 @@ Connection::Connection(int fd,
       options_(options),
       listener_(listener),
       on_gone_(std::move(on_gone)),
+      memory_(budget),
       opened_(loop.clock().Now()) {
   peer_.address = std::move(address);
   if (listener.tls == nullptr) {
@@ -181,12 +190,16 @@ void Connection::Vetted(const std::string& refusal) {
 
 void Connection::Begin(bool http2) {
   phase_ = Phase::kServing;
+  if (io_.ssl() != nullptr) {
+    // After a FIN without close_notify the peer can still read its response.
+    SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
+  }
   session_ = http2 ? NewHttp2Session(*this, {&options_, &listener_})
                    : NewHttp1Session(*this, {&options_, &listener_});
   WantFlush();
 }
 
-void Connection::Take(std::string_view bytes) {
+void Connection::Feed(std::string_view bytes) {
   if (phase_ == Phase::kPreface) {
     preface_.append(bytes);
     const size_t n = std::min(preface_.size(), kHttp2Preface.size());
@@ -194,6 +207,9 @@ void Connection::Take(std::string_view bytes) {
     // "PRI" is no method of HTTP/1.1; three bytes decide.
     if (may_be_http2 && n < 3) {
       return;
+    }
+    if (may_be_http2 && listener_.protocols == Protocols::kHttpOnly) {
+      return Close();  // As with etcd, a gRPC client fails to connect and uses its other addresses.
     }
     Begin(may_be_http2);
     const std::string first = std::exchange(preface_, {});
@@ -207,38 +223,82 @@ void Connection::Take(std::string_view bytes) {
   }
 }
 
+std::chrono::nanoseconds Connection::TimedFeed(std::string_view bytes) {
+  if (bytes.size() < kSmallReadBytes) {
+    Feed(bytes);
+    return {};
+  }
+  const MonoTime began = loop_.clock().Now();
+  Feed(bytes);
+  const std::chrono::nanoseconds took = loop_.clock().Now() - began;
+  if (took > 2 * kReadTimePerWakeup) {
+    read_bytes_ = std::max(kSmallReadBytes, read_bytes_ / 4);
+  } else if (took < kReadTimePerWakeup) {
+    read_bytes_ = std::min(kReadChunk, read_bytes_ * 2);
+  }
+  return took;
+}
+
+bool Connection::InputWaits() const {
+  return session_ != nullptr &&
+         (session_->input_paused() || out_.size() >= options_.output_bytes_max);
+}
+
 void Connection::Read() {
   static thread_local ScratchBytes<kReadChunk> buffer;
   size_t total = 0;
-  while (readable_ && !closed_ && !closing_ && phase_ != Phase::kVetting) {
-    if (session_ != nullptr &&
-        (session_->input_paused() || out_.size() >= options_.output_bytes_max)) {
-      return;  // OnFlush() comes back here
+  std::chrono::nanoseconds spent{0};
+  while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kVetting) {
+    if (InputWaits()) {
+      return;  // OnFlush() reads on.
     }
-    if (total >= kReadPerWakeup) {
-      loop_.MarkDirty(this);  // the others first; OnFlush() goes on
-      dirty_ = true;
-      return;
+    if (total >= kReadPerWakeup || yielded_at_ == loop_.now()) {
+      return WantFlush();  // The other connections go first, then OnFlush() reads on.
     }
+    const size_t wanted = read_bytes_;
     size_t got = 0;
-    switch (io_.Receive(buffer.data(), buffer.size(), &got)) {
+    switch (io_.Receive(buffer.data(), wanted, &got)) {
       case IoResult::kAgain:
         readable_ = false;
         return;
       case IoResult::kClosed:
-        return Close();
+        if (io_.error() != 0 || session_ == nullptr) {
+          return Close();
+        }
+        input_ended_ = true;
+        return OnHangup();
       case IoResult::kOk:
         break;
     }
-    total += got;
-    Take({buffer.data(), got});
-    if (io_.ssl() == nullptr && got < buffer.size()) {
-      readable_ = false;  // the kernel has no more, and tells when it has
+    total += std::max(got, kSmallReadBytes);  // A TLS record of one byte has its cost too.
+    spent += TimedFeed({buffer.data(), got});
+    if (spent >= kReadTimePerWakeup) {
+      yielded_at_ = loop_.now();
+    }
+    // A short read has emptied the socket. After a hang-up no further event reports the end.
+    if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
+      readable_ = false;
     }
   }
   if (closing_) {
     WantFlush();
   }
+}
+
+void Connection::OnHangup() {
+  if (!std::exchange(hung_up_, true)) {
+    StartHangupTimer();
+  }
+  WantFlush();
+}
+
+void Connection::StartHangupTimer() {
+  hangup_timer_.Set(kHangupGrace, [this] {
+    // A peer that is gone answers output with a reset, so one whose output waits is alive.
+    if (out_.empty()) {
+      Close();
+    }
+  });
 }
 
 void Connection::Linger() {
@@ -270,7 +330,7 @@ void Connection::Drain() {
     }
     total += static_cast<size_t>(n);
   }
-  Close();  // it goes on sending whatever we say
+  WantFlush();  // OnFlush() drains on.
 }
 
 void Connection::OnReadable() {
@@ -300,49 +360,81 @@ void Connection::OnWritable() {
   }
 }
 
-void Connection::OnFlush() {
-  dirty_ = false;
-  if (closed_ || phase_ == Phase::kLinger) {
-    return;
-  }
-  if (phase_ == Phase::kHandshake || phase_ == Phase::kSniff || phase_ == Phase::kVetting) {
-    if (closing_) {
+bool Connection::Write() {
+  constexpr size_t kBytesPerWrite = 256 << 10;
+  constexpr int kWritesPerFlush = 16;
+  bool open = true;
+  for (int round = 1; round <= kWritesPerFlush; ++round) {
+    open = session_->Pump(&out_, kBytesPerWrite);
+    const size_t before = out_.size();
+    const IoResult result = io_.Write(out_);
+    out_charge_.Set(out_.size());
+    if (result == IoResult::kClosed || (result == IoResult::kAgain && session_->aborted())) {
       Close();
+      return false;
     }
-    return;
-  }
-  constexpr size_t kPumpBytes = 256 << 10;
-  bool open = session_ != nullptr || !closing_;
-  for (int round = 0; round < 16; ++round) {
-    if (session_ != nullptr) {
-      open = session_->Pump(&out_, kPumpBytes);
+    if (out_.size() < before) {
+      stalled_since_ = kNever;
+      unused_ticks_ = 0;
+      if (hung_up_) {
+        StartHangupTimer();
+      }
     }
-    const bool filled = out_.size() >= kPumpBytes;
-    switch (io_.Write(out_)) {
-      case IoResult::kClosed:
-        return Close();
-      case IoResult::kAgain:
-        if (stalled_since_ == kNever) {
-          stalled_since_ = loop_.now();
-        }
-        return;  // EPOLLOUT will come
-      case IoResult::kOk:
-        stalled_since_ = kNever;
-        break;
+    if (result == IoResult::kAgain) {
+      stalled_since_ = std::min(stalled_since_, loop_.now());
+      break;  // OnWritable() writes on.
     }
-    if (!filled) {
+    if (before < kBytesPerWrite) {
       break;
     }
-    if (round == 15) {
+    if (round == kWritesPerFlush) {
       WantFlush();
     }
   }
-  if ((closing_ || !open) && out_.empty()) {
-    return Linger();
+  closing_ = closing_ || !open;
+  return true;
+}
+
+void Connection::OnFlush() {
+  dirty_ = false;
+  if (closed_) {
+    return;
   }
-  if (readable_) {
+  if (phase_ == Phase::kLinger) {
+    return Drain();
+  }
+  if (session_ == nullptr) {
+    if (closing_) {
+      Close();
+    } else if (phase_ == Phase::kPreface) {
+      Read();
+    }
+    return;
+  }
+  if (!Write()) {
+    return;
+  }
+  const bool cannot_read = hung_up_ && (input_ended_ || InputWaits());
+  if (cannot_read && !session_->owes_response()) {
+    if (!session_->idle()) {
+      return Close();
+    }
+    closing_ = true;
+  }
+  if (!closing_) {
     Read();
+  } else if (out_.empty()) {
+    Linger();
   }
+}
+
+// Members and scrapers dial again by themselves. A client keeps its slot once it has spoken.
+bool Connection::ShouldYieldSlot() {
+  const bool client = options_.kind == ConnectionKind::kClient;
+  const bool unused = session_ == nullptr || (!client && session_->idle() && out_.empty());
+  unused_ticks_ = unused ? unused_ticks_ + 1 : 0;
+  return unused_ticks_ > (client ? 3 : 1) && options_.connections != nullptr &&
+         options_.connections->Available(options_.kind) < kFewSlots;
 }
 
 void Connection::OnTick(MonoTime now) {
@@ -352,6 +444,10 @@ void Connection::OnTick(MonoTime now) {
     }
     return;
   }
+  memory_.Tick();
+  if (ShouldYieldSlot()) {
+    return Close();
+  }
   if (phase_ != Phase::kServing) {
     // A half-open handshake, or a connection that never says what it wants.
     if (now - opened_ > options_.handshake_timeout) {
@@ -359,7 +455,13 @@ void Connection::OnTick(MonoTime now) {
     }
     return;
   }
-  if ((stalled_since_ != kNever && now - stalled_since_ > kStallMax) || !session_->OnTick(now)) {
+  const auto stalled = now - std::min(now, stalled_since_);
+  if (stalled > kStallMax || !session_->OnTick(now)) {
+    return Close();
+  }
+  // The session has given back what it could. Output in the socket's queue goes only with the socket.
+  if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
+    RecordRefusal();
     Close();
   }
 }

@@ -1,4 +1,10 @@
-// Connection: a socket, TLS if it has that, and the session on it.
+// Connection: an accepted socket, its TLS state and its session.
+//
+// Invariants  I1 it ends within a second of the peer's FIN or reset, in every state, unless the
+//             peer is still reading a response that has an end.
+//             I2 it uses about a millisecond of a wake-up for input, then the others have a turn.
+// Threads     Made on any thread; used and destroyed on its loop.
+// Limits      ServerOptions. Output that does not move for two minutes ends the connection.
 #pragma once
 
 #include <memory>
@@ -8,6 +14,7 @@
 
 #include "net/loop.h"
 #include "net/loop_gate.h"
+#include "net/loop_timer.h"
 #include "net/session.h"
 #include "net/socket_io.h"
 
@@ -20,6 +27,7 @@ class Connection : public Pollable, public SessionHost {
              Loop& loop,
              const ServerOptions& options,
              const ListenerOptions& listener,
+             MemoryBudget& budget,
              std::string address,
              absl::AnyInvocable<void()> on_gone);
   ~Connection() override;
@@ -28,6 +36,7 @@ class Connection : public Pollable, public SessionHost {
   int fd() const override { return io_.fd(); }
   void OnReadable() override;
   void OnWritable() override;
+  void OnHangup() override;
   void OnFlush() override;
   void OnTick(MonoTime now) override;
 
@@ -35,6 +44,7 @@ class Connection : public Pollable, public SessionHost {
   void WantFlush() override;
   Loop& loop() override { return loop_; }
   const Peer& peer() override { return peer_; }
+  MemoryAccount& memory() override { return memory_; }
 
   // Ends politely; at once if nothing was said yet.
   void Shutdown();
@@ -43,12 +53,19 @@ class Connection : public Pollable, public SessionHost {
 
  private:
   enum class Phase { kSniff, kHandshake, kVetting, kPreface, kServing, kLinger };
+  bool InputWaits() const;
   void Read();
+  // Passes input on and returns the time that it took, or zero if it was too little to measure.
+  std::chrono::nanoseconds TimedFeed(std::string_view bytes);
+  // Writes what the session has. False if the connection has ended.
+  bool Write();
+  void StartHangupTimer();
+  bool ShouldYieldSlot();
   bool Sniff();
   bool Handshake();
   void HandshakeDone();
   void Vetted(const std::string& refusal);
-  void Take(std::string_view bytes);
+  void Feed(std::string_view bytes);
   void Begin(bool http2);
   void Linger();
   void Drain();
@@ -64,11 +81,19 @@ class Connection : public Pollable, public SessionHost {
   Phase phase_ = Phase::kSniff;
   std::shared_ptr<LoopGate> vetting_;  // for the answer of ListenerOptions::address_check
   std::string preface_;                // first bytes, until they say which protocol
+  MemoryAccount memory_;
+  MemoryCharge out_charge_{memory_};
   std::unique_ptr<Session> session_;
   OutQueue out_;
   MonoTime opened_;
   MonoTime linger_since_{};
   MonoTime stalled_since_ = kNever;  // output waits for the peer
+  MonoTime yielded_at_ = kNever;     // the wake-up whose time for input is used up
+  size_t read_bytes_ = kReadChunk;   // smaller while the input is expensive
+  LoopTimer hangup_timer_{loop_};
+  int unused_ticks_ = 0;      // in a row without a request or any output
+  bool hung_up_ = false;      // The peer sends no more, but input may still be unread.
+  bool input_ended_ = false;  // All input was read.
   bool dirty_ = false;
   bool readable_ = false;  // the kernel may hold more input
   bool closing_ = false;   // close once output is out

@@ -3,6 +3,7 @@
 #include <zlib.h>
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 
 #include "fmt/format.h"
@@ -10,6 +11,7 @@
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/limits.h"
+#include "net/in_queue.h"
 #include "net/loop.h"
 
 namespace mainstay::net {
@@ -108,12 +110,11 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
   z.avail_in = static_cast<uInt>(bytes.size());
   bool in_head = true;
   while (true) {
-    const size_t had = out.size();
-    out.resize(had + kStep);
-    z.next_out = reinterpret_cast<Bytef*>(out.data() + had);
+    std::array<char, kStep> block;
+    z.next_out = reinterpret_cast<Bytef*>(block.data());
     z.avail_out = kStep;
     const int rc = inflate(&z, Z_NO_FLUSH);
-    out.resize(out.size() - z.avail_out);
+    out.append(block.data(), kStep - z.avail_out);
     // Ten bytes at least are a member's head.
     in_head = in_head && z.total_in < 10;
     if (out.size() > bytes_max) {
@@ -213,7 +214,7 @@ class Call : public StreamSink, public GrpcCall {
       }
     }
     if (!finished_ && !data.empty()) {
-      input_.append(data.view());
+      input_.Append(data.view());
       Deframe();
     }
   }
@@ -236,7 +237,8 @@ class Call : public StreamSink, public GrpcCall {
       Throttle();
     }
   }
-  size_t held_bytes() const override { return input_.size() - input_at_; }
+  size_t held_bytes() const override { return input_.held_bytes() + unanswered_bytes_; }
+  bool mid_message() const override { return !delivered_any_; }
   void OnClosed() override {
     stream_ = nullptr;
     if (!finished_) {
@@ -255,6 +257,7 @@ class Call : public StreamSink, public GrpcCall {
   const Headers& metadata() const override { return stream_->head().headers; }
   const Peer& peer() const override { return stream_->peer(); }
   Loop& loop() const override { return stream_->loop(); }
+  AnswerMemory& memory() const override { return *stream_; }
   std::optional<MonoTime> deadline() const override { return deadline_; }
   void AddInitialMetadata(std::string_view key, std::string_view value) override {
     initial_.emplace_back(key, value);
@@ -284,6 +287,7 @@ class Call : public StreamSink, public GrpcCall {
       to += part.size();
     }
     const size_t size = whole.size();
+    message_left_ = size;
     SendPart(BufferChain(std::move(whole).Finish(size)));
   }
   void SendBegin(uint64_t length) override {
@@ -295,6 +299,7 @@ class Call : public StreamSink, public GrpcCall {
     MutableBuffer prefix(kPrefixBytes);
     PutPrefix(length, prefix.data());
     pending_prefix_ = std::move(prefix).Finish(kPrefixBytes);
+    message_left_ = length;
     if (length == 0) {
       SendPart({});
     }
@@ -303,6 +308,9 @@ class Call : public StreamSink, public GrpcCall {
     if (finished_) {
       return;
     }
+    MS_CHECK(part.size() <= message_left_);
+    message_left_ -= part.size();
+    unanswered_bytes_ = 0;
     if (!pending_prefix_.empty()) {
       part.Prepend(std::exchange(pending_prefix_, Buffer()));
     }
@@ -321,6 +329,9 @@ class Call : public StreamSink, public GrpcCall {
   void Finish(GrpcCode code, std::string_view message) override {
     if (finished_) {
       return;
+    }
+    if (message_left_ > 0 && pending_prefix_.empty()) {
+      return ResetStream(code);  // A client reports trailers here as a corrupt message.
     }
     finished_ = true;
     const std::string number = std::to_string(static_cast<int>(code));
@@ -351,13 +362,18 @@ class Call : public StreamSink, public GrpcCall {
     if (finished_ || stream_->unsent_bytes() == 0) {
       return Finish(code, message);
     }
-    finished_ = true;
-    CancelTimer();
-    stream_->Reset(code == GrpcCode::kResourceExhausted ? kHttp2EnhanceYourCalm : kHttp2Cancel);
+    ResetStream(code);
   }
   size_t unsent_bytes() const override { return stream_ != nullptr ? stream_->unsent_bytes() : 0; }
 
  private:
+  void ResetStream(GrpcCode code) {
+    finished_ = true;
+    CancelTimer();
+    stream_->Reset(code == GrpcCode::kResourceExhausted ? kHttp2EnhanceYourCalm
+                   : code == GrpcCode::kInternal        ? kHttp2InternalError
+                                                        : kHttp2Cancel);
+  }
   // Input goes on once neither the sink nor the output has a reason against it.
   void Throttle() {
     const bool pause = sink_full_ || output_full_;
@@ -380,7 +396,7 @@ class Call : public StreamSink, public GrpcCall {
     if (std::exchange(half_close_told_, true)) {
       return;
     }
-    if (held_bytes() > 0) {
+    if (!input_.empty()) {
       return Fail(GrpcCode::kUnknown, "unexpected EOF");
     }
     if (sink_ != nullptr) {
@@ -466,6 +482,8 @@ class Call : public StreamSink, public GrpcCall {
       }
       bytes = std::move(plain.message);
     }
+    unanswered_bytes_ += bytes.size();
+    delivered_any_ = true;
     if (sink_ != nullptr) {
       sink_->OnMessage(std::move(bytes));
     }
@@ -475,24 +493,26 @@ class Call : public StreamSink, public GrpcCall {
     if (std::exchange(deframing_, true)) {
       return;
     }
-    while (!finished_ && !paused_ && input_.size() - input_at_ >= 5) {
-      const uint32_t length = LoadBE32(input_.data() + input_at_ + 1);
+    while (!finished_ && !paused_ && input_.size() >= kPrefixBytes) {
+      const std::string_view input = input_.view();
+      const uint32_t length = LoadBE32(input.data() + 1);
       if (!CheckLength(length)) {
         break;
       }
-      if (input_.size() - input_at_ - 5 < length) {
-        input_.reserve(input_at_ + 5 + length);
+      if (input.size() - kPrefixBytes < length) {
+        // A length that is only claimed takes no memory.
+        if (input.size() >= length / 8) {
+          input_.Reserve(kPrefixBytes + length);
+        }
         break;
       }
-      const char flag = input_[input_at_];
-      Buffer message = Buffer::Copy(std::string_view(input_).substr(input_at_ + 5, length));
-      input_at_ += 5 + size_t{length};
+      const char flag = input[0];
+      Buffer message = Buffer::Copy(input.substr(kPrefixBytes, length));
+      input_.Consume(kPrefixBytes + length);
       Message(flag, std::move(message));
     }
-    // Not after each message of a long queue: that would move the rest once per message.
-    if (finished_ || input_at_ >= input_.size() / 2) {
-      input_.erase(0, finished_ ? input_.size() : input_at_);
-      input_at_ = 0;
+    if (finished_) {
+      input_.clear();
     }
     deframing_ = false;
   }
@@ -503,8 +523,10 @@ class Call : public StreamSink, public GrpcCall {
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
   std::unique_ptr<GrpcSink> sink_;
-  std::string input_;
-  size_t input_at_ = 0;  // what is before it was delivered
+  InQueue input_;
+  size_t unanswered_bytes_ = 0;  // delivered since the last send; the service may still hold them
+  bool delivered_any_ = false;
+  uint64_t message_left_ = 0;  // of the message that is being sent
   Buffer pending_prefix_;
   std::optional<MonoTime> deadline_;
   std::vector<std::pair<std::string, std::string>> initial_, trailers_;

@@ -53,6 +53,7 @@ class GrpcCall {
   virtual const Headers& metadata() const = 0;
   virtual const Peer& peer() const = 0;
   virtual Loop& loop() const = 0;
+  virtual AnswerMemory& memory() const = 0;
   virtual std::optional<MonoTime> deadline() const = 0;
   // Adds to the response's head. Before the first message.
   virtual void AddInitialMetadata(std::string_view key, std::string_view value) = 0;
@@ -64,10 +65,10 @@ class GrpcCall {
   // A message in parts: its length, then parts that sum up to it.
   virtual void SendBegin(uint64_t length) = 0;
   virtual void SendPart(BufferChain part) = 0;
+  // Ends the call. In the middle of a message it resets the stream, as FinishUnread() does.
   virtual void Finish(GrpcCode code, std::string_view message) = 0;
-  // Finish() that does not wait for the peer to read: what is unsent is dropped, and if there is
-  // any the stream is reset, with ENHANCE_YOUR_CALM for kResourceExhausted and CANCEL for all else,
-  // as the status can no longer be told.
+  // Ends the call without waiting for the peer to read. If anything is unsent, it is dropped and
+  // the stream is reset with the HTTP/2 error that is closest to `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
   virtual size_t unsent_bytes() const = 0;
   // While paused the sink hears of no message and of no half-close, and the peer is granted no more

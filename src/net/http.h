@@ -17,6 +17,7 @@
 
 #include "common/buffer.h"
 #include "env/clock.h"
+#include "net/answer_memory.h"
 
 namespace mainstay::net {
 
@@ -26,6 +27,7 @@ class Loop;
 inline constexpr int32_t kStreamWindow = 1 << 20;
 
 // Error codes for Stream::Reset() (RFC 9113 7).
+inline constexpr uint32_t kHttp2InternalError = 0x2;
 inline constexpr uint32_t kHttp2Cancel = 0x8;
 inline constexpr uint32_t kHttp2EnhanceYourCalm = 0xb;
 
@@ -67,9 +69,8 @@ struct RequestHead {
 
 using FieldList = std::vector<std::pair<std::string_view, std::string_view>>;
 
-class Stream {
+class Stream : public AnswerMemory {
  public:
-  virtual ~Stream() = default;
   const RequestHead& head() const { return head_; }
   const Peer& peer() const { return *peer_; }
   Loop& loop() const { return *loop_; }
@@ -105,10 +106,13 @@ class StreamSink {
  public:
   virtual ~StreamSink() = default;
   virtual void OnBody(Buffer data) = 0;
-  // Input that is kept because its message is incomplete or the stream is paused. All streams of a
-  // connection together may keep
-  // ServerOptions::held_bytes_max; the stream that goes beyond it is reset.
+  // The memory that the sink holds for its input. It counts in the connection's budget.
   virtual size_t held_bytes() const { return 0; }
+  // True while the sink needs more of the body before it can act. Only then does silence time out.
+  virtual bool mid_message() const { return true; }
+  // True if the answer may wait without limit, as a watch or a lock does. Such a request ends as
+  // soon as the peer closes its side of the connection; any other gets a moment to be answered.
+  virtual bool open_ended() const { return false; }
   // The request is complete.
   virtual void OnEnd() = 0;
   // `bytes` of SendBody() have left for the socket.

@@ -1,23 +1,29 @@
 // HTTP/1.1: one exchange at a time on a connection; the next request waits in the input until the
 // response is out.
 #include <algorithm>
-#include <charconv>
+#include <deque>
 #include <optional>
+#include <utility>
 
+#include "absl/strings/match.h"
 #include "fmt/format.h"
 
 #include "common/check.h"
+#include "net/http1_parser.h"
 #include "net/http_text.h"
+#include "net/in_queue.h"
 #include "net/loop.h"
 #include "net/session.h"
 
 namespace mainstay::net {
 namespace {
 
-constexpr size_t kRequestLineMax = 8 << 10;
-constexpr size_t kHeaderCountMax = 200;
-// What does not even claim to be HTTP gets no answer in HTTP: the connection is closed.
-constexpr int kNotHttp = -1;
+// Input kept behind an open-ended request. More is dropped, and the connection ends with the answer.
+constexpr size_t kPipelinedBytesMax = 64 << 10;
+// After an early answer, so much of the body is read and dropped to keep the connection.
+constexpr uint64_t kDiscardBytesMax = 4 << 20;
+// Chunks below this size reach the sink joined together.
+constexpr size_t kSmallChunkBytes = 1024;
 
 std::string_view Reason(int status) {
   switch (status) {
@@ -86,6 +92,8 @@ class Http1Stream : public Stream {
   void Reset(uint32_t) override;
   size_t unsent_bytes() const override;
   void SetInputPaused(bool paused) override;
+  bool Reserve(size_t bytes) override;
+  void Exempt() override { exempt_ = true; }
 
  private:
   friend class Http1Session;
@@ -97,82 +105,115 @@ class Http1Stream : public Stream {
   bool keep_alive_ = true;
   bool input_paused_ = false;
   bool tunnel_ = false;
+  bool exempt_ = false;
+  size_t reserved_ = 0;
 };
 
 class Http1Session : public Session {
  public:
-  Http1Session(SessionHost& host, SessionConfig config) : host_(host), config_(config) {
-    began_ = host.loop().now();
+  Http1Session(SessionHost& host, SessionConfig config)
+      : host_(host), config_(config), charge_(host.memory()) {
+    ExpectRequest();
+    state_ = State::kHead;  // The connection's first bytes are here.
   }
 
   bool OnBytes(std::string_view bytes) override {
-    input_.append(bytes);
-    Parse();
-    return !failed_;
+    if (input_.empty()) {
+      Parse(&bytes);
+      input_.Append(bytes);
+    } else {
+      input_.Append(bytes);
+      ParseQueued();
+    }
+    if (state_ == State::kResponding && open_ended() && input_.size() > kPipelinedBytesMax) {
+      close_ = true;
+      input_.clear();
+    }
+    Recount();
+    if (mid_message() && !host_.memory().Fits()) {
+      RefuseForMemory();
+    }
+    return state_ != State::kClosed;
   }
 
   bool Pump(OutQueue* out, size_t bytes_max) override {
-    // Here and not in SetInputPaused(), which the sink calls from the middle of its own work.
-    if (std::exchange(resume_, false) && stream_ != nullptr) {
-      Parse();
+    // SetInputPaused() cannot parse, because the sink calls it in the middle of its own work.
+    if (std::exchange(resume_, false)) {
+      ParseQueued();
     }
     while (!output_.empty() && out->size() < bytes_max) {
       out->Add(output_.front());
       output_bytes_ -= output_.front().size();
       output_.pop_front();
     }
-    if (written_ > 0 && output_.empty() && !aborted_ && stream_ != nullptr &&
-        stream_->sink_ != nullptr) {
-      stream_->sink_->OnWritten(std::exchange(written_, 0));
+    if (written_ > 0 && output_.empty() && !aborted_ && sink() != nullptr) {
+      sink()->OnWritten(std::exchange(written_, 0));
     }
     if (stream_ != nullptr && stream_->ended_ && output_.empty() && !aborted_) {
       FinishExchange();
     }
+    Recount();
     return !(close_ && output_.empty() && stream_ == nullptr) && !aborted_;
   }
 
+  // Behind an open-ended request reading goes on: a FIN cannot arrive while the socket is full.
   bool input_paused() const override {
-    return stream_ != nullptr &&
-           (BodyPaused() || (state_ == State::kResponding && input_.size() > 0));
+    return BodyPaused() || (state_ == State::kResponding && !input_.empty() && !open_ended());
   }
   void Shutdown() override {
     close_ = true;
     host_.WantFlush();
   }
   bool idle() const override { return stream_ == nullptr; }
+  bool owes_response() const override {
+    return !open_ended() && (!output_.empty() || state_ == State::kResponding || BodyPaused());
+  }
+  bool aborted() const override { return aborted_; }
   bool OnTick(MonoTime now) override {
     const ServerOptions& o = *config_.options;
-    if (state_ == State::kHead) {
-      return now - began_ <= (head_begun_ ? o.header_timeout : o.idle_timeout);
+    Recount();
+    if (host_.memory().MustShed() && charge_.bytes() > kSmallAccountBytes) {
+      RefuseForMemory();
     }
-    // A body must keep coming, unless it is we who do not want it.
-    return state_ == State::kResponding || state_ == State::kTunnel || input_paused() ||
-           now - heard_ <= o.header_timeout;
-  }
-  void OnClosed() override {
-    if (stream_ != nullptr) {
-      const std::unique_ptr<Http1Stream> stream = std::move(stream_);
-      if (stream->sink_ != nullptr) {
-        stream->sink_->OnClosed();
-      }
+    if (state_ == State::kIdle) {
+      return o.idle_timeout.count() == 0 || now - since_ <= o.idle_timeout;
     }
+    return !mid_message() || BodyPaused() || now - since_ <= o.header_timeout;
   }
+  void OnClosed() override { CloseStream(); }
 
  private:
   friend class Http1Stream;
-  enum class State {
-    kHead,
-    kBody,
-    kChunkSize,
-    kChunkData,
-    kChunkEnd,
-    kTrailers,
-    kResponding,
-    kTunnel
-  };
+  // In kBody without a stream, the rest of an answered request is read and dropped.
+  enum class State { kIdle, kHead, kBody, kResponding, kTunnel, kClosed };
 
+  StreamSink* sink() const { return stream_ != nullptr ? stream_->sink_.get() : nullptr; }
+  bool open_ended() const { return sink() != nullptr && !stream_->ended_ && sink()->open_ended(); }
+  bool mid_message() const {
+    if (state_ == State::kBody || state_ == State::kTunnel) {
+      return sink() == nullptr || sink()->mid_message();
+    }
+    return state_ == State::kHead;
+  }
   bool BodyPaused() const {
     return stream_ != nullptr && stream_->input_paused_ && state_ != State::kResponding;
+  }
+
+  void Recount() {
+    size_t bytes = input_.held_bytes() + parser_.held_bytes();
+    if (stream_ != nullptr) {
+      bytes += stream_->head_.headers.bytes() + stream_->reserved_;
+      bytes += sink() != nullptr ? sink()->held_bytes() : 0;
+      bytes += stream_->exempt_ ? 0 : output_bytes_ + output_.size() * kPieceOverheadBytes;
+    }
+    charge_.Set(bytes);
+  }
+  void RefuseForMemory() {
+    const std::string_view text = host_.RecordRefusal();
+    if (!mid_message()) {
+      Abort();  // The request may have been carried out, so it must not be told otherwise.
+    }
+    Fail(429, text);
   }
 
   void Write(Buffer bytes) {
@@ -183,342 +224,158 @@ class Http1Session : public Session {
     output_.push_back(std::move(bytes));
     host_.WantFlush();
   }
-
-  void Fail(int status) {
-    // What follows on this connection cannot be told apart any more.
-    failed_ = close_ = true;
-    const std::string body = fmt::format("{} {}", status, Reason(status));
-    Write(Buffer::Copy(fmt::format(
-        "HTTP/1.1 {}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{}",
-        body, body)));
+  void Abort() {
+    aborted_ = true;
+    output_.clear();
+    output_bytes_ = 0;
+    host_.WantFlush();
   }
 
-  void Parse() {
-    heard_ = host_.loop().now();
-    while (!failed_ && !aborted_ && !BodyPaused()) {
-      const size_t before = input_.size();
-      const State state = state_;
-      switch (state_) {
-        case State::kHead:
-          ParseHead();
-          break;
-        case State::kBody:
-          TakeBody(&body_left_);
-          if (body_left_ == 0 && state_ == State::kBody) {
-            EndOfRequest();
+  // Ends the connection, with this status unless the request has an answer already.
+  void Fail(int status, std::string_view detail = {}) {
+    const bool answered = stream_ != nullptr ? stream_->head_sent_ : state_ == State::kBody;
+    if (status == Http1Parser::kNotHttp || (answered && stream_ != nullptr && !stream_->ended_)) {
+      Abort();
+    }
+    CloseStream();
+    state_ = State::kClosed;
+    Shutdown();
+    if (!answered) {
+      Write(
+          Buffer::Copy(fmt::format("HTTP/1.1 {0} {1}\r\nContent-Type: text/plain; charset=utf-8\r\n"
+                                   "Connection: close\r\n\r\n{0} {1}{2}{3}",
+                                   status, Reason(status), detail.empty() ? "" : ": ", detail)));
+    }
+    Recount();
+  }
+
+  void ExpectRequest() {
+    parser_.StartRequest({.head_bytes_max = config_.options->header_bytes_max,
+                          .body_bytes_max = config_.options->body_bytes_max});
+    state_ = State::kIdle;
+    since_ = host_.loop().now();
+  }
+
+  void ParseQueued() {
+    std::string_view rest = input_.view();
+    Parse(&rest);
+    input_.Consume(input_.size() - rest.size());
+  }
+
+  bool WantsInput() const {
+    return !aborted_ && state_ != State::kResponding && state_ != State::kClosed && !BodyPaused() &&
+           !(close_ && stream_ == nullptr);
+  }
+
+  // Consumes `input` until it is empty or the exchange must wait.
+  void Parse(std::string_view* input) {
+    using Event = Http1Parser::Event;
+    std::string small_chunks;
+    if (state_ == State::kBody || state_ == State::kTunnel) {
+      since_ = host_.loop().now();
+    }
+    while (WantsInput()) {
+      if (state_ == State::kTunnel) {
+        return Deliver(std::exchange(*input, {}));
+      }
+      const Event event = parser_.Next(input);
+      if (event == Event::kBody && parser_.body().size() < kSmallChunkBytes) {
+        small_chunks += parser_.body();
+        continue;
+      }
+      Deliver(small_chunks);
+      small_chunks.clear();
+      switch (event) {
+        case Event::kNeedMore:
+          if (state_ == State::kIdle && parser_.started()) {
+            state_ = State::kHead;
+            since_ = host_.loop().now();
           }
-          break;
-        case State::kChunkSize:
-          ParseChunkSize();
-          break;
-        case State::kChunkData:
-          TakeBody(&body_left_);
-          if (body_left_ == 0) {
-            state_ = State::kChunkEnd;
-          }
-          break;
-        case State::kChunkEnd:
-          if (input_.size() >= 2) {
-            if (!input_.starts_with("\r\n")) {
-              return Fail(400);
-            }
-            input_.erase(0, 2);
-            state_ = State::kChunkSize;
-          }
-          break;
-        case State::kTrailers:
-          ParseTrailer();
-          break;
-        case State::kResponding:
           return;
-        case State::kTunnel:
-          if (!input_.empty() && !stream_->ended_) {
-            stream_->sink_->OnBody(Buffer::Copy(std::exchange(input_, {})));
-          }
-          return;
-      }
-      if (state_ == state && input_.size() == before) {
-        return;
+        case Event::kHead:
+          BeginExchange();
+          break;
+        case Event::kBody:
+          Deliver(parser_.body());
+          break;
+        case Event::kEnd:
+          EndOfRequest();
+          break;
+        case Event::kBad:
+          return Fail(parser_.error_status());
       }
     }
   }
 
-  // One line without its CRLF, if it is there whole. Lines end in CRLF; a bare LF is tolerated as
-  // RFC 9112 allows.
-  std::optional<std::string> Line(size_t max) {
-    const size_t end = input_.find('\n');
-    if (end == std::string::npos) {
-      line_too_long_ = input_.size() > max;
-      return std::nullopt;
-    }
-    if (end > max) {
-      line_too_long_ = true;
-      return std::nullopt;
-    }
-    std::string line = input_.substr(0, end);
-    if (!line.empty() && line.back() == '\r') {
-      line.pop_back();
-    }
-    input_.erase(0, end + 1);
-    return line;
-  }
-
-  void ParseHead() {
-    while (input_.starts_with("\r\n") && header_lines_ == 0 && stream_ == nullptr) {
-      input_.erase(0, 2);  // empty lines before a request, as RFC 9112 2.2 asks
-    }
-    if (input_.empty()) {
-      return;
-    }
-    if (stream_ == nullptr) {
-      if (close_) {
-        return;
-      }
-      if (!head_begun_) {
-        head_begun_ = true;  // from here the head has header_timeout, however it drips
-        began_ = host_.loop().now();
-      }
-      const std::optional<std::string> line = Line(kRequestLineMax);
-      if (!line) {
-        return line_too_long_ ? FailRequest(431) : void();
-      }
-      stream_ = std::make_unique<Http1Stream>(*this, host_.peer(), host_.loop());
-      header_bytes_ = 0;
-      if (const int status = ParseRequestLine(*line); status != 0) {
-        stream_ = nullptr;
-        if (status == kNotHttp) {
-          failed_ = aborted_ = true;
-          host_.WantFlush();
-          return;
-        }
-        return Fail(status);
-      }
-    }
-    while (state_ == State::kHead && !failed_) {
-      const std::optional<std::string> line = Line(config_.options->header_bytes_max);
-      if (!line) {
-        return line_too_long_ ? FailRequest(431) : void();
-      }
-      if (line->empty()) {
-        return HeadDone();
-      }
-      header_bytes_ += line->size();
-      if (header_bytes_ > config_.options->header_bytes_max || ++header_lines_ > kHeaderCountMax) {
-        return FailRequest(431);
-      }
-      const size_t colon = line->find(':');
-      // A space before the colon or a folded line is how requests are smuggled past a proxy.
-      if (colon == std::string::npos || !IsToken(line->substr(0, colon))) {
-        return FailRequest(400);
-      }
-      const std::string_view value = Trim(std::string_view(*line).substr(colon + 1));
-      if (value.find('\0') != std::string_view::npos ||
-          value.find('\r') != std::string_view::npos) {
-        return FailRequest(400);
-      }
-      stream_->head_.headers.Add(Lower(line->substr(0, colon)), value);
+  void Deliver(std::string_view body) {
+    if (!body.empty() && sink() != nullptr && !stream_->ended_) {
+      sink()->OnBody(Buffer::Copy(body));
     }
   }
 
-  void FailRequest(int status) {
-    stream_ = nullptr;
-    Fail(status);
-  }
-
-  int ParseRequestLine(const std::string& line) {
-    const size_t first = line.find(' ');
-    const size_t last = line.rfind(' ');
-    if (first == std::string::npos || first == last) {
-      return 400;
-    }
-    RequestHead& head = stream_->head_;
-    head.method = line.substr(0, first);
-    std::string target = line.substr(first + 1, last - first - 1);
-    const std::string version = line.substr(last + 1);
-    const bool clean = std::all_of(target.begin(), target.end(), [](char c) {
-      return static_cast<unsigned char>(c) > ' ' && c != 0x7f;
-    });
-    if (!IsToken(head.method) || target.empty() || !clean) {
-      return 400;
-    }
-    if (version != "HTTP/1.1" && version != "HTTP/1.0") {
-      return version.starts_with("HTTP/") ? 505 : kNotHttp;
-    }
-    http10_ = version == "HTTP/1.0";
-    stream_->keep_alive_ = !http10_;
-    if (const size_t scheme = target.find("://"); target[0] != '/' && scheme != std::string::npos) {
-      const size_t path = target.find('/', scheme + 3);
-      head.authority = target.substr(
-          scheme + 3, path == std::string::npos ? std::string::npos : path - scheme - 3);
-      target = path == std::string::npos ? "/" : target.substr(path);
-    }
-    const size_t mark = target.find('?');
-    head.path = target.substr(0, mark);
-    head.query = mark == std::string::npos ? "" : target.substr(mark + 1);
-    return 0;
-  }
-
-  void HeadDone() {
-    RequestHead& head = stream_->head_;
-    header_lines_ = 0;
-    head_begun_ = false;
-    size_t hosts = 0;
-    size_t lengths = 0;
-    size_t encodings = 0;
-    for (size_t i = 0; i < head.headers.size(); ++i) {
-      hosts += head.headers.at(i).first == "host" ? 1 : 0;
-      lengths += head.headers.at(i).first == "content-length" ? 1 : 0;
-      encodings += head.headers.at(i).first == "transfer-encoding" ? 1 : 0;
-    }
-    if (hosts > 1 || (hosts == 0 && !http10_) || lengths > 1 || encodings > 1) {
-      return FailRequest(400);
-    }
-    if (head.authority.empty() && hosts == 1) {
-      head.authority = head.headers.Get("host");
-    }
-    const std::string_view connection = head.headers.Get("connection");
-    if (ListHas(connection, "close")) {
-      stream_->keep_alive_ = false;
-    } else if (http10_ && ListHas(connection, "keep-alive")) {
-      stream_->keep_alive_ = true;
-    }
-    const std::string_view encoding = head.headers.Get("transfer-encoding");
-    body_total_ = 0;
-    if (encoding.data() != nullptr) {
-      if (lengths != 0 || Lower(encoding) != "chunked" || http10_) {
-        return FailRequest(encoding == "chunked" ? 400 : 501);
-      }
-      state_ = State::kChunkSize;
-    } else {
-      body_left_ = 0;
-      if (lengths == 1) {
-        const std::string_view text = head.headers.Get("content-length");
-        const auto parsed = std::from_chars(text.data(), text.data() + text.size(), body_left_);
-        if (text.empty() || parsed.ec != std::errc() || parsed.ptr != text.data() + text.size()) {
-          return FailRequest(400);
-        }
-      }
-      if (body_left_ > config_.options->body_bytes_max) {
-        return FailRequest(413);
-      }
-      state_ = State::kBody;
-    }
-    const bool has_body = state_ == State::kChunkSize || body_left_ > 0;
-    if (has_body && Lower(head.headers.Get("expect")) == "100-continue") {
+  void BeginExchange() {
+    stream_ = std::make_unique<Http1Stream>(*this, host_.peer(), host_.loop());
+    stream_->head_ = parser_.ReleaseHead();
+    stream_->keep_alive_ = parser_.keep_alive();
+    state_ = State::kBody;
+    since_ = host_.loop().now();
+    if (parser_.body_bytes_left() != 0U &&
+        absl::EqualsIgnoreCase(ToAbsl(stream_->head_.headers.Get("expect")), "100-continue")) {
       Write(Buffer::Static("HTTP/1.1 100 Continue\r\n\r\n"));
     }
-    Handler* handler = PickHandler(*config_.listener, head);
-    if (handler == nullptr || config_.listener->protocols == Protocols::kGrpcOnly) {
-      stream_->RespondHeadOnly(404, {});
-    } else {
-      stream_->sink_ = handler->OnRequest(*stream_);
+    const ListenerOptions& listener = *config_.listener;
+    if (listener.http == nullptr || listener.protocols == Protocols::kGrpcOnly) {
+      return stream_->RespondHeadOnly(404, {});
     }
+    stream_->sink_ = listener.http->OnRequest(*stream_);
     if (stream_->tunnel_) {
       state_ = State::kTunnel;
-    } else if (!has_body) {
-      EndOfRequest();
     }
-  }
-
-  void TakeBody(uint64_t* left) {
-    const auto n = static_cast<size_t>(std::min<uint64_t>(*left, input_.size()));
-    if (n == 0) {
-      return;
-    }
-    body_total_ += n;
-    if (stream_->sink_ != nullptr) {
-      stream_->sink_->OnBody(Buffer::Copy(std::string_view(input_).substr(0, n)));
-    }
-    input_.erase(0, n);
-    *left -= n;
-  }
-
-  void ParseChunkSize() {
-    const std::optional<std::string> line = Line(1024);
-    if (!line) {
-      return line_too_long_ ? Broken(400) : void();
-    }
-    const std::string_view digits = Trim(std::string_view(*line).substr(0, line->find(';')));
-    const auto parsed =
-        std::from_chars(digits.data(), digits.data() + digits.size(), body_left_, 16);
-    if (digits.empty() || parsed.ec != std::errc() || parsed.ptr != digits.data() + digits.size()) {
-      return Broken(400);
-    }
-    if (body_left_ > config_.options->body_bytes_max ||
-        body_total_ + body_left_ > config_.options->body_bytes_max) {
-      return Broken(413);
-    }
-    state_ = body_left_ == 0 ? State::kTrailers : State::kChunkData;
-  }
-
-  void ParseTrailer() {
-    const std::optional<std::string> line = Line(config_.options->header_bytes_max);
-    if (line && line->empty()) {
-      return EndOfRequest();
-    }
-    header_bytes_ += line ? line->size() + 2 : 0;
-    if (line_too_long_ || header_bytes_ > config_.options->header_bytes_max) {
-      Broken(431);
-    }
-  }
-
-  // The request broke after its handler had begun.
-  void Broken(int status) {
-    if (!stream_->head_sent_) {
-      const std::unique_ptr<Http1Stream> stream = std::move(stream_);
-      if (stream->sink_ != nullptr) {
-        stream->sink_->OnClosed();
-      }
-      Fail(status);
-    } else {
-      aborted_ = failed_ = true;
-    }
-    host_.WantFlush();
   }
 
   void EndOfRequest() {
+    if (stream_ == nullptr) {
+      return ExpectRequest();
+    }
     state_ = State::kResponding;
-    if (stream_->sink_ != nullptr) {
-      stream_->sink_->OnEnd();
+    if (sink() != nullptr) {
+      sink()->OnEnd();
     }
     host_.WantFlush();
   }
 
-  void FinishExchange() {
+  void CloseStream() {
     const std::unique_ptr<Http1Stream> stream = std::move(stream_);
-    if (!stream->keep_alive_ || state_ != State::kResponding) {
-      close_ = true;  // asked for, or the request's rest would be read as a request
-    }
-    if (stream->sink_ != nullptr) {
+    if (stream != nullptr && stream->sink_ != nullptr) {
       stream->sink_->OnClosed();
     }
-    state_ = State::kHead;
-    began_ = host_.loop().now();
-    if (!close_ && !input_.empty()) {
-      Parse();
+  }
+
+  void FinishExchange() {
+    close_ = close_ || !stream_->keep_alive_;
+    CloseStream();
+    if (close_) {
+      state_ = State::kClosed;
+    } else if (state_ == State::kResponding) {
+      ExpectRequest();
     }
+    ParseQueued();
   }
 
   SessionHost& host_;
   const SessionConfig config_;
-  std::string input_;
+  MemoryCharge charge_;
+  Http1Parser parser_;
+  InQueue input_;  // arrived while the exchange had to wait
   std::deque<Buffer> output_;
   size_t output_bytes_ = 0;
   size_t written_ = 0;
-  State state_ = State::kHead;
-  std::unique_ptr<Http1Stream> stream_;
-  size_t header_bytes_ = 0;
-  size_t header_lines_ = 0;
-  bool head_begun_ = false;
-  bool line_too_long_ = false;
-  bool http10_ = false;
-  uint64_t body_left_ = 0;
-  uint64_t body_total_ = 0;
-  bool resume_ = false;  // input was paused and goes on
-  bool close_ = false;
-  bool failed_ = false;
+  State state_ = State::kIdle;
+  MonoTime since_{};     // when kIdle or kHead began, or the last byte of a body came
+  bool resume_ = false;  // The sink has unpaused the input.
+  bool close_ = false;   // No request follows the current one.
   bool aborted_ = false;
-  MonoTime began_{}, heard_{};
+  std::unique_ptr<Http1Stream> stream_;
 };
 
 void Http1Stream::SendHead(int status, const FieldList& fields) {
@@ -540,9 +397,14 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
     }
     out += "\r\n";
   }
+  out += fmt::format("Date: {}\r\n", HttpDate(loop_->clock().WallNow()));
+  // An error that comes before the end of a long body closes the connection, and says so.
+  if (status >= 400 && session_.parser_.body_bytes_left().value_or(UINT64_MAX) > kDiscardBytesMax) {
+    keep_alive_ = false;
+  }
   const bool bodyless = status == 204 || status / 100 == 1;
   if (!has_length && !bodyless) {
-    chunked_ = !session_.http10_;
+    chunked_ = !session_.parser_.http10();
     keep_alive_ = keep_alive_ && chunked_;
     if (chunked_) {
       out += "Transfer-Encoding: chunked\r\n";
@@ -554,6 +416,8 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
   } else if (!keep_alive_ || session_.close_) {
     keep_alive_ = false;
     out += "Connection: close\r\n";
+  } else if (session_.parser_.http10()) {
+    out += "Connection: keep-alive\r\n";
   }
   out += "\r\n";
   session_.Write(Buffer::Copy(out));
@@ -574,6 +438,25 @@ void Http1Stream::SendBody(BufferChain body) {
   if (chunked_) {
     session_.Write(Buffer::Static("\r\n"));
   }
+  const bool was_reserved = std::exchange(reserved_, 0) >= body.size();
+  session_.Recount();
+  if (!was_reserved && !exempt_ && unsent_bytes() > kSmallAccountBytes &&
+      !session_.host_.memory().Fits()) {
+    session_.host_.RecordRefusal();
+    session_.Abort();
+  }
+}
+
+bool Http1Stream::Reserve(size_t bytes) {
+  reserved_ = bytes;
+  session_.Recount();
+  if (bytes <= kSmallAccountBytes || session_.host_.memory().Fits()) {
+    return true;
+  }
+  session_.host_.RecordRefusal();
+  reserved_ = 0;
+  session_.Recount();
+  return false;
 }
 
 void Http1Stream::End(const FieldList&) {
@@ -586,10 +469,7 @@ void Http1Stream::End(const FieldList&) {
 }
 
 void Http1Stream::Reset(uint32_t) {
-  session_.aborted_ = true;
-  session_.output_.clear();
-  session_.output_bytes_ = 0;
-  session_.host_.WantFlush();
+  session_.Abort();
 }
 
 void Http1Stream::SetInputPaused(bool paused) {

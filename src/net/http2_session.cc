@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
+#include <deque>
+#include <functional>
 #include <optional>
 
 #include "absl/container/flat_hash_map.h"
@@ -11,6 +13,7 @@
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/log.h"
+#include "net/http_text.h"
 #include "net/loop.h"
 #include "net/session.h"
 
@@ -26,6 +29,19 @@ constexpr uint64_t kResetsPerSecond = 1000;
 constexpr int kPingStrikesMax = 2;
 constexpr std::chrono::nanoseconds kPingWithoutStreams = std::chrono::hours(2);
 
+// What an open stream costs beside its head: our objects, nghttp2's and the service's.
+constexpr size_t kStreamOverheadBytes = 2560;
+// An estimate of what a producer keeps while it waits in the middle of its answer.
+constexpr size_t kProducerOverheadBytes = 64 << 10;
+// An ordinary head or request is below this. A larger one is refused first.
+constexpr size_t kSmallRequestBytes = 4 << 10;
+// With so many frames waiting for a peer that does not read, its input waits too.
+constexpr size_t kQueuedFramesMax = 16384;
+// A SETTINGS frame can make nghttp2 visit every stream. This limits the visits per second.
+constexpr size_t kSettingsWorkMax = 1'000'000;
+// If answers wait for room and the peer reads none for so long, the unread ones are reset.
+constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
+
 class Http2Session;
 
 // What a stream has yet to send. Most responses are one or two pieces, which take no memory of
@@ -33,6 +49,7 @@ class Http2Session;
 class BodyQueue {
  public:
   bool empty() const { return first_ == pieces_.size(); }
+  size_t count() const { return pieces_.size() - first_; }
   Buffer& front() { return pieces_[first_]; }
   void Push(const Buffer& piece) { pieces_.push_back(piece); }
   void Pop() {
@@ -56,10 +73,10 @@ class BodyQueue {
 
 class Http2Stream : public Stream {
  public:
-  Http2Stream(Http2Session& session, int32_t id, const Peer& peer, Loop& loop)
-      : session_(session), id_(id) {
-    peer_ = &peer;
-    loop_ = &loop;
+  Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
+      : session_(session), id_(id), charge_(host.memory()) {
+    peer_ = &host.peer();
+    loop_ = &host.loop();
     head_.http2 = true;
   }
   void SendHead(int status, const FieldList& fields) override;
@@ -69,12 +86,31 @@ class Http2Stream : public Stream {
   void Reset(uint32_t http2_error) override;
   size_t unsent_bytes() const override { return unsent_; }
   void SetInputPaused(bool paused) override;
+  bool HasRoom(Source source) const override;
+  void WhenRoom(absl::AnyInvocable<void()> resume) override;
+  void Expect(size_t bytes) override;
+  bool Reserve(size_t bytes) override;
+  void Exempt() override { exempt_ = true; }
 
  private:
   friend class Http2Session;
+  void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
+  // Brings the connection's account and its sum of answers up to date.
+  void Recount();
+  void ResetIfOverBudget();
+  // Ends the stream for lack of memory and frees what it holds. REQUIRES: the sink is not running.
+  void Refuse();
+  void FreeHead();
+  // The head's strings may have twice the capacity that they need.
+  size_t fixed_bytes() const { return kStreamOverheadBytes + 2 * header_bytes_; }
+  size_t buffered_bytes() const {
+    return charge_.bytes() - std::min(charge_.bytes(), fixed_bytes());
+  }
+
   Http2Session& session_;
   const int32_t id_;
+  MemoryCharge charge_;
   std::unique_ptr<StreamSink> sink_;
   size_t header_bytes_ = 0;
   bool head_heard_ = false;
@@ -85,7 +121,12 @@ class Http2Stream : public Stream {
   bool deferred_ = false;
   bool input_paused_ = false;
   size_t owed_ = 0;  // heard while paused: granted again when it is over
-  size_t held_ = 0;  // the sink's held_bytes(), as the session counts it
+  bool grpc_ = false;
+  bool exempt_ = false;
+  size_t expected_ = 0;
+  size_t reserved_ = 0;
+  size_t answer_bytes_ = 0;  // this stream's part of the session's sum
+  absl::AnyInvocable<void()> when_room_;
   BodyQueue body_;
   size_t unsent_ = 0;
   absl::InlinedVector<std::pair<std::string, std::string>, 1> trailers_;
@@ -167,7 +208,7 @@ class Http2Session : public Session {
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
-    opened_ = last_heard_ = host.loop().now();
+    opened_ = last_heard_ = answers_moved_at_ = host.loop().now();
   }
   ~Http2Session() override { nghttp2_session_del(session_); }
   Http2Session(const Http2Session&) = delete;
@@ -197,6 +238,7 @@ class Http2Session : public Session {
 
   bool Pump(OutQueue* out, size_t bytes_max) override {
     out_ = out;
+    out_bytes_max_ = 2 * bytes_max;
     bool ok = true;
     while (out->size() < bytes_max) {
       const uint8_t* data = nullptr;
@@ -216,6 +258,7 @@ class Http2Session : public Session {
       }
     }
     written_.clear();
+    ResumeProducers();
     return ok &&
            (nghttp2_session_want_read(session_) != 0 || nghttp2_session_want_write(session_) != 0);
   }
@@ -230,9 +273,14 @@ class Http2Session : public Session {
     }
   }
   bool idle() const override { return streams_.empty(); }
+  bool input_paused() const override {
+    return nghttp2_session_get_outbound_queue_size(session_) > kQueuedFramesMax;
+  }
 
   bool OnTick(MonoTime now) override {
     const ServerOptions& o = *config_.options;
+    settings_work_ = 0;
+    ShedStreams(now);
     if (!heard_settings_ && now - opened_ > o.header_timeout) {
       return false;
     }
@@ -254,7 +302,6 @@ class Http2Session : public Session {
   }
 
   void OnClosed() override {
-    closed_ = true;
     Streams streams;
     streams.swap(streams_);
     for (auto& [id, stream] : streams) {
@@ -312,7 +359,13 @@ class Http2Session : public Session {
       return 0;
     }
     const int32_t id = frame->hd.stream_id;
-    auto stream = std::make_unique<Http2Stream>(me, id, me.host_.peer(), me.host_.loop());
+    // Heads do not overlap, so the one before was refused. Its stream stays until the reset is sent.
+    const int32_t before = std::exchange(me.last_head_id_, id);
+    if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
+        refused != nullptr && !refused->head_heard_) {
+      refused->FreeHead();
+    }
+    auto stream = std::make_unique<Http2Stream>(me, id, me.host_);
     nghttp2_session_set_stream_user_data(session, id, stream.get());
     me.streams_[id] = std::move(stream);
     if (me.open_heads_++ == 0) {
@@ -340,6 +393,9 @@ class Http2Session : public Session {
     if (stream->header_bytes_ > Self(user).config_.options->header_bytes_max) {
       return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
+    if (stream->header_bytes_ > kSmallRequestBytes) {
+      stream->Recount();
+    }
     RequestHead& head = stream->head_;
     if (key == ":method") {
       head.method = text;
@@ -360,7 +416,10 @@ class Http2Session : public Session {
     switch (frame->hd.type) {
       case NGHTTP2_SETTINGS:
         me.heard_settings_ = true;
-        return 0;
+        me.settings_work_ += me.streams_.size();
+        return me.settings_work_ > kSettingsWorkMax
+                   ? nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM)
+                   : 0;
       case NGHTTP2_PING:
         return (frame->hd.flags & NGHTTP2_FLAG_ACK) == 0 ? me.OnPing() : 0;
       case NGHTTP2_HEADERS:
@@ -402,12 +461,86 @@ class Http2Session : public Session {
     if (stream.head_.authority.empty()) {
       stream.head_.authority = stream.head_.headers.Get("host");
     }
-    Handler* handler = PickHandler(*config_.listener, stream.head_);
+    const ListenerOptions& listener = *config_.listener;
+    stream.grpc_ = stream.head_.headers.Get("content-type").starts_with("application/grpc");
+    if (stream.grpc_ && listener.protocols == Protocols::kHttpOnly) {
+      // A gRPC client repeats a refused stream, and after a GOAWAY it picks another address.
+      Shutdown();
+      stream.FreeHead();
+      return stream.Reset(NGHTTP2_REFUSED_STREAM);
+    }
+    stream.Recount();
+    // New streams leave room for the open ones. Large heads get only a quarter of the account.
+    const MemoryAccount& memory = host_.memory();
+    const bool large = stream.header_bytes_ > kSmallRequestBytes;
+    if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
+      return stream.Refuse();
+    }
+    Handler* handler =
+        stream.grpc_ || listener.protocols == Protocols::kGrpcOnly ? listener.grpc : listener.http;
     if (handler == nullptr) {
-      stream.RespondHeadOnly(404, {});
-      return;
+      return stream.RespondHeadOnly(404, {});
     }
     stream.sink_ = handler->OnRequest(stream);
+  }
+
+  Http2Stream* Find(int32_t id) const {
+    const auto found = streams_.find(id);
+    return found != streams_.end() ? found->second.get() : nullptr;
+  }
+
+  // Reads from disk begin while the answers that are unsent or expected stay below this.
+  size_t AnswerBytesMax() const {
+    const MemoryAccount& memory = host_.memory();
+    return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
+  }
+
+  void ResumeProducers() {
+    // A producer may queue again, so each gets one turn.
+    for (size_t n = waiting_.size(); n > 0 && answer_bytes_ < AnswerBytesMax(); --n) {
+      Http2Stream* const stream = Find(waiting_.front());
+      waiting_.pop_front();
+      if (stream != nullptr && stream->when_room_) {
+        resumed_ = stream;
+        std::exchange(stream->when_room_, nullptr)();
+        resumed_ = nullptr;
+        host_.WantFlush();
+      }
+    }
+  }
+
+  // Ends streams whose memory is needed: by this connection's waiting answers, or by other
+  // connections. The largest go first.
+  void ShedStreams(MonoTime now) {
+    if (std::exchange(answer_moved_, false) || waiting_.empty()) {
+      answers_moved_at_ = now;
+    }
+    if (!waiting_.empty()) {
+      std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
+      host_.WantFlush();  // Other connections may have made room.
+    }
+    const bool stuck = now - answers_moved_at_ > kUnreadAnswersMax;
+    const MemoryAccount& memory = host_.memory();
+    if (!stuck && !memory.MustShed()) {
+      return;
+    }
+    std::vector<std::pair<size_t, int32_t>> by_size;
+    for (const auto& [id, stream] : streams_) {
+      if (stream->sink_ != nullptr) {
+        stream->Recount();
+        by_size.emplace_back(stream->charge_.bytes(), id);
+      }
+    }
+    std::sort(by_size.begin(), by_size.end(), std::greater<>());
+    for (const auto& [bytes, id] : by_size) {
+      Http2Stream& stream = *Find(id);
+      // A quiet stream, such as a watch, goes only if the connection has very many.
+      const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
+      if ((stuck && stream.unsent_ > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
+        stream.Refuse();
+      }
+    }
+    answers_moved_at_ = now;
   }
 
   int OnPing() {
@@ -448,24 +581,19 @@ class Http2Session : public Session {
     if (nghttp2_session_consume_connection(session, length) != 0) {
       return NGHTTP2_ERR_CALLBACK_FAILURE;
     }
-    if (stream == nullptr || stream->sink_ == nullptr) {
+    if (stream == nullptr || stream->sink_ == nullptr || stream->reset_) {
       return nghttp2_session_consume_stream(session, id, length) == 0
                  ? 0
                  : NGHTTP2_ERR_CALLBACK_FAILURE;
     }
     stream->sink_->OnBody(Buffer::Copy({reinterpret_cast<const char*>(data), length}));
-    me.CountHeld(*stream);
-    if (stream->held_ > 0 && me.held_ > me.config_.options->held_bytes_max) {
-      return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_ENHANCE_YOUR_CALM);
+    stream->Recount();
+    if (stream->buffered_bytes() > kSmallRequestBytes && !me.host_.memory().Fits()) {
+      stream->Refuse();
+      return 0;
     }
     stream->owed_ += length;
     return me.Grant(*stream) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
-  }
-
-  void CountHeld(Http2Stream& stream) {
-    const size_t now = stream.sink_ != nullptr ? stream.sink_->held_bytes() : 0;
-    held_ += now - stream.held_;
-    stream.held_ = now;
   }
 
   bool Grant(Http2Stream& stream) {
@@ -484,7 +612,6 @@ class Http2Session : public Session {
     }
     std::unique_ptr<Http2Stream> stream = std::move(found->second);
     me.streams_.erase(found);
-    me.held_ -= stream->held_;
     if (stream->peer_done_) {
       me.NoteFinished(id);
     }
@@ -495,6 +622,7 @@ class Http2Session : public Session {
     if (stream->sink_ != nullptr) {
       stream->sink_->OnClosed();
     }
+    me.answer_bytes_ -= stream->answer_bytes_;
     return 0;
   }
 
@@ -568,19 +696,28 @@ class Http2Session : public Session {
     if (length > 0) {
       me.written_.emplace_back(stream.id_, length);
       me.sent_since_ping_ = true;
+      me.answer_moved_ |= !stream.exempt_;
+      stream.Recount();
     }
-    return 0;
+    // Without the pause nghttp2 goes on for as long as the peer's window allows.
+    return me.out_->size() >= me.out_bytes_max_ ? NGHTTP2_ERR_PAUSE : 0;
   }
 
   SessionHost& host_;
   const SessionConfig config_;
   nghttp2_session* session_ = nullptr;
   Streams streams_;
-  size_t held_ = 0;  // by all streams' sinks
+  size_t answer_bytes_ = 0;               // unsent or expected, of all streams that are not exempt
+  std::deque<int32_t> waiting_;           // streams in WhenRoom(), oldest first
+  const Http2Stream* resumed_ = nullptr;  // the one whose turn it is
+  bool answer_moved_ = false;             // since the last tick
+  MonoTime answers_moved_at_{};
+  size_t settings_work_ = 0;  // since the last tick
+  int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;
+  size_t out_bytes_max_ = 0;
   std::vector<std::pair<int32_t, size_t>> written_;
   bool shutting_down_ = false;
-  bool closed_ = false;
   bool heard_settings_ = false;
   int open_heads_ = 0;
   MonoTime opened_{}, head_began_{}, last_heard_{}, ping_sent_{};
@@ -598,7 +735,9 @@ class Http2Session : public Session {
       skipped_;  // ranges of ids that no stream had, newest last
 };
 
-void Http2Stream::SendHead(int status, const FieldList& fields) {
+void Http2Stream::SubmitHead(int status,
+                             const FieldList& fields,
+                             const nghttp2_data_provider* body) {
   MS_CHECK(!head_sent_);
   head_sent_ = true;
   const std::string code = std::to_string(status);
@@ -607,22 +746,104 @@ void Http2Stream::SendHead(int status, const FieldList& fields) {
   for (const auto& [name, value] : fields) {
     list.push_back(Field(name, value));
   }
-  nghttp2_data_provider body{{.ptr = this}, Http2Session::ReadBody};
-  nghttp2_submit_response(session_.session_, id_, list.data(), list.size(), &body);
+  std::string date;
+  if (!grpc_) {
+    date = HttpDate(loop_->clock().WallNow());
+    list.push_back(Field("date", date));
+  }
+  nghttp2_submit_response(session_.session_, id_, list.data(), list.size(), body);
   session_.host_.WantFlush();
 }
 
+void Http2Stream::SendHead(int status, const FieldList& fields) {
+  const nghttp2_data_provider body{{.ptr = this}, Http2Session::ReadBody};
+  SubmitHead(status, fields, &body);
+}
+
 void Http2Stream::RespondHeadOnly(int status, const FieldList& fields) {
-  MS_CHECK(!head_sent_);
-  head_sent_ = ended_ = true;
-  const std::string code = std::to_string(status);
-  absl::InlinedVector<nghttp2_nv, 8> list;
-  list.push_back(Field(":status", code));
-  for (const auto& [name, value] : fields) {
-    list.push_back(Field(name, value));
+  ended_ = true;
+  SubmitHead(status, fields, nullptr);
+}
+
+void Http2Stream::Recount() {
+  const size_t output = exempt_ ? 0 : unsent_ + body_.count() * kPieceOverheadBytes;
+  session_.answer_bytes_ += output + expected_ - answer_bytes_;
+  answer_bytes_ = output + expected_;
+  const size_t producer = when_room_ && head_sent_ ? kProducerOverheadBytes : 0;
+  charge_.Set(fixed_bytes() + (sink_ != nullptr ? sink_->held_bytes() : 0) + output + reserved_ +
+              producer);
+}
+
+void Http2Stream::ResetIfOverBudget() {
+  Recount();
+  if (!exempt_ && buffered_bytes() > kSmallRequestBytes && !session_.host_.memory().Fits()) {
+    session_.host_.RecordRefusal();
+    Reset(kHttp2EnhanceYourCalm);
   }
-  nghttp2_submit_response(session_.session_, id_, list.data(), list.size(), nullptr);
+}
+
+void Http2Stream::FreeHead() {
+  const RequestHead freed = std::exchange(head_, {});
+  header_bytes_ = 0;
+  charge_.Set(0);  // kQueuedFramesMax limits the streams that only wait for their last frame.
+}
+
+void Http2Stream::Refuse() {
+  const std::string_view text = session_.host_.RecordRefusal();
+  const bool not_begun = sink_ == nullptr || sink_->mid_message();
+  if (const std::unique_ptr<StreamSink> sink = std::move(sink_)) {
+    sink->OnClosed();
+  }
+  when_room_ = nullptr;
+  if (head_sent_ || reset_) {
+    Reset(kHttp2EnhanceYourCalm);
+  } else if (!not_begun) {
+    Reset(
+        kHttp2Cancel);  // The request may have been carried out, so it must not be told otherwise.
+  } else {
+    // There is no body, because the peer's window could hold it back. 8 is ResourceExhausted.
+    RespondHeadOnly(grpc_ ? 200 : 429, {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
+                                        {"grpc-status", "8"},
+                                        {"grpc-message", text}});
+  }
+  FreeHead();
+}
+
+bool Http2Stream::HasRoom(Source source) const {
+  const size_t used = session_.answer_bytes_;
+  if (session_.resumed_ == this) {
+    return true;
+  }
+  if (source == Source::kMemory) {
+    return used <= kSmallAccountBytes || used < 2 * session_.AnswerBytesMax();
+  }
+  return session_.waiting_.empty() && used < session_.AnswerBytesMax();
+}
+
+void Http2Stream::WhenRoom(absl::AnyInvocable<void()> resume) {
+  MS_CHECK(!when_room_);
+  when_room_ = std::move(resume);
+  expected_ = 0;
+  session_.waiting_.push_back(id_);
   session_.host_.WantFlush();
+  ResetIfOverBudget();
+}
+
+void Http2Stream::Expect(size_t bytes) {
+  expected_ = bytes;
+  Recount();
+}
+
+bool Http2Stream::Reserve(size_t bytes) {
+  reserved_ = bytes;
+  Recount();
+  if (bytes <= kSmallRequestBytes || session_.host_.memory().Fits()) {
+    return true;
+  }
+  session_.host_.RecordRefusal();
+  reserved_ = 0;
+  Recount();
+  return false;
 }
 
 void Http2Stream::Resume() {
@@ -635,13 +856,15 @@ void Http2Stream::Resume() {
 
 void Http2Stream::SendBody(BufferChain body) {
   MS_CHECK(head_sent_ && !ended_);
-  if (reset_) {
+  if (reset_ || (!grpc_ && head_.method == "HEAD")) {
     return;
   }
   for (const Buffer& part : body) {
     unsent_ += part.size();
     body_.Push(part);
   }
+  expected_ = reserved_ = 0;
+  ResetIfOverBudget();
   Resume();
 }
 
@@ -656,7 +879,7 @@ void Http2Stream::End(const FieldList& trailers) {
 
 void Http2Stream::SetInputPaused(bool paused) {
   input_paused_ = paused;
-  session_.CountHeld(*this);
+  Recount();
   if (!session_.Grant(*this)) {
     return Reset(NGHTTP2_INTERNAL_ERROR);
   }
@@ -664,9 +887,13 @@ void Http2Stream::SetInputPaused(bool paused) {
 }
 
 void Http2Stream::Reset(uint32_t http2_error) {
-  reset_ = true;
+  if (std::exchange(reset_, true)) {
+    return;
+  }
   body_.Clear();
-  unsent_ = 0;
+  unsent_ = expected_ = reserved_ = 0;
+  when_room_ = nullptr;
+  Recount();
   nghttp2_submit_rst_stream(session_.session_, NGHTTP2_FLAG_NONE, id_, http2_error);
   session_.host_.WantFlush();
 }
@@ -675,14 +902,6 @@ void Http2Stream::Reset(uint32_t http2_error) {
 
 std::unique_ptr<Session> NewHttp2Session(SessionHost& host, SessionConfig config) {
   return std::make_unique<Http2Session>(host, config);
-}
-
-Handler* PickHandler(const ListenerOptions& listener, const RequestHead& head) {
-  const bool grpc = head.http2 && head.headers.Get("content-type").starts_with("application/grpc");
-  if (grpc && listener.protocols != Protocols::kHttpOnly) {
-    return listener.grpc;
-  }
-  return listener.protocols == Protocols::kGrpcOnly ? listener.grpc : listener.http;
 }
 
 }  // namespace mainstay::net

@@ -1,46 +1,56 @@
 #include "net/http_text.h"
 
-#include <algorithm>
+#include <zlib.h>
+
+#include <array>
+#include <ctime>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_split.h"
+
+#include "common/check.h"
+#include "common/status.h"
 
 namespace mainstay::net {
 
-bool IsToken(std::string_view text) {
-  return !text.empty() && std::all_of(text.begin(), text.end(), [](char c) {
-    return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') ||
-           std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
-  });
+std::string HttpDate(WallTime time) {
+  const std::time_t since_epoch =
+      std::chrono::floor<std::chrono::seconds>(time - WallTime()).count();
+  std::tm parts{};
+  ::gmtime_r(&since_epoch, &parts);
+  std::array<char, 64> text{};
+  return {text.data(),
+          std::strftime(text.data(), text.size(), "%a, %d %b %Y %H:%M:%S GMT", &parts)};
 }
 
-std::string Lower(std::string_view text) {
-  std::string out(text);
-  for (char& c : out) {
-    c = static_cast<char>(c >= 'A' && c <= 'Z' ? c + 32 : c);
-  }
-  return out;
-}
-
-std::string_view Trim(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\t')) {
-    text.remove_prefix(1);
-  }
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\t')) {
-    text.remove_suffix(1);
-  }
-  return text;
-}
-
-bool ListHas(std::string_view list, std::string_view token) {
-  while (!list.empty()) {
-    const size_t comma = list.find(',');
-    if (Lower(Trim(list.substr(0, comma))) == token) {
-      return true;
+bool AcceptsGzip(std::string_view accept_encoding) {
+  for (const absl::string_view item : absl::StrSplit(ToAbsl(accept_encoding), ',')) {
+    const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(item, ';');
+    if (absl::EqualsIgnoreCase(absl::StripAsciiWhitespace(parts.first), "gzip")) {
+      // A weight of zero ("q=0", "q=0.0") forbids the encoding.
+      return parts.second.empty() ||
+             parts.second.find_first_of("123456789") != absl::string_view::npos;
     }
-    if (comma == std::string_view::npos) {
-      break;
-    }
-    list.remove_prefix(comma + 1);
   }
   return false;
+}
+
+std::string GzipCompress(std::string_view text) {
+  constexpr int kGzipWindow = 15 + 16;
+  z_stream z{};
+  MS_CHECK(deflateInit2(&z, Z_DEFAULT_COMPRESSION, Z_DEFLATED, kGzipWindow, 8,
+                        Z_DEFAULT_STRATEGY) == Z_OK);
+  std::string out(deflateBound(&z, text.size()), '\0');
+  z.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(text.data()));
+  z.avail_in = static_cast<uInt>(text.size());
+  z.next_out = reinterpret_cast<Bytef*>(out.data());
+  z.avail_out = static_cast<uInt>(out.size());
+  MS_CHECK(deflate(&z, Z_FINISH) == Z_STREAM_END);
+  out.resize(z.total_out);
+  deflateEnd(&z);
+  return out;
 }
 
 }  // namespace mainstay::net

@@ -1,17 +1,20 @@
-// Pieces of HTTP/1.1's grammar that requests and responses share.
+// Texts and encodings of HTTP responses.
+//
+// Threads  Any.
 #pragma once
 
 #include <string>
 #include <string_view>
 
+#include "env/clock.h"
+
 namespace mainstay::net {
 
-bool IsToken(std::string_view text);
-// ASCII only.
-std::string Lower(std::string_view text);
-// Without blanks and tabs at both ends.
-std::string_view Trim(std::string_view text);
-// True if the comma-separated list holds the token (in lower case), whatever its case there.
-bool ListHas(std::string_view list, std::string_view token);
+// The value of a Date field: "Sun, 06 Nov 1994 08:49:37 GMT".
+std::string HttpDate(WallTime time);
+// True if the value of an Accept-Encoding field allows gzip.
+bool AcceptsGzip(std::string_view accept_encoding);
+// REQUIRES: `text` is shorter than 2 GiB.
+std::string GzipCompress(std::string_view text);
 
 }  // namespace mainstay::net

@@ -254,6 +254,10 @@ void Loop::FinishTurn() {
     }
   }
   removed_.clear();
+  // A flush may go on to read requests, and a connection that ends may have to undo one.
+  if (batch_end_) {
+    batch_end_();
+  }
 }
 
 void Loop::RunTurn(std::span<const epoll_event> events) {

@@ -75,7 +75,7 @@ class Loop {
   void Cancel(Timer timer) { timers_.erase(timer); }
   MonoTime now() const { return now_; }
   Clock& clock() const { return clock_; }
-  // Called once a wake-up, after all input was handled.
+  // The hook runs after the input of a wake-up was handled, and again after its output.
   void set_batch_end(absl::AnyInvocable<void()> hook) { batch_end_ = std::move(hook); }
   // Whatever a user of the loop wants to find again from a Stream.
   void set_context(void* context) { context_ = context; }
@@ -92,6 +92,7 @@ class Loop {
     }
   }
   size_t item_count() const { return items_.size(); }
+  size_t timer_count() const { return timers_.size(); }
 
  private:
   // The right to run the loop. Outlives it, for threads that were offered to it.

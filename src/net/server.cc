@@ -31,7 +31,17 @@ namespace mainstay::net {
 namespace {
 
 constexpr int kBacklog = 4096;
+// A flood of new connections must not keep the loop from serving the open ones.
+constexpr int kAcceptsPerWakeup = 256;
 constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
+
+// Shared with the metric registry, which outlives the server.
+struct ServerUsage {
+  explicit ServerUsage(size_t memory_bytes_max) : memory(memory_bytes_max) {}
+  MemoryBudget memory;
+  std::atomic<size_t> connections{0};
+  std::atomic<uint64_t> refused_connections{0};
+};
 
 }  // namespace
 
@@ -44,7 +54,11 @@ struct Server::Impl {
     std::unique_ptr<ListenerOptions> options;
     int port = 0;
   };
-  void Hand(int fd, const ListenerOptions& listener, std::string address, std::string client);
+  void Hand(int fd,
+            const ListenerOptions& listener,
+            std::string address,
+            std::string client,
+            ConnectionLimit::Slot slot);
   // Counts one more connection of this address, unless it has all that it may have.
   bool Admit(const std::string& client) {
     if (options.connections_per_client_max == 0 || client.empty()) {
@@ -59,7 +73,7 @@ struct Server::Impl {
     return true;
   }
   void Gone(const std::string& client) {
-    live.fetch_sub(1);
+    usage->connections.fetch_sub(1);
     if (options.connections_per_client_max == 0 || client.empty()) {
       return;
     }
@@ -73,7 +87,8 @@ struct Server::Impl {
   const ServerOptions options;
   Clock& clock;
   std::vector<Bound> bound;
-  std::atomic<size_t> live{0};
+  const std::shared_ptr<ServerUsage> usage =
+      std::make_shared<ServerUsage>(options.memory_bytes_max);
   Mutex mu;
   std::unordered_map<std::string, size_t> by_client ABSL_GUARDED_BY(mu);
   std::atomic<size_t> next{0};
@@ -91,9 +106,6 @@ class Server::Impl::Acceptor : public Pollable {
         loop_(loop),
         spare_(::open("/dev/null", O_RDONLY | O_CLOEXEC)) {}
   ~Acceptor() override {
-    if (resume_) {
-      loop_.Cancel(*resume_);
-    }
     ::close(fd_);
     if (spare_ >= 0) {
       ::close(spare_);
@@ -108,13 +120,16 @@ class Server::Impl::Acceptor : public Pollable {
     if (spare_ < 0) {
       spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     }
-    while (!server_.stopping.load()) {
+    for (int n = 0; !server_.stopping.load(); ++n) {
+      if (n == kAcceptsPerWakeup) {
+        return resume_.Set(std::chrono::nanoseconds(1), [this] { OnReadable(); });
+      }
       SocketAddress from;
       from.length = sizeof from.storage;
       const int fd = ::accept4(fd_, reinterpret_cast<sockaddr*>(&from.storage), &from.length,
                                SOCK_NONBLOCK | SOCK_CLOEXEC);
       if (fd >= 0) {
-        Take(fd, from);
+        OnAccepted(fd, from);
         continue;
       }
       if (errno == EINTR || errno == ECONNABORTED) {
@@ -128,26 +143,39 @@ class Server::Impl::Acceptor : public Pollable {
   }
 
  private:
-  void Take(int fd, const SocketAddress& from) {
+  void OnAccepted(int fd, const SocketAddress& from) {
     std::string address = listener_.unix_socket ? listener_.address : from.text();
     std::string client =
         listener_.unix_socket ? std::string() : address.substr(0, address.rfind(':'));
-    if (server_.live.load() >= server_.options.connections_max || !server_.Admit(client)) {
-      ::close(fd);
-      return;
+    ConnectionLimit* const limit = server_.options.connections;
+    ConnectionLimit::Slot slot = limit != nullptr ? limit->Acquire(server_.options.kind) : nullptr;
+    if ((limit != nullptr && slot == nullptr) || !server_.Admit(client)) {
+      return Refuse(fd, address);
     }
     if (!listener_.unix_socket) {
       SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
       SetOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
       SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 30);
-      SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 30);
-      if (const auto limit =
-              std::chrono::ceil<std::chrono::milliseconds>(server_.options.unacked_timeout);
-          limit.count() > 0) {
-        SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(limit.count()));
+      SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 10);
+      SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 9);
+      const auto unacked =
+          std::chrono::ceil<std::chrono::milliseconds>(server_.options.unacked_timeout);
+      if (unacked.count() > 0) {
+        SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(unacked.count()));
       }
     }
-    server_.Hand(fd, listener_, std::move(address), std::move(client));
+    server_.Hand(fd, listener_, std::move(address), std::move(client), std::move(slot));
+  }
+  void Refuse(int fd, std::string_view address) {
+    const uint64_t refused = ++server_.usage->refused_connections;
+    ::close(fd);
+    if (loop_.now() >= next_log_) {
+      next_log_ = loop_.now() + std::chrono::seconds(1);
+      MS_LOG(kWarn, "rejected connection on " + server_.options.name + " endpoint")
+          .Str("remote-addr", address)
+          .Unsigned("refused-total", refused)
+          .Error("too many connections for the limit on open files");
+    }
   }
   // No descriptor for the next connection: take it with the spare one and close it, so that the
   // peer learns at once, then wait a little. The listener never dies of it.
@@ -161,12 +189,7 @@ class Server::Impl::Acceptor : public Pollable {
       }
       spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     }
-    if (!resume_) {
-      resume_ = loop_.After(kAcceptPause, [this] {
-        resume_.reset();
-        OnReadable();
-      });
-    }
+    resume_.Set(kAcceptPause, [this] { OnReadable(); });
   }
 
   Impl& server_;
@@ -174,20 +197,22 @@ class Server::Impl::Acceptor : public Pollable {
   const ListenerOptions& listener_;
   Loop& loop_;
   int spare_;
-  std::optional<Loop::Timer> resume_;
+  LoopTimer resume_{loop_};
+  MonoTime next_log_{};
 };
 
 void Server::Impl::Hand(int fd,
                         const ListenerOptions& listener,
                         std::string address,
-                        std::string client) {
+                        std::string client,
+                        ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
-  live.fetch_add(1);
+  usage->connections.fetch_add(1);
   // Made here: work that a stopping loop drops takes its descriptor and its place in the count
   // along.
-  auto connection =
-      std::make_unique<Connection>(fd, loop, options, listener, std::move(address),
-                                   [this, client = std::move(client)] { Gone(client); });
+  auto connection = std::make_unique<Connection>(
+      fd, loop, options, listener, usage->memory, std::move(address),
+      [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
   loop.Post([this, &loop, connection = std::move(connection)]() mutable {
     Connection* raw = connection.get();
     if (loop.Add(std::move(connection)) && stopping.load()) {
@@ -293,6 +318,27 @@ Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* p
 
 }  // namespace
 
+void Server::AddMetrics(MetricRegistry& registry) {
+  const MetricLabels port = {{"port", impl_->options.name}};
+  const std::shared_ptr<const ServerUsage> usage = impl_->usage;
+  registry.AddGaugeFn(
+      "mainstay_network_connections", "Open connections.",
+      [usage] { return static_cast<double>(usage->connections.load()); }, port);
+  registry.AddCounterFn(
+      "mainstay_network_connections_refused_total",
+      "Connections refused at the limit on open files.",
+      [usage] { return static_cast<double>(usage->refused_connections.load()); }, port);
+  registry.AddGaugeFn(
+      "mainstay_network_memory_bytes", "Memory held for requests and unsent answers.",
+      [usage] { return static_cast<double>(usage->memory.used()); }, port);
+  registry.AddGaugeFn(
+      "mainstay_network_memory_limit_bytes", "Memory budget of all connections. One may use half.",
+      [usage] { return static_cast<double>(usage->memory.bytes_max()); }, port);
+  registry.AddCounterFn(
+      "mainstay_network_memory_refusals_total", "Requests refused or ended by the memory budget.",
+      [usage] { return static_cast<double>(usage->memory.refusals()); }, port);
+}
+
 Status Server::Listen(ListenerOptions listener) {
   Impl::Bound bound;
   Status status = listener.unix_socket
@@ -378,7 +424,7 @@ void Server::Shutdown(std::chrono::nanoseconds patience) {
     });
   }
   const MonoTime until = impl_->clock.Now() + patience;
-  while (impl_->live.load() > 0 && impl_->clock.Now() < until) {
+  while (impl_->usage->connections.load() > 0 && impl_->clock.Now() < until) {
     std::this_thread::sleep_for(std::chrono::milliseconds(5));
   }
   for (const auto& loop : impl_->loops) {
@@ -390,7 +436,7 @@ const std::vector<std::unique_ptr<Loop>>& Server::loops() const {
   return impl_->loops;
 }
 size_t Server::connection_count() const {
-  return impl_->live.load();
+  return impl_->usage->connections.load();
 }
 
 }  // namespace mainstay::net

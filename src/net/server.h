@@ -12,9 +12,11 @@
 #include <string>
 #include <vector>
 
+#include "common/metrics.h"
 #include "common/status.h"
 #include "env/clock.h"
 #include "net/address_check.h"
+#include "net/connection_limit.h"
 #include "net/http.h"
 #include "net/loop.h"
 #include "net/tls.h"
@@ -24,19 +26,22 @@ namespace mainstay::net {
 struct ServerOptions {
   int loops = 2;
   uint32_t max_concurrent_streams = UINT32_MAX;
-  size_t connections_max = 100000;        // of all listeners; beyond it new ones are closed
+  // Shared by all servers of the process, and outlives them. Null means no limit.
+  ConnectionLimit* connections = nullptr;
+  ConnectionKind kind = ConnectionKind::kClient;
   size_t connections_per_client_max = 0;  // from one IP address; 0: no such limit
   size_t header_bytes_max = 64 << 10;     // of one request
   size_t body_bytes_max = 512 << 20;      // of one HTTP request outside gRPC
-  size_t output_bytes_max =
-      4 << 20;  // queued for one socket; beyond it the connection's input waits
-  // Input that the streams of one HTTP/2 connection may keep together: incomplete messages, and
-  // whole ones of streams that are paused. Beyond it the stream that still sends is reset.
-  size_t held_bytes_max = 256 << 20;
+  // With so much queued for a socket, its input waits.
+  size_t output_bytes_max = 4 << 20;
+  // For all connections together; one may use half (net/memory_budget.h).
+  size_t memory_bytes_max = 512 << 20;
+  // From accepting a connection to its first byte of HTTP.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(10);
-  std::chrono::nanoseconds header_timeout =
-      std::chrono::seconds(30);  // from the first byte of a head to its end
-  std::chrono::nanoseconds idle_timeout = std::chrono::minutes(5);  // HTTP/1.1 between requests
+  // For a whole head, and for silence in the middle of an HTTP/1.1 message.
+  std::chrono::nanoseconds header_timeout = std::chrono::seconds(30);
+  // Between HTTP/1.1 requests. With 0, only TCP keep-alive ends an idle connection.
+  std::chrono::nanoseconds idle_timeout{0};
   std::chrono::nanoseconds ping_min_interval = std::chrono::seconds(5);  // 0: any
   std::chrono::nanoseconds keepalive_interval = std::chrono::hours(2);   // 0: none
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(20);
@@ -64,6 +69,8 @@ class Server {
  public:
   Server(ServerOptions options, Clock& clock);
   ~Server();
+  // Registers the mainstay_network_* metrics, labelled with ServerOptions::name.
+  void AddMetrics(MetricRegistry& registry);
   // Binds and listens; connections queue in the kernel until Accept().
   Status Listen(ListenerOptions listener);
   // Ports of the listeners, in the order of Listen(); 0 for unix sockets.

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "net/http.h"
+#include "net/memory_budget.h"
 #include "net/out_queue.h"
 #include "net/server.h"
 
@@ -19,6 +20,9 @@ class SessionHost {
   virtual void WantFlush() = 0;
   virtual Loop& loop() = 0;
   virtual const Peer& peer() = 0;
+  virtual MemoryAccount& memory() = 0;
+  // Counts and logs a refusal for lack of memory. Returns the text for the client.
+  std::string_view RecordRefusal() { return memory().RecordRefusal(peer().address, loop().now()); }
 };
 
 class Session {
@@ -34,6 +38,10 @@ class Session {
   virtual void Shutdown() = 0;
   // Nothing is in progress.
   virtual bool idle() const = 0;
+  // True if a response is under way that a peer may still read after closing its own side.
+  virtual bool owes_response() const { return false; }
+  // True if the output that is still queued is of no use to the peer.
+  virtual bool aborted() const { return false; }
   // False: the peer took too long; close.
   virtual bool OnTick(MonoTime now) = 0;
   // The connection is gone: every stream is told.
@@ -47,8 +55,5 @@ struct SessionConfig {
 
 std::unique_ptr<Session> NewHttp2Session(SessionHost& host, SessionConfig config);
 std::unique_ptr<Session> NewHttp1Session(SessionHost& host, SessionConfig config);
-
-// The one that serves this request: gRPC's or the other. Null: nobody here does.
-Handler* PickHandler(const ListenerOptions& listener, const RequestHead& head);
 
 }  // namespace mainstay::net

@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "rpc/errors.h"
 #include "rpc/loop.h"
 #include "rpc/method.h"
 #include "rpc/services.h"
@@ -26,6 +27,24 @@ Call::~Call() = default;
 void Call::set_handler(std::unique_ptr<StreamHandler> handler) {
   if (!ended_) {
     handler_ = std::move(handler);
+  }
+}
+
+net::AnswerMemory& Call::memory() {
+  static net::AnswerMemory unlimited;
+  return unlimited;
+}
+
+void Call::SetTimeout(std::chrono::nanoseconds timeout) {
+  deadline_timer_ = loop_.host().After(timeout, [self = shared_from_this()] {
+    self->Finish(ToStatus(Error::kContextDeadlineExceeded));
+  });
+}
+
+void Call::After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
+  if (!ended_) {
+    loop_.host().Cancel(handler_timer_);
+    handler_timer_ = loop_.host().After(delay, std::move(work));
   }
 }
 
@@ -139,6 +158,11 @@ void Call::Gone(Code code) {
 
 void Call::End(Code code) {
   ended_ = true;
+  for (const uint64_t timer : {deadline_timer_, handler_timer_}) {
+    if (timer != 0) {
+      loop_.host().Cancel(timer);
+    }
+  }
   Count(method_.metrics.handled[static_cast<size_t>(code)]);
   if (method_.metrics.seconds != nullptr) {
     const std::chrono::duration<double> took = loop_.services().clock().Now() - started_;

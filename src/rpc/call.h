@@ -19,6 +19,7 @@
 
 #include "common/buffer.h"
 #include "env/clock.h"
+#include "net/answer_memory.h"
 #include "rpc/status.h"
 
 namespace mainstay::rpc {
@@ -70,6 +71,12 @@ class Call : public std::enable_shared_from_this<Call> {
   // While paused the handler hears of no message and of no half-close, and the client is granted no
   // more input. Going on may call the handler from inside.
   virtual void SetInputPaused(bool paused) = 0;
+  // Paces large answers by what the client's connection has unsent.
+  virtual net::AnswerMemory& memory();
+  // Ends the call as DeadlineExceeded after `timeout`. For a transport that keeps no deadline itself.
+  void SetTimeout(std::chrono::nanoseconds timeout);
+  // The handler's one timer: it replaces the one before, and is cancelled when the call ends.
+  void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work);
   bool ended() const { return ended_; }
   Loop& loop() { return loop_; }
   const Method& method() const { return method_; }
@@ -100,6 +107,7 @@ class Call : public std::enable_shared_from_this<Call> {
   const Method& method_;
   const MonoTime started_;
   std::unique_ptr<StreamHandler> handler_;
+  uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // 0 means none
   bool started_request_ = false;
   bool ended_ = false;
   friend class Services;

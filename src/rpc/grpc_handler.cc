@@ -33,6 +33,9 @@ class WireCall : public Call {
       wire_->SetInputPaused(paused);
     }
   }
+  net::AnswerMemory& memory() override {
+    return wire_ != nullptr ? wire_->memory() : Call::memory();
+  }
   void Detach() { wire_ = nullptr; }
 
  protected:
@@ -82,6 +85,21 @@ class WireSink : public net::GrpcSink {
 NetLoop::NetLoop(Services& services, net::Loop& loop) : loop_(loop), rpc_loop_(services, *this) {
   loop_.set_context(&rpc_loop_);
   loop_.set_batch_end([this] { rpc_loop_.OnBatchEnd(); });
+}
+
+uint64_t NetLoop::After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
+  const uint64_t id = ++last_timer_;
+  timers_.emplace(id, loop_.After(delay, [this, id, work = std::move(work)]() mutable {
+    timers_.erase(id);
+    work();
+  }));
+  return id;
+}
+
+void NetLoop::Cancel(uint64_t timer) {
+  if (const auto found = timers_.extract(timer)) {
+    loop_.Cancel(found.mapped());
+  }
 }
 
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {

@@ -27,12 +27,13 @@ class NetLoop : public LoopHost {
 
   void Post(absl::AnyInvocable<void()> work) override { loop_.Post(std::move(work)); }
   void PostShort(absl::AnyInvocable<void()> work) override { loop_.PostShort(std::move(work)); }
-  void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) override {
-    loop_.After(delay, std::move(work));
-  }
+  uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) override;
+  void Cancel(uint64_t timer) override;
 
  private:
   net::Loop& loop_;
+  absl::flat_hash_map<uint64_t, net::Loop::Timer> timers_;
+  uint64_t last_timer_ = 0;
   Loop rpc_loop_;
 };
 

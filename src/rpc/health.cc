@@ -58,14 +58,7 @@ class HealthWatchHandler : public StreamHandler {
     if (status == Serving::kServiceUnknown || call_.ended()) {
       return;
     }
-    call_.loop().host().After(ServerOf(call_).options().election_timeout,
-                              [this, weak = std::weak_ptr<Call>(call_.shared_from_this())] {
-                                // A handler lives as long as its call goes on.
-                                const CallPtr call = weak.lock();
-                                if (call != nullptr && !call->ended()) {
-                                  Look();
-                                }
-                              });
+    call_.After(ServerOf(call_).options().election_timeout, [this] { Look(); });
   }
 
   Call& call_;

@@ -29,10 +29,20 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   };
   txn->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
   txn->answer_bytes_max = call->loop().services().options().response_bytes_max;
-  if (txn->AnswersWithoutDisk()) {
+  using Source = net::AnswerMemory::Source;
+  const Source source = txn->AnswersWithoutDisk() ? Source::kMemory : Source::kDisk;
+  if (!call->memory().HasRoom(source)) {
+    txn->view = {};  // A view that waits would hold up compactions.
+    call->memory().WhenRoom([call, txn] {
+      if (!call->ended()) {
+        ServeReadTxn(call, txn);
+      }
+    });
+  } else if (source == Source::kMemory) {
     txn->Run();
     answer();
   } else {
+    call->memory().Expect(txn->whole_bytes_max);
     InPool(
         call, [txn] { txn->Run(); }, answer);
   }

@@ -13,6 +13,7 @@ namespace {
 constexpr int kLeaderlessLooksMax = 3;  // etcd's number
 // Versions beyond so many count as "other": a client must not fill the metrics page.
 constexpr size_t kClientVersionsMax = 64;
+constexpr size_t kClientVersionBytesMax = 128;
 // So many answers whoever has them sends himself; more are the loop's work.
 constexpr size_t kFewAnswers = 8;
 
@@ -185,7 +186,8 @@ Counter& Loop::ClientRequests(std::string_view version, bool stream) {
   auto& known = client_requests_[stream ? 1 : 0];
   auto it = known.find(ToAbsl(version));
   if (it == known.end()) {
-    const std::string label(known.size() < kClientVersionsMax ? version : "other");
+    const bool fits = known.size() < kClientVersionsMax && version.size() <= kClientVersionBytesMax;
+    const std::string label(fits ? version : "other");
     Counter& counter = services_.metric_registry().AddCounter(
         "etcd_server_client_requests_total",
         "The total number of client requests per client version.",

@@ -43,8 +43,10 @@ class LoopHost {
   virtual void Post(absl::AnyInvocable<void()> work) = 0;
   // The same for work of microseconds: the caller's thread may run the loop for it.
   virtual void PostShort(absl::AnyInvocable<void()> work) = 0;
-  // Runs `work` on the loop after `delay`. The loop's thread.
-  virtual void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) = 0;
+  // Runs `work` on the loop after `delay`, and returns the timer's id. The loop's thread.
+  virtual uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) = 0;
+  // Does nothing if the timer has run. The loop's thread.
+  virtual void Cancel(uint64_t timer) = 0;
 };
 
 // Functions that wait for an answer each, found again by a number that is never used twice.

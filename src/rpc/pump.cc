@@ -27,7 +27,7 @@ void Pump::EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error e
 }
 
 void Pump::LookAgain() {
-  call_.loop().host().After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
+  call_.After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
     const std::shared_ptr<Shared> shared = weak.lock();
     if (shared != nullptr && shared->owner != nullptr) {
       shared->owner->Look();
@@ -41,7 +41,8 @@ void Pump::Look() {
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
   // With nothing unwritten it is `produce` that is slow, not the client.
-  if (std::exchange(written_, 0) < enough && unwritten_ > 0 && limit_.pressing()) {
+  if (std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_room_) &&
+      limit_.pressing()) {
     MS_LOG(kWarn, "ended a call whose client hardly reads")
         .Str("service", call_.method().service)
         .Str("method", call_.method().name)
@@ -61,9 +62,21 @@ void Pump::OnWritten(size_t bytes) {
 
 void Pump::Kick() {
   const size_t ahead_max = call_.loop().services().options().read_ahead_bytes_max;
-  if (running_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
+  if (running_ || awaits_room_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
     return;
   }
+  net::AnswerMemory& memory = call_.memory();
+  if (!memory.HasRoom(net::AnswerMemory::Source::kDisk)) {
+    awaits_room_ = true;
+    return memory.WhenRoom([weak = std::weak_ptr<Shared>(shared_)] {
+      const std::shared_ptr<Shared> shared = weak.lock();
+      if (shared != nullptr && shared->owner != nullptr) {
+        shared->owner->awaits_room_ = false;
+        shared->owner->Kick();
+      }
+    });
+  }
+  memory.Expect(ahead_max / 2);
   running_ = true;
   const bool taken = call_.loop().RunInPool(
       pool_, [shared = shared_] { shared->step = shared->produce(); },

@@ -69,6 +69,7 @@ class Pump {
   size_t unwritten_ = 0;
   size_t written_ = 0;  // since the last look
   bool running_ = false;
+  bool awaits_room_ = false;  // in the memory budget of the connection
   bool done_ = false;
 };
 

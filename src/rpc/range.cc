@@ -140,9 +140,19 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   if (!MayDo(call, range)) {
     return;
   }
-  if (view.AnswersWithoutDisk(range)) {
+  using Source = net::AnswerMemory::Source;
+  const Source source = view.AnswersWithoutDisk(range) ? Source::kMemory : Source::kDisk;
+  if (!call->memory().HasRoom(source)) {
+    return call->memory().WhenRoom([call, bytes, range] {
+      if (!call->ended()) {
+        Serve(call, bytes, range);
+      }
+    });
+  }
+  if (source == Source::kMemory) {
     return ServeInline(call, view, range);
   }
+  call->memory().Expect(call->loop().services().options().whole_answer_bytes_max);
   auto job = std::make_shared<RangeJob>();
   job->bytes = std::move(bytes);
   job->request = range;

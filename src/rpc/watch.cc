@@ -140,6 +140,7 @@ std::string RefusalReason(Error error) {
 class WatchHandler : public StreamHandler, public HubListener {
  public:
   explicit WatchHandler(Call& call) : call_(call), stream_(call, *this) {
+    call_.memory().Exempt();  // The hub limits unread events, which streams share.
     if (!stream_.open()) {
       call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }

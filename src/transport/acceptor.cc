@@ -4,6 +4,7 @@
 
 #include "common/coding.h"
 #include "common/log.h"
+#include "net/memory_budget.h"
 #include "raft/codec.h"
 #include "transport/prober.h"
 
@@ -41,6 +42,10 @@ class Acceptor::MessageSink : public net::StreamSink {
     if (!answered_) {
       body_.Append(std::move(data));
     }
+  }
+  // OnEnd() makes a contiguous copy, so each byte counts twice.
+  size_t held_bytes() const override {
+    return 2 * (body_.size() + body_.part_count() * net::kPieceOverheadBytes);
   }
   void OnEnd() override {
     if (answered_) {
@@ -102,6 +107,7 @@ class Acceptor::CallSink : public net::StreamSink {
     }
     call_.body.append(data.view());
   }
+  size_t held_bytes() const override { return call_.body.capacity(); }
   void OnEnd() override {
     if (answered_ || acceptor_.links_ == nullptr) {
       return answered_ ? void() : Fail(503, "stopped");

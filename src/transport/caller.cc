@@ -84,10 +84,19 @@ void Caller::Ask(std::vector<net::Url> urls,
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
+  net::ConnectionLimit::Slot slot;
+  if (connections_ != nullptr) {
+    slot = connections_->Acquire(net::ConnectionKind::kOutgoing);
+    if (slot == nullptr) {
+      return done(Unavailable("too many connections for the limit on open files"));
+    }
+  }
   const uint64_t id = ++last_;
   calls_[id] = std::make_unique<OutgoingCall>(
       context_.loop, context_.posts, std::move(urls), std::move(call), HeadersOf(context_.identity),
-      timeout, [this, id, done = std::move(done)](StatusOr<UrlAnswer> answer) mutable {
+      timeout,
+      [this, id, slot = std::move(slot),
+       done = std::move(done)](StatusOr<UrlAnswer> answer) mutable {
         // The call has nothing more to do: it goes after `done`, which may ask again.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);

@@ -52,7 +52,9 @@ class OutgoingCall : public net::ResponseSink {
 // The calls of one member that are under way.
 class Caller {
  public:
-  explicit Caller(const LinkContext& context) : context_(context) {}
+  // Each call takes a slot of `connections`, unless that is null.
+  Caller(const LinkContext& context, net::ConnectionLimit* connections)
+      : context_(context), connections_(connections) {}
   Caller(const Caller&) = delete;
   Caller& operator=(const Caller&) = delete;
   // Ends open calls with Unavailable.
@@ -61,6 +63,7 @@ class Caller {
 
  private:
   const LinkContext& context_;
+  net::ConnectionLimit* const connections_;
   uint64_t last_ = 0;
   std::map<uint64_t, std::unique_ptr<OutgoingCall>> calls_;
 };

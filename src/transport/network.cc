@@ -92,7 +92,11 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   out.loops = 1;
   out.loop_name = "peer";
   out.name = "peer";
-  out.body_bytes_max = SIZE_MAX;  // a snapshot's; every sink has its own limit
+  out.kind = net::ConnectionKind::kPeer;
+  out.connections = options.connections;
+  out.memory_bytes_max = options.memory_bytes_max;
+  out.idle_timeout = std::chrono::minutes(5);  // as etcd's peer port
+  out.body_bytes_max = SIZE_MAX;               // a snapshot's; every sink has its own limit
   // Not sooner: a busy member takes its time, and it is the reader of a stream that replaces it.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
@@ -121,7 +125,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
               .times = network.times_,
               .queue_bytes_max = network.options_.queue_bytes_max},
       links(context),
-      caller(context) {}
+      caller(context, network.options_.connections) {}
 
 Status NetworkImpl::Listen() {
   if (options_.server_tls) {
@@ -145,6 +149,7 @@ Status NetworkImpl::Listen() {
     listener.http = &acceptor_;
     MS_RETURN_IF_ERROR(server_.Listen(std::move(listener)));
   }
+  server_.AddMetrics(params_.metrics);
   return server_.Start();
 }
 

@@ -23,6 +23,7 @@
 #include "env/clock.h"
 #include "env/executor.h"
 #include "env/file_system.h"
+#include "net/connection_limit.h"
 #include "net/tls.h"
 #include "transport/peers.h"
 
@@ -47,7 +48,9 @@ struct NetworkOptions {
   std::chrono::nanoseconds read_timeout = std::chrono::seconds(5);   // --raft-read-timeout
   std::chrono::nanoseconds write_timeout = std::chrono::seconds(5);  // --raft-write-timeout
   bool reuse_port = false;                                           // --socket-reuse-port
-  size_t queue_bytes_max = 64 << 20;  // messages that wait for one peer; more are dropped
+  size_t queue_bytes_max = 64 << 20;            // messages that wait for one peer; more are dropped
+  size_t memory_bytes_max = 256 << 20;          // for the requests on the peer port
+  net::ConnectionLimit* connections = nullptr;  // outlives the network; null means no limit
 };
 
 struct NetworkParams {

@@ -31,6 +31,7 @@ class StreamWriter::Sink : public net::StreamSink {
   void Forget() { writer_ = nullptr; }
   void OnBody(Buffer) override {}
   void OnEnd() override {}
+  bool open_ended() const override { return true; }
   void OnWritten(size_t) override {
     if (writer_ != nullptr) {
       writer_->Flush();
@@ -65,6 +66,7 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   const std::string cluster = HexId(context_.identity.cluster.value());
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
+  stream.Exempt();  // kWindowBytes limits it, and a stranger must not be able to crowd it out.
   stream.SendHead(200, {{"X-Server-Version", context_.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
                         {kHeartbeatHeader, beat}});

@@ -140,6 +140,16 @@ class TestMember {
   std::string address() const { return "127.0.0.1:" + std::to_string(net_->ports().at(0)); }
   int port() const { return net_->ports().at(0); }
   server::Server& server() { return *server_; }
+  size_t TimerCount() {
+    size_t count = 0;
+    for (const std::unique_ptr<net::Loop>& loop : net_->loops()) {
+      std::packaged_task<size_t()> ask([&loop] { return loop->timer_count(); });
+      std::future<size_t> answer = ask.get_future();
+      loop->Post(std::move(ask));
+      count += answer.get();
+    }
+    return count;
+  }
   Config& config() { return config_; }
   std::string MetricsText() const { return metrics_->RenderText(); }
 

@@ -7,6 +7,7 @@ foreach(name http1 http2)
       ${CMAKE_SOURCE_DIR}/src/net/grpc.cc ${CMAKE_SOURCE_DIR}/src/net/http.cc
       ${CMAKE_SOURCE_DIR}/src/net/http1_session.cc ${CMAKE_SOURCE_DIR}/src/net/http2_session.cc
       ${CMAKE_SOURCE_DIR}/src/net/http_text.cc ${CMAKE_SOURCE_DIR}/src/net/loop.cc
+      ${CMAKE_SOURCE_DIR}/src/net/http1_parser.cc ${CMAKE_SOURCE_DIR}/src/net/memory_budget.cc
     DEPS common env
-    LIBS absl::flat_hash_map PkgConfig::LIBNGHTTP2 OpenSSL::SSL ZLIB::ZLIB)
+    LIBS absl::strings absl::flat_hash_map PkgConfig::LIBNGHTTP2 OpenSSL::SSL ZLIB::ZLIB)
 endforeach()

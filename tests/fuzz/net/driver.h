@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/check.h"
+#include "common/log.h"
 #include "net/grpc.h"
 #include "net/loop.h"
 #include "net/session.h"
@@ -14,16 +15,28 @@
 
 namespace mainstay::net::fuzzing {
 
+// One queue serves all inputs: its block is expensive under a sanitizer.
+inline bool DropOutput(Session& session) {
+  static OutQueue out;
+  const bool open = session.Pump(&out, 1 << 20);
+  out.Consume(out.size());
+  return open;
+}
+
 class Host : public SessionHost {
  public:
+  Host() { SetLogLevel(LogLevel::kError); }
   void WantFlush() override {}
   Loop& loop() override { return loop_; }
   const Peer& peer() override { return peer_; }
+  MemoryAccount& memory() override { return memory_; }
+  MemoryBudget budget{512 << 10};
 
  private:
   mainstay::testing::FakeClock clock_;
   Loop loop_{"fuzz", clock_};
   Peer peer_;
+  MemoryAccount memory_{budget};
 };
 
 class EchoHandler : public Handler {
@@ -110,13 +123,14 @@ class EchoRouter : public GrpcRouter {
       if (call_ == nullptr) {
         return;
       }
+      static const Buffer kLarge = Buffer::Copy(std::string(100 << 10, 's'));
       switch (what % 5) {
         case 0:
           return Pause(true);
         case 1:
           return Pause(false);
         case 2:
-          return call_->Send(BufferChain(Buffer::Copy(std::string(100 << 10, 's'))));
+          return call_->Send(BufferChain(kLarge));
         case 3:
           return call_->SendHeadNow();
         default:
@@ -159,12 +173,10 @@ inline void DriveHttp1(std::string_view bytes) {
   ListenerOptions listener;
   listener.http = &http;
   const auto session = NewHttp1Session(host, {&options, &listener});
-  OutQueue out;
   for (bool open = true; open && !bytes.empty();) {
     open = session->OnBytes(bytes.substr(0, piece));
     bytes.remove_prefix(std::min(piece, bytes.size()));
-    open = session->Pump(&out, 1 << 20) && open;
-    out.Consume(out.size());
+    open = DropOutput(*session) && open;
   }
   session->OnTick(std::chrono::hours(1));
   session->OnClosed();

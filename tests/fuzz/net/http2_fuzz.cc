@@ -19,7 +19,6 @@ using mainstay::fuzzing::Input;
 using namespace mainstay::testing;  // NOLINT: frames by the dozen
 
 constexpr size_t kReceiveMax = 4096;
-constexpr size_t kHeldMax = 64 << 10;
 
 std::string Fields(Input& in) {
   static constexpr std::pair<std::string_view, std::string_view> kTable[] = {
@@ -94,7 +93,6 @@ class Program {
  public:
   explicit Program(Input in) : in_(in) {
     options_.body_bytes_max = kReceiveMax;
-    options_.held_bytes_max = kHeldMax;
     options_.max_concurrent_streams = 20;
     options_.ping_min_interval = std::chrono::nanoseconds(0);
     listener_.http = &http_;
@@ -133,10 +131,7 @@ class Program {
     const size_t cut = in_.Byte() % 4 == 0 ? std::min<size_t>(in_.Byte(), bytes.size()) : 0;
     open_ = session_->OnBytes(bytes.substr(0, cut)) && session_->OnBytes(bytes.substr(cut));
   }
-  void Pump() {
-    OutQueue out;
-    open_ = session_->Pump(&out, 1 << 20) && open_;
-  }
+  void Pump() { open_ = fuzzing::DropOutput(*session_) && open_; }
   void Step(uint8_t op) {
     switch (op % 20) {
       case 0:
@@ -187,6 +182,7 @@ class Program {
         if (in_.Byte() == 0) {
           session_->Shutdown();
         }
+        host_.memory().Tick();
         open_ = session_->OnTick(host_.loop().now()) && open_;
         return;
       default:

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "common/check.h"
-#include "net/response_parser.h"
+#include "net/http1_parser.h"
 #include "transport/stream_codec.h"
 
 namespace mainstay::transport {
@@ -48,21 +48,21 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
 }
 
 std::string Parse(std::string_view bytes, size_t cut) {
-  net::ResponseParser parser;
-  parser.Start("GET");
+  net::Http1Parser parser;
+  parser.StartResponse("GET");
   std::string out;
   for (std::string_view part : {bytes.substr(0, cut), bytes.substr(cut)}) {
     for (;;) {
-      const net::ResponseParser::Event event = parser.Next(&part);
-      if (event == net::ResponseParser::Event::kBody) {
+      const net::Http1Parser::Event event = parser.Next(&part);
+      if (event == net::Http1Parser::Event::kBody) {
         out += parser.body();
         continue;
       }
-      if (event == net::ResponseParser::Event::kNeedMore) {
+      if (event == net::Http1Parser::Event::kNeedMore) {
         break;
       }
       out += "\n" + std::to_string(static_cast<int>(event));
-      if (event != net::ResponseParser::Event::kHead) {
+      if (event != net::Http1Parser::Event::kHead) {
         return out;
       }
       out += std::to_string(parser.status()) + std::to_string(parser.headers().size());

@@ -7,6 +7,11 @@ set_tests_properties(main_process main_systemd_unit PROPERTIES TIMEOUT 120)
 add_test(NAME main_ctl COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/ctl_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR}/bin)
 mainstay_sanitized(main_ctl)
 set_tests_properties(main_ctl PROPERTIES TIMEOUT 120 LABELS integration)
+foreach(row M13 M14)
+  add_test(NAME main_${row}_open_files COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/open_files_test.sh ${CMAKE_BINARY_DIR}/bin ${row})
+  mainstay_sanitized(main_${row}_open_files)
+  set_tests_properties(main_${row}_open_files PROPERTIES TIMEOUT 120 LABELS integration)
+endforeach()
 foreach(transport plain tls)
   add_test(NAME main_cluster_${transport}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cluster_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR}/bin

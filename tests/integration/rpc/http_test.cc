@@ -627,5 +627,26 @@ TEST_F(WhitelistTest, OtherHostsAreMisdirectedAndOtherOriginsGetNoCors) {
   EXPECT_EQ(answer.head.find("ccess-"), std::string::npos);
 }
 
+TEST_F(HttpTest, M21TimersEndWithTheirCalls) {
+  Put("a", std::string(300 << 10, 'v'));  // The answer is sent in parts, under a timer of its own.
+  for (int i = 0; i < 3; ++i) {
+    EXPECT_EQ(http_
+                  .Ask("POST", "/v3/kv/range", R"({"key":"YQ==","range_end":"eg=="})",
+                       "Grpc-Timeout: 99999999H\r\n")
+                  .status,
+              200);
+  }
+  EXPECT_EQ(member_.TimerCount(), 0u);
+}
+
+TEST_F(HttpTest, M54MetricsAreCompressedOnRequest) {
+  const Answer plain = http_.Ask("GET", "/metrics", "", "Accept-Encoding: gzip;q=0\r\n");
+  const Answer packed = http_.Ask("GET", "/metrics", "", "Accept-Encoding: br, GZIP;q=0.5\r\n");
+  EXPECT_TRUE(plain.body.starts_with("# HELP"));
+  EXPECT_TRUE(packed.Has("Content-Encoding: gzip"));
+  EXPECT_TRUE(packed.body.starts_with("\x1f\x8b"));
+  EXPECT_LT(packed.body.size(), plain.body.size() / 5);
+}
+
 }  // namespace
 }  // namespace mainstay::testing

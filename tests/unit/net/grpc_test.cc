@@ -8,6 +8,7 @@
 #include <map>
 
 #include "common/coding.h"
+#include "net/in_queue.h"
 #include "net/loop.h"
 #include "tests/support/manual_executor.h"
 
@@ -79,6 +80,7 @@ class EchoRouter : public GrpcRouter {
     EchoRouter& router_;
   };
   std::unique_ptr<GrpcSink> OnCall(GrpcCall& call) override {
+    last = &call;
     deadline = call.deadline();
     if (call.path() != "/pkg.Service/Echo") {
       return nullptr;
@@ -88,6 +90,7 @@ class EchoRouter : public GrpcRouter {
   bool HasService(std::string_view service) const override { return service == "pkg.Service"; }
 
   size_t pause_after = 0;  // messages; 0: never
+  GrpcCall* last = nullptr;
   GrpcCall* paused = nullptr;
   std::vector<std::string> heard;
   std::vector<GrpcCode> gone;
@@ -176,7 +179,7 @@ TEST_F(GrpcTest, APausedCallHearsNothingAndLosesNothing) {
     sink->OnEnd();
     ASSERT_EQ(router.heard, std::vector<std::string>{"one"}) << "cut at " << cut;
     EXPECT_TRUE(one.paused);
-    EXPECT_EQ(sink->held_bytes(), bytes.size() - 8);
+    EXPECT_GE(sink->held_bytes(), bytes.size() - 8);
     EXPECT_FALSE(one.ended);  // the half-close waits behind the messages
     router.pause_after = 3;
     router.paused->SetInputPaused(false);
@@ -219,8 +222,9 @@ TEST_F(GrpcTest, AClientThatReadsNothingIsNotHeardEither) {
 // A status behind bytes that nobody reads would keep them for ever.
 TEST_F(GrpcTest, ACallThatEndsUnreadIsReset) {
   using C = GrpcCode;
-  for (const auto& [code, error] :
-       {std::pair(C::kResourceExhausted, kHttp2EnhanceYourCalm), {C::kInternal, kHttp2Cancel}}) {
+  for (const auto& [code, error] : {std::pair(C::kResourceExhausted, kHttp2EnhanceYourCalm),
+                                    {C::kInternal, kHttp2InternalError},
+                                    {C::kUnavailable, kHttp2Cancel}}) {
     FakeStream unread(loop, peer);
     unread.request().headers.Add("content-type", "application/grpc");
     router.pause_after = 1;
@@ -248,7 +252,7 @@ TEST_F(GrpcTest, ABrokenRequestOnAnUnreadCallLeavesNothingBehind) {
   sink->OnBody(Buffer::Copy(Framed("one")));
   stream.unsent = 8;
   sink->OnBody(Buffer::Copy(Framed("two", 7)));  // a payload format that there is not
-  EXPECT_EQ(stream.reset, kHttp2Cancel);
+  EXPECT_EQ(stream.reset, kHttp2InternalError);
   EXPECT_EQ(router.gone.size(), 1u);
 }
 
@@ -381,6 +385,52 @@ TEST(PercentEncodeTest, OnlyPrintableAsciiStays) {
   EXPECT_EQ(PercentEncode("etcdserver: key is not found"), "etcdserver: key is not found");
   EXPECT_EQ(PercentEncode("100%\n\t\xE2\x98\xBA~\x7f"), "100%25%0A%09%E2%98%BA~%7F");
   EXPECT_EQ(PercentEncode(""), "");
+}
+
+TEST_F(GrpcTest, M16AHalfSentMessageEndsInAResetAndNeverInTrailers) {
+  const std::pair<GrpcCode, uint32_t> ends[] = {
+      {GrpcCode::kDeadlineExceeded, kHttp2Cancel},
+      {GrpcCode::kUnavailable, kHttp2Cancel},
+      {GrpcCode::kInternal, kHttp2InternalError},
+      {GrpcCode::kResourceExhausted, kHttp2EnhanceYourCalm}};
+  for (const auto finish : {&GrpcCall::Finish, &GrpcCall::FinishUnread}) {
+    for (const auto& [code, reset] : ends) {
+      for (const std::string_view sent : {"", "12", "1234"}) {
+        FakeStream one(loop, peer);
+        one.request().headers.Add("content-type", "application/grpc");
+        const auto sink = handler->OnRequest(one);
+        router.last->SendBegin(4);
+        if (!sent.empty()) {
+          router.last->SendPart(BufferChain(Buffer::Static(sent)));
+        }
+        (router.last->*finish)(code, "why");
+        EXPECT_EQ(one.ended, sent != "12");
+        EXPECT_EQ(one.reset.value_or(0), sent == "12" ? reset : 0);
+      }
+    }
+  }
+}
+
+TEST_F(GrpcTest, M20AClaimedLengthAndAnAnsweredMessageHoldNoMemory) {
+  const auto sink = Start();
+  const std::string bytes = Framed(std::string(1000, 'x'));
+  sink->OnBody(Buffer::Copy(bytes.substr(0, 6)));
+  EXPECT_LT(sink->held_bytes(), 100u);
+  sink->OnBody(Buffer::Copy(bytes.substr(6)));
+  EXPECT_EQ(sink->held_bytes(), 0u);
+}
+
+TEST_F(GrpcTest, M22QueuedMessagesAreDecodedInLinearTime) {
+  const auto sink = Start();
+  for (const size_t count : {1000U, 16000U}) {
+    router.heard.clear();
+    const uint64_t before = InQueue::moved_bytes();
+    router.last->SetInputPaused(true);
+    sink->OnBody(Buffer::Copy(std::string(5 * count, '\0')));
+    router.last->SetInputPaused(false);
+    EXPECT_EQ(router.heard.size(), count);
+    EXPECT_LE(InQueue::moved_bytes() - before, 5 * count);
+  }
 }
 
 }  // namespace

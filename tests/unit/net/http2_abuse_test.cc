@@ -29,11 +29,14 @@ class AbusedHost : public SessionHost {
   void WantFlush() override {}
   Loop& loop() override { return loop_; }
   const Peer& peer() override { return peer_; }
+  MemoryAccount& memory() override { return memory_; }
+  MemoryBudget budget{ServerOptions().memory_bytes_max};
   testing::FakeClock clock;
 
  private:
   Loop loop_{"test", clock};
   Peer peer_;
+  MemoryAccount memory_{budget};
 };
 
 // Never answers; counts.
@@ -124,6 +127,21 @@ class Http2AbuseTest : public ::testing::Test {
       }
     }
     return -1;
+  }
+  void Tick(MonoTime now) {
+    host.memory().Tick();
+    alive = session_->OnTick(now) && alive;
+    Pump();
+  }
+  // Opens a stream and answers it with so many MiB, of which the peer's window takes 64 KiB.
+  void AnswerUnread(uint32_t id, int mib) {
+    static const Buffer kMib = Buffer::Copy(std::string(1 << 20, 'x'));
+    Send(Headers(id));
+    silent.streams.back()->SendHead(200, {});
+    for (int i = 0; i < mib; ++i) {
+      silent.streams.back()->SendBody(BufferChain(kMib));
+    }
+    Pump();
   }
   bool Cut() const { return !alive || GoawayCode() > 0; }
 
@@ -421,6 +439,86 @@ TEST_F(Http2AbuseTest, AnsweredRequestsLeaveNoMemoryBehind) {
   EXPECT_EQ(silent.requests, 21000);
   EXPECT_EQ(silent.open, 0);
   EXPECT_LT(mallinfo2().uordblks, before + 100'000);  // 5 bytes a request
+}
+
+TEST_F(Http2AbuseTest, M15AnHttpListenerRefusesGrpcSoThatItIsRepeatedElsewhere) {
+  listener.protocols = Protocols::kHttpOnly;
+  Open();
+  Send(Http2Frame(Http2Type::kHeaders, kEndHeaders, 1,
+                  HpackRequest("POST", "/a.B/C") + HpackField("content-type", "application/grpc")));
+  EXPECT_EQ(silent.requests, 0);
+  EXPECT_EQ(GoawayCode(), NGHTTP2_NO_ERROR);
+  EXPECT_EQ(frames.back().payload, Be32(NGHTTP2_REFUSED_STREAM));
+}
+
+TEST_F(Http2AbuseTest, M20HeadsMadeOfTableReferencesStayWithinTheBudget) {
+  Open();
+  const std::string request = HpackRequest("POST", "/x");
+  const std::string into_table = "\x40\x01x\x7f\xa1\x1e" + std::string(4000, 'v');
+  Send(Http2Frame(Http2Type::kHeaders, kEndHeaders, 1, request + into_table));
+  for (uint32_t id = 3; id < 4000; id += 2) {
+    Send(Http2Frame(Http2Type::kHeaders, kEndHeaders, id, request + std::string(15, '\xbe')));
+  }
+  EXPECT_LT(silent.open, 600);
+  EXPECT_LE(host.memory().used(), host.memory().bytes_max() / 4);
+  EXPECT_EQ(Count(Http2Type::kHeaders), static_cast<size_t>(2000 - silent.open));
+  const int before = silent.open;
+  Send(Headers(4001));
+  EXPECT_EQ(silent.open, before + 1) << "an ordinary call is still served";
+  Close();
+  EXPECT_EQ(host.memory().used(), 0u);
+}
+
+TEST_F(Http2AbuseTest, M20UnreadAnswersStayWithinTheBudget) {
+  Open();
+  AnswerUnread(1, 200);
+  AnswerUnread(3, 200);
+  EXPECT_EQ(silent.open, 1);
+  EXPECT_EQ(frames.back().payload, Be32(NGHTTP2_ENHANCE_YOUR_CALM));
+  EXPECT_EQ(host.budget.refusals(), 1u);
+}
+
+TEST_F(Http2AbuseTest, M20ReadsWaitForRoomButNotWithoutLimit) {
+  Open();
+  AnswerUnread(1, 40);
+  Send(Headers(3));
+  Stream& next = *silent.streams.back();
+  EXPECT_TRUE(next.HasRoom(AnswerMemory::Source::kMemory));
+  ASSERT_FALSE(next.HasRoom(AnswerMemory::Source::kDisk));
+  bool resumed = false;
+  next.WhenRoom([&] { resumed = true; });
+  Tick(seconds(1));
+  Tick(seconds(10));
+  EXPECT_FALSE(resumed);
+  Tick(seconds(12));
+  EXPECT_TRUE(resumed);
+  EXPECT_EQ(silent.open, 1);
+}
+
+TEST_F(Http2AbuseTest, M20AConnectionThatSitsOnMemoryGivesItBackUnderPressure) {
+  Open();
+  Send(Headers(1));
+  AnswerUnread(3, 250);
+  MemoryAccount other(host.budget);
+  MemoryCharge charge(other);
+  for (int i = 1; i <= 8; ++i) {
+    EXPECT_EQ(silent.open, 2) << i;
+    charge.Set(i > 5 ? 150 << 20 : 0);
+    Tick(seconds(i));
+  }
+  EXPECT_EQ(silent.open, 1) << "the quiet stream stays";
+  EXPECT_LT(host.memory().used(), kSmallAccountBytes);
+}
+
+TEST_F(Http2AbuseTest, M22SettingsThatVisitEveryStreamAreLimited) {
+  Open();
+  for (uint32_t id = 1; id < 4000; id += 2) {
+    Send(Headers(id));
+  }
+  for (int i = 0; i < 600 && alive; ++i) {
+    Send(Http2Frame(Http2Type::kSettings, 0, 0, ""));
+  }
+  EXPECT_EQ(GoawayCode(), NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 }  // namespace

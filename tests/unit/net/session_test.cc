@@ -10,6 +10,8 @@
 
 #include "fmt/format.h"
 
+#include "net/http_text.h"
+#include "net/in_queue.h"
 #include "net/loop.h"
 #include "tests/support/manual_executor.h"
 
@@ -23,11 +25,14 @@ class Host : public SessionHost {
   void WantFlush() override {}
   Loop& loop() override { return loop_; }
   const Peer& peer() override { return peer_; }
+  MemoryAccount& memory() override { return memory_; }
+  MemoryBudget budget{ServerOptions().memory_bytes_max};
 
  private:
   testing::FakeClock clock_;
   Loop loop_{"test", clock_};
   Peer peer_;
+  MemoryAccount memory_{budget};
 };
 
 // Answers "METHOD path?query body" when the request is complete; "/later" is left to the test.
@@ -42,10 +47,15 @@ class Echo : public Handler {
         echo_.later = &stream_;
         stream_.SetInputPaused(true);
       }
+      if (path == "/early" || path == "/refused") {
+        return stream_.Respond(path == "/early" ? 200 : 400, {}, {});
+      }
+      ++echo_.pieces;
       body_ += data.view();
       echo_.kept[path] += data.size();
     }
     size_t held_bytes() const override { return stream_.head().path == "/keep" ? body_.size() : 0; }
+    bool mid_message() const override { return !body_.ends_with('\n'); }
     void OnEnd() override {
       if (stream_.head().path == "/later") {
         echo_.later = &stream_;
@@ -67,7 +77,7 @@ class Echo : public Handler {
     ++requests;
     return std::make_unique<Sink>(stream, *this);
   }
-  int requests = 0, closed = 0;
+  int requests = 0, closed = 0, pieces = 0;
   Stream* later = nullptr;
   std::map<std::string, size_t> kept;  // bytes of bodies by path
 };
@@ -196,8 +206,8 @@ TEST_F(Http1SessionTest, LimitsOfLinesHeadersAndBodies) {
   EXPECT_TRUE(Send("GET /" + std::string(9000, 'a')).starts_with("HTTP/1.1 431"));
   Fresh();
   EXPECT_TRUE(Send("GET / HTTP/1.1\r\nA: " + std::string(70000, 'a')).starts_with("HTTP/1.1 431"));
-  Fresh();
   options.body_bytes_max = 10;
+  Fresh();
   EXPECT_TRUE(
       Send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\n").starts_with("HTTP/1.1 413"));
   Fresh();
@@ -207,6 +217,8 @@ TEST_F(Http1SessionTest, LimitsOfLinesHeadersAndBodies) {
 
 // C36: a head that drips is cut, wherever it drips; a quiet connection stays longer.
 TEST_F(Http1SessionTest, SlowHeadsAreTimedFromTheirFirstByte) {
+  Send("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
+  options.idle_timeout = seconds(300);
   EXPECT_TRUE(session->OnTick(options.idle_timeout - seconds(1)));
   EXPECT_FALSE(session->OnTick(options.idle_timeout + seconds(1)));
   for (const std::string_view begun :
@@ -248,6 +260,82 @@ TEST_F(Http1SessionTest, APausedBodyIsNotReadAndNotTimed) {
   EXPECT_FALSE(session->input_paused());
   EXPECT_TRUE(Send("0123456789").ends_with("POST /pause? 012345678901234567890123456789"));
   EXPECT_TRUE(open);
+}
+
+TEST_F(Http1SessionTest, AHeadMayEndItsLinesInABareLineFeed) {
+  EXPECT_TRUE(Send("\nGET /lf HTTP/1.1\nHost: x\n\n").ends_with("GET /lf? "));
+}
+
+TEST_F(Http1SessionTest, M10AQuietClientIsTimedOnlyInTheMiddleOfAMessage) {
+  const std::chrono::hours day(24);
+  Send("GET / HTTP/1.1\r\nHost: x\r\n\r\n\r\n");
+  EXPECT_TRUE(session->OnTick(day));
+  Send("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{}\n\r\n");
+  EXPECT_TRUE(session->OnTick(day));
+  Send("1\r\n{\r\n");
+  EXPECT_FALSE(session->OnTick(options.header_timeout + seconds(1)));
+}
+
+TEST_F(Http1SessionTest, M12AfterAnEarlyAnswerTheRestIsReadOrTheCloseIsAnnounced) {
+  const std::string mib(1 << 20, 'x');
+  const std::pair<std::string, std::string> bodies[] = {
+      {"Content-Length: 1048577\r\n\r\nx", mib},
+      {"Transfer-Encoding: chunked\r\n\r\n100001\r\nx", mib + "\r\n0\r\n\r\n"}};
+  for (const auto& [first, rest] : bodies) {
+    EXPECT_TRUE(Send("POST /early HTTP/1.1\r\nHost: x\r\n" + first).starts_with("HTTP/1.1 200"));
+    EXPECT_TRUE(Send(rest + "GET /next HTTP/1.1\r\nHost: x\r\n\r\n").ends_with("GET /next? "));
+    EXPECT_TRUE(open);
+  }
+  const std::string out =
+      Send("POST /refused HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999\r\n\r\nx");
+  EXPECT_EQ(Count(out, "Connection: close"), 1u);
+  EXPECT_FALSE(open);
+}
+
+TEST_F(Http1SessionTest, M20ABodyBeyondTheBudgetOfAllIsRefusedByName) {
+  MemoryAccount other(host.budget);
+  MemoryCharge charge(other);
+  charge.Set(host.budget.bytes_max());
+  EXPECT_TRUE(Send("GET /small HTTP/1.1\r\nHost: x\r\n\r\n").starts_with("HTTP/1.1 200"));
+  const std::string out = Send("POST /keep HTTP/1.1\r\nHost: x\r\nContent-Length: 999999\r\n\r\n" +
+                               std::string(60000, 'x'));
+  EXPECT_TRUE(out.starts_with("HTTP/1.1 429"));
+  EXPECT_TRUE(out.ends_with("the memory budget of all connections is used up")) << out;
+  EXPECT_LT(host.memory().used(), 1000u);
+}
+
+TEST_F(Http1SessionTest, M22WorkGrowsNoFasterThanTheInput) {
+  const std::string get = "GET / HTTP/1.1\r\nHost: x\r\n\r\n";
+  const std::string shapes[][3] = {
+      {"", "\r\n", get},
+      {"POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n", "1\r\nx\r\n",
+       "0\r\n\r\n"},
+      {"", get, ""}};
+  for (const auto& [first, repeated, last] : shapes) {
+    for (const int count : {250, 4000}) {
+      std::string input = get + first;  // What follows a request waits in the queue.
+      for (int i = 0; i < count; ++i) {
+        input += repeated;
+      }
+      input += last;
+      const uint64_t before = InQueue::moved_bytes();
+      echo.pieces = echo.requests = 0;
+      Send(input);
+      while (!Take(*session, &open).empty()) {
+      }
+      EXPECT_EQ(echo.requests, repeated == get ? count + 1 : 2);
+      EXPECT_LE(InQueue::moved_bytes() - before, input.size());
+      EXPECT_LE(echo.pieces, 1);
+    }
+  }
+  EXPECT_TRUE(Send(std::string(70000, '\n')).starts_with("HTTP/1.1 431"));
+}
+
+TEST_F(Http1SessionTest, M54AnswersCarryTheDate) {
+  EXPECT_EQ(HttpDate(WallTime() + seconds(784111777)), "Sun, 06 Nov 1994 08:49:37 GMT");
+  const std::string out = Send("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
+  EXPECT_EQ(Count(out, "\r\nDate: " + HttpDate(host.loop().clock().WallNow())), 1u);
+  EXPECT_EQ(Count(out, "\r\nConnection: keep-alive\r\n"), 1u);
 }
 
 // ---- HTTP/2: nghttp2's own client on the other side.
@@ -465,9 +553,10 @@ TEST_F(Http2SessionTest, AFloodedStreamIsGrantedNoMoreAndTheOthersGoOn) {
 }
 
 TEST_F(Http2SessionTest, WhatAConnectionsStreamsKeepTogetherIsBounded) {
-  options.held_bytes_max = 1 << 20;
+  MemoryCharge others(host.memory());
+  others.Set(host.memory().bytes_max() - (5 << 20));
   Exchange();
-  for (int i = 0; i < 8; ++i) {
+  for (int i = 0; i < 16; ++i) {
     Post("/keep", 1 << 19);
   }
   Exchange();

@@ -1,5 +1,5 @@
 // Goal: responses are understood wherever they are cut, and what is none is refused.
-#include "net/response_parser.h"
+#include "net/http1_parser.h"
 
 #include <gtest/gtest.h>
 
@@ -8,12 +8,12 @@
 namespace mainstay::net {
 namespace {
 
-using Event = ResponseParser::Event;
+using Event = Http1Parser::Event;
 
 // "200 body|" for each response; "!" at the first bad byte.
 std::string Parse(std::string_view bytes, size_t cut, std::string_view method = "GET") {
-  ResponseParser parser;
-  parser.Start(method);
+  Http1Parser parser;
+  parser.StartResponse(method);
   std::string out;
   for (std::string_view part : {bytes.substr(0, cut), bytes.substr(cut)}) {
     for (Event event = parser.Next(&part); event != Event::kNeedMore; event = parser.Next(&part)) {
@@ -26,7 +26,7 @@ std::string Parse(std::string_view bytes, size_t cut, std::string_view method = 
           break;
         case Event::kEnd:
           out += parser.keep_alive() ? "|" : "$";
-          parser.Start(method);
+          parser.StartResponse(method);
           break;
         default:
           return out + "!";
@@ -36,7 +36,7 @@ std::string Parse(std::string_view bytes, size_t cut, std::string_view method = 
   return out + (parser.EndsAtClose() ? "..." : "");
 }
 
-TEST(ResponseParserTest, BodiesEndWhereTheHeadSays) {
+TEST(Http1ParserTest, BodiesEndWhereTheHeadSays) {
   const std::pair<std::string, std::string> cases[] = {
       {"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcHTTP/1.1 404 Not Found\r\ncontent-length: 0"
        "\r\n\r\n",
@@ -56,10 +56,10 @@ TEST(ResponseParserTest, BodiesEndWhereTheHeadSays) {
   EXPECT_EQ(Parse("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n", 0, "HEAD"), "200 |");
 }
 
-TEST(ResponseParserTest, WhatIsNoResponseIsRefused) {
+TEST(Http1ParserTest, WhatIsNoResponseIsRefused) {
   for (const std::string bytes :
        {"SSH-2.0-x\r\n", "HTTP/2 200 OK\r\n", "HTTP/1.1 2x0 OK\r\n",
-        "HTTP/1.1 200 OK\r\nno colon\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nno colon\r\n\r\n", "HTTP/1.1 101 Switching Protocols\r\n\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n"}) {
     EXPECT_EQ(Parse(bytes, 0), "!") << bytes;

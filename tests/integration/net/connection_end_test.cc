@@ -1,0 +1,293 @@
+// Goal: a connection is given back in every state, however it ends, and a quiet client is kept.
+// Method: a table of states, ends and protocols over loopback. The server's clock stands still
+// unless the test moves it, so the result does not depend on the machine's speed.
+#include <netinet/tcp.h>
+#include <openssl/ssl.h>
+
+#include <filesystem>
+#include <future>
+
+#include "fmt/format.h"
+
+#include "net/loop_timer.h"
+#include "net/socket_io.h"
+#include "tests/integration/net/fixture.h"
+#include "tests/support/http2_frames.h"
+
+namespace mainstay::net {
+namespace {
+
+using std::chrono::milliseconds;
+
+class StillClock : public Clock {
+ public:
+  MonoTime Now() const override { return MonoTime(++nanoseconds); }
+  WallTime WallNow() const override { return {}; }
+  mutable std::atomic<int64_t> nanoseconds{0};
+};
+
+// "/now" is answered at once, "/soon" after 100 ms, all else never. "/watch" is open-ended,
+// "/paused" takes no input, and "/flood" sends more than a socket holds.
+class Waits : public Handler {
+ public:
+  class Sink : public StreamSink {
+   public:
+    Sink(Stream& stream, Waits& owner) : stream_(stream), owner_(owner), timer_(stream.loop()) {}
+    void OnBody(Buffer) override {}
+    void OnEnd() override {
+      const auto respond = [this] { stream_.Respond(200, {}, Buffer::Static("done")); };
+      if (stream_.head().path == "/now") {
+        respond();
+      } else if (stream_.head().path == "/soon") {
+        timer_.Set(milliseconds(100), respond);
+      } else if (stream_.head().path == "/flood") {
+        static const Buffer kFlood = Buffer::Copy(std::string(32 << 20, 'f'));
+        stream_.SendHead(200, {});
+        stream_.SendBody(BufferChain(kFlood));
+      }
+    }
+    bool open_ended() const override {
+      return stream_.head().path == "/watch" || stream_.head().path == "/flood";
+    }
+    void OnClosed() override { --owner_.open; }
+
+   private:
+    Stream& stream_;
+    Waits& owner_;
+    LoopTimer timer_;
+  };
+  std::unique_ptr<StreamSink> OnRequest(Stream& stream) override {
+    ++open;
+    ++requests;
+    stream.SetInputPaused(stream.head().path == "/paused");
+    return std::make_unique<Sink>(stream, *this);
+  }
+  std::atomic<int> open{0}, requests{0};
+};
+
+struct ConnectionState {
+  const char* name;
+  const char* path;  // null: the first bytes of the connection are incomplete
+  bool whole_body = true;
+  size_t extra_bytes = 0;  // behind an HTTP/1.1 request
+  bool half_closed = false;
+  int http1_timeout_s = 0;  // of silence; 0: the connection stays
+};
+constexpr ConnectionState kConnectionStates[] = {
+    {.name = "handshake", .path = nullptr, .http1_timeout_s = 10},
+    {.name = "idle", .path = "/now"},
+    {.name = "mid-message", .path = "/slow", .whole_body = false, .http1_timeout_s = 30},
+    {.name = "waiting", .path = "/slow"},
+    {.name = "watching", .path = "/watch"},
+    {.name = "body paused", .path = "/paused", .whole_body = false},
+    {.name = "next request paused", .path = "/slow", .extra_bytes = 1},
+    {.name = "a byte behind a watch", .path = "/watch", .extra_bytes = 1},
+    {.name = "a full socket behind a watch", .path = "/watch", .extra_bytes = 1 << 20},
+    {.name = "not reading", .path = "/flood", .http1_timeout_s = 120},
+    {.name = "half-closed", .path = "/slow", .half_closed = true},
+};
+enum class PeerEnd { kFin, kFinWithData, kReset, kSilence };
+
+std::string BytesFor(const ConnectionState& state, bool http2) {
+  using testing::Http2Type;
+  if (!http2) {
+    return fmt::format("POST {} HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\nb{}", state.path,
+                       state.whole_body ? 1 : 9, std::string(state.extra_bytes, 'x'));
+  }
+  return testing::Http2Preface() +
+         testing::Http2Frame(Http2Type::kHeaders, testing::kEndHeaders, 1,
+                             testing::HpackRequest("POST", state.path)) +
+         testing::Http2Frame(Http2Type::kData, state.whole_body ? testing::kEndStream : 0, 1, "b");
+}
+
+class ConnectionEndTest : public NetTest {
+ protected:
+  ConnectionEndTest() {
+    std::string dir = std::filesystem::temp_directory_path() / "net-end-XXXXXX";
+    MS_CHECK(::mkdtemp(dir.data()) != nullptr);
+    dir_ = dir;
+    TlsOptions files;
+    files.cert_file = dir + "/cert";
+    files.key_file = dir + "/key";
+    MS_CHECK(WriteSelfSigned(files.cert_file, files.key_file, {"127.0.0.1"}, 1).ok());
+    tls_ = *NewTlsContext(files);
+    Start({.loops = 1});
+  }
+  ~ConnectionEndTest() override {
+    server = nullptr;
+    SSL_CTX_free(client_tls_);
+    std::filesystem::remove_all(dir_);
+  }
+  void Start(ServerOptions options, Protocols protocols = Protocols::kAll) {
+    server = std::make_unique<Server>(std::move(options), still_);
+    MS_CHECK(server
+                 ->Listen({.address = "127.0.0.1:0",
+                           .tls = tls_.get(),
+                           .protocols = protocols,
+                           .http = &waits_})
+                 .ok());
+    MS_CHECK(server->Start().ok());
+    server->Accept();
+    port = server->ports()[0];
+  }
+  // Returns when the loop has handled what was ready.
+  void RunLoop() {
+    for (int i = 0; i < 4; ++i) {
+      std::promise<void> ran;
+      const std::future<void> done = ran.get_future();
+      server->loops()[0]->Post([ran = std::move(ran)]() mutable { ran.set_value(); });
+      done.wait();
+    }
+  }
+  void Pass(std::chrono::nanoseconds time) {
+    RunLoop();
+    still_.nanoseconds += time.count();
+    RunLoop();
+  }
+  bool GivenBack() {
+    return Eventually([&] { return server->connection_count() == 0 && waits_.open == 0; });
+  }
+  // Waits until the server's kernel has the FIN, or the connection is gone.
+  static void SendFin(const Socket& socket) {
+    ::shutdown(socket.fd(), SHUT_WR);
+    ASSERT_TRUE(Eventually([&] {
+      tcp_info info{};
+      socklen_t size = sizeof info;
+      return ::getsockopt(socket.fd(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+             info.tcpi_state != TCP_FIN_WAIT1;
+    }));
+  }
+
+  void Try(const ConnectionState& state, PeerEnd end, bool tls, bool http2) {
+    auto socket = std::make_unique<Socket>(port);
+    ASSERT_TRUE(Eventually([&] {
+      RunLoop();
+      return server->connection_count() == 1;
+    }));
+    SetOption(socket->fd(), IPPROTO_TCP, TCP_NODELAY, 1);
+    const std::unique_ptr<SSL, decltype(&SSL_free)> ssl(SSL_new(client_tls_), SSL_free);
+    const bool encrypt = tls && state.path != nullptr;
+    if (encrypt) {
+      SSL_set_fd(ssl.get(), socket->fd());
+      ASSERT_EQ(SSL_connect(ssl.get()), 1);
+    }
+    const int requests = waits_.requests + (state.path != nullptr ? 1 : 0);
+    // The cork puts the last bytes and the FIN into one segment.
+    SetOption(socket->fd(), IPPROTO_TCP, TCP_CORK, end == PeerEnd::kFinWithData ? 1 : 0);
+    const std::string bytes = state.path != nullptr ? BytesFor(state, http2)
+                              : tls                 ? "\x16\x03"
+                                                    : "P";
+    if (encrypt) {
+      ASSERT_GT(SSL_write(ssl.get(), bytes.data(), static_cast<int>(bytes.size())), 0);
+    } else {
+      socket->Send(bytes);
+    }
+    if (end != PeerEnd::kFinWithData) {
+      ASSERT_TRUE(Eventually([&] {
+        RunLoop();
+        return waits_.requests == requests;
+      }));
+    }
+    if (state.half_closed || end == PeerEnd::kFin || end == PeerEnd::kFinWithData) {
+      SendFin(*socket);
+    }
+    if (end == PeerEnd::kSilence && !state.half_closed) {
+      return StaySilent(state, http2, std::move(socket));
+    }
+    if (end == PeerEnd::kReset) {
+      Reset(std::move(socket));
+    }
+    Pass(milliseconds(999));
+    ASSERT_TRUE(GivenBack());
+  }
+  void StaySilent(const ConnectionState& state, bool http2, std::unique_ptr<Socket> socket) {
+    const bool pinged = http2 && state.path != nullptr;
+    const int timeout_s = pinged ? 7200 : state.http1_timeout_s;
+    Pass(seconds(timeout_s == 0 ? 1'000'000 : timeout_s - 1));
+    ASSERT_EQ(server->connection_count(), 1u) << "it was ended too early";
+    Pass(seconds(2));
+    if (timeout_s == 0) {
+      Reset(std::move(socket));
+      return Pass(milliseconds(999));
+    }
+    if (pinged) {
+      Pass(ServerOptions().keepalive_timeout + seconds(1));
+    } else if (state.path != nullptr && state.path == std::string_view("/flood")) {
+      // The kernel's buffers grow for a while, and each write starts the timeout again.
+      ASSERT_TRUE(Eventually([&] {
+        Pass(seconds(timeout_s));
+        return server->connection_count() == 0;
+      }));
+    }
+    ASSERT_TRUE(GivenBack());
+  }
+  static void Reset(std::unique_ptr<Socket> socket) {
+    const linger abort{1, 0};
+    ::setsockopt(socket->fd(), SOL_SOCKET, SO_LINGER, &abort, sizeof abort);
+  }
+
+  StillClock still_;
+  Waits waits_;
+  ConnectionLimit limit_{32};
+
+ private:
+  std::string dir_;
+  std::unique_ptr<TlsContext> tls_;
+  SSL_CTX* const client_tls_ = SSL_CTX_new(TLS_client_method());
+};
+
+TEST_F(ConnectionEndTest, M10EveryEndIsNoticedInEveryState) {
+  for (const ConnectionState& state : kConnectionStates) {
+    for (const PeerEnd end :
+         {PeerEnd::kFin, PeerEnd::kFinWithData, PeerEnd::kReset, PeerEnd::kSilence}) {
+      for (const bool tls : {false, true}) {
+        for (const bool http2 : {false, true}) {
+          SCOPED_TRACE(fmt::format("{}, end {}, TLS {}, HTTP/2 {}", state.name,
+                                   static_cast<int>(end), tls, http2));
+          ASSERT_NO_FATAL_FAILURE(Try(state, end, tls, http2));
+          ASSERT_TRUE(GivenBack());
+        }
+      }
+    }
+  }
+}
+
+TEST_F(ConnectionEndTest, M11AWaitThatComesWithItsFinEndsAtOnceAndAShortRequestIsAnswered) {
+  Socket waiting(port), brief(port);
+  SetOption(waiting.fd(), IPPROTO_TCP, TCP_CORK, 1);
+  waiting.Send("GET /watch HTTP/1.1\r\nHost: x\r\n\r\n");
+  SendFin(waiting);
+  EXPECT_EQ(waiting.Rest(), "");
+  EXPECT_FALSE(waiting.timed_out());
+  brief.Send("GET /soon HTTP/1.1\r\nHost: x\r\n\r\n");
+  SendFin(brief);
+  Pass(milliseconds(200));
+  EXPECT_TRUE(brief.Rest().ends_with("done"));
+  EXPECT_TRUE(GivenBack());
+}
+
+TEST_F(ConnectionEndTest, M13AFloodedPortLeavesSlotsToTheOthersAndMakesRoomAgain) {
+  Start({.loops = 1, .connections = &limit_, .kind = ConnectionKind::kPeer});
+  std::vector<std::unique_ptr<Socket>> flood;
+  for (int i = 0; i < 40; ++i) {
+    flood.push_back(std::make_unique<Socket>(port));
+  }
+  flood.back()->Rest();
+  EXPECT_EQ(server->connection_count(), 10u);
+  EXPECT_EQ(limit_.Available(ConnectionKind::kClient), 16u);
+  EXPECT_EQ(limit_.Available(ConnectionKind::kMetrics), 2u);
+  Pass(seconds(1));
+  Pass(seconds(1));
+  EXPECT_TRUE(GivenBack());
+}
+
+TEST_F(ConnectionEndTest, M15AnHttpListenerDoesNotLetAGrpcClientConnect) {
+  Start({.loops = 1}, Protocols::kHttpOnly);
+  Socket socket(port);
+  socket.Send(testing::Http2Preface());
+  EXPECT_EQ(socket.Rest(), "");
+  EXPECT_FALSE(socket.timed_out());
+}
+
+}  // namespace
+}  // namespace mainstay::net
