@@ -1,10 +1,18 @@
 #include "http/websocket.h"
 
 #include <openssl/evp.h>
+#include <wslay/wslay.h>
 
+#include <algorithm>
 #include <array>
+#include <utility>
 
-#include "common/coding.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_split.h"
+
+#include "common/check.h"
+#include "common/status.h"
 
 namespace mainstay::http {
 namespace {
@@ -13,29 +21,17 @@ constexpr std::string_view kGuid = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 constexpr size_t kKeyChars = 24;  // 16 bytes in base64
 constexpr uint64_t kControlMax = 125;
 
-bool SameText(std::string_view a, std::string_view b) {
-  const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c + 32) : c; };
-  return a.size() == b.size() && std::equal(a.begin(), a.end(), b.begin(),
-                                            [&](char x, char y) { return lower(x) == lower(y); });
-}
-
 // True if one of the fields of that name holds the token in its list.
 bool HasToken(const net::Headers& headers, std::string_view name, std::string_view token) {
   for (size_t i = 0; i < headers.size(); ++i) {
-    auto [key, list] = headers.at(i);
-    while (key == name && !list.empty()) {
-      const size_t comma = list.find(',');
-      std::string_view item = list.substr(0, comma);
-      while (!item.empty() && (item.front() == ' ' || item.front() == '\t')) {
-        item.remove_prefix(1);
-      }
-      while (!item.empty() && (item.back() == ' ' || item.back() == '\t')) {
-        item.remove_suffix(1);
-      }
-      if (SameText(item, token)) {
+    const auto [key, list] = headers.at(i);
+    if (key != name) {
+      continue;
+    }
+    for (const absl::string_view item : absl::StrSplit(ToAbsl(list), ',')) {
+      if (absl::EqualsIgnoreCase(absl::StripAsciiWhitespace(item), ToAbsl(token))) {
         return true;
       }
-      list = comma == std::string_view::npos ? std::string_view() : list.substr(comma + 1);
     }
   }
   return false;
@@ -80,20 +76,20 @@ std::string AcceptKey(std::string_view key) {
 }
 
 std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes) {
-  std::string out(1, static_cast<char>(0x80 | static_cast<uint8_t>(opcode)));
-  size_t length_bytes = 0;
-  if (payload_bytes < 126) {
-    out += static_cast<char>(payload_bytes);
-  } else if (payload_bytes <= UINT16_MAX) {
-    out += static_cast<char>(126);
-    length_bytes = 2;
-  } else {
-    out += static_cast<char>(127);
-    length_bytes = 8;
-  }
-  for (size_t i = length_bytes; i > 0; --i) {
-    out += static_cast<char>(payload_bytes >> (8 * (i - 1)));
-  }
+  std::string out;
+  wslay_frame_callbacks callbacks{};
+  callbacks.send_callback = [](const uint8_t* data, size_t size, int, void* to) {
+    static_cast<std::string*>(to)->append(reinterpret_cast<const char*>(data), size);
+    return static_cast<ssize_t>(size);
+  };
+  wslay_frame_iocb frame{};
+  frame.fin = 1;
+  frame.opcode = static_cast<uint8_t>(opcode);
+  frame.payload_length = payload_bytes;
+  wslay_frame_context* wslay = nullptr;
+  MS_CHECK(wslay_frame_context_init(&wslay, &callbacks, &out) == 0);
+  MS_CHECK(wslay_frame_send(wslay, &frame) == 0);
+  wslay_frame_context_free(wslay);
   return out;
 }
 
@@ -105,16 +101,32 @@ std::string CloseFrame(CloseCode code) {
   return out;
 }
 
+FrameReader::FrameReader(size_t message_bytes_max, Events events)
+    : message_bytes_max_(message_bytes_max), events_(std::move(events)) {
+  wslay_frame_callbacks callbacks{};
+  callbacks.recv_callback = [](uint8_t* to, size_t size, int, void* from) {
+    auto& input = *static_cast<std::string_view*>(from);
+    const size_t n = input.copy(reinterpret_cast<char*>(to), size);
+    input.remove_prefix(n);
+    return n > 0 ? static_cast<ssize_t>(n) : -1;
+  };
+  MS_CHECK(wslay_frame_context_init(&wslay_, &callbacks, &input_) == 0);
+}
+
+FrameReader::~FrameReader() {
+  wslay_frame_context_free(wslay_);
+}
+
 void FrameReader::Add(std::string_view bytes) {
+  input_ = bytes;
   while (!stopped_) {
-    if (in_payload_) {
-      TakePayload(&bytes);
-      if (payload_left_ > 0) {
-        return;
-      }
-      in_payload_ = false;
-      EndOfFrame();
-    } else if (!TakeHead(&bytes)) {
+    wslay_frame_iocb part{};
+    const ssize_t result = wslay_frame_recv(wslay_, &part);
+    if (result >= 0) {
+      OnPart(part);
+    } else if (result != WSLAY_ERR_WANT_READ) {
+      Fail(CloseCode::kProtocolError);
+    } else if (input_.empty()) {
       return;
     }
   }
@@ -125,98 +137,53 @@ void FrameReader::Fail(CloseCode why) {
   events_.on_error(why);
 }
 
-// False: more bytes are needed, or the frame was refused.
-bool FrameReader::TakeHead(std::string_view* bytes) {
-  while (true) {
-    size_t need = 2;
-    if (head_.size() >= 2) {
-      const int length = head_[1] & 0x7F;
-      need = 6U + (length == 126 ? 2U : length == 127 ? 8U : 0U);
-      if (head_.size() == need) {
-        break;
-      }
-      if (head_.size() == 2 && !CheckHead()) {
-        return false;
-      }
-    }
-    if (bytes->empty()) {
-      return false;
-    }
-    const size_t n = std::min(need - head_.size(), bytes->size());
-    head_.append(bytes->substr(0, n));
-    bytes->remove_prefix(n);
-  }
-  payload_left_ = static_cast<uint64_t>(head_[1] & 0x7F);
-  if (payload_left_ >= 126) {
-    payload_left_ = 0;
-    for (size_t i = 2; i < head_.size() - 4; ++i) {
-      payload_left_ = payload_left_ << 8 | static_cast<unsigned char>(head_[i]);
-    }
-  }
-  std::copy_n(head_.end() - 4, 4, mask_);
-  head_.clear();
-  payload_at_ = 0;
-  // Refused by its length alone, before a byte of it is kept.
-  if (!is_control() && payload_left_ > message_bytes_max_ - message_.size()) {
-    Fail(CloseCode::kTooBig);
+bool FrameReader::Allowed(const wslay_frame_iocb& frame) const {
+  if (frame.rsv != 0 || frame.mask == 0) {
     return false;
   }
-  in_payload_ = true;
-  return true;
-}
-
-// The first two bytes say all that can be wrong with a head.
-bool FrameReader::CheckHead() {
-  final_ = (head_[0] & 0x80) != 0;
-  opcode_ = static_cast<uint8_t>(head_[0] & 0x0F);
-  const bool reserved = (head_[0] & 0x70) != 0;
-  const bool masked = (head_[1] & 0x80) != 0;
-  bool ok = !reserved && masked;
-  switch (static_cast<SocketOpcode>(opcode_)) {
+  switch (static_cast<SocketOpcode>(frame.opcode)) {
     case SocketOpcode::kContinuation:
-      ok = ok && in_message_;
-      break;
+      return in_message_;
     case SocketOpcode::kText:
     case SocketOpcode::kBinary:
-      ok = ok && !in_message_;
-      break;
+      return !in_message_;
     case SocketOpcode::kClose:
     case SocketOpcode::kPing:
     case SocketOpcode::kPong:
-      ok = ok && final_ && static_cast<uint64_t>(head_[1] & 0x7F) <= kControlMax;
-      break;
-    default:
-      ok = false;
+      return frame.fin != 0 && frame.payload_length <= kControlMax;
   }
-  if (!ok) {
-    Fail(CloseCode::kProtocolError);
-  }
-  return ok;
+  return false;
 }
 
-void FrameReader::TakePayload(std::string_view* bytes) {
-  std::string& to = is_control() ? control_ : message_;
-  const auto n = static_cast<size_t>(std::min<uint64_t>(payload_left_, bytes->size()));
-  const size_t had = to.size();
-  to.append(bytes->substr(0, n));
-  for (size_t i = had; i < to.size(); ++i) {
-    to[i] = static_cast<char>(to[i] ^ mask_[payload_at_++ & 3]);
-  }
-  bytes->remove_prefix(n);
-  payload_left_ -= n;
-}
-
-void FrameReader::EndOfFrame() {
-  if (!is_control()) {
-    in_message_ = !final_;
-    if (final_) {
-      const std::string message = std::exchange(message_, {});
-      events_.on_message(message);
+void FrameReader::OnPart(const wslay_frame_iocb& part) {
+  const bool control = wslay_is_ctrl_frame(part.opcode) != 0;
+  if (payload_left_ == 0) {
+    if (!Allowed(part)) {
+      return Fail(CloseCode::kProtocolError);
     }
+    if (!control && part.payload_length > message_bytes_max_ - message_.size()) {
+      return Fail(CloseCode::kTooBig);
+    }
+    payload_left_ = part.payload_length;
+  }
+  (control ? control_ : message_)
+      .append(reinterpret_cast<const char*>(part.data), part.data_length);
+  payload_left_ -= part.data_length;
+  if (payload_left_ > 0) {
     return;
   }
+  if (control) {
+    return OnControlFrame(static_cast<SocketOpcode>(part.opcode));
+  }
+  in_message_ = part.fin == 0;
+  if (!in_message_) {
+    events_.on_message(std::exchange(message_, {}));
+  }
+}
+
+void FrameReader::OnControlFrame(SocketOpcode opcode) {
   const std::string payload = std::exchange(control_, {});
-  switch (static_cast<SocketOpcode>(opcode_)) {
+  switch (opcode) {
     case SocketOpcode::kPing:
       return events_.on_ping(payload);
     case SocketOpcode::kClose:

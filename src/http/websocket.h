@@ -1,7 +1,7 @@
-// WebSocket (RFC 6455), the server's side: the handshake's rules, frames in and out. No socket.
+// WebSocket (RFC 6455), the server's side: the handshake's rules, and frames by wslay.
 //
 // Threads  Pure, or owned by one.
-// Errors   FrameReader: the close code that the peer is to be told.
+// Errors   FrameReader: the close code to send to the peer.
 // Limits   One message: what the reader was made for. Control frames: 125 bytes.
 #pragma once
 
@@ -12,6 +12,9 @@
 
 #include "common/buffer.h"
 #include "net/http.h"
+
+struct wslay_frame_context;
+struct wslay_frame_iocb;
 
 namespace mainstay::http {
 
@@ -51,31 +54,27 @@ class FrameReader {
     std::function<void(std::string_view payload)> on_close;  // nothing is read after it
     std::function<void(CloseCode why)> on_error;             // nothing is read after it
   };
-  FrameReader(size_t message_bytes_max, Events events)
-      : message_bytes_max_(message_bytes_max), events_(std::move(events)) {}
+  FrameReader(size_t message_bytes_max, Events events);
+  FrameReader(const FrameReader&) = delete;
+  FrameReader& operator=(const FrameReader&) = delete;
+  ~FrameReader();
   void Add(std::string_view bytes);
   // From here on Add() does nothing.
   void Stop() { stopped_ = true; }
-  size_t held_bytes() const { return head_.size() + message_.size() + control_.size(); }
+  size_t held_bytes() const { return message_.size() + control_.size(); }
 
  private:
-  bool TakeHead(std::string_view* bytes);
-  bool CheckHead();
-  void TakePayload(std::string_view* bytes);
-  void EndOfFrame();
+  void OnPart(const wslay_frame_iocb& part);
+  bool Allowed(const wslay_frame_iocb& frame) const;
+  void OnControlFrame(SocketOpcode opcode);
   void Fail(CloseCode why);
-  bool is_control() const { return (opcode_ & 8) != 0; }
 
   const size_t message_bytes_max_;
   const Events events_;
-  std::string head_;           // of the frame at hand, until it is whole
-  bool in_payload_ = false;    // its payload is being taken
-  bool final_ = false;         // of the frame at hand
-  uint8_t opcode_ = 0;         // of the frame at hand
-  uint64_t payload_left_ = 0;  // of the frame at hand
-  uint64_t payload_at_ = 0;
-  char mask_[4] = {};
-  bool in_message_ = false;  // fragments came, the last one did not
+  wslay_frame_context* wslay_ = nullptr;
+  std::string_view input_;     // during Add(), what wslay has not read
+  uint64_t payload_left_ = 0;  // of the current frame
+  bool in_message_ = false;    // fragments came, the last one did not
   std::string message_;
   std::string control_;
   bool stopped_ = false;

@@ -7,4 +7,4 @@ mainstay_fuzzer(http_json_fuzz
 mainstay_fuzzer(http_websocket_fuzz
   SRCS websocket_fuzz.cc ${CMAKE_SOURCE_DIR}/src/http/websocket.cc ${CMAKE_SOURCE_DIR}/src/net/http.cc
   DEPS common
-  LIBS OpenSSL::Crypto)
+  LIBS absl::strings OpenSSL::Crypto ${WSLAY_LIBRARY})

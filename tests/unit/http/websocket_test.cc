@@ -89,13 +89,13 @@ TEST(FrameReaderTest, WhatTheRulesForbidIsRefused) {
   }
 }
 
-TEST(FrameReaderTest, AMessageBeyondTheLimitIsRefusedByItsLengthAlone) {
+TEST(FrameReaderTest, AMessageBeyondTheLimitIsRefusedAtItsFirstByte) {
   EXPECT_EQ(Read(Frame(kText, std::string(1000, 'x'))).size(), 1u);
-  EXPECT_EQ(Read(Frame(kText, std::string(1001, 'x')).substr(0, 8)), Said{"error 1009"});
+  EXPECT_EQ(Read(Frame(kText, std::string(1001, 'x')).substr(0, 9)), Said{"error 1009"});
   EXPECT_EQ(Read(Frame(kTextBegin, std::string(600, 'x')) + Frame(kLast, std::string(401, 'x'))),
             Said{"error 1009"});
-  std::string huge = Frame(kText, std::string(70000, 'x')).substr(0, 14);
-  huge.replace(2, 8, "\xff\xff\xff\xff\xff\xff\xff\xff");
+  std::string huge = Frame(kText, std::string(70000, 'x')).substr(0, 15);
+  huge.replace(2, 8, "\x7f\xff\xff\xff\xff\xff\xff\xff");
   EXPECT_EQ(Read(huge), Said{"error 1009"});
 }
 
