@@ -67,9 +67,9 @@ MonoTime Applier::NextWake() const {
 
 // A request that is alone is served soonest by whoever has it. With others under way each thread
 // has enough to do. The engine may still make it wait.
-Effort Applier::effort() const {
-  return p_.inbox.size() <= 1 && p_.shared.proposals_waiting.load() == 0 ? Effort::kMayWait
-                                                                         : Effort::kLong;
+Cost Applier::cost() const {
+  return p_.inbox.size() <= 1 && p_.shared.proposals_waiting.load() == 0 ? Cost::kMayBlock
+                                                                         : Cost::kUnbounded;
 }
 
 // At most one batch: whoever is woken by its answers may be waiting for the end of this call.

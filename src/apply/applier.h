@@ -83,7 +83,7 @@ class Applier : public Task {
   bool RunOnce() override;
   MonoTime NextWake() const override;
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
-  Effort effort() const override;
+  Cost cost() const override;
 
   // The state at one applied index, everything in it fitting together.
   struct Pinned {

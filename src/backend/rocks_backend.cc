@@ -499,7 +499,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
 
   // ---- rocksdb::EventListener, on RocksDB's threads
   void OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
-    StepBack(kCompactionNice);
+    SetNice(kCompactionNice);
   }
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& info) override {
     MutexLock lock(mu_);

@@ -12,25 +12,25 @@
 
 #include "common/mutex.h"
 #include "env/clock.h"
-#include "env/lending.h"
+#include "env/inline_runner.h"
 
 namespace mainstay {
 
-// Work of one thread. Only effort() is ever called by two at a time: all else by that thread, or,
-// while it sleeps, by one that lends itself (Lending).
+// The work of one thread. While that thread sleeps, an InlineRunner may run the task. Only cost()
+// is called concurrently.
 class Task {
  public:
   virtual ~Task() = default;
   // Does what is ready now, without waiting. True if it did anything; it is called again at once if
   // it also HasMore().
   virtual bool RunOnce() = 0;
-  // After a RunOnce() that did something. Not of what somebody wakes the task for.
+  // True if the last RunOnce() left work behind. Work that comes with a Wake() does not count.
   virtual bool HasMore() const { return true; }
-  // The latest time at which RunOnce() must be called even if nobody calls Wake(); kNever for none.
+  // The latest time at which RunOnce() must be called without a Wake(); kNever for none.
   virtual MonoTime NextWake() const { return kNever; }
-  // Of all that waits now. Unless it is kLong, whoever wakes the task may run it himself. Any
+  // The cost of all pending work. Unless it is kUnbounded, the waking thread may run the task. Any
   // thread.
-  virtual Effort effort() const { return Effort::kLong; }
+  virtual Cost cost() const { return Cost::kUnbounded; }
 };
 
 // A started task. Destruction stops the thread after its current RunOnce() and joins it.
@@ -41,7 +41,7 @@ class TaskHandle {
   virtual void Wake() = 0;
 };
 
-// Its threads lend themselves after each RunOnce().
+// Its threads open an InlineRunner around each RunOnce().
 class Executor {
  public:
   virtual ~Executor() = default;

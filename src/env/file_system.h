@@ -2,8 +2,7 @@
 // synced may be lost or torn, what was synced stays.
 //
 // Errors   Every call says which path failed. A failed sync must not be retried: the page cache may
-// have dropped the
-//          data (the caller stops this member).
+//          have dropped the data (the caller stops this member).
 // Threads  FileSystem: any. One File: one thread at a time, but for ReadAt().
 #pragma once
 

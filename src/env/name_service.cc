@@ -55,7 +55,7 @@ class DnsNameService : public NameService {
   explicit DnsNameService(std::optional<sockaddr_in> server) : server_(server) {}
 
   StatusOr<std::string> Address(const std::string& host_port,
-                                std::chrono::nanoseconds patience) override {
+                                std::chrono::nanoseconds timeout) override {
     const size_t colon = host_port.rfind(':');
     if (colon == std::string::npos) {
       return InvalidArgument("address " + host_port + ": missing port in address");
@@ -64,7 +64,7 @@ class DnsNameService : public NameService {
     if (host.starts_with('[') && host.ends_with(']')) {
       host = host.substr(1, host.size() - 2);
     }
-    const auto until = std::chrono::steady_clock::now() + patience;
+    const auto until = std::chrono::steady_clock::now() + timeout;
     for (;;) {
       StatusOr<std::string> address = LookUp(host, host_port.substr(colon + 1));
       if (address.ok() || std::chrono::steady_clock::now() + kRetry > until) {

@@ -24,9 +24,9 @@ class NameService {
   };
   virtual ~NameService() = default;
   // "10.0.0.1:2380" or "[::1]:2380" of "host:port": the first address that the system gives.
-  // Asks again each second until `patience` is over: names may come later than the first member.
+  // Asks again each second until `timeout` is over: names may come later than the first member.
   virtual StatusOr<std::string> Address(const std::string& host_port,
-                                        std::chrono::nanoseconds patience) = 0;
+                                        std::chrono::nanoseconds timeout) = 0;
   // The SRV records of a name, "_etcd-server._tcp.example.com": by priority, then host and port, so
   // that all who ask see one order.
   virtual StatusOr<std::vector<Service>> Services(const std::string& name) = 0;

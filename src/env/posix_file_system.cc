@@ -74,7 +74,7 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // A lease is given only if nobody else has the file open; it is not kept.
+    // A lease is given only if no other descriptor has the file open; it is not kept.
     if (::fcntl(file, F_SETLEASE, F_WRLCK) == 0 && ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0 && ::ftruncate(file, std::max<off_t>(0, left - kPieceBytes)) == 0) {
         const off_t freed = std::min(left, kPieceBytes);
@@ -205,7 +205,7 @@ class PosixFile : public File {
 
   const int fd_;
   const std::string path_;
-  uint64_t unsynced_ = 0;  // bytes; whoever writes
+  uint64_t unsynced_ = 0;  // bytes; owned by the writing thread
 };
 
 class PosixLock : public FileLock {

@@ -28,7 +28,7 @@ constexpr uint64_t kShortTurnNs = 100 * 1000;  // the least that Linux knows
 constexpr std::chrono::milliseconds kCourtesyMax{20};
 
 // How often this thread had to make room for another one.
-long PushedOff() {
+long Preemptions() {
   struct rusage used {};
   ::getrusage(RUSAGE_THREAD, &used);
   return used.ru_nivcsw;
@@ -40,25 +40,26 @@ void NameThisThread(const std::string& name) {
   pthread_setname_np(pthread_self(), name.substr(0, 15).c_str());
 }
 
-void TakeShortTurns() {
+void UseShortTimeSlice() {
   SchedulingAttributes wanted;
   wanted.nice = ::getpriority(PRIO_PROCESS, 0);  // of this thread, on Linux
   wanted.turn_ns = kShortTurnNs;
   ::syscall(SYS_sched_setattr, 0, &wanted, 0);
 }
 
-void StepBack(int nice) {
+void SetNice(int nice) {
   ::setpriority(PRIO_PROCESS, 0, nice);  // of this thread, on Linux
 }
 
-Courtesy::Courtesy() : begun_(std::chrono::steady_clock::now()), pushed_off_(PushedOff()) {}
+YieldWhenPreempted::YieldWhenPreempted()
+    : begun_(std::chrono::steady_clock::now()), preemptions_(Preemptions()) {}
 
-void Courtesy::EndStep() {
-  if (PushedOff() != pushed_off_) {
+void YieldWhenPreempted::EndStep() {
+  if (Preemptions() != preemptions_) {
     std::this_thread::sleep_for(std::min<std::chrono::nanoseconds>(
         std::chrono::steady_clock::now() - begun_, kCourtesyMax));
   }
-  *this = Courtesy();
+  *this = YieldWhenPreempted();
 }
 
 }  // namespace mainstay

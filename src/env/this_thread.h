@@ -1,5 +1,4 @@
-// What the system knows of the calling thread. Linux takes each of these or leaves the thread as it
-// was; nothing depends on it but time.
+// Scheduling hints for the calling thread. Linux may ignore them; only timing depends on it.
 #pragma once
 
 #include <chrono>
@@ -7,29 +6,28 @@
 
 namespace mainstay {
 
-// At most 15 bytes of it.
+// Uses the first 15 bytes of the name.
 void NameThisThread(const std::string& name);
 
-// For threads that do a little for many requests: once woken, it runs in the place of a thread that
-// has longer turns, and not when that one's turn ends, which may take 4 ms. Costs no share of the
-// processor. Linux 6.12 and later; earlier ones decide by what the threads have used.
-void TakeShortTurns();
+// Lets the thread preempt others when it is woken, instead of waiting up to 4 ms for their time
+// slice to end. Its share of the processor stays the same. Needs Linux 6.12.
+void UseShortTimeSlice();
 
-// For work that nobody waits for: by `nice` (0 to 19), as nice(1) does.
-void StepBack(int nice);
+// Lowers the priority of background work: 0 to 19, as in nice(1).
+void SetNice(int nice);
 
-// For long work beside requests, done in steps of some milliseconds: leaves others room where there
-// is too little, and loses no time where there is enough.
-class Courtesy {
+// Paces long background work, in steps of some milliseconds. It sleeps only when other threads
+// compete for the core.
+class YieldWhenPreempted {
  public:
-  Courtesy();  // the first step begins
-  // Waits for as long as the step took (at most 20 ms) if it was pushed off its core meanwhile.
-  // Another one begins.
+  YieldWhenPreempted();  // the first step begins
+  // If the step was preempted, sleeps for as long as it took, at most 20 ms. Then the next step
+  // begins.
   void EndStep();
 
  private:
   std::chrono::steady_clock::time_point begun_;
-  long pushed_off_;
+  long preemptions_;
 };
 
 }  // namespace mainstay

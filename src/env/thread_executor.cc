@@ -37,11 +37,11 @@ class Flag {
   static_assert(sizeof(up_) == 4 && std::atomic<uint32_t>::is_always_lock_free);
 };
 
-// A task and whoever runs it: its thread, or one that lends itself while that thread sleeps.
+// Runs a task on its own thread, or inline while that thread sleeps.
 //
-// Wake-ups are not lost: who wakes raises `work_` and then looks whether the thread sleeps; the
-// thread says that it does and then looks at `work_`.
-class Runner : public Borrower, public std::enable_shared_from_this<Runner> {
+// No wake-up is lost: the waker raises `work_` and then reads `sleeps_`, while the thread sets
+// `sleeps_` and then reads `work_`.
+class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  public:
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
 
@@ -53,18 +53,18 @@ class Runner : public Borrower, public std::enable_shared_from_this<Runner> {
     work_.Raise();
     work_.WakeSleeper();
   }
-  // After the thread has ended: nobody touches the task from here on.
+  // Called after the thread has ended. The task is not used from here on.
   void Forget() {
     std::lock_guard running(running_);
     task_ = nullptr;
   }
-  void RunLent() override;
-  void RunAtHome() override;
+  void RunInline() override;
+  void RunOnOwnThread() override;
 
  private:
   void Sleep(MonoTime until);
 
-  std::mutex running_;  // held around every call of the task but effort()
+  std::mutex running_;  // held around every call of the task but cost()
   Task* task_;          // changed under running_
   Clock& clock_;
   std::atomic<bool> stop_{false};
@@ -74,34 +74,34 @@ class Runner : public Borrower, public std::enable_shared_from_this<Runner> {
 };
 
 void Runner::Wake() {
-  // Whoever calls knows that the task is there. The flag stays as it is: until the end of this
-  // Lending others must be able to wake the thread.
-  if (!sleeps_.load() || !Lending::Offer(shared_from_this(), task_->effort())) {
-    RunAtHome();
+  // The caller guarantees that the task exists. The flag is not raised, so that other threads can
+  // still wake the task until the InlineRunner ends.
+  if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
+    RunOnOwnThread();
   }
 }
 
-void Runner::RunAtHome() {
+void Runner::RunOnOwnThread() {
   if (work_.Raise() && sleeps_.load()) {
     work_.WakeSleeper();
   }
 }
 
-void Runner::RunLent() {
+void Runner::RunInline() {
   {
     const std::unique_lock running(running_, std::try_to_lock);
     if (running.owns_lock() && task_ == nullptr) {
       return;
     }
-    if (running.owns_lock() && sleeps_.load() && task_->effort() != Effort::kLong) {
+    if (running.owns_lock() && sleeps_.load() && task_->cost() != Cost::kUnbounded) {
       const bool again = task_->RunOnce() && task_->HasMore();
-      if (again ? Lending::Offer(shared_from_this(), task_->effort())
+      if (again ? InlineRunner::Offer(shared_from_this(), task_->cost())
                 : task_->NextWake() >= sleeps_until_.load()) {
         return;
       }
     }
   }
-  RunAtHome();
+  RunOnOwnThread();
 }
 
 void Runner::Run() {
@@ -109,7 +109,7 @@ void Runner::Run() {
     bool again;
     MonoTime next{0};
     {
-      const Lending lends;
+      const InlineRunner inline_runner;
       std::lock_guard running(running_);
       work_.Lower();
       again = task_->RunOnce() && task_->HasMore();
@@ -136,7 +136,7 @@ class ThreadTask : public TaskHandle {
       : runner_(std::make_shared<Runner>(task, clock)),
         thread_([runner = runner_, name = std::move(name)] {
           NameThisThread(name);
-          TakeShortTurns();
+          UseShortTimeSlice();
           runner->Run();
         }) {}
   ~ThreadTask() override {

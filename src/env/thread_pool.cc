@@ -19,7 +19,7 @@ class ThreadPool : public WorkPool {
       threads_.emplace_back([this, nice, name = name + "-" + std::to_string(i)] {
         NameThisThread(name);
         if (nice != 0) {
-          StepBack(nice);
+          SetNice(nice);
         }
         Run();
       });

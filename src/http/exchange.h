@@ -1,7 +1,7 @@
 // Exchange: one HTTP request that may be answered later, after its stream might have gone.
 //
 // Threads    The stream's loop.
-// Ownership  Shared by the stream's sink and whoever answers.
+// Ownership  Shared by the stream's sink and the code that answers.
 #pragma once
 
 #include <memory>

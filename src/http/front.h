@@ -4,7 +4,7 @@
 //             JSON gateway.
 // Threads     OnRequest(): any loop that has an rpc::NetLoop.
 // Ownership   Borrows Services; outlives the net::Server.
-// Sources     operations.md 4.
+// Sources     etcd: server/embed/serve.go.
 #pragma once
 
 #include <memory>

@@ -256,7 +256,7 @@ class GatewaySink : public net::StreamSink {
       Message(document);
     }
   }
-  // A stream hears of no more requests, and not why: grpc-gateway closes its side and says nothing.
+  // As in grpc-gateway, a stream is half-closed and the reason is not reported.
   void Refuse(std::string_view why) {
     if (!bidi()) {
       return call_->Finish({Code::kInvalidArgument, std::string(why)});

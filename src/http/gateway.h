@@ -3,7 +3,7 @@
 //
 // Threads  The stream's loop.
 // Limits   One JSON document: twice the gRPC receive limit. One answer: kAnswerBytesMax.
-// Sources  grpc-api 1.4.
+// Sources  etcd: server/embed/serve.go, registerGateway.
 #pragma once
 
 #include <memory>
@@ -19,7 +19,7 @@ inline constexpr std::string_view kJson = "application/json";
 // An answer beyond it is refused with kOverloaded: JSON is made in memory.
 inline constexpr size_t kAnswerBytesMax = 256 << 20;
 
-// The sink of a request whose path is one of the gateway's routes, or none of anybody's.
+// Returns the sink for a request under /v3/. An unknown route is answered with 404.
 std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
                                               rpc::Loop& loop,
                                               ExchangePtr exchange,

@@ -170,8 +170,8 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     outer_->End();
     Cancel();
   }
-  // Tells the gateway, once, that nothing comes and goes any more. It may be the gateway itself
-  // that ended, in the middle of its work, even before Start() has heard of its sink.
+  // Closes the gateway's sink, once. The gateway itself may cause this call, even before Start()
+  // has stored the sink.
   void Cancel() {
     left_ = true;
     if (inner_ != nullptr && !std::exchange(cancelled_, true)) {

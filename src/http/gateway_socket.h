@@ -5,8 +5,8 @@
 // Threads  The stream's loop.
 // Limits   One message of the client: twice the gRPC receive limit, as a JSON document. A client
 //          that leaves more than net::kUnsentPauseBytes unread is not read either.
-// Sources  grpc-api 1.4; tokens come in "sec-websocket-protocol: Bearer, TOKEN" or a cookie
-// "token".
+// Sources  etcd: server/embed/serve.go, createMux. A token comes in the cookie "token" or in
+//          "sec-websocket-protocol: Bearer, TOKEN".
 #pragma once
 
 #include <memory>
@@ -18,7 +18,7 @@
 
 namespace mainstay::http {
 
-// The sink of a request that WantsWebSocket(), on a route of the gateway or none of anybody's.
+// Returns the sink for a request under /v3/ that WantsWebSocket().
 std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
                                                     rpc::Loop& loop,
                                                     net::Stream& stream,

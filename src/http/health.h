@@ -1,7 +1,7 @@
 // /health, /livez and /readyz.
 //
 // Threads  The stream's loop.
-// Sources  operations.md 4.3.
+// Sources  etcd: server/etcdserver/api/etcdhttp/health.go.
 #pragma once
 
 #include <string_view>

@@ -2,7 +2,7 @@
 // grpc-gateway v2's rules.
 //
 // Threads  Pure functions; any.
-// Sources  grpc-api 1.4.
+// Sources  etcd: server/embed/serve.go, registerGateway.
 #pragma once
 
 #include <string>

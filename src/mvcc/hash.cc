@@ -54,10 +54,10 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at, int64_t compacted) c
   uint32_t crc = Crc32c("key");
   const auto scan = version_->shared->backend.NewIterator(nullptr, RevisionRowLower(0),
                                                           RevisionRowLower(out.hash_revision + 1));
-  Courtesy courtesy;
+  YieldWhenPreempted pace;
   for (size_t rows = 1; scan->Valid(); scan->Next(), ++rows) {
     if (rows % kRowsPerStep == 0) {
-      courtesy.EndStep();
+      pace.EndStep();
     }
     const auto id = ParseRevisionRowKey(scan->key());
     const auto row = DecodeRevisionRow(scan->value());

@@ -4,10 +4,9 @@
 //   no IP and no DNS names in it    any address will do
 //   an IP of it is the address      good
 //   a DNS name of it                good if the address's own name (PTR) is it, or if it leads to
-//   the
-//                                   address
+//                                   the address
 //
-// Threads  Any. Names are looked up on threads of their own, for which nobody waits.
+// Threads  Any. Names are looked up on detached threads.
 // Limits   kLookupsMax certificates under way, then clients are refused. An answer found by lookup
 //          holds for kFresh.
 #pragma once

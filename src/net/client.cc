@@ -55,7 +55,7 @@ class Exchange::Connection : public Pollable {
   }
   // Sends the request of `user`.
   void Serve(Exchange& user);
-  // Its exchange is gone or done: nobody is told of what happens from here on.
+  // Closes the connection without a further call to the sink.
   void Close();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
   MonoTime kept_since() const { return kept_since_; }
@@ -100,7 +100,7 @@ class Exchange::Connection : public Pollable {
   bool Handshake();
   void Opened();
   void Read();
-  void Take(std::string_view input);
+  void Feed(std::string_view input);
   void Complete();
   // Before it was open: the next address is tried.
   void Fail(int error, std::string reason);
@@ -313,7 +313,7 @@ void Exchange::Connection::Read() {
         break;
     }
     total += got;
-    Take({buffer.data(), got});
+    Feed({buffer.data(), got});
     if (io_.ssl() == nullptr && got < buffer.size() && !hung_up_) {
       readable_ = false;  // the kernel has no more, and tells when it has
       return;
@@ -321,12 +321,12 @@ void Exchange::Connection::Read() {
   }
 }
 
-void Exchange::Connection::Take(std::string_view input) {
+void Exchange::Connection::Feed(std::string_view input) {
   heard_ = true;
   // Each call into the sink may end the exchange, and with it this connection.
   while (phase_ == Phase::kOpen) {
     if (user_ == nullptr) {
-      return input.empty() ? void() : Close();  // nobody asked
+      return input.empty() ? void() : Close();  // No request is open.
     }
     switch (parser_.Next(&input)) {
       case Http1Parser::Event::kNeedMore:

@@ -5,8 +5,8 @@
 // Threads     The loop's, construction and destruction included.
 // Ownership   An Exchange is its caller's: destroying it ends the exchange and silences the sink.
 //             Exchanges are gone before their Client.
-// Errors      Ended, with the reason told apart: a peer that refuses is gone, a silent one may
-// live. Limits      ClientOptions. Output that waits for a slow server is the caller's to bound:
+// Errors      Ended gives the reason: a peer that refuses is gone, a silent one may be alive.
+// Limits      ClientOptions. Output that waits for a slow server is the caller's to bound:
 //             unsent_bytes().
 #pragma once
 
@@ -56,7 +56,7 @@ struct ClientRequest {
 struct Ended {
   enum class Kind : uint8_t {
     kComplete,     // the response is there whole
-    kRefused,      // every address said that nobody listens
+    kRefused,      // every address refused the connection
     kNotReached,   // no connection, for another reason
     kLost,         // the connection broke
     kTimeout,      // ClientRequest::timeout

@@ -365,7 +365,7 @@ bool Connection::Write() {
   constexpr int kWritesPerFlush = 16;
   bool open = true;
   for (int round = 1; round <= kWritesPerFlush; ++round) {
-    open = session_->Pump(&out_, kBytesPerWrite);
+    open = session_->FillOutput(&out_, kBytesPerWrite);
     const size_t before = out_.size();
     const IoResult result = io_.Write(out_);
     out_charge_.Set(out_.size());

@@ -1,4 +1,4 @@
-// A thread for one piece of work that may hang, and for which nobody waits: name lookups.
+// A detached thread for one piece of work that may hang, such as a name lookup.
 #pragma once
 
 #include "absl/functional/any_invocable.h"

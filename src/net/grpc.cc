@@ -488,7 +488,7 @@ class Call : public StreamSink, public GrpcCall {
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // Not entered anew from a message that it delivers: the outer loop goes on with the rest.
+  // Delivers the complete messages. A nested call returns at once, and the outer one goes on.
   void Deframe() {
     if (std::exchange(deframing_, true)) {
       return;

@@ -1,13 +1,12 @@
-// gRPC on the server's side of a Stream: messages, metadata, deadlines, status.
+// The server side of gRPC on a Stream: messages, metadata, deadlines and status.
 //
-// Role        GrpcHandler is the Handler for requests whose content type is application/grpc; it
-// asks its Router for a
-//             GrpcSink per call.
+// Role        GrpcHandler serves requests whose content type is application/grpc. It asks its
+//             GrpcRouter for one GrpcSink per call.
+// Invariants  I1 trailers never follow an incomplete message.
 // Threads     The stream's loop.
-// Limits      A call keeps one incomplete message, or while its input is paused what the stream's
-// window let in.
-// Ownership   A GrpcCall is dead once OnGone() was called or Finish() returned: nobody may keep it.
-// Errors      As grpc-go: texts and codes of unknown methods, oversized messages, bad encodings.
+// Ownership   A GrpcCall must not be used after OnGone() or Finish().
+// Errors      grpc-go's codes and texts for unknown methods, oversized messages and bad encodings.
+// Limits      A call keeps one incomplete message, or one stream window while its input is paused.
 #pragma once
 
 #include <cstdint>
@@ -71,8 +70,8 @@ class GrpcCall {
   // the stream is reset with the HTTP/2 error that is closest to `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
   virtual size_t unsent_bytes() const = 0;
-  // While paused the sink hears of no message and of no half-close, and the peer is granted no more
-  // input. Going on may call OnMessage() and OnHalfClose() from inside.
+  // While input is paused, the sink gets no message and no half-close, and the peer's window does
+  // not grow. Unpausing may call OnMessage() and OnHalfClose() before it returns.
   virtual void SetInputPaused(bool paused) = 0;
 };
 
@@ -95,7 +94,7 @@ class GrpcRouter {
   virtual bool HasService(std::string_view service) const = 0;
 };
 
-// A call whose peer leaves so much unread hears of no more requests until half of it has left.
+// With so much output unsent, a call's input is paused until half of it is sent.
 inline constexpr size_t kUnsentPauseBytes = 1 << 20;
 
 struct GrpcOptions {

@@ -1,11 +1,10 @@
 // One HTTP exchange, over HTTP/1.1 or HTTP/2, as its handler sees it. The engine knows no service.
 //
-// Role        A connection makes a Stream per request and asks the Handler for a StreamSink; the
-// sink hears the request's
-//             body and the end, and answers through the Stream.
-// Threads     Everything on the connection's loop.
-// Ownership   The connection owns Stream and sink. A Stream is dead once OnClosed() was called:
-// nobody may keep it. Limits      ServerOptions (server.h).
+// Role        A connection makes a Stream per request and asks the Handler for a StreamSink. The
+//             sink receives the request's body and answers through the Stream.
+// Threads     The connection's loop.
+// Ownership   The connection owns both. A Stream must not be used after OnClosed().
+// Limits      ServerOptions (net/server.h).
 #pragma once
 
 #include <cstdint>
@@ -92,7 +91,7 @@ class Stream : public AnswerMemory {
   // Bytes given to SendBody() that have not gone to the socket's queue.
   virtual size_t unsent_bytes() const = 0;
   // While paused the peer is granted no more input on this stream: what was granted already (over
-  // HTTP/2 at most kStreamWindow bytes) still comes to OnBody() and is the sink's to keep. Other
+  // HTTP/2 at most kStreamWindow bytes) still reaches OnBody() and is the sink's to keep. Other
   // streams of the connection go on.
   virtual void SetInputPaused(bool paused) = 0;
 
@@ -117,8 +116,7 @@ class StreamSink {
   virtual void OnEnd() = 0;
   // `bytes` of SendBody() have left for the socket.
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // The exchange is over, whoever ended it; nothing can be sent and nothing comes any more. Last
-  // call.
+  // The last call, however the exchange ended. Nothing can be sent any more.
   virtual void OnClosed() {}
 };
 

@@ -136,7 +136,7 @@ class Http1Session : public Session {
     return state_ != State::kClosed;
   }
 
-  bool Pump(OutQueue* out, size_t bytes_max) override {
+  bool FillOutput(OutQueue* out, size_t bytes_max) override {
     // SetInputPaused() cannot parse, because the sink calls it in the middle of its own work.
     if (std::exchange(resume_, false)) {
       ParseQueued();

@@ -191,8 +191,8 @@ class Http2Session : public Session {
     MS_CHECK(nghttp2_option_new(&option) == 0);
     nghttp2_option_set_max_outbound_ack(option, 256);
     nghttp2_option_set_stream_reset_rate_limit(option, kResetBurst, kResetsPerSecond);
-    // Kept for priorities that nobody here asks for, they would stay as long as the connection, for
-    // want of a limit on streams.
+    // By default nghttp2 keeps closed streams for priorities, which we do not use, and it would
+    // keep them without limit.
     nghttp2_option_set_no_closed_streams(option, 1);
     // OnData() says what may be granted again.
     nghttp2_option_set_no_auto_window_update(option, 1);
@@ -204,7 +204,7 @@ class Http2Session : public Session {
          {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
           static_cast<uint32_t>(config.options->header_bytes_max)},
          {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, config.options->max_concurrent_streams}}};
-    // No limit is what a peer assumes that hears of none.
+    // Without the setting, a peer assumes that there is no limit.
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
@@ -236,7 +236,7 @@ class Http2Session : public Session {
     return Feed(bytes);
   }
 
-  bool Pump(OutQueue* out, size_t bytes_max) override {
+  bool FillOutput(OutQueue* out, size_t bytes_max) override {
     out_ = out;
     out_bytes_max_ = 2 * bytes_max;
     bool ok = true;
@@ -250,7 +250,7 @@ class Http2Session : public Session {
       out->Copy({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
     }
     out_ = nullptr;
-    // Written() is told after nghttp2 is left: it may send more, or end the stream.
+    // OnWritten() runs outside nghttp2, because it may send more or end the stream.
     for (size_t i = 0; i < written_.size(); ++i) {
       if (const auto found = streams_.find(written_[i].first);
           found != streams_.end() && found->second->sink_ != nullptr) {
@@ -568,8 +568,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // The connection's window is granted again at once, whoever keeps the data: a stream that waits
-  // must not hold up the others.
+  // The connection's window is granted again at once, so that a paused stream does not block the
+  // others.
   static int OnData(nghttp2_session* session,
                     uint8_t,
                     int32_t id,
@@ -626,8 +626,7 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // An answer that did not wait for the whole request: the rest is of no use, and the peer is told
-  // to stop.
+  // If an answer ends before its request, a reset asks the peer to stop sending.
   static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
     if (frame->hd.type == NGHTTP2_HEADERS) {
       Self(user).sent_since_ping_ = true;

@@ -19,8 +19,8 @@ namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 constexpr int kTickMs = 1000;
 
-// Who runs the loop for another thread has often just answered a client, and is pushed off its core
-// by it for about as long.
+// A thread that runs the loop inline has often just answered a client, which then preempts it for
+// about so long.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
 // Epoll's name for an item: its address, and in the bits that addresses leave free how many were
@@ -61,19 +61,19 @@ Status Loop::Start() {
   }
   now_ = clock_.Now();
   next_tick_ = now_ + kTick;
-  MS_RETURN_IF_ERROR(relief_.Open());
+  MS_RETURN_IF_ERROR(standby_.Open());
   const auto name_thread = [this] {
     NameThisThread(name_);
-    TakeShortTurns();
+    UseShortTimeSlice();
   };
   second_ = std::thread([this, name_thread] {
     name_thread();
-    relief_.Run();
+    standby_.Run();
   });
   first_ = std::thread([this, name_thread] {
     name_thread();
     Run();
-    relief_.End();
+    standby_.End();
     second_.join();
     Finish();
   });
@@ -85,7 +85,7 @@ void Loop::Stop() {
     return;
   }
   stop_.store(true);
-  turn_->RunAtHome();
+  turn_->RunOnOwnThread();
   first_.join();
 }
 
@@ -97,7 +97,7 @@ void Loop::Post(absl::AnyInvocable<void()> work) {
     posted_.push_back(std::move(work));
   }
   if (first) {
-    turn_->RunAtHome();
+    turn_->RunOnOwnThread();
   }
 }
 
@@ -108,8 +108,8 @@ void Loop::PostShort(absl::AnyInvocable<void()> work) {
     first = short_.empty();
     short_.push_back(std::move(work));
   }
-  if (first && !Lending::Offer(turn_, Effort::kShort)) {
-    turn_->RunAtHome();
+  if (first && !InlineRunner::Offer(turn_, Cost::kCpuOnly)) {
+    turn_->RunOnOwnThread();
   }
 }
 
@@ -119,30 +119,30 @@ Loop::Turn::~Turn() {
   }
 }
 
-void Loop::Turn::RunAtHome() {
+void Loop::Turn::RunOnOwnThread() {
   const uint64_t one = 1;
   // The counter is never read, and would overflow after 2^64 wake-ups.
   [[maybe_unused]] const ssize_t n = ::write(event, &one, sizeof one);
 }
 
-void Loop::Turn::RunLent() {
+void Loop::Turn::RunInline() {
   const std::unique_lock lock(running, std::try_to_lock);
   if (!lock.owns_lock()) {
-    RunAtHome();  // it may be past its posted work
+    RunOnOwnThread();  // it may be past its posted work
   } else if (loop != nullptr) {
-    loop->RunLent();
+    loop->RunInline();
   }
 }
 
-void Loop::RunLent() {
+void Loop::RunInline() {
   if (!dirty_.empty()) {
-    return turn_->RunAtHome();  // long answers are under way: nobody else is to send them
+    return turn_->RunOnOwnThread();  // Only the loop's own thread sends long answers.
   }
   now_ = clock_.Now();
   RunPosted(&short_);
   FinishTurn();
   if (!dirty_.empty() || (!timers_.empty() && timers_.begin()->first < sleeps_until_)) {
-    turn_->RunAtHome();
+    turn_->RunOnOwnThread();
   }
 }
 
@@ -237,7 +237,7 @@ void Loop::Handle(const epoll_event& event) {
   }
 }
 
-// Behind all input.
+// Runs after all input of a wake-up.
 void Loop::FinishTurn() {
   if (batch_end_) {
     batch_end_();
@@ -271,11 +271,11 @@ void Loop::RunTurn(std::span<const epoll_event> events) {
   FinishTurn();
 }
 
-std::unique_lock<std::mutex> Loop::TakeTurn() {
+std::unique_lock<std::mutex> Loop::LockLoop() {
   std::unique_lock running(turn_->running, std::try_to_lock);
   if (!running.owns_lock()) {
-    const MonoTime patient_until = clock_.Now() + kTurnSpin;
-    while (!running.try_lock() && clock_.Now() < patient_until) {
+    const MonoTime spin_until = clock_.Now() + kTurnSpin;
+    while (!running.try_lock() && clock_.Now() < spin_until) {
     }
   }
   if (!running.owns_lock()) {
@@ -290,36 +290,36 @@ int Loop::Await(std::span<epoll_event> events, int wait_ms) {
   return std::max(n, 0);
 }
 
-// The same after this thread was away for a request that was alone.
-int Loop::AwaitAfterAbsence(std::span<epoll_event> events, Haste* haste) {
+// Waits for events after this thread ran a blocking task inline. It may spin first.
+int Loop::AwaitAfterHandoff(std::span<epoll_event> events, AdaptiveSpin* spin) {
   const MonoTime idle_from = clock_.Now();
   int wait_ms = 0;
   {
-    const std::unique_lock running = TakeTurn();
+    const std::unique_lock running = LockLoop();
     wait_ms = PlanSleep();  // the second thread may have left something
   }
   int n = 0;
-  while (n == 0 && wait_ms > 0 && haste->pays()) {
+  while (n == 0 && wait_ms > 0 && spin->ShouldSpin()) {
     n = Await(events, 0);
-    haste->Note(clock_.Now() - idle_from);
+    spin->Record(clock_.Now() - idle_from);
   }
   if (n == 0) {
     n = Await(events, wait_ms);
-    haste->Note(clock_.Now() - idle_from);
+    spin->Record(clock_.Now() - idle_from);
   }
   return n;
 }
 
 void Loop::Run() {
-  Lending::SetStandIn(&relief_);
+  InlineRunner::SetStandby(&standby_);
   std::array<epoll_event, 256> events;
-  Haste haste;
+  AdaptiveSpin spin;
   int wait_ms = 0;
   while (!stop_.load()) {
     const int n =
-        relief_.was_on_duty() ? AwaitAfterAbsence(events, &haste) : Await(events, wait_ms);
-    const Lending lends;  // to whom a single request must pass on its way
-    const std::unique_lock running = TakeTurn();
+        standby_.was_on_duty() ? AwaitAfterHandoff(events, &spin) : Await(events, wait_ms);
+    const InlineRunner inline_runner;  // for the tasks that a single request passes through
+    const std::unique_lock running = LockLoop();
     RunTurn({events.data(), static_cast<size_t>(n)});
     wait_ms = PlanSleep();
   }
@@ -327,13 +327,13 @@ void Loop::Run() {
 
 // ---- the second thread
 
-Loop::Relief::~Relief() {
+Loop::StandbyThread::~StandbyThread() {
   if (epoll_ >= 0) {
     ::close(epoll_);
   }
 }
 
-Status Loop::Relief::Open() {
+Status Loop::StandbyThread::Open() {
   epoll_ = ::epoll_create1(EPOLL_CLOEXEC);
   epoll_event none{};
   if (epoll_ < 0 || ::epoll_ctl(epoll_, EPOLL_CTL_ADD, loop_.epoll_, &none) != 0) {
@@ -342,18 +342,18 @@ Status Loop::Relief::Open() {
   return absl::OkStatus();
 }
 
-void Loop::Relief::SetOnDuty(bool on) {
+void Loop::StandbyThread::SetOnDuty(bool on) {
   on_duty_.store(on);
   epoll_event event{};
   if (on) {
     event.events = EPOLLIN;
   }
-  // Also tells of what came before.
+  // This also reports events that are already pending.
   MS_CHECK(::epoll_ctl(epoll_, EPOLL_CTL_MOD, loop_.epoll_, &event) == 0);
 }
 
-bool Loop::Relief::TakeOver() {
-  if (!patience_.Allows()) {
+bool Loop::StandbyThread::TakeOver() {
+  if (!budget_.Allows()) {
     return false;
   }
   turns_before_ = turns_.load();
@@ -361,13 +361,13 @@ bool Loop::Relief::TakeOver() {
   return true;
 }
 
-void Loop::Relief::GiveBack() {
+void Loop::StandbyThread::GiveBack() {
   SetOnDuty(false);
-  patience_.Note(turns_.load() != turns_before_);
+  budget_.Record(turns_.load() != turns_before_);
   was_on_duty_ = true;
 }
 
-void Loop::Relief::Run() {
+void Loop::StandbyThread::Run() {
   std::array<epoll_event, 256> events;
   int wait_ms = 0;
   while (!loop_.stop_.load()) {
@@ -377,21 +377,21 @@ void Loop::Relief::Run() {
       continue;
     }
     const int n = loop_.Await(events, 0);
-    const Lending lends;
-    const std::unique_lock running = loop_.TakeTurn();
+    const InlineRunner inline_runner;
+    const std::unique_lock running = loop_.LockLoop();
     turns_.fetch_add(1);
     loop_.RunTurn({events.data(), static_cast<size_t>(n)});
     wait_ms = loop_.PlanSleep();
     if (!on_duty_.load()) {
-      loop_.turn_->RunAtHome();  // the first one may have planned its sleep before this turn
+      loop_.turn_->RunOnOwnThread();  // the first one may have planned its sleep before this turn
     }
   }
-  loop_.turn_->RunAtHome();  // the first one's wake-up may have ended up here
+  loop_.turn_->RunOnOwnThread();  // the first one's wake-up may have ended up here
 }
 
-void Loop::Relief::End() {
+void Loop::StandbyThread::End() {
   SetOnDuty(true);
-  loop_.turn_->RunAtHome();
+  loop_.turn_->RunOnOwnThread();
 }
 
 // On the loop's own thread: what goes away here may expect that.

@@ -1,14 +1,13 @@
-// Loop: one epoll, and all the connections that live on it.
+// Loop: one epoll instance and all the connections on it.
 //
-// Invariants  I1 per wake-up: first everything ready is read and handled, then posted work, then
-//             the batch-end hook, then all output of all streams goes out, one write a connection.
-//             I2 one thread at a time runs the loop: its own; a second one (Relief), while its own
-//             waits for the disk on behalf of a request that is alone; or, for short posted work,
-//             one that lends itself (env/lending.h). "The loop's thread" means that one.
-//             I3 timers run in time, or up to a tick (1 s) late while the disk holds one thread up.
-// Threads     Post(), PostShort(): any. All else: the loop's thread.
-// Limits      Posted work is bounded by whoever posts: answers to admitted requests, and few other
-// things.
+// Invariants  I1 a wake-up handles ready input, then posted work and timers, then the batch-end
+//             hook, then the output of each connection.
+//             I2 one thread at a time runs the loop, and is called "the loop's thread": its first
+//             thread; its StandbyThread, while the first one waits for the disk; or, for short
+//             posted work, the thread that posted it (env/inline_runner.h).
+//             I3 a timer is late by at most a tick (1 s), and only while the disk blocks a thread.
+// Threads     Post() and PostShort(): any. All else: the loop's thread.
+// Limits      Callers bound what they post. Most of it answers requests that were admitted.
 #pragma once
 
 #include <sys/epoll.h>
@@ -31,9 +30,9 @@
 #include "common/mutex.h"
 #include "common/status.h"
 #include "env/clock.h"
-#include "env/lending.h"
-#include "net/haste.h"
-#include "net/patience.h"
+#include "env/inline_runner.h"
+#include "net/adaptive_spin.h"
+#include "net/handoff_budget.h"
 
 namespace mainstay::net {
 
@@ -65,8 +64,8 @@ class Loop {
   void Stop();
 
   void Post(absl::AnyInvocable<void()> work);
-  // For work of microseconds, that posts nothing short itself: runs on the caller's thread, if that
-  // lends itself, when it is done with what it is at.
+  // Posts work of microseconds that does not call PostShort() itself. It runs on the caller's
+  // thread if that has an InlineRunner.
   void PostShort(absl::AnyInvocable<void()> work);
   using Timers = std::multimap<MonoTime, absl::AnyInvocable<void()>>;
   using Timer = Timers::iterator;
@@ -96,13 +95,13 @@ class Loop {
 
  private:
   // The right to run the loop. Outlives it, for threads that were offered to it.
-  struct Turn : Borrower {
+  struct Turn : InlineTask {
     ~Turn() override;
-    void RunLent() override;
-    void RunAtHome() override;  // wakes the loop's thread
+    void RunInline() override;
+    void RunOnOwnThread() override;  // wakes the loop's thread
 
     int event = -1;
-    std::mutex running;    // held by whoever runs the loop
+    std::mutex running;    // held by the thread that runs the loop
     Loop* loop = nullptr;  // under it; null once the loop has stopped
   };
   using Work = std::vector<absl::AnyInvocable<void()>>;
@@ -111,15 +110,16 @@ class Loop {
     uint64_t tag;  // what epoll calls it
   };
 
-  // The second thread: on duty while the first one is away. All but Run() is the first one's.
-  class Relief : public Lending::StandIn {
+  // Runs the loop while the first thread runs a task that may block. The first thread calls all
+  // methods but Run().
+  class StandbyThread : public InlineRunner::Standby {
    public:
-    explicit Relief(Loop& loop) : loop_(loop) {}
-    ~Relief() override;
+    explicit StandbyThread(Loop& loop) : loop_(loop) {}
+    ~StandbyThread() override;
     Status Open();
     bool TakeOver() override;
     void GiveBack() override;
-    // Was the first one away since it asked last?
+    // True if this thread has taken over since the last call.
     bool was_on_duty() { return std::exchange(was_on_duty_, false); }
     // The second thread's life, until the loop's `stop_`, and End() if the first one ends first.
     void Run();
@@ -129,24 +129,23 @@ class Loop {
     void SetOnDuty(bool on);
 
     Loop& loop_;
-    // Has the loop's in it, whose events it passes on while this thread is on duty: it sleeps
-    // through all others.
+    // Contains the loop's epoll descriptor, which is enabled only while this thread is on duty.
     int epoll_ = -1;
     std::atomic<bool> on_duty_{false};
     std::atomic<uint64_t> turns_{0};
     uint64_t turns_before_ = 0;  // when it took over
     bool was_on_duty_ = false;
-    Patience patience_;
+    HandoffBudget budget_;
   };
 
   void Run();
   int Await(std::span<epoll_event> events, int wait_ms);
-  int AwaitAfterAbsence(std::span<epoll_event> events, Haste* haste);
-  std::unique_lock<std::mutex> TakeTurn();
+  int AwaitAfterHandoff(std::span<epoll_event> events, AdaptiveSpin* spin);
+  std::unique_lock<std::mutex> LockLoop();
   void RunTurn(std::span<const epoll_event> events);
   void Finish();
   void Handle(const epoll_event& event);
-  void RunLent();
+  void RunInline();
   void FinishTurn();
   void RunPosted(Work* posted);
   void RunTimers();
@@ -172,7 +171,7 @@ class Loop {
   Mutex mu_;
   Work posted_ ABSL_GUARDED_BY(mu_);
   Work short_ ABSL_GUARDED_BY(mu_);
-  Relief relief_{*this};
+  StandbyThread standby_{*this};
   std::thread first_, second_;
 };
 

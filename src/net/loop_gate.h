@@ -1,5 +1,5 @@
-// LoopGate: a way onto a loop for work that ends elsewhere, when whoever waits for it, or the loop
-// itself, may be gone by then.
+// LoopGate: posts the result of background work to a loop, when the receiver or the loop itself may
+// be gone by then.
 //
 // Threads  Post(): any. Close(): the loop's, or any once the loop has stopped.
 #pragma once

@@ -55,9 +55,9 @@ uint64_t Resolver::Resolve(const std::string& host, Done done) {
     if (loop_.clock().Now() - known->second.found_at < kFresh) {
       return answer_soon(known->second.addresses);
     }
-    waiters_.at(ticket).patience = std::make_unique<LoopTimer>(loop_);
-    waiters_.at(ticket).patience->Set(
-        kPatience, [this, ticket, old = known->second.addresses] { Answer(ticket, old); });
+    waiters_.at(ticket).fallback = std::make_unique<LoopTimer>(loop_);
+    waiters_.at(ticket).fallback->Set(
+        kFallbackDelay, [this, ticket, old = known->second.addresses] { Answer(ticket, old); });
   }
   Look(host);
   return ticket;

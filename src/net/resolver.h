@@ -1,9 +1,9 @@
 // Resolver: host names to addresses without blocking the loop.
 //
-// Threads  The loop's. Lookups run on threads of their own, for which nobody waits: the system's
+// Threads  The loop's. Lookups run on detached threads, because the system's
 //          resolver may hang for a minute when its servers are gone.
 // Errors   Unavailable with the resolver's text. When a name was found before, the old addresses
-//          stand in for a lookup that fails or takes longer than kPatience.
+//          stand in for a lookup that fails or takes longer than kFallbackDelay.
 // Limits   kLookupsMax at a time, one for each name; kNamesMax remembered.
 #pragma once
 
@@ -27,7 +27,7 @@ namespace mainstay::net {
 class Resolver {
  public:
   static constexpr std::chrono::nanoseconds kFresh = std::chrono::seconds(5);
-  static constexpr std::chrono::nanoseconds kPatience = std::chrono::milliseconds(300);
+  static constexpr std::chrono::nanoseconds kFallbackDelay = std::chrono::milliseconds(300);
   static constexpr size_t kLookupsMax = 8;
   static constexpr size_t kNamesMax = 256;
 
@@ -52,7 +52,7 @@ class Resolver {
   struct Waiter {
     std::string host;
     Done done;
-    std::unique_ptr<LoopTimer> patience{};  // with old addresses at hand
+    std::unique_ptr<LoopTimer> fallback{};  // with old addresses at hand
   };
   void Look(const std::string& host);
   void Found(const std::string& host, StatusOr<Addresses> result);

@@ -405,7 +405,7 @@ void Server::SendAway() {
   }
 }
 
-void Server::Shutdown(std::chrono::nanoseconds patience) {
+void Server::Shutdown(std::chrono::nanoseconds timeout) {
   impl_->stopping.store(true);
   for (const auto& loop : impl_->loops) {
     Loop* at = loop.get();
@@ -423,7 +423,7 @@ void Server::Shutdown(std::chrono::nanoseconds patience) {
       }
     });
   }
-  const MonoTime until = impl_->clock.Now() + patience;
+  const MonoTime until = impl_->clock.Now() + timeout;
   while (impl_->usage->connections.load() > 0 && impl_->clock.Now() < until) {
     std::this_thread::sleep_for(std::chrono::milliseconds(5));
   }

@@ -1,9 +1,9 @@
-// net::Server: listeners and the loops that serve their connections.
+// net::Server: listeners, and the loops that serve their connections.
 //
-// Role        main binds listeners first, starts the loops, and opens the gates when the member is
-// ready. Threads     Owner's thread for all methods; connections live on the loops. Errors Bind
-// errors name the address. After EMFILE a listener pauses and goes on by itself. Limits
-// ServerOptions.
+// Role        main binds the listeners, starts the loops, and accepts once the member is ready.
+// Threads     The owner's, except for SendAway(). Connections live on the loops.
+// Errors      A bind error names the address. After EMFILE a listener pauses and resumes by itself.
+// Limits      ServerOptions.
 #pragma once
 
 #include <cstdint>
@@ -82,9 +82,9 @@ class Server {
   // Tells the present clients to take another server: GOAWAY, or "connection: close". What they
   // have begun goes on, and who comes back is served. Any thread.
   void SendAway();
-  // No new connections; GOAWAY to the present ones; returns when all are gone or `patience` is
+  // No new connections; GOAWAY to the present ones; returns when all are gone or `timeout` is
   // over, then cuts them.
-  void Shutdown(std::chrono::nanoseconds patience);
+  void Shutdown(std::chrono::nanoseconds timeout);
   const std::vector<std::unique_ptr<Loop>>& loops() const;
   size_t connection_count() const;
 

@@ -16,7 +16,7 @@ namespace mainstay::net {
 class SessionHost {
  public:
   virtual ~SessionHost() = default;
-  // There is output to be fetched with Pump().
+  // There is output to be fetched with FillOutput().
   virtual void WantFlush() = 0;
   virtual Loop& loop() = 0;
   virtual const Peer& peer() = 0;
@@ -31,7 +31,7 @@ class Session {
   // False: the connection is to be closed once the output is out.
   virtual bool OnBytes(std::string_view bytes) = 0;
   // Moves output into the queue until it holds `bytes_max`. False: close once it is written.
-  virtual bool Pump(OutQueue* out, size_t bytes_max) = 0;
+  virtual bool FillOutput(OutQueue* out, size_t bytes_max) = 0;
   // True while more input is of no use (a response is under way, output is full).
   virtual bool input_paused() const { return false; }
   // Ends politely: GOAWAY, or "connection: close" after the present response.
@@ -44,7 +44,7 @@ class Session {
   virtual bool aborted() const { return false; }
   // False: the peer took too long; close.
   virtual bool OnTick(MonoTime now) = 0;
-  // The connection is gone: every stream is told.
+  // The connection is gone. Calls OnClosed() of every sink.
   virtual void OnClosed() = 0;
 };
 

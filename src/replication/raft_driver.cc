@@ -151,9 +151,9 @@ MonoTime RaftDriver::NextWake() const {
   return next_tick_;
 }
 
-Effort RaftDriver::effort() const {
-  return proposals_.size() + reads_.size() + messages_.size() <= kShortMax ? Effort::kShort
-                                                                           : Effort::kLong;
+Cost RaftDriver::cost() const {
+  return proposals_.size() + reads_.size() + messages_.size() <= kShortMax ? Cost::kCpuOnly
+                                                                           : Cost::kUnbounded;
 }
 
 bool RaftDriver::RunOnce() {

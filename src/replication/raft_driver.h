@@ -85,7 +85,7 @@ class RaftDriver : public Task {
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
-  Effort effort() const override;
+  Cost cost() const override;
 
   // How many of `proposals`, from the front, were taken.
   size_t Propose(std::span<PendingProposal> proposals);

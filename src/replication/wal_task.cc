@@ -44,9 +44,9 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
 }
 
 // For a write that is alone, whoever has it also waits for the disk.
-Effort WalTask::effort() const {
-  return p_.inbox.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1 ? Effort::kMayWait
-                                                                                 : Effort::kLong;
+Cost WalTask::cost() const {
+  return p_.inbox.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1 ? Cost::kMayBlock
+                                                                                 : Cost::kUnbounded;
 }
 
 bool WalTask::RunOnce() {

@@ -36,7 +36,7 @@ class WalTask : public Task {
   explicit WalTask(Params params) : p_(std::move(params)) {}
   bool RunOnce() override;
   bool HasMore() const override { return false; }
-  Effort effort() const override;
+  Cost cost() const override;
 
  private:
   Status Write(const WalItem& item, bool* must_sync);

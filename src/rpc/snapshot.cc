@@ -73,7 +73,7 @@ class Sending {
 
   Pump::Step Next() {
     Pump::Step step;
-    Courtesy courtesy;
+    YieldWhenPreempted pace;
     mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
     for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < image_->size(); ++i) {
       status = AddChunk(&step);
@@ -88,7 +88,7 @@ class Sending {
       step.parts.push_back(EncodeChunk(0, sha_.Finish(), version_));
       step.done = true;
     }
-    courtesy.EndStep();
+    pace.EndStep();
     return step;
   }
 

@@ -201,6 +201,7 @@ int main(int argc, char** argv) {
     std::fputs(mainstay::bench::kUsage, stderr);
     return 2;
   }
-  mainstay::TakeShortTurns();  // how long an answer takes to come is measured, not when this runs
+  mainstay::
+      UseShortTimeSlice();  // how long an answer takes to come is measured, not when this runs
   return mainstay::bench::Load(options).Run();
 }

@@ -18,7 +18,7 @@ namespace mainstay::net::fuzzing {
 // One queue serves all inputs: its block is expensive under a sanitizer.
 inline bool DropOutput(Session& session) {
   static OutQueue out;
-  const bool open = session.Pump(&out, 1 << 20);
+  const bool open = session.FillOutput(&out, 1 << 20);
   out.Consume(out.size());
   return open;
 }

@@ -105,7 +105,7 @@ class Program {
     while (open_ && !in_.empty()) {
       Step(in_.Byte());
     }
-    Pump();
+    FillOutput();
     session_->OnTick(std::chrono::hours(1));
     session_->OnClosed();
     session_ = nullptr;
@@ -131,7 +131,7 @@ class Program {
     const size_t cut = in_.Byte() % 4 == 0 ? std::min<size_t>(in_.Byte(), bytes.size()) : 0;
     open_ = session_->OnBytes(bytes.substr(0, cut)) && session_->OnBytes(bytes.substr(cut));
   }
-  void Pump() { open_ = fuzzing::DropOutput(*session_) && open_; }
+  void FillOutput() { open_ = fuzzing::DropOutput(*session_) && open_; }
   void Step(uint8_t op) {
     switch (op % 20) {
       case 0:
@@ -186,7 +186,7 @@ class Program {
         open_ = session_->OnTick(host_.loop().now()) && open_;
         return;
       default:
-        return Pump();
+        return FillOutput();
     }
   }
 

@@ -89,8 +89,8 @@ TEST_F(FileSystemTest, ARemovedFileIsWholeForWhoeverHasItOpen) {
 
 TEST(ThisThreadTest, ShortTurnsLeaveThePriorityAsItIs) {
   std::thread([] {
-    StepBack(3);
-    TakeShortTurns();
+    SetNice(3);
+    UseShortTimeSlice();
     EXPECT_EQ(getpriority(PRIO_PROCESS, 0), 3);
   }).join();
 }
@@ -134,7 +134,7 @@ TEST(ThreadExecutorTest, NoWakeIsLost) {
 // Says on which thread it ran last, and never runs on two at a time.
 class PlacedTask : public Task {
  public:
-  explicit PlacedTask(Effort effort) : effort_(effort) {}
+  explicit PlacedTask(Cost cost) : cost_(cost) {}
   bool RunOnce() override {
     EXPECT_EQ(inside_.exchange(true), false);
     const int asked = asked_.load();
@@ -147,7 +147,7 @@ class PlacedTask : public Task {
     inside_.store(false);
     return any;
   }
-  Effort effort() const override { return effort_; }
+  Cost cost() const override { return cost_; }
   void Ask(TaskHandle& handle) {
     ++asked_;
     handle.Wake();
@@ -160,19 +160,19 @@ class PlacedTask : public Task {
   bool ran_here() const { return place_.load() == std::this_thread::get_id(); }
 
  private:
-  const Effort effort_;
+  const Cost cost_;
   std::atomic<bool> inside_{false};
   std::atomic<int> asked_{0}, done_{0};
   std::atomic<std::thread::id> place_;
 };
 
 TEST(LendingTest, WhatIsLongRunsOnItsOwnThread) {
-  PlacedTask task(Effort::kLong);
+  PlacedTask task(Cost::kUnbounded);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("long", task);
   for (int i = 1; i <= 100; ++i) {
     {
-      const Lending lending;
+      const InlineRunner inline_runner;
       task.Ask(*handle);
     }
     task.Await(i);
@@ -182,13 +182,13 @@ TEST(LendingTest, WhatIsLongRunsOnItsOwnThread) {
 
 // Most rounds find the task asleep; one that does not is the thread's own affair.
 TEST(LendingTest, WhatIsShortRunsHereWhileItsThreadSleeps) {
-  PlacedTask task(Effort::kShort);
+  PlacedTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   int here = 0;
   for (int i = 1; i <= 2000; ++i) {
     {
-      const Lending lending;
+      const InlineRunner inline_runner;
       task.Ask(*handle);
     }
     task.Await(i);
@@ -198,21 +198,21 @@ TEST(LendingTest, WhatIsShortRunsHereWhileItsThreadSleeps) {
 }
 
 TEST(LendingTest, WhatMayWaitRunsHereOnlyIfAnotherStandsIn) {
-  struct Ready : Lending::StandIn {
+  struct Ready : InlineRunner::Standby {
     bool TakeOver() override {
       alone = there;
       return there;
     }
     void GiveBack() override { alone = false; }
     bool there = false, alone = false;
-  } stand_in;
-  PlacedTask task(Effort::kMayWait);
+  } standby;
+  PlacedTask task(Cost::kMayBlock);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("may wait", task);
   int done = 0, here = 0;
   const auto ask = [&] {
     {
-      const Lending lending;
+      const InlineRunner inline_runner;
       task.Ask(*handle);
     }
     task.Await(++done);
@@ -223,48 +223,48 @@ TEST(LendingTest, WhatMayWaitRunsHereOnlyIfAnotherStandsIn) {
   }
   EXPECT_EQ(here, 0);
   std::thread([&] {
-    Lending::SetStandIn(&stand_in);
+    InlineRunner::SetStandby(&standby);
     for (int i = 0; i < 100; ++i) {
       ask();
     }
     EXPECT_EQ(here, 0);
-    stand_in.there = true;
+    standby.there = true;
     while (here == 0) {
       ask();
-      EXPECT_FALSE(stand_in.alone);
+      EXPECT_FALSE(standby.alone);
     }
   }).join();
 }
 
 TEST(LendingTest, WhoeverWantsMoreAndMoreIsSentHome) {
-  struct Greedy : Borrower, std::enable_shared_from_this<Greedy> {
-    void RunLent() override {
+  struct Greedy : InlineTask, std::enable_shared_from_this<Greedy> {
+    void RunInline() override {
       ++runs;
-      EXPECT_TRUE(Lending::Offer(shared_from_this(), Effort::kShort));
+      EXPECT_TRUE(InlineRunner::Offer(shared_from_this(), Cost::kCpuOnly));
     }
-    void RunAtHome() override { ++sent_home; }
+    void RunOnOwnThread() override { ++sent_home; }
     int runs = 0, sent_home = 0;
   };
   const auto greedy = std::make_shared<Greedy>();
   {
-    const Lending lending;
-    EXPECT_TRUE(Lending::Offer(greedy, Effort::kShort));
-    EXPECT_TRUE(Lending::Offer(greedy, Effort::kShort));  // once is enough
+    const InlineRunner inline_runner;
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));  // once is enough
     EXPECT_EQ(greedy->runs, 0);
   }
-  EXPECT_EQ(greedy->runs, Lending::kRunsMax);
+  EXPECT_EQ(greedy->runs, InlineRunner::kRunsMax);
   EXPECT_EQ(greedy->sent_home, 1);
-  EXPECT_FALSE(Lending::Offer(greedy, Effort::kShort)) << "nobody lends itself here";
+  EXPECT_FALSE(InlineRunner::Offer(greedy, Cost::kCpuOnly)) << "nobody lends itself here";
 }
 
 TEST(LendingTest, WhoHasWokenATaskLongAgoHoldsUpNobody) {
-  PlacedTask task(Effort::kShort);
+  PlacedTask task(Cost::kCpuOnly);
   auto executor = NewThreadExecutor(SystemClock());
   auto handle = executor->Start("short", task);
   for (int i = 0; i < 100; ++i) {
     std::latch woken(1), hold(1);
     std::thread slow([&] {
-      const Lending lending;
+      const InlineRunner inline_runner;
       task.Ask(*handle);
       woken.count_down();
       hold.wait();
@@ -281,16 +281,16 @@ TEST(LendingTest, WhoHasWokenATaskLongAgoHoldsUpNobody) {
 TEST(LendingTest, NothingIsLostAmongManyWhoLend) {
   auto executor = NewThreadExecutor(SystemClock());
   for (int round = 0; round < 20; ++round) {
-    PlacedTask first(Effort::kShort), second(Effort::kShort);
+    PlacedTask first(Cost::kCpuOnly), second(Cost::kCpuOnly);
     auto first_handle = executor->Start("first", first);
     auto second_handle = executor->Start("second", second);
     std::vector<std::thread> callers;
     for (int caller = 0; caller < 4; ++caller) {
       callers.emplace_back([&, lends = caller % 2 == 0] {
         for (int i = 0; i < 500; ++i) {
-          std::optional<Lending> lending;
+          std::optional<InlineRunner> inline_runner;
           if (lends) {
-            lending.emplace();
+            inline_runner.emplace();
           }
           first.Ask(*first_handle);
           second.Ask(*second_handle);

@@ -84,11 +84,11 @@ class Http2AbuseTest : public ::testing::Test {
   // What the server answers is kept in `frames`, as type, id and payload.
   void Send(std::string_view bytes) {
     alive = session_->OnBytes(bytes) && alive;
-    Pump();
+    FillOutput();
   }
-  void Pump() {
+  void FillOutput() {
     OutQueue queue;
-    alive = session_->Pump(&queue, 16 << 20) && alive;
+    alive = session_->FillOutput(&queue, 16 << 20) && alive;
     while (!queue.empty()) {
       input_ += queue.front();
       queue.Consume(queue.front().size());
@@ -131,7 +131,7 @@ class Http2AbuseTest : public ::testing::Test {
   void Tick(MonoTime now) {
     host.memory().Tick();
     alive = session_->OnTick(now) && alive;
-    Pump();
+    FillOutput();
   }
   // Opens a stream and answers it with so many MiB, of which the peer's window takes 64 KiB.
   void AnswerUnread(uint32_t id, int mib) {
@@ -141,7 +141,7 @@ class Http2AbuseTest : public ::testing::Test {
     for (int i = 0; i < mib; ++i) {
       silent.streams.back()->SendBody(BufferChain(kMib));
     }
-    Pump();
+    FillOutput();
   }
   bool Cut() const { return !alive || GoawayCode() > 0; }
 
@@ -306,7 +306,7 @@ TEST_F(Http2AbuseTest, AnAnswerForgivesStrikes) {
   for (uint32_t id = 1; id < 200; id += 2) {
     Send(Headers(id));
     silent.streams.back()->Respond(200, {}, {});
-    Pump();
+    FillOutput();
     Send(Ping());
     Send(Ping());
     ASSERT_FALSE(Cut()) << "stream " << id;
@@ -358,7 +358,7 @@ TEST_F(Http2AbuseTest, FramesForAStreamThatThePeerEndedLoseTheConnection) {
       if (answered) {
         Send(Headers(1, kEndHeaders | kEndStream));
         silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
-        Pump();
+        FillOutput();
         for (const char byte : late) {
           Send({&byte, 1});
         }
@@ -381,7 +381,7 @@ TEST_F(Http2AbuseTest, SoDoFramesBehindAResetThatCrossedTheAnswer) {
     Open();
     Send(Headers(1, kEndHeaders));
     silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
-    Pump();
+    FillOutput();
     EXPECT_EQ(silent.open, 0);
     Send(Reset(1) + late);
     EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED);
@@ -392,7 +392,7 @@ TEST_F(Http2AbuseTest, DataOnItsWayWhenTheServerResetIsPassedOver) {
   Open();
   Send(Headers(1, kEndHeaders));
   silent.streams.back()->Reset(NGHTTP2_CANCEL);
-  Pump();
+  FillOutput();
   for (int i = 0; i < 10; ++i) {
     Send(Http2Frame(Http2Type::kData, 0, 1, "on its way"));
   }
@@ -408,13 +408,13 @@ TEST_F(Http2AbuseTest, AResetStreamHoldsNothingWhileItsPeerReadsNothing) {
   Stream* const stream = silent.streams.back();
   stream->SendHead(200, {});
   stream->SendBody(BufferChain(Buffer::Copy(std::string(1 << 20, 'x'))));
-  Pump();
+  FillOutput();
   EXPECT_GT(stream->unsent_bytes(), 900u << 10) << "the peer's window is 64 KiB";
   stream->Reset(kHttp2EnhanceYourCalm);
   EXPECT_EQ(stream->unsent_bytes(), 0u) << "before the socket takes anything";
   EXPECT_EQ(silent.open, 1);
   frames.clear();
-  Pump();
+  FillOutput();
   EXPECT_EQ(silent.open, 0);
   ASSERT_EQ(frames.size(), 1u) << "no end of the body, no trailers";
   EXPECT_EQ(frames[0].type, Http2Type::kRstStream);
@@ -428,7 +428,7 @@ TEST_F(Http2AbuseTest, AnsweredRequestsLeaveNoMemoryBehind) {
       Send(Http2Frame(Http2Type::kHeaders, kEndHeaders | kEndStream, id, HpackRequest("GET", "/")));
       silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
       silent.streams.clear();
-      Pump();
+      FillOutput();
       frames.clear();
     }
   };

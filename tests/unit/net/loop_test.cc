@@ -13,57 +13,57 @@
 #include "absl/functional/any_invocable.h"
 
 #include "env/clock.h"
-#include "env/lending.h"
-#include "net/haste.h"
-#include "net/patience.h"
+#include "env/inline_runner.h"
+#include "net/adaptive_spin.h"
+#include "net/handoff_budget.h"
 
 namespace mainstay::net {
 namespace {
 
-TEST(PatienceTest, EndsWhereOthersKeepComingAndGrowsLongerEachTime) {
-  Patience patience;
-  int wishes_before = 0;
+TEST(HandoffBudgetTest, EndsWhereOthersKeepComingAndGrowsLongerEachTime) {
+  HandoffBudget budget;
+  int attempts_before = 0;
   for (int round = 0; round < 20; ++round) {
-    while (patience.Allows()) {
-      patience.Note(/*disturbed=*/true);
+    while (budget.Allows()) {
+      budget.Record(/*disturbed=*/true);
     }
-    int wishes = 1;
-    while (!patience.Allows()) {
-      ++wishes;
+    int attempts = 1;
+    while (!budget.Allows()) {
+      ++attempts;
     }
-    EXPECT_GE(wishes, std::min(2 * wishes_before, Patience::kWishesMax));
-    wishes_before = wishes;
+    EXPECT_GE(attempts, std::min(2 * attempts_before, HandoffBudget::kAttemptsMax));
+    attempts_before = attempts;
   }
-  for (int i = 0; i < Patience::kMax; ++i) {
-    patience.Note(/*disturbed=*/false);
+  for (int i = 0; i < HandoffBudget::kMax; ++i) {
+    budget.Record(/*disturbed=*/false);
   }
-  while (patience.Allows()) {
-    patience.Note(/*disturbed=*/true);
+  while (budget.Allows()) {
+    budget.Record(/*disturbed=*/true);
   }
-  int wishes = 1;
-  while (!patience.Allows()) {
-    ++wishes;
+  int attempts = 1;
+  while (!budget.Allows()) {
+    ++attempts;
   }
-  EXPECT_EQ(wishes, Patience::kWishesMin) << "quiet absences make up for it";
+  EXPECT_EQ(attempts, HandoffBudget::kAttemptsMin) << "quiet absences make up for it";
 }
 
-TEST(PatienceTest, OneDisturbanceInAWhileIsNothing) {
-  Patience patience;
+TEST(HandoffBudgetTest, OneDisturbanceInAWhileIsNothing) {
+  HandoffBudget budget;
   for (int i = 0; i < 10000; ++i) {
-    ASSERT_TRUE(patience.Allows()) << i;
-    patience.Note(/*disturbed=*/i % 4 == 0);
+    ASSERT_TRUE(budget.Allows()) << i;
+    budget.Record(/*disturbed=*/i % 4 == 0);
   }
 }
 
-TEST(HasteTest, PaysAfterARowOfEventsThatCameSoon) {
-  Haste haste;
-  for (int i = 0; i < Haste::kSoonMin; ++i) {
-    EXPECT_FALSE(haste.pays()) << i;
-    haste.Note(Haste::kLookMax / 2);
+TEST(AdaptiveSpinTest, PaysAfterARowOfEventsThatCameSoon) {
+  AdaptiveSpin spin;
+  for (int i = 0; i < AdaptiveSpin::kHitsMin; ++i) {
+    EXPECT_FALSE(spin.ShouldSpin()) << i;
+    spin.Record(AdaptiveSpin::kSpinMax / 2);
   }
-  EXPECT_TRUE(haste.pays());
-  haste.Note(Haste::kLookMax);
-  EXPECT_FALSE(haste.pays()) << "one look in vain is enough";
+  EXPECT_TRUE(spin.ShouldSpin());
+  spin.Record(AdaptiveSpin::kSpinMax);
+  EXPECT_FALSE(spin.ShouldSpin()) << "one look in vain is enough";
 }
 
 TEST(LoopTest, ShortWorkRunsOnAThreadThatLendsItself) {
@@ -73,7 +73,7 @@ TEST(LoopTest, ShortWorkRunsOnAThreadThatLendsItself) {
   const auto post = [&] {
     std::latch done(1);
     {
-      const Lending lends;
+      const InlineRunner inline_runner;
       loop.PostShort([&] {
         place.store(std::this_thread::get_id());
         done.count_down();
@@ -95,13 +95,13 @@ TEST(LoopTest, ShortWorkRunsOnAThreadThatLendsItself) {
 }
 
 // A task that waits for the disk until it is told that it was written.
-struct Disk : Borrower {
-  void RunLent() override {
+struct Disk : InlineTask {
+  void RunInline() override {
     waits.count_down();
     answers.wait();
     back.count_down();
   }
-  void RunAtHome() override { FAIL(); }
+  void RunOnOwnThread() override { FAIL(); }
   std::latch waits{1}, answers{1}, back{1};
 };
 
@@ -117,7 +117,7 @@ void RunOn(Loop& loop, absl::AnyInvocable<void()> work) {
 std::shared_ptr<Disk> SendAway(Loop& loop) {
   const auto disk = std::make_shared<Disk>();
   for (bool taken = false; !taken;) {
-    RunOn(loop, [&] { taken = Lending::Offer(disk, Effort::kMayWait); });
+    RunOn(loop, [&] { taken = InlineRunner::Offer(disk, Cost::kMayBlock); });
   }
   disk->waits.wait();
   return disk;
@@ -133,7 +133,7 @@ TEST(LoopTest, IsServedWhileItsThreadWaitsForTheDisk) {
     for (int i = 0; i < 10; ++i) {
       RunOn(loop, [&] {
         EXPECT_NE(std::this_thread::get_id(), first);
-        EXPECT_FALSE(Lending::Offer(disk, Effort::kMayWait)) << "nobody would be left";
+        EXPECT_FALSE(InlineRunner::Offer(disk, Cost::kMayBlock)) << "nobody would be left";
       });
     }
     disk->answers.count_down();
@@ -190,7 +190,7 @@ TEST(LoopTest, StopsWhileWorkIsOffered) {
   for (int round = 0; round < 50; ++round) {
     auto loop = std::make_unique<Loop>("test", SystemClock());
     ASSERT_TRUE(loop->Start().ok());
-    const Lending lends;
+    const InlineRunner inline_runner;
     bool ran = false;
     loop->PostShort([&] { ran = true; });
     loop->Stop();

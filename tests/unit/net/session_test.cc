@@ -86,7 +86,7 @@ std::string Take(Session& session, bool* open) {
   std::string out;
   OutQueue queue;
   for (int i = 0; i < 100; ++i) {
-    *open = session.Pump(&queue, 1 << 20);
+    *open = session.FillOutput(&queue, 1 << 20);
     if (queue.empty()) {
       break;
     }
