@@ -73,10 +73,10 @@ TEST(UrlTest, SaysWhereToDial) {
     const StatusOr<Url> url = ParseUrl(text);
     return url.ok() ? url->target() + url->path : "";
   };
-  EXPECT_EQ(target("http://10.0.0.1:2380"), "http 10.0.0.1:2380");
-  EXPECT_EQ(target("https://m1.example/x"), "https m1.example:443/x");
-  EXPECT_EQ(target("https://[fd00::1]:2380"), "https [fd00::1]:2380");
-  EXPECT_EQ(target("unix://m1.sock"), "unix m1.sock");
+  EXPECT_EQ(target("http://10.0.0.1:2380"), "http://10.0.0.1:2380");
+  EXPECT_EQ(target("https://m1.example/x"), "https://m1.example:443/x");
+  EXPECT_EQ(target("https://[fd00::1]:2380"), "https://[fd00::1]:2380");
+  EXPECT_EQ(target("unix://m1.sock"), "unix://m1.sock");
   for (const char* bad : {"", "10.0.0.1:2380", "ftp://x:1", "http://", "http://x:99999",
                           "http://a b:1", "http://u@x:1", "http://x:1x", "unix://"}) {
     EXPECT_EQ(target(bad), "") << bad;
