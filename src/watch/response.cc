@@ -86,8 +86,9 @@ BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
   const auto copied = [](const Buffer& record) { return record.size() < kReferenceBytesMin; };
   size_t size = 0;
   for (const EventRef& ref : events) {
-    size += EncodedSize(*ref, with_prev_kv) - (copied((*ref).kv) ? 0 : (*ref).kv.size());
-    if (HasPrev(*ref, with_prev_kv) && !copied((*ref).prev_kv)) {
+    const bool prev = HasPrev(*ref, with_prev_kv && !ref.omit_prev_kv);
+    size += EncodedSize(*ref, prev) - (copied((*ref).kv) ? 0 : (*ref).kv.size());
+    if (prev && !copied((*ref).prev_kv)) {
       size -= (*ref).prev_kv.size();
     }
   }
@@ -104,7 +105,7 @@ BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
   };
   for (const EventRef& ref : events) {
     const mvcc::Event& event = *ref;
-    const bool prev = HasPrev(event, with_prev_kv);
+    const bool prev = HasPrev(event, with_prev_kv && !ref.omit_prev_kv);
     at = PutBytesHead(at, kEventsField, BodySize(event, prev));
     at = PutVarintField(at, kTypeField, static_cast<uint64_t>(event.type));
     put(kKvField, event.kv);
@@ -152,7 +153,7 @@ size_t EventMessages::PieceLength(std::span<const EventRef> rest) const {
   size_t size = HeadSize(head);
   size_t count = 0;
   while (count < rest.size()) {
-    size += EncodedSize(*rest[count], with_prev_kv_);
+    size += EncodedSize(*rest[count], with_prev_kv_ && !rest[count].omit_prev_kv);
     if (count > 0 && size >= fragment_bytes_) {
       break;
     }

@@ -38,6 +38,7 @@ Buffer EncodeHead(const ResponseHead& head, BufferArena* arena);
 struct EventRef {
   const LoggedBatch* batch = nullptr;
   uint32_t event = 0;
+  bool omit_prev_kv = false;  // even if the watcher asked for prev_kv
   const mvcc::Event& operator*() const { return batch->events()[event]; }
   friend bool operator==(const EventRef&, const EventRef&) = default;
 };

@@ -285,6 +285,7 @@ void Shard::Place(Watcher& watcher) {
     watcher.in_future_starts = true;
   }
   const int64_t compacted = history_.compacted_revision();
+  watcher.starts_at_compaction = start != 0 && start == compacted;
   const bool gone = start != 0 && start <= seen_ && start < compacted;
   if (gone || watcher.cursor <= seen_) {
     MakeUnsynced(watcher, std::min(watcher.cursor, seen_));
@@ -564,7 +565,9 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
     return;
   }
   Touch(watcher);
-  if (watcher.prev_kv && !e.is_create && e.prev_kv.empty()) {
+  const bool omit_prev_kv =
+      watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
+  if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
     // A revision goes out whole or not at all.
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
@@ -582,7 +585,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
       return;
     }
   }
-  watcher.pending.push_back({&batch, event});
+  watcher.pending.push_back({&batch, event, omit_prev_kv});
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 

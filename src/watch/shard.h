@@ -153,6 +153,9 @@ struct Watcher {
   bool runnable = false;  // stands in behind_ and turns_
   bool sent_since_tick = false;
   int64_t start_revision = 0;  // as asked; 0 = from now
+  // The store was compacted at start_revision when the watcher was created. That revision's events
+  // go out without prev_kv, as from etcd, even if the old values are still in memory.
+  bool starts_at_compaction = false;
   int64_t cursor = 0;
   uint64_t turn = 0;
   bool in_future_starts = false;

@@ -266,9 +266,9 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   watcher.log_lacks_prev_at = lacks_prev ? held : 0;
   Advance(watcher, held != 0 ? held : chunk_->last + (MS_PLANTED(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->blocked) {
-    // The predecessor was compacted away, which happens only at the compacted revision itself.
-    // Naming the next one lets a client that resumes from there go on.
-    MakeDead(watcher, held + 1);
+    // A compaction at `held` removed the previous value after this watcher was created. A client
+    // that resumes at the compacted revision gets the event, without prev_kv.
+    MakeDead(watcher, std::max(held, history_.compacted_revision()));
   }
 }
 

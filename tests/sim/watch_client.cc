@@ -197,11 +197,10 @@ class WatchClient : public Client {
   }
 
   void OnCanceled(Watch& watch, const etcdserverpb::WatchResponse& message) {
-    // With prev_kv the compacted revision itself may lack what was there before it: the next one is
-    // named then, so that whoever resumes from there can go on.
-    const int64_t compacted = c_.history.compacted() + (watch.prev_kv ? 1 : 0);
-    if (message.compact_revision() == 0 || message.compact_revision() > compacted ||
-        watch.next >= message.compact_revision()) {
+    // A watch with prev_kv also needs the revision before its next one.
+    const int64_t needed = watch.next - (watch.prev_kv ? 1 : 0);
+    if (message.compact_revision() == 0 || message.compact_revision() > c_.history.compacted() ||
+        needed >= message.compact_revision()) {
       return c_.world.Violation(
           fmt::format("a watch that needs revision {} was ended as compacted at {}: {}", watch.next,
                       message.compact_revision(), message.cancel_reason()));

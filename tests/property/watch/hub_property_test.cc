@@ -250,8 +250,8 @@ void HubProperty::OnAnswer(Client& client, const WatchResponse& r) {
     ASSERT_FALSE(watch.dead);
     ASSERT_EQ(watch.open_fragment, 0);
     // Only what a compaction took may be missed; a prev_kv watch may also fail exactly at it.
-    ASSERT_LE(r.compact_revision(), store_.compacted_revision() + (watch.request.prev_kv ? 1 : 0));
-    ASSERT_LT(watch.next, r.compact_revision());
+    ASSERT_LE(r.compact_revision(), store_.compacted_revision());
+    ASSERT_LT(watch.next, r.compact_revision() + (watch.request.prev_kv ? 1 : 0));
     watch.dead = true;
     return;
   }
@@ -312,7 +312,12 @@ void HubProperty::CheckEvent(const TwinWatch& watch,
                              const mvcc::Event& want) {
   ASSERT_EQ(got.kv().SerializeAsString(), want.kv.view());
   ASSERT_EQ(static_cast<int>(got.type()), static_cast<int>(want.type));
-  ASSERT_EQ(got.has_prev_kv(), watch.request.prev_kv && !want.is_create);
+  // A watch created at the compacted revision gets that one revision without prev_kv.
+  const bool may_lack_prev = got.kv().mod_revision() == watch.request.start_revision &&
+                             got.kv().mod_revision() <= store_.compacted_revision();
+  if (got.has_prev_kv() || !may_lack_prev) {
+    ASSERT_EQ(got.has_prev_kv(), watch.request.prev_kv && !want.is_create);
+  }
   if (got.has_prev_kv()) {
     ASSERT_EQ(got.prev_kv().SerializeAsString(), want.prev_kv.view());
   }

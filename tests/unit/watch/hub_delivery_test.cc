@@ -253,19 +253,39 @@ TEST_F(HubDeliveryTest, C10PredecessorIsKeptForUndeliveredEvents) {
   }
 }
 
-TEST_F(HubDeliveryTest, MissingPredecessorAtTheCompactedRevisionCancelsAPrevKvWatch) {
-  Start({.log_bytes_max = 0});
+TEST_F(HubDeliveryTest, M40WatchCreatedAtTheCompactedRevisionGetsItWithoutPrevKv) {
+  for (const bool from_log : {true, false}) {
+    store_ = FakeStore();
+    Start({.log_bytes_max = from_log ? 1U << 20 : 0});
+    TestStream& s = Open();
+    Write({{"a", "1"}, {"b", "1"}});
+    Write({{"a", "2"}, {"b", std::nullopt}});  // 3
+    Put("a", "3");
+    store_.Compact(3);
+    CreateOk(s, {.key = "a", .range_end = "c", .start_revision = 3, .prev_kv = true});
+    const WatchResponse r = Next(s);
+    ASSERT_THAT(Events(r), ElementsAre("PUT a@3", "DEL b@3", "PUT a@4"));
+    EXPECT_FALSE(r.events(0).has_prev_kv());
+    EXPECT_FALSE(r.events(1).has_prev_kv());
+    EXPECT_EQ(r.events(2).prev_kv().value(), "2");
+    streams_.clear();
+  }
+}
+
+TEST_F(HubDeliveryTest, M40OlderWatchIsCancelledWithTheStoresCompactRevision) {
+  FakePool pool;
+  Start({.log_bytes_max = 0}, &pool);
   Put("k", "1");
   Put("k", "2");  // 3
   Put("k", "3");
-  store_.Compact(3);
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .start_revision = 3, .prev_kv = true});
+  store_.Compact(3);
+  ASSERT_TRUE(pool.RunOne());
+  Run();
   const WatchResponse r = Next(s);
   EXPECT_TRUE(r.canceled());
-  EXPECT_EQ(r.compact_revision(), 4) << "from where a client can go on";
-  CreateOk(s, {.key = "k", .start_revision = 4, .prev_kv = true});
-  EXPECT_EQ(Next(s).events(0).prev_kv().value(), "2");
+  EXPECT_EQ(r.compact_revision(), 3);
 }
 
 TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {

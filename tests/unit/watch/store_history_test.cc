@@ -176,21 +176,20 @@ TEST_F(StoreHistoryTest, C11BelowTheCompactedRevision) {
   EXPECT_EQ(Joined(Watch(50)).size(), 52U);
 }
 
-TEST_F(StoreHistoryTest, C10PrevKvAtTheCompactedRevisionIsNeverSilentlyMissing) {
+TEST_F(StoreHistoryTest, M40SameAnswerBeforeAndAfterTheRowsAreRemoved) {
   Put("x", "1");
   Put("x", "2");
   Delete("x");  // 4
   Put("y", "1");
-  Compact(4, true);
-  const auto at = Watch(4, true);
-  ASSERT_GE(at.size(), 1U);
-  if (!at[0].canceled()) {
-    ASSERT_EQ(at[0].events(0).type(), mvccpb::Event::DELETE);
-    EXPECT_EQ(at[0].events(0).prev_kv().value(), "2");
-  } else {
-    EXPECT_GT(at[0].compact_revision(), 0);
+  Compact(4, false);
+  for (const bool removed : {false, true}) {
+    while (removed && store_->compacting()) {
+      Commit([&](mvcc::WriteContext& c) { store_->CompactSome(c.batch); });
+    }
+    const auto got = Watch(4, true);
+    ASSERT_THAT(Events(got.at(0)), ElementsAre("DEL x@4", "PUT y@5"));
+    EXPECT_FALSE(got[0].events(0).has_prev_kv());
   }
-  EXPECT_THAT(Events(Watch(5, true).at(0)), ElementsAre("PUT y@5"));
 }
 
 TEST_F(StoreHistoryTest, AskedAheadOfTheStoreGivesAnEmptyChunk) {
