@@ -193,7 +193,7 @@ struct RangeCursor::State {
     return 1 + VarintSize(size) + size;
   }
   size_t SizeOf(const Item& item) const {
-    return request.keys_only ? EncodedSize(KeyFields(item, request)) : item.version->bytes;
+    return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
   }
   // Whether there is an item `i`; takes it from the index if need be.
   bool Has(size_t i) {
@@ -210,7 +210,7 @@ struct RangeCursor::State {
   // The next record. `end` says how many of those after it are read next, before anything else.
   StatusOr<Buffer> Take(size_t end) {
     if (request.keys_only) {
-      return WithoutValue(items[at++], request);
+      return WithoutValue(items[at++]);
     }
     Buffer owner;
     MS_ASSIGN_OR_RETURN(const std::string_view record, source.Next({&items[at], end - at}, &owner));
@@ -278,7 +278,7 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
       continue;
     }
     if (s.request.keys_only) {
-      to = EncodeRecord(KeyFields(item, s.request), to);
+      to = EncodeRecord(KeyFields(item), to);
       ++s.at;
       continue;
     }

@@ -130,17 +130,13 @@ StatusOr<Selection> Select(const Version_& version,
   return out;
 }
 
-// etcd 3.7 answers keys_only from its index, which knows no lease; sorted by value it reads the
-// records, which do.
-Record KeyFields(const Item& item, const RangeRequest& request) {
+Record KeyFields(const Item& item) {
   const VersionInfo& v = *item.version;
-  return {item.key->key(), "",
-          v.create,        v.mod,
-          v.version,       LeaseId(request.sort_target == SortTarget::kValue ? v.lease : 0)};
+  return {item.key->key(), "", v.create, v.mod, v.version, LeaseId(v.lease)};
 }
 
-Buffer WithoutValue(const Selection::Item& item, const RangeRequest& request) {
-  const Record fields = KeyFields(item, request);
+Buffer WithoutValue(const Selection::Item& item) {
+  const Record fields = KeyFields(item);
   MutableBuffer out(EncodedSize(fields));
   EncodeRecord(fields, out.data());
   const size_t size = out.size();

@@ -140,8 +140,9 @@ using RecordReader = std::function<StatusOr<Buffer>(std::string_view key, const 
 StatusOr<Selection> Select(const Version_& version,
                            const RangeRequest& request,
                            const RecordReader& read);
-// What a keys_only answer tells of a key: no value, and mostly no lease.
-Record KeyFields(const Selection::Item& item, const RangeRequest& request);
-Buffer WithoutValue(const Selection::Item& item, const RangeRequest& request);
+// The fields of a keys_only answer: all but the value. etcd 3.7 drops the lease too; 3.6 did not,
+// and lock clients depend on it.
+Record KeyFields(const Selection::Item& item);
+Buffer WithoutValue(const Selection::Item& item);
 
 }  // namespace mainstay::mvcc

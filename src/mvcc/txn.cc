@@ -173,7 +173,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   out.more = selection->more;
   out.revision = seen->revision;
   for (const Selection::Item& item : selection->items) {
-    out.kvs.push_back(request.keys_only ? WithoutValue(item, request)
+    out.kvs.push_back(request.keys_only ? WithoutValue(item)
                                         : Record(item.key->key(), *item.version));
   }
   txn->record_bytes += BytesOf(out.kvs);

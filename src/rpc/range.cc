@@ -162,20 +162,15 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
       call, [job] { job->Open(); }, [call, job] { AnswerRange(call, job); });
 }
 
-Error CheckStream(mvcc::RangeRequest* range) {
-  if (const Error error = mvcc::CheckRange(*range); error != Error::kOk) {
+// As in etcd, a sort target without a sort order passes. It sorts as it does in Range.
+Error CheckStream(const mvcc::RangeRequest& range) {
+  if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return error;
   }
-  if (range->sorts()) {
+  if (range.sorts()) {
     return Error::kRangeStreamSortOrder;
   }
-  if (range->has_filters()) {
-    return Error::kRangeStreamFilters;
-  }
-  // etcd lets a target without an order pass, and then sorts inside each chunk only; keys in order
-  // is what its clients rely on.
-  range->sort_target = mvcc::SortTarget::kKey;
-  return Error::kOk;
+  return range.has_filters() ? Error::kRangeStreamFilters : Error::kOk;
 }
 
 class RangeStreamHandler : public StreamHandler {
@@ -188,7 +183,7 @@ class RangeStreamHandler : public StreamHandler {
     if (!mvcc::DecodeRange(message.view(), &range)) {
       return FinishMalformed(call);
     }
-    if (const Error error = CheckStream(&range); error != Error::kOk) {
+    if (const Error error = CheckStream(range); error != Error::kOk) {
       return FinishError(call, error);
     }
     job_ = std::make_shared<RangeJob>();

@@ -8,14 +8,12 @@
 namespace mainstay::rpc {
 namespace {
 
-// What a compare reads: every key of its interval, values only where they are compared. Leases are
-// not in the index, so they need whole records too.
+// A compare reads every key of its interval, and the values only if it compares them.
 mvcc::RangeRequest CompareRange(const mvcc::Compare& compare) {
   mvcc::RangeRequest range;
   range.key = compare.key;
   range.range_end = compare.range_end;
-  range.keys_only = compare.target != mvcc::CompareTarget::kValue &&
-                    compare.target != mvcc::CompareTarget::kLease;
+  range.keys_only = compare.target != mvcc::CompareTarget::kValue;
   return range;
 }
 

@@ -446,5 +446,49 @@ TEST_F(SmallQuotaTest, C53NoSpaceRefusesWritesOnlyAndCompactionWithDisarmEndsIt)
   EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &put_response), kFine);
 }
 
+TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
+  pb::LeaseGrantResponse granted;
+  ASSERT_EQ(Grant(7, 3600, &granted), kFine);
+  Put("k", "v", 7);
+  pb::TxnRequest txn;
+  pb::RangeRequest& range = *txn.add_success()->mutable_request_range();
+  range.set_key("k");
+  range.set_range_end("l");
+  range.set_keys_only(true);
+  pb::RangeResponse direct;
+  ASSERT_EQ(Range(range, &direct), kFine);
+  EXPECT_EQ(direct.kvs().at(0).lease(), 7);
+  EXPECT_EQ(direct.kvs().at(0).value(), "");
+  txn.add_success()->mutable_request_put()->set_key("other");
+  pb::TxnResponse inside;
+  ASSERT_EQ(Txn(txn, &inside), kFine);
+  EXPECT_EQ(inside.responses(0).response_range().kvs().at(0).lease(), 7);
+}
+
+TEST_F(KvTest, M42RangeStreamWithASortTargetEqualsRange) {
+  for (int i = 0; i < 20; ++i) {
+    Put("k" + std::to_string(i * 7 % 13), std::string(9000, static_cast<char>('z' - i)));
+  }
+  for (int shape = 0; shape < 20; ++shape) {
+    pb::RangeRequest range;
+    range.set_key("k");
+    range.set_range_end("l");
+    range.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(shape % 5));
+    range.set_limit(shape / 10 * 6);
+    range.set_keys_only(shape % 2 == 0);
+    pb::RangeResponse whole;
+    ASSERT_EQ(Range(range, &whole), kFine);
+    grpc::ClientContext context;
+    SetDeadline(&context);
+    const auto stream = kv_->RangeStream(&context, range);
+    pb::RangeResponse merged;
+    for (pb::RangeStreamResponse chunk; stream->Read(&chunk);) {
+      merged.MergeFrom(chunk.range_response());
+    }
+    ASSERT_EQ(Of(stream->Finish()), kFine);
+    EXPECT_TRUE(merged.SerializeAsString() == whole.SerializeAsString()) << range.DebugString();
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::testing

@@ -144,8 +144,6 @@ TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
   if (request.keys_only) {
     for (TwinKv& kv : all) {
       kv.value.clear();
-      // etcd's index, which answers these, knows no lease; sorting by value reads the records.
-      kv.lease = request.sort_target == SortTarget::kValue ? kv.lease : 0;
     }
   }
   out.kvs = std::move(all);
