@@ -144,7 +144,8 @@ void Applier::TakeLeadership(bool leads, Term term) {
 // deadlines may start. The leader before may have answered renewals until it notices: they count.
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.lessor.primary_term() != std::optional(term)) {
-    p_.lessor.Promote(term, p_.options.deposed_leader_max(), p_.clock.Now());
+    const lease::Time grace = saw_other_voters_ ? p_.options.deposed_leader_max() : lease::Time(0);
+    p_.lessor.Promote(term, grace, p_.clock.Now());
   }
 }
 
@@ -450,6 +451,7 @@ HashSamples Applier::hash_samples() const {
 void Applier::NoteOwnRole() {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const membership::Member* self = view->Find(p_.self);
+  saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
   p_.shared.is_learner.store(self != nullptr && self->is_learner);
   metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
 }

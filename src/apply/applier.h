@@ -203,12 +203,13 @@ class Applier : public Task {
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
-  raft::EntryId last_;            // the last entry processed, committed to the backend or not
-  raft::EntryId written_;         // the last one in the backend
-  StateHash hash_;                // at last_
-  bool forget_hash_ = false;      // with the entry that is being applied
-  std::deque<ApplyItem> parked_;  // entries behind last_, while a store is awaited
-  Term leads_term_;               // 0 = this member does not lead
+  raft::EntryId last_;             // the last entry processed, committed to the backend or not
+  raft::EntryId written_;          // the last one in the backend
+  StateHash hash_;                 // at last_
+  bool forget_hash_ = false;       // with the entry that is being applied
+  std::deque<ApplyItem> parked_;   // entries behind last_, while a store is awaited
+  Term leads_term_;                // 0 = this member does not lead
+  bool saw_other_voters_ = false;  // since the start; if not, no other leader can be running
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
   std::vector<mvcc::LeaseChange> lease_changes_;

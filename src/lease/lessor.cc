@@ -227,7 +227,8 @@ std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
   out.granted_ttl_seconds = lease->ttl_seconds;
   if (*primary) {
     const auto left = std::chrono::duration_cast<std::chrono::seconds>(lease->deadline - now);
-    out.remaining_ttl_seconds = std::max<int64_t>(left.count(), 0);
+    // The grace period after an election is no promise to the client.
+    out.remaining_ttl_seconds = std::clamp<int64_t>(left.count(), 0, lease->ttl_seconds);
   }
   if (with_keys) {
     out.keys.assign(lease->keys.begin(), lease->keys.end());

@@ -62,14 +62,18 @@ struct RenewResult {
     kNotFound,
     kNotPrimary,      // not promoted: ask the leader
     kExpiredWaiting,  // past its end, its revocation is on the way: WaitSettled(), then ask again
+    // Extended here, but the log has or will have a checkpoint that would shorten the lease at the
+    // next leader. Commit a checkpoint of 0, then ask again with `checkpoint_round`.
+    kClearCheckpoint,
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
+  uint64_t checkpoint_round = 0;  // the last DueCheckpoints() whose result is already proposed
 };
 
 struct TimeToLive {
   int64_t granted_ttl_seconds = 0;
-  int64_t remaining_ttl_seconds = 0;  // whole seconds, never negative
+  int64_t remaining_ttl_seconds = 0;  // whole seconds, from 0 to the granted TTL
   std::vector<std::string> keys;      // ascending; only if asked for
 };
 
@@ -121,10 +125,11 @@ class Lessor {
   size_t expired_batch_max() const;
   // At most `max` leases whose remaining TTL is to be proposed as a checkpoint.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
-  // True: propose a checkpoint of 0 for this lease, then Renew() it; else its short remainder would
-  // come back at the next leader.
-  bool NeedsCheckpointClear(LeaseId id) const;
-  RenewResult Renew(LeaseId id, Time now);
+  // Records that the result of DueCheckpoints() was proposed or dropped: later proposals follow it.
+  void OnCheckpointsProposed();
+  // Restarts the lease's TTL. `cleared_round` comes from an earlier kClearCheckpoint result, once
+  // the checkpoint of 0 is applied.
+  RenewResult Renew(LeaseId id, Time now, uint64_t cleared_round = 0);
   // Calls `done` once, on the thread that revokes or demotes (at once if that has happened). False:
   // too many wait already; `done` is not called.
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);

@@ -64,7 +64,9 @@ void Lessor::Promote(Term term, Time extend, Time now) {
   std::vector<std::pair<Time, LeaseId>> deadlines;
   deadlines.reserve(state_->leases.size());
   for (auto& [id, lease] : state_->leases) {
-    const int64_t ttl = lease.remaining_seconds > 0 ? lease.remaining_seconds : lease.ttl_seconds;
+    const int64_t ttl = lease.remaining_seconds > 0
+                            ? std::min(lease.remaining_seconds, lease.ttl_seconds)
+                            : lease.ttl_seconds;
     lease.checkpoint_queued = false;
     deadlines.emplace_back(
         MS_PLANTED(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
@@ -160,20 +162,19 @@ std::vector<Checkpoint> Lessor::DueCheckpoints(Time now, size_t max) {
     const int64_t left = std::chrono::ceil<std::chrono::seconds>(lease->deadline - now).count();
     if (left < lease->ttl_seconds) {
       out.push_back({entry->id, left});
+      lease->checkpoint_round = state_->checkpoint_rounds_proposed + 1;
     }
     state_->ScheduleCheckpoint(entry->id, *lease, now);
   }
   return out;
 }
 
-bool Lessor::NeedsCheckpointClear(LeaseId id) const {
+void Lessor::OnCheckpointsProposed() {
   MutexLock lock(state_->mu);
-  const Lease* lease = state_->Find(id);
-  return state_->options.checkpoints && state_->term.has_value() && lease != nullptr &&
-         lease->remaining_seconds > 0;
+  ++state_->checkpoint_rounds_proposed;
 }
 
-RenewResult Lessor::Renew(LeaseId id, Time now) {
+RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   using Outcome = RenewResult::Outcome;
   MutexLock lock(state_->mu);
   if (!state_->term.has_value()) {
@@ -189,6 +190,11 @@ RenewResult Lessor::Renew(LeaseId id, Time now) {
   // Never shorter than it was: a promotion may have extended it.
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   state_->ScheduleCheckpoint(id, *lease, now);
+  // This holds with the gate off too: Promote() honours a checkpoint from any leader.
+  if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
+    return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};
+  }
+  lease->checkpoint_round = 0;
   state_->renewed_total.Add();
   return {Outcome::kRenewed, lease->ttl_seconds};
 }

@@ -32,6 +32,7 @@ struct Lease {
   uint64_t serial = 0;
   Time deadline = kForever;       // kForever while not promoted
   Time checkpoint_at = kForever;  // kForever: none is to be made
+  uint64_t checkpoint_round = 0;  // of its last checkpoint that no renewal has cleared; 0 = none
   bool checkpoint_queued = false;
   absl::btree_set<std::string> keys;
 };
@@ -63,6 +64,7 @@ struct Lessor::State {
   uint64_t next_serial ABSL_GUARDED_BY(mu) = 1;
   Deadlines expiries ABSL_GUARDED_BY(mu);     // one entry per lease while promoted
   Deadlines checkpoints ABSL_GUARDED_BY(mu);  // at most one entry per lease
+  uint64_t checkpoint_rounds_proposed ABSL_GUARDED_BY(mu) = 0;
   std::map<LeaseId, std::vector<Waiter>> waiters ABSL_GUARDED_BY(mu);
   size_t waiter_count ABSL_GUARDED_BY(mu) = 0;
 };

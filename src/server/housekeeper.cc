@@ -286,6 +286,7 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     AppendBytesField(&request, 1, one);
   }
   Go(Errand::kCheckpoint, RequestKind::kLeaseCheckpoint, request, 0, now, *term);
+  p_.lessor.OnCheckpointsProposed();
 }
 
 void Housekeeper::Compact(MonoTime now) {

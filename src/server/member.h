@@ -134,7 +134,8 @@ class Member : public Server, private watch::HeaderSource {
     LeaseId id;
     ReplyTo reply_to;
     bool from_member = false;
-    bool waited = false;  // for this member's store and its leadership
+    bool waited = false;         // for this member's store and its leadership
+    uint64_t cleared_round = 0;  // see lease::Lessor::Renew()
   };
   struct TimeToLiveAsk {
     LeaseId id;
@@ -145,6 +146,8 @@ class Member : public Server, private watch::HeaderSource {
   };
   std::optional<Reply> TryRenew(RenewAsk ask);
   std::optional<Reply> RenewAfterBarrier(RenewAsk ask);
+  std::optional<Reply> RenewAfterClearingCheckpoint(RenewAsk ask);
+  std::optional<Reply> ResumeRenew(RenewAsk ask, Error error);
   std::optional<Reply> AskLeaderToRenew(RenewAsk ask);
   std::optional<Reply> TryTimeToLive(TimeToLiveAsk ask);
   std::optional<Reply> AskLeaderForTimeToLive(const TimeToLiveAsk& ask);

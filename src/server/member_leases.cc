@@ -4,6 +4,7 @@
 
 #include "common/coding.h"
 #include "common/http_status.h"
+#include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
 
 namespace mainstay::server {
@@ -134,7 +135,8 @@ std::optional<Reply> Member::TryRenew(RenewAsk ask) {
   // Taken first: a success then never carries a revision at or behind the lease's end
   // (grpc-api 4.3).
   Reply reply = NewReply();
-  const lease::RenewResult result = boot_.lessor->Renew(ask.id, env_.clock.Now());
+  const lease::RenewResult result =
+      boot_.lessor->Renew(ask.id, env_.clock.Now(), ask.cleared_round);
   switch (result.outcome) {
     case kRenewed:
       reply.body = LeaseRenewResult{result.granted_ttl_seconds};
@@ -159,6 +161,9 @@ std::optional<Reply> Member::TryRenew(RenewAsk ask) {
       }
       return std::nullopt;
     }
+    case kClearCheckpoint:
+      ask.cleared_round = result.checkpoint_round;
+      return RenewAfterClearingCheckpoint(ask);
     case kNotPrimary:
       break;
   }
@@ -170,14 +175,42 @@ std::optional<Reply> Member::TryRenew(RenewAsk ask) {
 }
 
 std::optional<Reply> Member::RenewAfterBarrier(RenewAsk ask) {
-  ask.waited = true;
-  return AfterBarrier(ask.reply_to, [this, ask](Error error) {
-    // Without a quorum behind it this member cannot speak for the lease; its successor can.
-    const bool leads = shared_.is_leader.load();
-    return error != Error::kOk && (leads || ask.from_member)
-               ? std::optional(NewReply(Error::kNotPrimaryLessor))
-               : TryRenew(ask);
+  return AfterBarrier(ask.reply_to, [this, ask](Error error) { return ResumeRenew(ask, error); });
+}
+
+std::optional<Reply> Member::RenewAfterClearingCheckpoint(RenewAsk ask) {
+  const ReplyTo cleared = deferred_.Add([this, ask](const Reply& reply) {
+    if (std::optional<Reply> answer = ResumeRenew(ask, reply.error)) {
+      Answer(ask.reply_to, *std::move(answer));
+    }
   });
+  if (cleared.sink == nullptr) {
+    return NewReply(Error::kTooManyRequests);
+  }
+  etcdserverpb::LeaseCheckpointRequest request;
+  request.add_checkpoints()->set_id(ask.id.value());
+  Proposal proposal;
+  proposal.kind = RequestKind::kLeaseCheckpoint;
+  proposal.request = Buffer::Copy(request.SerializeAsString());
+  proposal.reply_to = cleared;
+  const Error error = proposer_.ProposeOwn(std::move(proposal), Term(shared_.term.load()));
+  if (error != Error::kOk) {
+    deferred_.Forget(cleared);
+    return NewReply(error);
+  }
+  return std::nullopt;
+}
+
+// Continues a renewal that waited for a quorum. Without one, only the next leader can renew.
+std::optional<Reply> Member::ResumeRenew(RenewAsk ask, Error error) {
+  if (error != Error::kOk) {
+    if (shared_.is_leader.load() || ask.from_member) {
+      return NewReply(Error::kNotPrimaryLessor);
+    }
+    ask.cleared_round = 0;
+  }
+  ask.waited = true;
+  return TryRenew(ask);
 }
 
 std::optional<Reply> Member::AskLeaderToRenew(RenewAsk ask) {

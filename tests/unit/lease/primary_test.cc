@@ -212,7 +212,7 @@ TEST_F(PrimaryTest, CheckpointsOnlyBehindTheGate) {
   MustGrant(1, 10'000);
   now_ += seconds(1000);
   EXPECT_TRUE(lessor_->DueCheckpoints(now_, 1000).empty());
-  EXPECT_FALSE(lessor_->NeedsCheckpointClear(LeaseId(1)));
+  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_).outcome, Outcome::kRenewed);
 }
 
 TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
@@ -228,12 +228,10 @@ TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
   EXPECT_EQ(due[0].remaining_ttl_seconds, 700);
   EXPECT_TRUE(lessor_->DueCheckpoints(now_, 1000).empty());
   ApplyCheckpoint(1, 700);
-  EXPECT_TRUE(lessor_->NeedsCheckpointClear(LeaseId(1)));
   now_ += seconds(300);
   EXPECT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
   // A renewal puts the next one off; the clear that goes before it is applied like any checkpoint.
   ApplyCheckpoint(1, 0);
-  EXPECT_FALSE(lessor_->NeedsCheckpointClear(LeaseId(1)));
   lessor_->Renew(LeaseId(1), now_);
   now_ += seconds(299);
   EXPECT_TRUE(lessor_->DueCheckpoints(now_, 1000).empty());
@@ -279,6 +277,24 @@ TEST_F(PrimaryTest, RandomLifeEqualsANaiveTwin) {
       ASSERT_GT(state.second, now_ - Deadlines::kSlot) << "late by less than a slot";
     }
   }
+}
+
+TEST_F(PrimaryTest, M44RenewalWaitsForACheckpointThatIsStillOnItsWay) {
+  Restart({.checkpoints = true});
+  Lead();
+  MustGrant(1, 1000);
+  now_ += seconds(300);
+  ASSERT_EQ(lessor_->DueCheckpoints(now_, 1000).size(), 1U);
+  RenewResult result = lessor_->Renew(LeaseId(1), now_);
+  ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
+  ApplyCheckpoint(1, 0);  // overtook the checkpoint
+  lessor_->OnCheckpointsProposed();
+  result = lessor_->Renew(LeaseId(1), now_, result.checkpoint_round);
+  ASSERT_EQ(result.outcome, Outcome::kClearCheckpoint);
+  ApplyCheckpoint(1, 700);
+  ApplyCheckpoint(1, 0);
+  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_, result.checkpoint_round).outcome, Outcome::kRenewed);
+  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_).outcome, Outcome::kRenewed);
 }
 
 }  // namespace

@@ -170,5 +170,18 @@ TEST_F(ClusterLeasesTest, WithoutALeaderTheClientHearsOfIt) {
   EXPECT_EQ(Await(renewal, seconds(2)).error, Error::kNoLeader);
 }
 
+TEST_F(ClusterLeasesTest, M44RenewalClearsTheCheckpointForTheNextLeader) {
+  ASSERT_EQ(Grant(1, 3600, 7).error, Error::kOk);
+  etcdserverpb::LeaseCheckpointRequest request;
+  request.add_checkpoints()->set_id(7);
+  request.mutable_checkpoints(0)->set_remaining_ttl(300);
+  ASSERT_EQ(Await(Propose(1, RequestKind::kLeaseCheckpoint, request.SerializeAsString())).error,
+            Error::kOk);
+  EXPECT_EQ(Renew(Follower(), 7), 3600);
+  Stop(Leader());
+  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0; }));
+  EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "and no more than was granted (M45)";
+}
+
 }  // namespace
 }  // namespace mainstay::server

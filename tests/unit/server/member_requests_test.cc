@@ -463,5 +463,32 @@ TEST_F(MemberRequestsTest, C48AppliedIndexAdvancesForEveryKindOfEntry) {
   EXPECT_EQ(Revision(), 2);
 }
 
+TEST_F(MemberTest, M44RenewalAfterACheckpointSurvivesARestart) {
+  options_.lease_checkpoint = true;
+  Start();
+  ASSERT_EQ(Grant(400, 7).error, Error::kOk);
+  Pass(std::chrono::seconds(310));
+  ASSERT_FALSE(server_->LeaseRenew(LeaseId(7), {&sink_, 1000, 0}).has_value());
+  Run();
+  EXPECT_EQ(std::get<LeaseRenewResult>(Take(1000).body).ttl_s, 400);
+  CrashAndRestart();
+  const Reply left = server_->LeaseTimeToLive(LeaseId(7), false, {}).value();
+  EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 400);
+}
+
+TEST_F(MemberTest, M45LeaseEndsOneTtlAfterTheLastStart) {
+  Start();
+  ASSERT_EQ(Grant(12, 7).error, Error::kOk);
+  ASSERT_EQ(Put("k", "v", 7).error, Error::kOk);
+  Pass(std::chrono::seconds(4));
+  CrashAndRestart();
+  const Reply left = server_->LeaseTimeToLive(LeaseId(7), false, {}).value();
+  EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 12);
+  Pass(std::chrono::milliseconds(11900));
+  EXPECT_EQ(Get("k"), "v");
+  Pass(std::chrono::milliseconds(700));  // expired leases are collected twice a second
+  EXPECT_EQ(Get("k"), "<none>");
+}
+
 }  // namespace
 }  // namespace mainstay::server
