@@ -56,7 +56,9 @@ Applier::Applier(Params params)
   p_.shared.applied_term.store(last_.term.value());
   p_.shared.store_used_bytes.store(p_.store.published_logical_bytes());
   p_.shared.revision.store(p_.store.revision());
-  NoteOwnRole();
+  metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
+  metrics_.keys.Set(static_cast<double>(p_.store.key_count()));
+  OnClusterChanged();
   term_starts_[last_.index.value()] = last_.term;
   conf_history_[last_.index.value()] = pinned_conf_;
 }
@@ -448,11 +450,12 @@ HashSamples Applier::hash_samples() const {
   return hash.samples();
 }
 
-void Applier::NoteOwnRole() {
+void Applier::OnClusterChanged() {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const membership::Member* self = view->Find(p_.self);
   saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
   p_.shared.is_learner.store(self != nullptr && self->is_learner);
+  metrics_.ShowCluster(view, p_.self);
   metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
 }
 

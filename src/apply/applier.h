@@ -182,7 +182,8 @@ class Applier : public Task {
   void FailWaiting(Error error);
   void CompactStep(MonoTime now);
   bool Full() const;
-  void NoteOwnRole();
+  // Updates everything derived from the membership, after a start, an entry or a snapshot.
+  void OnClusterChanged();
 
   class LeaseAdapter : public mvcc::LeaseLookup {
    public:

@@ -89,7 +89,7 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
       wait.change.id == p_.self) {
     p_.removed();
   }
-  NoteOwnRole();
+  OnClusterChanged();
   p_.members_changed();
   conf_state_ = state;
   conf_state_changed_ = true;

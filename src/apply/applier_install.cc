@@ -108,7 +108,7 @@ void Applier::Install(PreparedStore& prepared) {
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
   compacting_ = p_.store.compacting();
-  NoteOwnRole();
+  OnClusterChanged();
   p_.members_changed();
   Announce();
   if (fault != StoreFault::kNone) {

@@ -269,8 +269,8 @@ Reply Applier::ApplyClusterVersion(const DecodedEntry& entry) {
   if (AtLeast36(*version)) {
     backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, *version);
   }
-  ShowClusterVersion(p_.metrics, before, *version);
   p_.cluster.SetClusterVersion(*std::move(version), batch_);
+  OnClusterChanged();
   return {};
 }
 

@@ -1,6 +1,9 @@
 #include "apply/apply_metrics.h"
 
 #include <iterator>
+#include <utility>
+
+#include "common/coding.h"
 
 namespace mainstay::server {
 namespace {
@@ -134,20 +137,29 @@ void ApplyMetrics::Count(const mvcc::Store::Counts& counts) {
   }
 }
 
-void ShowClusterVersion(MetricRegistry& registry, std::string_view before, std::string_view now) {
-  const auto show = [&](std::string_view version, double value) {
-    if (!version.empty()) {
-      const std::string label(version.substr(0, version.rfind('.')));
-      registry
+void ApplyMetrics::ShowCluster(std::shared_ptr<const membership::View> view, MemberId self) {
+  const auto show = [&](const membership::View& cluster) {
+    if (const std::string& version = cluster.cluster_version; !version.empty()) {
+      registry_
           .AddGauge("etcd_cluster_version",
                     "Which version is running. 1 for 'cluster_version' label with current cluster "
                     "version",
-                    {{"cluster_version", label}})
-          .Set(value);
+                    {{"cluster_version", version.substr(0, version.rfind('.'))}})
+          .Set(version == view->cluster_version ? 1 : 0);
+    }
+    // etcd counts the member itself among its peers.
+    for (const auto& [id, member] : cluster.members) {
+      registry_
+          .AddGauge("etcd_network_known_peers", "The current number of known peers.",
+                    {{"Local", HexId(self.value())}, {"Remote", HexId(id.value())}})
+          .Set(view->Find(id) != nullptr ? 1 : 0);
     }
   };
-  show(before, 0);
-  show(now, 1);
+  if (shown_cluster_ != nullptr) {
+    show(*shown_cluster_);
+  }
+  show(*view);
+  shown_cluster_ = std::move(view);
 }
 
 }  // namespace mainstay::server

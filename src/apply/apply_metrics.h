@@ -3,9 +3,11 @@
 
 #include <array>
 #include <cstdint>
+#include <memory>
 #include <string_view>
 
 #include "common/metrics.h"
+#include "membership/cluster.h"
 #include "mvcc/store.h"
 
 namespace mainstay::server {
@@ -22,6 +24,9 @@ class ApplyMetrics {
   void ObserveRequest(uint32_t kind, bool success, double seconds) {
     Observe(request_, kind, success, seconds);
   }
+
+  // Updates the series that mirror the membership: cluster version and known peers.
+  void ShowCluster(std::shared_ptr<const membership::View> view, MemberId self);
 
   Gauge& applied_total;
   Gauge& is_learner;
@@ -57,12 +62,9 @@ class ApplyMetrics {
   void AddKind(size_t kind_slot);
 
   MetricRegistry& registry_;
+  std::shared_ptr<const membership::View> shown_cluster_;
   Slots apply_{};
   Slots request_{};
 };
-
-// Sets the series of `now` to 1 and that of `before` to 0; either may be empty. Versions as
-// "3.7.0".
-void ShowClusterVersion(MetricRegistry& registry, std::string_view before, std::string_view now);
 
 }  // namespace mainstay::server

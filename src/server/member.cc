@@ -103,7 +103,6 @@ Member::Member(Options options, Environment env, BootResult boot)
     shared_.store_fault.store(StoreFault::kUnreadable);
     shared_.stand_aside.store(true);
   }
-  ShowClusterVersion(env_.metrics, "", boot_.cluster->view()->cluster_version);
 }
 
 Member::~Member() {
@@ -222,7 +221,7 @@ transport::Members Member::PeerMembers() const {
 
 MemberMetrics::Sources Member::MetricSources() {
   return {.db_size = [this] { return static_cast<double>(DbSize()); },
-          .db_size_in_use = [this] { return static_cast<double>(shared_.store_used_bytes.load()); },
+          .db_size_in_use = [this] { return static_cast<double>(DbSizeInUse()); },
           .revision = [this] { return static_cast<double>(shared_.revision.load()); },
           .compact_revision = [this] { return static_cast<double>(View().compact_revision()); },
           .open_views = [this] { return static_cast<double>(boot_.store->open_views()); },
@@ -426,15 +425,25 @@ HeaderInfo Member::Header() const {
 
 // Never less than what is in use: the engine keeps part of it in memory, compressed on disk.
 int64_t Member::DbSize() const {
-  return std::max(static_cast<int64_t>(keeper_.backend()->FilesBytes()),
-                  shared_.store_used_bytes.load());
+  return std::max(static_cast<int64_t>(keeper_.backend()->FilesBytes()), DbSizeInUse());
+}
+
+// Approximates what the rows take in an etcd database file. The quota counts the keys' rows only.
+int64_t Member::DbSizeInUse() const {
+  constexpr size_t kEmptyFileBytes = 4 * 4096;  // includes the rows of members and versions
+  constexpr size_t kLeaseRowBytes = 40;
+  constexpr size_t kAuthRowBytes = 128;
+  const std::shared_ptr<const auth::View> users = Users();
+  const size_t other_rows = kEmptyFileBytes + kLeaseRowBytes * boot_.lessor->size() +
+                            kAuthRowBytes * (users->users.size() + users->roles.size());
+  return shared_.store_used_bytes.load() + static_cast<int64_t>(other_rows);
 }
 
 MemberStatus Member::GetStatus() const {
   const std::shared_ptr<const membership::View> cluster = boot_.cluster->view();
   MemberStatus status;
   status.version = kServerVersion;
-  status.db_size_in_use_bytes = shared_.store_used_bytes.load();
+  status.db_size_in_use_bytes = DbSizeInUse();
   status.db_size_bytes = DbSize();
   status.db_size_quota_bytes = options_.quota_bytes();
   status.leader = MemberId(shared_.leader.load());

@@ -115,6 +115,7 @@ class Member : public Server, private watch::HeaderSource {
   Applier::Params ApplierParams();
   MemberMetrics::Sources MetricSources();
   int64_t DbSize() const;
+  int64_t DbSizeInUse() const;
   Reply NewReply(Error error = Error::kOk) const;
   transport::Members PeerMembers() const;
   // member_maintenance.cc

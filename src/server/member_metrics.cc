@@ -45,10 +45,6 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
           std::move(sources.open_views));
   AddRead("etcd_debugging_auth_revision", "The current revision of auth store.",
           std::move(sources.auth_revision));
-  // etcd counts the member itself among them.
-  r.AddGauge("etcd_network_known_peers", "The current number of known peers.",
-             {{"Local", HexId(self.value())}, {"Remote", HexId(self.value())}})
-      .Set(1);
 }
 
 // What etcd shows and a member of one, or one without bbolt files, never moves: dashboards expect
@@ -113,7 +109,6 @@ void MemberMetrics::AddUnmoved() {
                          "The total latency distributions of v3 snapshot save",
                          ExponentialBuckets(0.1, 2, 10));
 }
-
 
 void MemberMetrics::AddRead(const char* name, const char* help, std::function<double()> read) {
   registry_.AddGaugeFn(name, help, std::move(read));

@@ -4,6 +4,8 @@
 //         every disk step of an installation. Cases C08 and C47.
 #include <numeric>
 
+#include "common/coding.h"
+#include "proto/membershippb/membership.pb.h"
 #include "tests/unit/server/install_harness.h"
 
 namespace mainstay::server {
@@ -294,6 +296,31 @@ TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {
       }
     }
   }
+}
+
+TEST_F(InstallTest, M47MetricsFollowTheSnapshot) {
+  StartAll();
+  const size_t lagging = Follower();
+  net_.Cut(Id(lagging));
+  membershippb::DowngradeInfoSetRequest downgrade;
+  downgrade.set_enabled(true);
+  downgrade.set_ver("3.6.0");
+  ASSERT_EQ(Do(*Leader(), RequestKind::kDowngradeInfoSet, downgrade.SerializeAsString()).error,
+            Error::kOk);
+  membershippb::ClusterVersionSetRequest version;
+  version.set_ver("3.6.0");
+  ASSERT_EQ(Do(*Leader(), RequestKind::kClusterVersionSet, version.SerializeAsString()).error,
+            Error::kOk);
+  LeaveBehind(lagging);
+  net_.Heal();
+  Pass(seconds(5));
+  ASSERT_TRUE(Installed(lagging));
+  const std::string text = nodes_[lagging]->metrics->RenderText();
+  EXPECT_NE(text.find("etcd_cluster_version{cluster_version=\"3.6\"} 1"), std::string::npos);
+  EXPECT_EQ(text.find("etcd_cluster_version{cluster_version=\"3.7\"} 1"), std::string::npos);
+  EXPECT_NE(text.find("etcd_network_known_peers{Local=\"" + HexId(Id(lagging).value()) +
+                      "\",Remote=\"" + HexId(Id(*Leader()).value()) + "\"} 1"),
+            std::string::npos);
 }
 
 }  // namespace

@@ -490,5 +490,14 @@ TEST_F(MemberTest, M45LeaseEndsOneTtlAfterTheLastStart) {
   EXPECT_EQ(Get("k"), "<none>");
 }
 
+TEST_F(MemberTest, M43EmptyStoreHasBytesInUse) {
+  Start();
+  const MemberStatus empty = server_->GetStatus();
+  EXPECT_GT(empty.db_size_in_use_bytes, 0);
+  EXPECT_GE(empty.db_size_bytes, empty.db_size_in_use_bytes);
+  ASSERT_EQ(Grant(60).error, Error::kOk);
+  EXPECT_GT(server_->GetStatus().db_size_in_use_bytes, empty.db_size_in_use_bytes);
+}
+
 }  // namespace
 }  // namespace mainstay::server
