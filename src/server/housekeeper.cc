@@ -81,8 +81,8 @@ void Housekeeper::Settle(const Answer& answer, MonoTime now) {
     // The lessor gives a lease again after a while if it is still there.
     return;
   }
-  if (answer.errand == Errand::kPublish && answer.b != publish_installs_) {
-    return;  // given up long ago
+  if (answer.errand == Errand::kPublish && answer.error != Error::kOk) {
+    publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
   outstanding_[slot] = false;
   retry_at_[slot] = answer.error == Error::kOk ? MonoTime{0} : now + kRetry;
@@ -131,7 +131,7 @@ bool Housekeeper::Go(Errand errand,
                      MonoTime now,
                      Term only_term) {
   const auto slot = static_cast<size_t>(errand);
-  if (errand != Errand::kRevoke) {
+  if (errand != Errand::kRevoke && errand != Errand::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
       return false;
     }
@@ -179,8 +179,8 @@ bool Housekeeper::RunOnce() {
   }
   bool any = TakeAnswers(now);
   any = p_.leader_calls.Run(now) || any;
+  Publish(now);
   if (p_.shared.leader.load() != 0) {
-    Publish(now);
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, kLeaseRound, now)) {
@@ -210,26 +210,36 @@ MonoTime Housekeeper::NextWake() const {
   if (p_.shared.fatal.raised()) {
     return kNever;
   }
-  MonoTime next = std::min({next_lease_round_, next_space_check_, next_maintenance_,
-                            compactor_.next_tick(), p_.leader_calls.NextWake()});
+  MonoTime next =
+      std::min({next_lease_round_, next_space_check_, next_maintenance_, compactor_.next_tick(),
+                p_.leader_calls.NextWake(), publish_.repeat_at});
   if (p_.options.lease_checkpoint) {
     next = std::min(next, next_checkpoint_);
   }
   return next;
 }
 
+// A forwarded proposal can be lost without notice: on a link, with its leader, or inside a snapshot.
+// Publishing twice is harmless, so a follower repeats it until one of the attempts is applied.
 void Housekeeper::Publish(MonoTime now) {
-  if (ready() || !p_.may_publish()) {
+  if (ready() || p_.shared.leader.load() == 0 || !p_.may_publish()) {
+    publish_ = {};
     return;
   }
-  // A request from before a snapshot may be inside it: nobody would answer it.
+  const uint64_t term = p_.shared.term.load();
   const uint64_t installs = p_.shared.installs.load(std::memory_order_acquire);
-  if (std::exchange(publish_installs_, installs) != installs) {
-    outstanding_[static_cast<size_t>(Errand::kPublish)] = false;
-    retry_at_[static_cast<size_t>(Errand::kPublish)] = MonoTime{0};
+  if (term != publish_.term || installs != publish_.installs) {
+    publish_ = {
+        .term = term, .installs = installs, .repeat_at = now, .pause = p_.options.heartbeat};
   }
-  Go(Errand::kPublish, RequestKind::kClusterMemberAttrSet, AttributesRequest(p_.self, p_.options),
-     installs, now, Term(0));
+  if (now < publish_.repeat_at) {
+    return;
+  }
+  const bool taken = Go(Errand::kPublish, RequestKind::kClusterMemberAttrSet,
+                        AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+  publish_.pause =
+      std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
+  publish_.repeat_at = taken && p_.shared.is_leader.load() ? kNever : now + publish_.pause;
 }
 
 void Housekeeper::DecideVersion(MonoTime now) {

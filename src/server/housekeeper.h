@@ -68,6 +68,13 @@ class Housekeeper : public Task, public ReplySink {
     uint64_t b;
     Error error;
   };
+  // The latest proposal of this member's attributes.
+  struct PublishAttempt {
+    uint64_t term = 0;      // 0 = none was made
+    uint64_t installs = 0;  // SharedState::installs at that time
+    MonoTime repeat_at = kNever;
+    std::chrono::nanoseconds pause{0};
+  };
 
   bool TakeAnswers(MonoTime now);
   void Settle(const Answer& answer, MonoTime now);
@@ -78,7 +85,7 @@ class Housekeeper : public Task, public ReplySink {
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
   void WatchSpace(MonoTime now);
-  // True if taken; then Settle() follows. A kind that is outstanding is not proposed again.
+  // True if taken; then Settle() follows. Only kRevoke and kPublish may be outstanding twice.
   bool Go(Errand errand,
           RequestKind kind,
           const std::string& request,
@@ -97,7 +104,7 @@ class Housekeeper : public Task, public ReplySink {
   // ---- "timer"
   bool outstanding_[kErrandCount] = {};
   MonoTime retry_at_[kErrandCount] = {};
-  uint64_t publish_installs_ = 0;  // SharedState::installs when this member last published itself
+  PublishAttempt publish_;
   AutoCompactor compactor_;
   VersionMonitor versions_;
   MonoTime next_lease_round_{0};

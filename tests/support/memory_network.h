@@ -49,6 +49,10 @@ class MemoryNetwork {
       Connect(a);
     }
   }
+  // The next `count` forwarded proposals vanish without notice.
+  void LoseProposals(int count) { proposals_to_lose_ = count; }
+  // Delivers a message that no member sent.
+  void Inject(raft::Message message) { messages_.push_back(std::move(message)); }
   void Freeze(MemberId id) { frozen_.insert(id); }
   void Thaw(MemberId id) { frozen_.erase(id); }
 
@@ -63,6 +67,10 @@ class MemoryNetwork {
         continue;
       }
       any = true;
+      if (message.type == raft::MessageType::kProp && proposals_to_lose_ > 0) {
+        --proposals_to_lose_;
+        continue;
+      }
       Deliver(std::move(message));
     }
     for (size_t left = calls_.size(); left > 0; --left) {
@@ -223,6 +231,7 @@ class MemoryNetwork {
   std::set<MemberId> frozen_;
   std::deque<raft::Message> messages_;
   std::deque<std::shared_ptr<OpenCall>> calls_;
+  int proposals_to_lose_ = 0;
   int calls_answered_ = 0;
 };
 

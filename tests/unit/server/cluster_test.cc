@@ -196,5 +196,17 @@ TEST_F(ClusterTest, LeaderWithAHungDiskIsReplacedAndSaysThatItIsNotReady) {
   EXPECT_FALSE(At(old).GetHealth().disk_stalled);
 }
 
+TEST_F(ClusterTest, M48LostPublishProposalsAreRepeatedSoon) {
+  network_.LoseProposals(4);
+  StartCluster(5);
+  ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0; }));
+  ASSERT_TRUE(PassUntil(std::chrono::milliseconds(300), [&] { return AllReady(); }));
+  const int follower = Follower();
+  Stop(follower);
+  network_.LoseProposals(2);
+  Open(follower);
+  EXPECT_TRUE(PassUntil(std::chrono::seconds(1), [&] { return AllReady(); }));
+}
+
 }  // namespace
 }  // namespace mainstay::server
