@@ -20,23 +20,6 @@ constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::millisecond
 // The removal cannot go on while an old view lives: look again after this.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
 
-// True for requests that a stock etcd puts into the log although they only read: `auth status`
-// through one of its members is such an entry. They are never proposed here.
-bool IsWithoutEffect(uint32_t kind) {
-  switch (kind) {
-    case 3:     // range
-    case 1013:  // auth_status
-    case 1102:  // auth_user_get
-    case 1106:  // auth_user_list
-    case 1107:  // auth_role_list
-    case 1202:  // auth_role_get
-    case 9900:  // downgrade_version_test
-      return true;
-    default:
-      return false;
-  }
-}
-
 }  // namespace
 
 Applier::Applier(Params params)
@@ -181,13 +164,14 @@ void Applier::TakeEntry(ApplyItem&& item) {
 void Applier::ApplyRequest(ApplyItem& item) {
   const MonoTime start = p_.clock.Now();
   DecodedEntry entry;
-  if (!DecodeEntry(item.entry.data.view(), &entry)) {
-    p_.shared.fatal.Raise(DataLoss("log entry " + std::to_string(item.entry.index.value()) +
-                                   " is committed but holds no request"));
-    return;
+  const bool decoded = DecodeEntry(item.entry.data.view(), &entry);
+  if (item.waiter && item.waiter->kind != entry.kind) {
+    // Another member used our request's id. Its result is not what the client waits for.
+    answers_.push_back({*item.waiter, Reply{.error = Error::kTimeout}});
+    item.waiter.reset();
   }
   bool later = false;
-  Reply reply = Dispatch(entry, &later, item);
+  Reply reply = decoded ? Dispatch(entry, &later, item) : Malformed(entry);
   if (p_.shared.fatal.raised()) {
     return;
   }
@@ -212,21 +196,24 @@ void Applier::ApplyRequest(ApplyItem& item) {
 
 // What alarms forbid, decided from replicated state only (grpc-api 5.3, 5.4).
 Error Applier::Forbidden(uint32_t kind, std::string_view request) const {
-  const auto k = static_cast<RequestKind>(kind);
-  const bool changes_keys = k == RequestKind::kPut || k == RequestKind::kDeleteRange ||
-                            k == RequestKind::kTxn || k == RequestKind::kCompaction ||
-                            k == RequestKind::kLeaseGrant || k == RequestKind::kLeaseRevoke;
-  if (changes_keys && p_.alarms.corrupt()) {
+  if (p_.alarms.corrupt()) {
     return Error::kCorrupt;
   }
-  if (changes_keys && p_.alarms.no_space() && RequestCost(kind, request) > 0) {
-    return Error::kNoSpace;
-  }
-  return Error::kOk;
+  return p_.alarms.no_space() && RequestCost(kind, request) > 0 ? Error::kNoSpace : Error::kOk;
 }
 
 Reply Applier::Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item) {
-  if (const Error forbidden = Forbidden(entry.kind, entry.request); forbidden != Error::kOk) {
+  if (!entry.supported) {
+    // Skipping it would leave this member with another state than those that know the request.
+    p_.shared.fatal.Raise(FailedPrecondition(
+        "log entry " + std::to_string(item.entry.index.value()) + " carries request field " +
+        std::to_string(entry.kind) + ", which this version cannot apply; start a version that can"));
+    return {};
+  }
+  const RequestScope scope = FindRequestKind(entry.kind)->scope;
+  const Error forbidden =
+      scope == RequestScope::kKeys ? Forbidden(entry.kind, entry.request) : Error::kOk;
+  if (forbidden != Error::kOk || scope == RequestScope::kNothing) {
     Reply reply;
     reply.error = forbidden;
     reply.revision = p_.store.revision();
@@ -254,30 +241,10 @@ Reply Applier::Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem&
       return ApplyDowngradeInfo(entry);
     case RequestKind::kAuthenticate:
       return ApplyLogin(entry, item.entry.index);
-    case RequestKind::kAuthEnable:
-    case RequestKind::kAuthDisable:
-    case RequestKind::kAuthUserAdd:
-    case RequestKind::kAuthUserDelete:
-    case RequestKind::kAuthUserChangePassword:
-    case RequestKind::kAuthUserGrantRole:
-    case RequestKind::kAuthUserRevokeRole:
-    case RequestKind::kAuthRoleAdd:
-    case RequestKind::kAuthRoleDelete:
-    case RequestKind::kAuthRoleGrantPermission:
-    case RequestKind::kAuthRoleRevokePermission:
+    default:
+      MS_CHECK(scope == RequestScope::kAuth);
       return ApplyAuth(entry);
   }
-  if (IsWithoutEffect(entry.kind)) {
-    Reply reply;
-    reply.revision = p_.store.revision();
-    return reply;
-  }
-  // Going on would leave this member with another state than those that know the request.
-  p_.shared.fatal.Raise(
-      FailedPrecondition("log entry " + std::to_string(item.entry.index.value()) +
-                         " carries request field " + std::to_string(entry.kind) +
-                         ", which this version does not know; start a version that does"));
-  return {};
 }
 
 // ---- the end of a batch

@@ -12,7 +12,8 @@
 // Threads     RunOnce(), NextWake(): "apply". Pin(), hash_samples(): any. FailAll(): the owner,
 // when
 //             no thread runs this task.
-// Errors      An entry that this version cannot read, or a failing backend, is fatal: nothing after
+// Errors      A malformed entry has no effect.
+//             A request that this version does not know, or a failing backend, is fatal: nothing after
 //             it is applied. While SharedState::stand_aside is set nothing is applied either, and
 //             nobody waits here: entries are kept for the store that is to come.
 // Limits      One batch: kBatchBytesMax and kBatchEntriesMax. Compaction works in steps that take

@@ -4,10 +4,11 @@
 #include "apply/applier.h"
 #include "common/coding.h"
 #include "common/log.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
 #include "request/proposal.h"
 #include "request/quota.h"
-#include "request/small_requests.h"
 #include "storage/conf_state_json.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
@@ -39,12 +40,13 @@ bool AtLeast36(std::string_view version) {
 
 }  // namespace
 
-// A committed request that cannot be read was checked by whoever proposed it: the log is damaged,
-// or a newer version wrote it.
+// The log's checksums held, so every member has these bytes and skips them. Stopping here would
+// stop the whole cluster, again at every start.
 Reply Applier::Malformed(const DecodedEntry& entry) {
-  p_.shared.fatal.Raise(DataLoss("log entry " + std::to_string(last_.index.value() + 1) + " (" +
-                                 std::string(RequestTypeName(entry.kind)) + ") cannot be read"));
-  return {};
+  MS_LOG(kError, "skipped a malformed log entry")
+      .Unsigned("index", last_.index.value() + 1)
+      .Str("request", RequestTypeName(entry.kind));
+  return {.error = Error::kInternal};
 }
 
 Error Applier::MayApply(const DecodedEntry& entry, std::span<const Operation> operations) const {
@@ -132,17 +134,17 @@ Reply Applier::ApplyTxn(const DecodedEntry& entry) {
 }
 
 Reply Applier::ApplyCompaction(const DecodedEntry& entry, bool* later, const ApplyItem& item) {
-  mvcc::CompactionRequest request;
-  if (!mvcc::DecodeCompaction(entry.request, &request)) {
+  etcdserverpb::CompactionRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   // Who may ask for it is checked before it is proposed: members compact on their own, too.
   Reply reply;
   const MonoTime began = p_.clock.Now();
   const int64_t previous = p_.store.compact_revision();
-  reply.error = p_.store.Compact(request.revision, batch_);
+  reply.error = p_.store.Compact(request.revision(), batch_);
   if (reply.error == Error::kOk) {
-    compactions_begun_.push_back({request.revision, previous, p_.store.View(), {}});
+    compactions_begun_.push_back({request.revision(), previous, p_.store.View(), {}});
   }
   metrics_.index_compaction_pause_ms.Observe(Seconds(p_.clock.Now() - began) * 1000);
   if (!compacting_) {
@@ -152,7 +154,7 @@ Reply Applier::ApplyCompaction(const DecodedEntry& entry, bool* later, const App
   reply.raft_term = item.entry.term.value();
   compacting_ = p_.store.compacting();
   // Also a refused one waits for the removal that runs (grpc-api 2.6).
-  const bool waits = request.physical && compacting_ &&
+  const bool waits = request.physical() && compacting_ &&
                      (reply.error == Error::kOk || reply.error == Error::kCompacted);
   if (waits && item.waiter) {
     *later = true;
@@ -163,34 +165,39 @@ Reply Applier::ApplyCompaction(const DecodedEntry& entry, bool* later, const App
 }
 
 Reply Applier::ApplyLeaseGrant(const DecodedEntry& entry) {
-  const std::optional<LeaseGrantRequest> request = DecodeLeaseGrant(entry.request);
-  if (!request || request->id == LeaseId(0)) {
+  etcdserverpb::LeaseGrantRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   Reply reply;
   reply.revision = p_.store.revision();
-  const ErrorOr<int64_t> ttl = p_.lessor.Grant(request->id, request->ttl_s, p_.clock.Now(), batch_);
+  const LeaseId id(request.id());
+  if (id == LeaseId(0)) {
+    reply.error = Error::kLeaseNotFound;  // as etcd
+    return reply;
+  }
+  const ErrorOr<int64_t> ttl = p_.lessor.Grant(id, request.ttl(), p_.clock.Now(), batch_);
   if (!ttl.ok()) {
     reply.error = ttl.error();
     return reply;
   }
-  reply.body = LeaseGrantResult{request->id, *ttl};
+  reply.body = LeaseGrantResult{id, *ttl};
   return reply;
 }
 
 Reply Applier::ApplyLeaseRevoke(const DecodedEntry& entry) {
-  const std::optional<LeaseId> id = DecodeLeaseRevoke(entry.request);
-  if (!id) {
+  etcdserverpb::LeaseRevokeRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   Reply reply;
-  const Operation revoke{.access = Access::kWriteLease, .lease = *id};
+  const Operation revoke{.access = Access::kWriteLease, .lease = LeaseId(request.id())};
   if (const Error e = MayApply(entry, {&revoke, 1}); e != Error::kOk) {
     reply.error = e;
     reply.revision = p_.store.revision();
     return reply;
   }
-  ErrorOr<std::vector<std::string>> keys = p_.lessor.Revoke(*id, batch_);
+  ErrorOr<std::vector<std::string>> keys = p_.lessor.Revoke(LeaseId(request.id()), batch_);
   if (keys.ok()) {
     mvcc::WriteContext context = Context();
     p_.store.DeleteKeys(*keys, context);
@@ -203,51 +210,57 @@ Reply Applier::ApplyLeaseRevoke(const DecodedEntry& entry) {
 }
 
 Reply Applier::ApplyLeaseCheckpoint(const DecodedEntry& entry) {
-  const std::optional<std::vector<lease::Checkpoint>> checkpoints =
-      DecodeLeaseCheckpoint(entry.request);
-  if (!checkpoints) {
+  etcdserverpb::LeaseCheckpointRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
+  std::vector<lease::Checkpoint> checkpoints;
+  for (const etcdserverpb::LeaseCheckpoint& checkpoint : request.checkpoints()) {
+    checkpoints.push_back({LeaseId(checkpoint.id()), checkpoint.remaining_ttl()});
+  }
   const bool persist = AtLeast36(p_.cluster.view()->cluster_version);
-  p_.lessor.ApplyCheckpoints(*checkpoints, persist, p_.clock.Now(), batch_);
+  p_.lessor.ApplyCheckpoints(checkpoints, persist, p_.clock.Now(), batch_);
   Reply reply;
   reply.revision = p_.store.revision();
   return reply;
 }
 
 Reply Applier::ApplyAlarm(const DecodedEntry& entry) {
-  const std::optional<AlarmRequest> request = DecodeAlarm(entry.request);
-  if (!request) {
+  etcdserverpb::AlarmRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   Reply reply;
   reply.revision = p_.store.revision();
   AlarmResult result;
-  switch (request->action) {
-    case AlarmRequest::Action::kGet:
-      result.alarms = p_.alarms.Get(request->alarm.type);
+  const AlarmMember alarm{MemberId(request.memberid()), static_cast<AlarmType>(request.alarm())};
+  switch (request.action()) {
+    case etcdserverpb::AlarmRequest::GET:
+      result.alarms = p_.alarms.Get(alarm.type);
       break;
-    case AlarmRequest::Action::kActivate:
-      if (request->alarm.type == AlarmType::kNone) {
+    case etcdserverpb::AlarmRequest::ACTIVATE:
+      if (alarm.type == AlarmType::kNone) {
         break;
       }
-      if (p_.alarms.Activate(request->alarm, batch_)) {
+      if (p_.alarms.Activate(alarm, batch_)) {
         MS_LOG(kWarn, "alarm raised")
-            .Str("alarm", AlarmName(request->alarm.type))
-            .Hex("from", request->alarm.member.value());
+            .Str("alarm", AlarmName(alarm.type))
+            .Hex("from", alarm.member.value());
       }
-      result.alarms.push_back(request->alarm);
+      result.alarms.push_back(alarm);
       break;
-    case AlarmRequest::Action::kDeactivate:
-      if (p_.alarms.Deactivate(request->alarm, batch_)) {
+    case etcdserverpb::AlarmRequest::DEACTIVATE:
+      if (p_.alarms.Deactivate(alarm, batch_)) {
         MS_LOG(kWarn, "alarm disarmed")
-            .Str("alarm", AlarmName(request->alarm.type))
-            .Hex("from", request->alarm.member.value());
-        result.alarms.push_back(request->alarm);
+            .Str("alarm", AlarmName(alarm.type))
+            .Hex("from", alarm.member.value());
+        result.alarms.push_back(alarm);
         // The operator has looked into it: what members differed in until now is no news.
-        forget_hash_ = forget_hash_ || request->alarm.type == AlarmType::kCorrupt;
+        forget_hash_ = forget_hash_ || alarm.type == AlarmType::kCorrupt;
       }
       break;
+    default:
+      break;  // etcd logs any action that a client sends, and applies it without effect
   }
   reply.body = std::move(result);
   return reply;
@@ -256,44 +269,47 @@ Reply Applier::ApplyAlarm(const DecodedEntry& entry) {
 // The storage version follows in the same batch: both belong to the entry, so all members agree on
 // them.
 Reply Applier::ApplyClusterVersion(const DecodedEntry& entry) {
-  std::optional<std::string> version = DecodeClusterVersion(entry.request);
-  if (!version) {
+  membershippb::ClusterVersionSetRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   const std::string before = p_.cluster.view()->cluster_version;
   MS_LOG(kInfo, before.empty() ? "set initial cluster version" : "updated cluster version")
       .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
       .Hex("local-member-id", p_.self.value())
-      .Str("cluster-version", MajorMinor(*version));
-  MS_LOG(kInfo, "enabled capabilities for version").Str("cluster-version", MajorMinor(*version));
-  if (AtLeast36(*version)) {
-    backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, *version);
+      .Str("cluster-version", MajorMinor(request.ver()));
+  MS_LOG(kInfo, "enabled capabilities for version")
+      .Str("cluster-version", MajorMinor(request.ver()));
+  if (AtLeast36(request.ver())) {
+    backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, request.ver());
   }
-  p_.cluster.SetClusterVersion(*std::move(version), batch_);
+  p_.cluster.SetClusterVersion(request.ver(), batch_);
   OnClusterChanged();
   return {};
 }
 
 Reply Applier::ApplyMemberAttributes(const DecodedEntry& entry) {
-  std::optional<MemberAttributes> request = DecodeMemberAttributes(entry.request);
-  if (!request) {
+  membershippb::ClusterMemberAttrSetRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   Reply reply;
-  reply.error = p_.cluster.SetAttributes(request->member, std::move(request->name),
-                                         std::move(request->client_urls), batch_);
+  const membershippb::Attributes& attributes = request.member_attributes();
+  reply.error = p_.cluster.SetAttributes(
+      MemberId(request.member_id()), attributes.name(),
+      {attributes.client_urls().begin(), attributes.client_urls().end()}, batch_);
   return reply;
 }
 
 Reply Applier::ApplyDowngradeInfo(const DecodedEntry& entry) {
-  std::optional<DowngradeInfoRequest> request = DecodeDowngradeInfo(entry.request);
-  if (!request) {
+  membershippb::DowngradeInfoSetRequest request;
+  if (!wire::Parse(entry.request, &request)) {
     return Malformed(entry);
   }
   membership::DowngradeInfo info;
-  info.enabled = request->enabled;
-  if (request->enabled) {
-    info.target_version = std::move(request->version);
+  info.enabled = request.enabled();
+  if (request.enabled()) {
+    info.target_version = request.ver();
     MS_LOG(kInfo, "The server is ready to downgrade").Str("target-version", info.target_version);
   }
   p_.cluster.SetDowngrade(std::move(info), batch_);

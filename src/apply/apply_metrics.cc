@@ -6,60 +6,10 @@
 #include "common/coding.h"
 
 namespace mainstay::server {
-namespace {
-
-struct KindName {
-  uint32_t kind;
-  std::string_view name;
-};
-constexpr KindName kNames[] = {
-    {4, "Put"},
-    {5, "DeleteRange"},
-    {6, "Txn"},
-    {7, "Compaction"},
-    {8, "LeaseGrant"},
-    {9, "LeaseRevoke"},
-    {10, "Alarm"},
-    {11, "LeaseCheckpoint"},
-    {1000, "AuthEnable"},
-    {1011, "AuthDisable"},
-    {1012, "Authenticate"},
-    {1100, "AuthUserAdd"},
-    {1101, "AuthUserDelete"},
-    {1103, "AuthUserChangePassword"},
-    {1104, "AuthUserGrantRole"},
-    {1105, "AuthUserRevokeRole"},
-    {1200, "AuthRoleAdd"},
-    {1201, "AuthRoleDelete"},
-    {1203, "AuthRoleGrantPermission"},
-    {1204, "AuthRoleRevokePermission"},
-    {1300, "ClusterVersionSet"},
-    {1301, "ClusterMemberAttrSet"},
-    {1302, "DowngradeInfoSet"},
-    {0, "Unknown"},
-};
-constexpr uint32_t kAuthKindsFrom = 1000;
-constexpr uint32_t kAuthKindsEnd = 1300;
-
-}  // namespace
-
-std::string_view RequestTypeName(uint32_t kind) {
-  for (const KindName& entry : kNames) {
-    if (entry.kind == kind) {
-      return entry.name;
-    }
-  }
-  return "Unknown";
-}
 
 size_t ApplyMetrics::KindSlot(uint32_t kind) {
-  static_assert(std::size(kNames) == kKinds);
-  for (size_t i = 0; i + 1 < kKinds; ++i) {
-    if (kNames[i].kind == kind) {
-      return i;
-    }
-  }
-  return kKinds - 1;
+  const RequestKindInfo* const info = FindRequestKind(kind);
+  return info != nullptr ? static_cast<size_t>(info - kRequestKinds) : kKinds - 1;
 }
 
 ApplyMetrics::ApplyMetrics(MetricRegistry& r)
@@ -98,15 +48,16 @@ ApplyMetrics::ApplyMetrics(MetricRegistry& r)
                          "Bucketed histogram of index compaction pause duration.",
                          ExponentialBuckets(0.5, 2, 14))),
       registry_(r) {
-  for (size_t i = 0; i < kKinds; ++i) {
-    if (kNames[i].kind < kAuthKindsFrom || kNames[i].kind >= kAuthKindsEnd) {
+  for (size_t i = 0; i < std::size(kRequestKinds); ++i) {
+    const RequestScope scope = kRequestKinds[i].scope;
+    if (scope == RequestScope::kKeys || scope == RequestScope::kCluster) {
       AddKind(i);
     }
   }
 }
 
 void ApplyMetrics::AddKind(size_t kind_slot) {
-  const std::string name(kNames[kind_slot].name);
+  const std::string name(kind_slot + 1 < kKinds ? kRequestKinds[kind_slot].name : "Unknown");
   for (size_t ok = 0; ok < 2; ++ok) {
     const std::string success = ok == 1 ? "true" : "false";
     apply_[2 * kind_slot + ok] = &registry_.AddHistogram(

@@ -3,17 +3,16 @@
 
 #include <array>
 #include <cstdint>
+#include <iterator>
 #include <memory>
 #include <string_view>
 
 #include "common/metrics.h"
 #include "membership/cluster.h"
 #include "mvcc/store.h"
+#include "request/request_kinds.h"
 
 namespace mainstay::server {
-
-// Under which names etcd's metrics know a request: "Put" as `type`, and as `op`.
-std::string_view RequestTypeName(uint32_t kind);
 
 class ApplyMetrics {
  public:
@@ -48,7 +47,7 @@ class ApplyMetrics {
   Histogram& index_compaction_pause_ms;
 
  private:
-  static constexpr size_t kKinds = 24;
+  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;  // the last slot is "Unknown"
   using Slots = std::array<Histogram*, 2 * kKinds>;
   static size_t KindSlot(uint32_t kind);
   void Observe(Slots& slots, uint32_t kind, bool success, double seconds) {

@@ -4,5 +4,5 @@ find_package(Protobuf REQUIRED)
 # libxcrypt's crypt_r() knows bcrypt.
 mainstay_library(auth
   SRCS intervals.cc jwt.cc password.cc records.cc store.cc tokens.cc view.cc
-  DEPS common backend
+  DEPS common wire backend
   LIBS OpenSSL::Crypto crypt protobuf::libprotobuf fmt::fmt)

@@ -44,8 +44,5 @@ std::string Encode(const User& user);
 std::string Encode(const Role& role);
 std::optional<User> DecodeUser(std::string_view bytes);
 std::optional<Role> DecodeRole(std::string_view bytes);
-// Of authpb.UserAddOptions.
-std::optional<bool> DecodeNoPassword(std::string_view bytes);
-std::optional<Permission> DecodePermission(std::string_view bytes);
 
 }  // namespace mainstay::auth

@@ -1,55 +1,56 @@
 #include "common/coding.h"
 
 #include <array>
+#include <vector>
 
 namespace mainstay {
 
-bool WireReader::Next() {
-  if (!ok_ || at_ == end_) {
+bool WireReader::ReadFixedOrGroup() {
+  return type() == WireType::kGroup ? SkipGroup() : ReadFixed(type());
+}
+
+bool WireReader::ReadFixed(WireType type) {
+  const size_t size = type == WireType::kFixed64 ? 8 : type == WireType::kFixed32 ? 4 : 0;
+  if (size == 0 || size > static_cast<size_t>(end_ - at_)) {
     return false;
   }
-  ok_ = false;
-  uint64_t tag;
-  if (!ReadVarint(&tag) || tag > UINT32_MAX || tag >> 3 == 0) {
-    return false;
+  std::memcpy(&number_, at_, size);
+  at_ += size;
+  return true;
+}
+
+bool WireReader::SkipGroup() {
+  std::vector<uint64_t> open{field()};
+  bool ok = true;
+  while (ok && !open.empty()) {
+    // Inside a group Go allows field numbers up to 2^31 - 1, not only up to 2^29 - 1.
+    uint64_t tag = 0;
+    if (!ReadVarint(&tag) || tag >> 3 == 0 || tag >> 3 > INT32_MAX) {
+      return false;
+    }
+    switch (const auto type = static_cast<WireType>(tag & 7)) {
+      case WireType::kGroup:
+        open.push_back(tag >> 3);
+        ok = open.size() <= kGroupDepthMax;
+        break;
+      case WireType::kGroupEnd:
+        ok = open.back() == tag >> 3;
+        open.pop_back();
+        break;
+      case WireType::kVarint:
+        ok = ReadVarint(&number_);
+        break;
+      case WireType::kBytes:
+        ok = ReadBytes();
+        break;
+      default:
+        ok = ReadFixed(type);
+        break;
+    }
   }
-  field_ = static_cast<uint32_t>(tag >> 3);
-  type_ = static_cast<WireType>(tag & 7);
   number_ = 0;
   bytes_ = {};
-  const auto left = [this] { return static_cast<size_t>(end_ - at_); };
-  switch (type_) {
-    case WireType::kVarint:
-      ok_ = ReadVarint(&number_);
-      return ok_;
-    case WireType::kFixed64:
-      if (left() < 8) {
-        return false;
-      }
-      number_ = LoadLE<uint64_t>(at_);
-      at_ += 8;
-      break;
-    case WireType::kFixed32:
-      if (left() < 4) {
-        return false;
-      }
-      number_ = LoadLE<uint32_t>(at_);
-      at_ += 4;
-      break;
-    case WireType::kBytes: {
-      uint64_t length;
-      if (!ReadVarint(&length) || length > left()) {
-        return false;
-      }
-      bytes_ = {at_, static_cast<size_t>(length)};
-      at_ += length;
-      break;
-    }
-    default:
-      return false;
-  }
-  ok_ = true;
-  return true;
+  return ok;
 }
 
 std::string Hex(std::string_view bytes) {

@@ -61,7 +61,7 @@ inline void AppendVarint(std::string* to, uint64_t v) {
   to->append(b, static_cast<size_t>(PutVarint(b, v) - b));
 }
 
-// Takes a varint off the front of [*at, end); false if it is cut short or too long.
+// Takes a varint off the front of [*at, end); false if it is cut short or above 64 bits.
 inline bool TakeVarint(const char** at, const char* end, uint64_t* v) {
   uint64_t out = 0;
   for (unsigned shift = 0; shift < 64 && *at != end; shift += 7) {
@@ -69,15 +69,28 @@ inline bool TakeVarint(const char** at, const char* end, uint64_t* v) {
     out |= static_cast<uint64_t>(byte & 0x7F) << shift;
     if (byte < 0x80) {
       *v = out;
-      return true;
+      return shift < 63 || byte <= 1;
     }
   }
   return false;
 }
 
-enum class WireType : uint32_t { kVarint = 0, kFixed64 = 1, kBytes = 2, kFixed32 = 5 };
+enum class WireType : uint32_t {
+  kVarint = 0,
+  kFixed64 = 1,
+  kBytes = 2,
+  kGroup = 3,
+  kGroupEnd = 4,
+  kFixed32 = 5
+};
 constexpr uint32_t WireTag(uint32_t field, WireType type) {
   return field << 3 | static_cast<uint32_t>(type);
+}
+constexpr uint32_t VarintTag(uint32_t field) {
+  return WireTag(field, WireType::kVarint);
+}
+constexpr uint32_t BytesTag(uint32_t field) {
+  return WireTag(field, WireType::kBytes);
 }
 
 // proto3: a zero or empty field is left out.
@@ -115,34 +128,105 @@ inline void AppendBytesField(std::string* to, uint32_t field, std::string_view b
   to->append(bytes);
 }
 
-// Walks the fields of one encoded message. Usage:
+// Walks the fields of one encoded message. It accepts exactly what Go's protobuf does.
+// Switch on tag(), not on field(): a known number with another wire type is an unknown field.
 //   WireReader r(bytes);
-//   while (r.Next()) switch (r.field()) { case 1: key = r.bytes(); break; ... }
+//   while (r.Next()) switch (r.tag()) { case BytesTag(field::put::kKey): key = r.bytes(); ... }
 //   if (!r.ok()) -> malformed
 class WireReader {
  public:
+  // Go's limit for groups inside groups.
+  static constexpr size_t kGroupDepthMax = 10'001;
+
   explicit WireReader(std::string_view in) : at_(in.data()), end_(in.data() + in.size()) {}
-  // Moves to the next field; false at the end or at the first malformed byte.
-  bool Next();
+  // Moves to the next field; false at the end or at the first malformed byte. A group is one field
+  // without a value.
+  bool Next() {
+    if (at_ == end_) {
+      return false;
+    }
+    uint64_t tag = 0;
+    if (!ReadVarint(&tag) || tag > UINT32_MAX || tag >> 3 == 0) {
+      return Fail();
+    }
+    tag_ = static_cast<uint32_t>(tag);
+    number_ = 0;
+    bytes_ = {};
+    if (type() == WireType::kBytes) {
+      return ReadBytes() || Fail();
+    }
+    return (type() == WireType::kVarint ? ReadVarint(&number_) : ReadFixedOrGroup()) || Fail();
+  }
   bool ok() const { return ok_; }
-  uint32_t field() const { return field_; }
-  WireType type() const { return type_; }
+  // True if no tag, length or varint so far had more bytes than it needs.
+  bool minimal() const { return minimal_; }
+  uint32_t tag() const { return tag_; }
+  uint32_t field() const { return tag_ >> 3; }
+  WireType type() const { return static_cast<WireType>(tag_ & 7); }
   // The value as an integer; 0 for a length-delimited field.
   uint64_t varint() const { return number_; }
   int64_t i64() const { return static_cast<int64_t>(number_); }
+  // The value of an enum or int32 field: the low 32 bits.
+  int32_t i32() const { return static_cast<int32_t>(number_); }
   // The value of a length-delimited field; empty otherwise. Points into the input.
   std::string_view bytes() const { return bytes_; }
 
  private:
-  bool ReadVarint(uint64_t* v) { return TakeVarint(&at_, end_, v); }
+  bool ReadVarint(uint64_t* v) {
+    if (at_ != end_ && static_cast<unsigned char>(*at_) < 0x80) {
+      *v = static_cast<unsigned char>(*at_++);
+      return true;
+    }
+    if (!TakeVarint(&at_, end_, v)) {
+      return false;
+    }
+    minimal_ = minimal_ && at_[-1] != 0;
+    return true;
+  }
+  bool ReadBytes() {
+    uint64_t length = 0;
+    if (!ReadVarint(&length) || length > static_cast<uint64_t>(end_ - at_)) {
+      return false;
+    }
+    bytes_ = {at_, static_cast<size_t>(length)};
+    at_ += length;
+    return true;
+  }
+  bool Fail() {
+    ok_ = false;
+    at_ = end_;
+    return false;
+  }
+  bool ReadFixedOrGroup();
+  bool ReadFixed(WireType type);
+  bool SkipGroup();
+
   const char* at_;
   const char* end_;
   bool ok_ = true;
-  uint32_t field_ = 0;
-  WireType type_ = WireType::kVarint;
+  bool minimal_ = true;
+  uint32_t tag_ = 0;
   uint64_t number_ = 0;
   std::string_view bytes_;
 };
+
+// Calls `add(uint64_t)` for each value of a repeated varint field, packed or not, until it returns
+// false. False if it did, or if the field is malformed. Other wire types hold no values.
+template <class Add>
+bool ForEachVarint(const WireReader& field, Add add) {
+  if (field.type() == WireType::kVarint) {
+    return add(field.varint());
+  }
+  const char* at = field.bytes().data();
+  const char* const end = at + field.bytes().size();
+  while (at != end) {
+    uint64_t value = 0;
+    if (!TakeVarint(&at, end, &value) || !add(value)) {
+      return false;
+    }
+  }
+  return true;
+}
 
 // ---- text
 // ------------------------------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ namespace {
 
 using Done = absl::AnyInvocable<void(std::string_view error)>;
 
-std::string_view AlarmName(server::AlarmType type) {
+std::string_view HealthAlarmName(server::AlarmType type) {
   switch (type) {
     case server::AlarmType::kNoSpace:
       return "NOSPACE";
@@ -87,7 +87,7 @@ void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const Exchange
   const std::vector<std::string> excluded = query.All("exclude");
   const server::HealthInfo health = loop.services().server().GetHealth();
   for (const server::AlarmMember& alarm : health.alarms) {
-    const std::string name(AlarmName(alarm.type));
+    const std::string name(HealthAlarmName(alarm.type));
     if (std::find(excluded.begin(), excluded.end(), name) == excluded.end()) {
       return RespondHealth(metrics, *exchange, "ALARM " + name);
     }

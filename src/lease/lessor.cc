@@ -10,6 +10,8 @@
 #include "common/log.h"
 #include "common/planted.h"
 #include "lease/state.h"
+#include "proto/leasepb/lease.pb.h"
+#include "wire/parse.h"
 
 namespace mainstay::lease {
 namespace {
@@ -23,11 +25,11 @@ std::string RowKey(LeaseId id) {
 }
 
 std::string RowValue(LeaseId id, const Lease& lease) {
-  std::string out;
-  AppendVarintField(&out, 1, static_cast<uint64_t>(id.value()));
-  AppendVarintField(&out, 2, static_cast<uint64_t>(lease.ttl_seconds));
-  AppendVarintField(&out, 3, static_cast<uint64_t>(lease.remaining_seconds));
-  return out;
+  leasepb::Lease row;
+  row.set_id(id.value());
+  row.set_ttl(lease.ttl_seconds);
+  row.set_remainingttl(lease.remaining_seconds);
+  return row.SerializeAsString();
 }
 
 }  // namespace
@@ -69,32 +71,17 @@ void Lessor::Adopt(Lessor& loaded) {
 }
 
 Status Lessor::LoadRow(std::string_view key, std::string_view value) {
-  WireReader reader(value);
-  int64_t id = 0;
-  Lease lease;
-  while (reader.Next()) {
-    switch (reader.field()) {
-      case 1:
-        id = reader.i64();
-        break;
-      case 2:
-        lease.ttl_seconds = reader.i64();
-        break;
-      case 3:
-        lease.remaining_seconds = reader.i64();
-        break;
-      default:
-        break;
-    }
-  }
-  if (!reader.ok() || key != RowKey(LeaseId(id)) || id == 0) {
+  leasepb::Lease row;
+  if (!wire::Parse(value, &row) || key != RowKey(LeaseId(row.id())) || row.id() == 0) {
     return DataLoss("lease: malformed row " + Hex(key));
   }
-  // A store that a member with shorter elections wrote.
-  lease.ttl_seconds = std::max(lease.ttl_seconds, state_->options.min_ttl_seconds);
+  Lease lease;
+  // A member with a shorter election timeout may have written the row.
+  lease.ttl_seconds = EffectiveTtl(row.ttl());
+  lease.remaining_seconds = row.remainingttl();
   MutexLock lock(state_->mu);
   lease.serial = state_->next_serial++;
-  state_->leases[id] = std::move(lease);
+  state_->leases[row.id()] = std::move(lease);
   return {};
 }
 

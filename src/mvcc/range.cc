@@ -6,6 +6,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/field_numbers.h"
 #include "common/limits.h"
 #include "env/random.h"
 #include "mvcc/store_impl.h"
@@ -271,7 +272,7 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
   while (s.at < end) {
     const Item& item = s.items[s.at];
     const size_t size = s.SizeOf(item);
-    to = PutBytesHead(to, 2, size);
+    to = PutBytesHead(to, field::range_response::kKvs, size);
     if (!copied(size)) {
       MS_ASSIGN_OR_RETURN(Buffer record, s.Take(end));
       references.push_back({static_cast<size_t>(to - block.data()), std::move(record)});

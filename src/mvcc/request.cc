@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/field_numbers.h"
 
 namespace mainstay::mvcc {
 namespace {
@@ -20,31 +21,37 @@ bool DecodeCompare(std::string_view wire, Compare* out) {
   std::string_view value;
   WireReader r(wire);
   while (r.Next()) {
-    switch (r.field()) {
-      case 1:
-        out->result = static_cast<CompareResult>(r.varint());
+    switch (r.tag()) {
+      case VarintTag(field::compare::kResult):
+        out->result = static_cast<CompareResult>(r.i32());
         break;
-      case 2:
-        out->target = static_cast<CompareTarget>(r.varint());
+      case VarintTag(field::compare::kTarget):
+        out->target = static_cast<CompareTarget>(r.i32());
         break;
-      case 3:
+      case BytesTag(field::compare::kKey):
         out->key = r.bytes();
         break;
-      case 4:
-      case 5:
-      case 6:
-        held = static_cast<CompareTarget>(r.field() - 4);
+      case VarintTag(field::compare::kVersion):
+        held = CompareTarget::kVersion;
         number = r.i64();
         break;
-      case 7:
+      case VarintTag(field::compare::kCreateRevision):
+        held = CompareTarget::kCreate;
+        number = r.i64();
+        break;
+      case VarintTag(field::compare::kModRevision):
+        held = CompareTarget::kMod;
+        number = r.i64();
+        break;
+      case BytesTag(field::compare::kValue):
         held = CompareTarget::kValue;
         value = r.bytes();
         break;
-      case 8:
+      case VarintTag(field::compare::kLease):
         held = CompareTarget::kLease;
         number = r.i64();
         break;
-      case 64:
+      case BytesTag(field::compare::kRangeEnd):
         out->range_end = r.bytes();
         break;
       default:
@@ -66,12 +73,14 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   }
   WireReader r(wire);
   while (r.Next()) {
-    if (r.field() == 1) {
+    if (r.tag() == BytesTag(field::txn::kCompare)) {
       if (!DecodeCompare(r.bytes(), &out->compare.emplace_back())) {
         return false;
       }
-    } else if (r.field() == 2 || r.field() == 3) {
-      if (!DecodeOps(r.bytes(), depth, r.field() == 2 ? &out->success : &out->failure)) {
+    } else if (r.tag() == BytesTag(field::txn::kSuccess) ||
+               r.tag() == BytesTag(field::txn::kFailure)) {
+      if (!DecodeOps(r.bytes(), depth,
+                     r.field() == field::txn::kSuccess ? &out->success : &out->failure)) {
         return false;
       }
     }
@@ -79,26 +88,35 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   return r.ok();
 }
 
-// One RequestOp, appended.
+// A member of a oneof that comes again is merged into the first; another member replaces it.
+template <class T>
+T& Alternative(Op* op) {
+  T* const held = std::get_if<T>(&op->request);
+  return held != nullptr ? *held : op->request.emplace<T>();
+}
+
+// Appends one RequestOp.
 bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out) {
   Op& op = out->emplace_back();
   WireReader r(wire);
   while (r.Next()) {
     bool ok = true;
-    switch (r.field()) {
-      case 1:
-        ok = DecodeRange(r.bytes(), &op.request.emplace<RangeRequest>());
+    switch (r.tag()) {
+      case BytesTag(field::op::kRange):
+        ok = DecodeRange(r.bytes(), &Alternative<RangeRequest>(&op));
         break;
-      case 2:
-        ok = DecodePut(r.bytes(), &op.request.emplace<PutRequest>());
+      case BytesTag(field::op::kPut):
+        ok = DecodePut(r.bytes(), &Alternative<PutRequest>(&op));
         break;
-      case 3:
-        ok = DecodeDeleteRange(r.bytes(), &op.request.emplace<DeleteRangeRequest>());
+      case BytesTag(field::op::kDeleteRange):
+        ok = DecodeDeleteRange(r.bytes(), &Alternative<DeleteRangeRequest>(&op));
         break;
-      case 4: {
-        auto nested = std::make_unique<TxnRequest>();
+      case BytesTag(field::op::kTxn): {
+        auto& nested = Alternative<std::unique_ptr<TxnRequest>>(&op);
+        if (nested == nullptr) {
+          nested = std::make_unique<TxnRequest>();
+        }
         ok = DecodeTxnAt(r.bytes(), depth + 1, nested.get());
-        op.request = std::move(nested);
         break;
       }
       default:
@@ -116,44 +134,44 @@ bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out) {
 bool DecodeRange(std::string_view wire, RangeRequest* out) {
   WireReader r(wire);
   while (r.Next()) {
-    switch (r.field()) {
-      case 1:
+    switch (r.tag()) {
+      case BytesTag(field::range::kKey):
         out->key = r.bytes();
         break;
-      case 2:
+      case BytesTag(field::range::kRangeEnd):
         out->range_end = r.bytes();
         break;
-      case 3:
+      case VarintTag(field::range::kLimit):
         out->limit = r.i64();
         break;
-      case 4:
+      case VarintTag(field::range::kRevision):
         out->revision = r.i64();
         break;
-      case 5:
-        out->sort_order = static_cast<SortOrder>(r.varint());
+      case VarintTag(field::range::kSortOrder):
+        out->sort_order = static_cast<SortOrder>(r.i32());
         break;
-      case 6:
-        out->sort_target = static_cast<SortTarget>(r.varint());
+      case VarintTag(field::range::kSortTarget):
+        out->sort_target = static_cast<SortTarget>(r.i32());
         break;
-      case 7:
+      case VarintTag(field::range::kSerializable):
         out->serializable = r.varint() != 0;
         break;
-      case 8:
+      case VarintTag(field::range::kKeysOnly):
         out->keys_only = r.varint() != 0;
         break;
-      case 9:
+      case VarintTag(field::range::kCountOnly):
         out->count_only = r.varint() != 0;
         break;
-      case 10:
+      case VarintTag(field::range::kMinModRevision):
         out->min_mod_revision = r.i64();
         break;
-      case 11:
+      case VarintTag(field::range::kMaxModRevision):
         out->max_mod_revision = r.i64();
         break;
-      case 12:
+      case VarintTag(field::range::kMinCreateRevision):
         out->min_create_revision = r.i64();
         break;
-      case 13:
+      case VarintTag(field::range::kMaxCreateRevision):
         out->max_create_revision = r.i64();
         break;
       default:
@@ -166,23 +184,23 @@ bool DecodeRange(std::string_view wire, RangeRequest* out) {
 bool DecodePut(std::string_view wire, PutRequest* out) {
   WireReader r(wire);
   while (r.Next()) {
-    switch (r.field()) {
-      case 1:
+    switch (r.tag()) {
+      case BytesTag(field::put::kKey):
         out->key = r.bytes();
         break;
-      case 2:
+      case BytesTag(field::put::kValue):
         out->value = r.bytes();
         break;
-      case 3:
+      case VarintTag(field::put::kLease):
         out->lease = LeaseId(r.i64());
         break;
-      case 4:
+      case VarintTag(field::put::kPrevKv):
         out->prev_kv = r.varint() != 0;
         break;
-      case 5:
+      case VarintTag(field::put::kIgnoreValue):
         out->ignore_value = r.varint() != 0;
         break;
-      case 6:
+      case VarintTag(field::put::kIgnoreLease):
         out->ignore_lease = r.varint() != 0;
         break;
       default:
@@ -195,14 +213,14 @@ bool DecodePut(std::string_view wire, PutRequest* out) {
 bool DecodeDeleteRange(std::string_view wire, DeleteRangeRequest* out) {
   WireReader r(wire);
   while (r.Next()) {
-    switch (r.field()) {
-      case 1:
+    switch (r.tag()) {
+      case BytesTag(field::delete_range::kKey):
         out->key = r.bytes();
         break;
-      case 2:
+      case BytesTag(field::delete_range::kRangeEnd):
         out->range_end = r.bytes();
         break;
-      case 3:
+      case VarintTag(field::delete_range::kPrevKv):
         out->prev_kv = r.varint() != 0;
         break;
       default:
@@ -214,18 +232,6 @@ bool DecodeDeleteRange(std::string_view wire, DeleteRangeRequest* out) {
 
 bool DecodeTxn(std::string_view wire, TxnRequest* out) {
   return DecodeTxnAt(wire, 0, out);
-}
-
-bool DecodeCompaction(std::string_view wire, CompactionRequest* out) {
-  WireReader r(wire);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      out->revision = r.i64();
-    } else if (r.field() == 2) {
-      out->physical = r.varint() != 0;
-    }
-  }
-  return r.ok();
 }
 
 uint64_t BytesOf(const std::vector<Buffer>& records) {
@@ -419,6 +425,10 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
 
 }  // namespace
 
+Error CheckTxnOperations(const TxnRequest& request) {
+  return CheckOps(request, SIZE_MAX);
+}
+
 Error CheckTxn(const TxnRequest& request, size_t ops_max) {
   if (const Error error = CheckOps(request, ops_max); error != Error::kOk) {
     return error;
@@ -458,23 +468,23 @@ bool IsSerializable(const TxnRequest& request) {
 bool DecodeRecord(std::string_view wire, Record* out) {
   WireReader r(wire);
   while (r.Next()) {
-    switch (r.field()) {
-      case 1:
+    switch (r.tag()) {
+      case BytesTag(field::key_value::kKey):
         out->key = r.bytes();
         break;
-      case 2:
+      case VarintTag(field::key_value::kCreateRevision):
         out->create_revision = r.i64();
         break;
-      case 3:
+      case VarintTag(field::key_value::kModRevision):
         out->mod_revision = r.i64();
         break;
-      case 4:
+      case VarintTag(field::key_value::kVersion):
         out->version = r.i64();
         break;
-      case 5:
+      case BytesTag(field::key_value::kValue):
         out->value = r.bytes();
         break;
-      case 6:
+      case VarintTag(field::key_value::kLease):
         out->lease = LeaseId(r.i64());
         break;
       default:
@@ -485,21 +495,25 @@ bool DecodeRecord(std::string_view wire, Record* out) {
 }
 
 size_t EncodedSize(const Record& record) {
-  return BytesFieldSize(1, record.key.size()) +
-         VarintFieldSize(2, static_cast<uint64_t>(record.create_revision)) +
-         VarintFieldSize(3, static_cast<uint64_t>(record.mod_revision)) +
-         VarintFieldSize(4, static_cast<uint64_t>(record.version)) +
-         BytesFieldSize(5, record.value.size()) +
-         VarintFieldSize(6, static_cast<uint64_t>(record.lease.value()));
+  return BytesFieldSize(field::key_value::kKey, record.key.size()) +
+         VarintFieldSize(field::key_value::kCreateRevision,
+                         static_cast<uint64_t>(record.create_revision)) +
+         VarintFieldSize(field::key_value::kModRevision,
+                         static_cast<uint64_t>(record.mod_revision)) +
+         VarintFieldSize(field::key_value::kVersion, static_cast<uint64_t>(record.version)) +
+         BytesFieldSize(field::key_value::kValue, record.value.size()) +
+         VarintFieldSize(field::key_value::kLease, static_cast<uint64_t>(record.lease.value()));
 }
 
 char* EncodeRecord(const Record& record, char* to) {
-  to = PutBytesField(to, 1, record.key);
-  to = PutVarintField(to, 2, static_cast<uint64_t>(record.create_revision));
-  to = PutVarintField(to, 3, static_cast<uint64_t>(record.mod_revision));
-  to = PutVarintField(to, 4, static_cast<uint64_t>(record.version));
-  to = PutBytesField(to, 5, record.value);
-  return PutVarintField(to, 6, static_cast<uint64_t>(record.lease.value()));
+  to = PutBytesField(to, field::key_value::kKey, record.key);
+  to = PutVarintField(to, field::key_value::kCreateRevision,
+                      static_cast<uint64_t>(record.create_revision));
+  to = PutVarintField(to, field::key_value::kModRevision,
+                      static_cast<uint64_t>(record.mod_revision));
+  to = PutVarintField(to, field::key_value::kVersion, static_cast<uint64_t>(record.version));
+  to = PutBytesField(to, field::key_value::kValue, record.value);
+  return PutVarintField(to, field::key_value::kLease, static_cast<uint64_t>(record.lease.value()));
 }
 
 }  // namespace mainstay::mvcc

@@ -79,19 +79,14 @@ struct TxnRequest {
   bool too_deep = false;  // nested beyond kTxnDepthMax, hence not read
 };
 
-struct CompactionRequest {
-  int64_t revision = 0;
-  bool physical = false;
-};
-
-// As deep as etcd's default of 128 operations lets a txn nest: each level costs one at least.
-inline constexpr int kTxnDepthMax = 128;
-// False: malformed bytes.
+// Bounds the stack. Each level counts as an operation, so only a --max-txn-ops above this number
+// lets a txn reach it.
+inline constexpr int kTxnDepthMax = 1024;
+// These read what Go's protobuf reads, and merge it into `out`. False if the bytes are malformed.
 bool DecodeRange(std::string_view wire, RangeRequest* out);
 bool DecodePut(std::string_view wire, PutRequest* out);
 bool DecodeDeleteRange(std::string_view wire, DeleteRangeRequest* out);
 bool DecodeTxn(std::string_view wire, TxnRequest* out);
-bool DecodeCompaction(std::string_view wire, CompactionRequest* out);
 
 // etcd's checks before a request is taken (grpc-api 2.1 to 2.5), in its order. kOk, or what the
 // client is told.
@@ -101,6 +96,8 @@ Error CheckDeleteRange(const DeleteRangeRequest& request);
 // Operation limit and depth, every operation, then duplicates and overlaps; etcd's open-ended
 // deletes do not collide with puts.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
+// Checks each operation alone, without the limits that depend on a member's flags.
+Error CheckTxnOperations(const TxnRequest& request);
 
 // True if the txn writes nothing whatever happens: every operation of both lists is a range.
 bool IsReadOnly(const TxnRequest& request);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/field_numbers.h"
 #include "common/limits.h"
 
 namespace mainstay::raft {
@@ -34,14 +35,15 @@ void AppendIds(std::string* to, uint32_t field, const std::vector<MemberId>& ids
 }
 
 size_t EntryHeadSize(const Entry& entry) {
-  return VarintFieldSize(1, static_cast<uint64_t>(entry.type)) +
-         VarintFieldSize(2, entry.term.value()) + VarintFieldSize(3, entry.index.value());
+  return VarintFieldSize(field::entry::kType, static_cast<uint64_t>(entry.type)) +
+         VarintFieldSize(field::entry::kTerm, entry.term.value()) +
+         VarintFieldSize(field::entry::kIndex, entry.index.value());
 }
 
 char* PutEntryHead(char* to, const Entry& entry) {
-  to = PutVarintField(to, 1, static_cast<uint64_t>(entry.type));
-  to = PutVarintField(to, 2, entry.term.value());
-  return PutVarintField(to, 3, entry.index.value());
+  to = PutVarintField(to, field::entry::kType, static_cast<uint64_t>(entry.type));
+  to = PutVarintField(to, field::entry::kTerm, entry.term.value());
+  return PutVarintField(to, field::entry::kIndex, entry.index.value());
 }
 
 // Collects a message as a chain: text grows in a string until a payload is worth referencing.
@@ -76,7 +78,7 @@ void WriteEntry(ChainWriter* out, const Entry& entry) {
   char head[4 * (kVarintMax + 1)];
   out->text()->append(head, static_cast<size_t>(PutEntryHead(head, entry) - head));
   if (!entry.data.empty()) {
-    AppendHead(out->text(), 4, entry.data.size());
+    AppendHead(out->text(), field::entry::kData, entry.data.size());
     out->Payload(entry.data);
   }
 }
@@ -89,36 +91,36 @@ std::string MetaBytes(const SnapshotMeta& meta) {
 
 void WriteSnapshot(ChainWriter* out, const Snapshot& snapshot, const std::string& meta) {
   if (!snapshot.data.empty()) {
-    AppendHead(out->text(), 1, snapshot.data.size());
+    AppendHead(out->text(), field::snapshot::kData, snapshot.data.size());
     out->Payload(snapshot.data);
   }
-  AppendBytesField(out->text(), 2, meta);
+  AppendBytesField(out->text(), field::snapshot::kMetadata, meta);
 }
 
 void WriteMessage(ChainWriter* out, const Message& message) {
   std::string* text = out->text();
-  AppendVarintField(text, 1, static_cast<uint64_t>(message.type));
-  AppendVarintField(text, 2, message.to.value());
-  AppendVarintField(text, 3, message.from.value());
-  AppendVarintField(text, 4, message.term.value());
-  AppendVarintField(text, 5, message.log_term.value());
-  AppendVarintField(text, 6, message.index.value());
+  AppendVarintField(text, field::message::kType, static_cast<uint64_t>(message.type));
+  AppendVarintField(text, field::message::kTo, message.to.value());
+  AppendVarintField(text, field::message::kFrom, message.from.value());
+  AppendVarintField(text, field::message::kTerm, message.term.value());
+  AppendVarintField(text, field::message::kLogTerm, message.log_term.value());
+  AppendVarintField(text, field::message::kIndex, message.index.value());
   for (const Entry& entry : message.entries) {
-    AppendHead(text, 7, EntrySize(entry));
+    AppendHead(text, field::message::kEntries, EntrySize(entry));
     WriteEntry(out, entry);
   }
-  AppendVarintField(text, 8, message.commit.value());
+  AppendVarintField(text, field::message::kCommit, message.commit.value());
   if (message.snapshot) {
     const std::string meta = MetaBytes(message.snapshot->meta);
-    AppendHead(text, 9,
-               BytesFieldSize(1, message.snapshot->data.size()) +
-                   VarintSize(WireTag(2, WireType::kBytes)) + VarintSize(meta.size()) +
+    AppendHead(text, field::message::kSnapshot,
+               BytesFieldSize(field::snapshot::kData, message.snapshot->data.size()) +
+                   VarintSize(BytesTag(field::snapshot::kMetadata)) + VarintSize(meta.size()) +
                    meta.size());
     WriteSnapshot(out, *message.snapshot, meta);
   }
-  AppendVarintField(text, 10, message.reject ? 1 : 0);
-  AppendVarintField(text, 11, message.reject_hint.value());
-  AppendData(text, 12, message.context.view());
+  AppendVarintField(text, field::message::kReject, message.reject ? 1 : 0);
+  AppendVarintField(text, field::message::kRejectHint, message.reject_hint.value());
+  AppendData(text, field::message::kContext, message.context.view());
 }
 
 // ---- reading ----------------------------------------------------------------------------------
@@ -127,83 +129,42 @@ Status Malformed(std::string_view what) {
   return DataLoss(std::string("raftpb: malformed ").append(what));
 }
 
-// A field that has the wrong wire type is a malformed message, not an unknown field.
-bool IsNumber(const WireReader& r) {
-  return r.type() == WireType::kVarint;
-}
-bool IsBytes(const WireReader& r) {
-  return r.type() == WireType::kBytes;
-}
-
-template <class Number>
-bool ReadNumber(const WireReader& r, Number* out) {
-  *out = Number(r.varint());
-  return IsNumber(r);
-}
-
+// An enum's last value counts, so it is checked after the whole message has been read.
 template <class Enum>
-bool ReadEnum(const WireReader& r, uint64_t max, Enum* out) {
-  if (!IsNumber(r) || r.varint() > max) {
-    return false;
-  }
-  *out = static_cast<Enum>(r.varint());
-  return true;
+bool ToEnum(int32_t number, Enum max, Enum* out) {
+  *out = static_cast<Enum>(number);
+  return number >= 0 && number <= static_cast<int32_t>(max);
 }
 
-bool ReadBytes(const WireReader& r, const Buffer& whole, Buffer* out) {
-  *out = whole.Within(r.bytes());
-  return IsBytes(r);
-}
-
-// Unpacked as proto2 writes it, or packed as a proto3 writer might.
 bool ReadIds(const WireReader& r, std::vector<MemberId>* out) {
-  if (IsNumber(r)) {
-    out->emplace_back(r.varint());
-    return true;
-  }
-  if (!IsBytes(r)) {
-    return false;
-  }
-  const std::string_view packed = r.bytes();
-  uint64_t value = 0;
-  unsigned shift = 0;
-  for (const char c : packed) {
-    if (shift >= 64) {
-      return false;
-    }
-    value |= static_cast<uint64_t>(c & 0x7F) << shift;
-    shift += 7;
-    if ((c & 0x80) == 0) {
-      out->emplace_back(value);
-      value = 0;
-      shift = 0;
-    }
-  }
-  return shift == 0;
+  return ForEachVarint(r, [out](uint64_t id) {
+    out->emplace_back(id);
+    return out->size() <= kDecodedMembersMax;
+  });
 }
 
 bool ReadEntry(const Buffer& bytes, Entry* out) {
+  int32_t type = 0;
   WireReader r(bytes.view());
-  bool ok = true;
-  while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadEnum(r, 2, &out->type);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::entry::kType):
+        type = r.i32();
         break;
-      case 2:
-        ok = ReadNumber(r, &out->term);
+      case VarintTag(field::entry::kTerm):
+        out->term = Term(r.varint());
         break;
-      case 3:
-        ok = ReadNumber(r, &out->index);
+      case VarintTag(field::entry::kIndex):
+        out->index = Index(r.varint());
         break;
-      case 4:
-        ok = ReadBytes(r, bytes, &out->data);
+      case BytesTag(field::entry::kData):
+        out->data = bytes.Within(r.bytes());
         break;
       default:
         break;
     }
   }
-  return ok && r.ok();
+  return r.ok() && ToEnum(type, EntryType::kConfChangeV2, &out->type);
 }
 
 bool ReadConfState(std::string_view bytes, ConfState* out) {
@@ -211,21 +172,20 @@ bool ReadConfState(std::string_view bytes, ConfState* out) {
   bool ok = true;
   while (ok && r.Next()) {
     switch (r.field()) {
-      case 1:
+      case field::conf_state::kVoters:
         ok = ReadIds(r, &out->voters);
         break;
-      case 2:
+      case field::conf_state::kLearners:
         ok = ReadIds(r, &out->learners);
         break;
-      case 3:
+      case field::conf_state::kVotersOutgoing:
         ok = ReadIds(r, &out->voters_outgoing);
         break;
-      case 4:
+      case field::conf_state::kLearnersNext:
         ok = ReadIds(r, &out->learners_next);
         break;
-      case 5:
-        out->auto_leave = r.varint() != 0;
-        ok = IsNumber(r);
+      case field::conf_state::kAutoLeave:
+        out->auto_leave = r.type() == WireType::kVarint ? r.varint() != 0 : out->auto_leave;
         break;
       default:
         break;
@@ -238,15 +198,15 @@ bool ReadMeta(std::string_view bytes, SnapshotMeta* out) {
   WireReader r(bytes);
   bool ok = true;
   while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = IsBytes(r) && ReadConfState(r.bytes(), &out->conf_state);
+    switch (r.tag()) {
+      case BytesTag(field::snapshot_meta::kConfState):
+        ok = ReadConfState(r.bytes(), &out->conf_state);
         break;
-      case 2:
-        ok = ReadNumber(r, &out->index);
+      case VarintTag(field::snapshot_meta::kIndex):
+        out->index = Index(r.varint());
         break;
-      case 3:
-        ok = ReadNumber(r, &out->term);
+      case VarintTag(field::snapshot_meta::kTerm):
+        out->term = Term(r.varint());
         break;
       default:
         break;
@@ -259,12 +219,12 @@ bool ReadSnapshot(const Buffer& bytes, Snapshot* out) {
   WireReader r(bytes.view());
   bool ok = true;
   while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadBytes(r, bytes, &out->data);
+    switch (r.tag()) {
+      case BytesTag(field::snapshot::kData):
+        out->data = bytes.Within(r.bytes());
         break;
-      case 2:
-        ok = IsBytes(r) && ReadMeta(r.bytes(), &out->meta);
+      case BytesTag(field::snapshot::kMetadata):
+        ok = ReadMeta(r.bytes(), &out->meta);
         break;
       default:
         break;
@@ -274,68 +234,84 @@ bool ReadSnapshot(const Buffer& bytes, Snapshot* out) {
 }
 
 bool ReadSingle(std::string_view bytes, ConfChangeSingle* out) {
+  int32_t type = 0;
   WireReader r(bytes);
-  bool ok = true;
-  while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadEnum(r, 3, &out->type);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::conf_change_single::kType):
+        type = r.i32();
         break;
-      case 2:
-        ok = ReadNumber(r, &out->node_id);
+      case VarintTag(field::conf_change_single::kNodeId):
+        out->node_id = MemberId(r.varint());
         break;
       default:
         break;
     }
   }
-  return ok && r.ok();
+  return r.ok() && ToEnum(type, ConfChangeType::kAddLearnerNode, &out->type);
 }
 
-bool IsMessageType(uint64_t number) {
-  return number <= static_cast<uint64_t>(MessageType::kPreVoteResp) ||
-         number == static_cast<uint64_t>(MessageType::kForgetLeader);
-}
-
-bool ReadMessageField(const WireReader& r, const Buffer& bytes, Message* out) {
-  switch (r.field()) {
-    case 1:
-      return IsMessageType(r.varint()) && ReadEnum(r, 255, &out->type);
-    case 2:
-      return ReadNumber(r, &out->to);
-    case 3:
-      return ReadNumber(r, &out->from);
-    case 4:
-      return ReadNumber(r, &out->term);
-    case 5:
-      return ReadNumber(r, &out->log_term);
-    case 6:
-      return ReadNumber(r, &out->index);
-    case 7:
-      return IsBytes(r) && ReadEntry(bytes.Within(r.bytes()), &out->entries.emplace_back());
-    case 8:
-      return ReadNumber(r, &out->commit);
-    case 9:
-      return IsBytes(r) && ReadSnapshot(bytes.Within(r.bytes()), &out->snapshot.emplace());
-    case 10:
-      out->reject = r.varint() != 0;
-      return IsNumber(r);
-    case 11:
-      return ReadNumber(r, &out->reject_hint);
-    case 12:
-      return ReadBytes(r, bytes, &out->context);
-    default:
-      return true;
+bool ReadMessage(const Buffer& bytes, Message* out) {
+  int32_t type = 0;
+  WireReader r(bytes.view());
+  bool ok = true;
+  while (ok && r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::message::kType):
+        type = r.i32();
+        break;
+      case VarintTag(field::message::kTo):
+        out->to = MemberId(r.varint());
+        break;
+      case VarintTag(field::message::kFrom):
+        out->from = MemberId(r.varint());
+        break;
+      case VarintTag(field::message::kTerm):
+        out->term = Term(r.varint());
+        break;
+      case VarintTag(field::message::kLogTerm):
+        out->log_term = Term(r.varint());
+        break;
+      case VarintTag(field::message::kIndex):
+        out->index = Index(r.varint());
+        break;
+      case BytesTag(field::message::kEntries):
+        ok = out->entries.size() < kDecodedEntriesMax &&
+             ReadEntry(bytes.Within(r.bytes()), &out->entries.emplace_back());
+        break;
+      case VarintTag(field::message::kCommit):
+        out->commit = Index(r.varint());
+        break;
+      case BytesTag(field::message::kSnapshot):
+        ok = ReadSnapshot(bytes.Within(r.bytes()),
+                          out->snapshot ? &*out->snapshot : &out->snapshot.emplace());
+        break;
+      case VarintTag(field::message::kReject):
+        out->reject = r.varint() != 0;
+        break;
+      case VarintTag(field::message::kRejectHint):
+        out->reject_hint = Index(r.varint());
+        break;
+      case BytesTag(field::message::kContext):
+        out->context = bytes.Within(r.bytes());
+        break;
+      default:
+        break;
+    }
   }
+  // The types between these two never leave an etcd process.
+  return ok && r.ok() && ToEnum(type, MessageType::kForgetLeader, &out->type) &&
+         (out->type <= MessageType::kPreVoteResp || out->type == MessageType::kForgetLeader);
 }
 
 }  // namespace
 
 size_t EntrySize(const Entry& entry) {
-  return EntryHeadSize(entry) + BytesFieldSize(4, entry.data.size());
+  return EntryHeadSize(entry) + BytesFieldSize(field::entry::kData, entry.data.size());
 }
 
 char* PutEntry(char* to, const Entry& entry) {
-  return PutBytesField(PutEntryHead(to, entry), 4, entry.data.view());
+  return PutBytesField(PutEntryHead(to, entry), field::entry::kData, entry.data.view());
 }
 
 void AppendEntry(std::string* to, const Entry& entry) {
@@ -345,43 +321,44 @@ void AppendEntry(std::string* to, const Entry& entry) {
 }
 
 void AppendHardState(std::string* to, const HardState& state) {
-  AppendAlways(to, 1, state.term.value());
-  AppendAlways(to, 2, state.vote.value());
-  AppendAlways(to, 3, state.commit.value());
+  AppendAlways(to, field::hard_state::kTerm, state.term.value());
+  AppendAlways(to, field::hard_state::kVote, state.vote.value());
+  AppendAlways(to, field::hard_state::kCommit, state.commit.value());
 }
 
 void AppendConfState(std::string* to, const ConfState& state) {
-  AppendIds(to, 1, state.voters);
-  AppendIds(to, 2, state.learners);
-  AppendIds(to, 3, state.voters_outgoing);
-  AppendIds(to, 4, state.learners_next);
-  AppendVarintField(to, 5, state.auto_leave ? 1 : 0);
+  AppendIds(to, field::conf_state::kVoters, state.voters);
+  AppendIds(to, field::conf_state::kLearners, state.learners);
+  AppendIds(to, field::conf_state::kVotersOutgoing, state.voters_outgoing);
+  AppendIds(to, field::conf_state::kLearnersNext, state.learners_next);
+  AppendVarintField(to, field::conf_state::kAutoLeave, state.auto_leave ? 1 : 0);
 }
 
 void AppendConfChange(std::string* to, const ConfChange& change) {
-  AppendVarintField(to, 1, change.id);
-  AppendAlways(to, 2, static_cast<uint64_t>(change.type));
-  AppendAlways(to, 3, change.node_id.value());
-  AppendData(to, 4, change.context.view());
+  AppendVarintField(to, field::conf_change::kId, change.id);
+  AppendAlways(to, field::conf_change::kType, static_cast<uint64_t>(change.type));
+  AppendAlways(to, field::conf_change::kNodeId, change.node_id.value());
+  AppendData(to, field::conf_change::kContext, change.context.view());
 }
 
 void AppendConfChangeV2(std::string* to, const ConfChangeV2& change) {
-  AppendVarintField(to, 1, static_cast<uint64_t>(change.transition));
+  AppendVarintField(to, field::conf_change_v2::kTransition,
+                    static_cast<uint64_t>(change.transition));
   for (const ConfChangeSingle& single : change.changes) {
     std::string bytes;
-    AppendAlways(&bytes, 1, static_cast<uint64_t>(single.type));
-    AppendAlways(&bytes, 2, single.node_id.value());
-    AppendBytesField(to, 2, bytes);
+    AppendAlways(&bytes, field::conf_change_single::kType, static_cast<uint64_t>(single.type));
+    AppendAlways(&bytes, field::conf_change_single::kNodeId, single.node_id.value());
+    AppendBytesField(to, field::conf_change_v2::kChanges, bytes);
   }
-  AppendData(to, 3, change.context.view());
+  AppendData(to, field::conf_change_v2::kContext, change.context.view());
 }
 
 void AppendSnapshotMeta(std::string* to, const SnapshotMeta& meta) {
   std::string conf_state;
   AppendConfState(&conf_state, meta.conf_state);
-  AppendBytesField(to, 1, conf_state);
-  AppendVarintField(to, 2, meta.index.value());
-  AppendVarintField(to, 3, meta.term.value());
+  AppendBytesField(to, field::snapshot_meta::kConfState, conf_state);
+  AppendVarintField(to, field::snapshot_meta::kIndex, meta.index.value());
+  AppendVarintField(to, field::snapshot_meta::kTerm, meta.term.value());
 }
 
 void AppendSnapshot(std::string* to, const Snapshot& snapshot) {
@@ -429,23 +406,22 @@ StatusOr<Entry> DecodeEntry(const Buffer& bytes) {
 StatusOr<HardState> DecodeHardState(std::string_view bytes) {
   HardState state;
   WireReader r(bytes);
-  bool ok = true;
-  while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadNumber(r, &state.term);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::hard_state::kTerm):
+        state.term = Term(r.varint());
         break;
-      case 2:
-        ok = ReadNumber(r, &state.vote);
+      case VarintTag(field::hard_state::kVote):
+        state.vote = MemberId(r.varint());
         break;
-      case 3:
-        ok = ReadNumber(r, &state.commit);
+      case VarintTag(field::hard_state::kCommit):
+        state.commit = Index(r.varint());
         break;
       default:
         break;
     }
   }
-  if (!ok || !r.ok()) {
+  if (!r.ok()) {
     return Malformed("HardState");
   }
   return state;
@@ -461,27 +437,27 @@ StatusOr<ConfState> DecodeConfState(std::string_view bytes) {
 
 StatusOr<ConfChange> DecodeConfChange(const Buffer& bytes) {
   ConfChange change;
+  int32_t type = 0;
   WireReader r(bytes.view());
-  bool ok = true;
-  while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadNumber(r, &change.id);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::conf_change::kId):
+        change.id = r.varint();
         break;
-      case 2:
-        ok = ReadEnum(r, 3, &change.type);
+      case VarintTag(field::conf_change::kType):
+        type = r.i32();
         break;
-      case 3:
-        ok = ReadNumber(r, &change.node_id);
+      case VarintTag(field::conf_change::kNodeId):
+        change.node_id = MemberId(r.varint());
         break;
-      case 4:
-        ok = ReadBytes(r, bytes, &change.context);
+      case BytesTag(field::conf_change::kContext):
+        change.context = bytes.Within(r.bytes());
         break;
       default:
         break;
     }
   }
-  if (!ok || !r.ok()) {
+  if (!r.ok() || !ToEnum(type, ConfChangeType::kAddLearnerNode, &change.type)) {
     return Malformed("ConfChange");
   }
   return change;
@@ -489,24 +465,27 @@ StatusOr<ConfChange> DecodeConfChange(const Buffer& bytes) {
 
 StatusOr<ConfChangeV2> DecodeConfChangeV2(const Buffer& bytes) {
   ConfChangeV2 change;
+  int32_t transition = 0;
   WireReader r(bytes.view());
   bool ok = true;
   while (ok && r.Next()) {
-    switch (r.field()) {
-      case 1:
-        ok = ReadEnum(r, 2, &change.transition);
+    switch (r.tag()) {
+      case VarintTag(field::conf_change_v2::kTransition):
+        transition = r.i32();
         break;
-      case 2:
-        ok = IsBytes(r) && ReadSingle(r.bytes(), &change.changes.emplace_back());
+      case BytesTag(field::conf_change_v2::kChanges):
+        ok = change.changes.size() < kDecodedMembersMax &&
+             ReadSingle(r.bytes(), &change.changes.emplace_back());
         break;
-      case 3:
-        ok = ReadBytes(r, bytes, &change.context);
+      case BytesTag(field::conf_change_v2::kContext):
+        change.context = bytes.Within(r.bytes());
         break;
       default:
         break;
     }
   }
-  if (!ok || !r.ok()) {
+  if (!ok || !r.ok() ||
+      !ToEnum(transition, ConfChangeTransition::kJointExplicit, &change.transition)) {
     return Malformed("ConfChangeV2");
   }
   return change;
@@ -530,12 +509,7 @@ StatusOr<Snapshot> DecodeSnapshot(const Buffer& bytes) {
 
 StatusOr<Message> DecodeMessage(const Buffer& bytes) {
   Message message;
-  WireReader r(bytes.view());
-  bool ok = true;
-  while (ok && r.Next()) {
-    ok = ReadMessageField(r, bytes, &message);
-  }
-  if (!ok || !r.ok()) {
+  if (!ReadMessage(bytes, &message)) {
     return Malformed("Message");
   }
   return message;

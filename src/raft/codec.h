@@ -3,12 +3,13 @@
 //
 // Writing follows etcd 3.7, as seen in its files: zero scalars are left out, save in HardState and
 // in ConfChange's type and node_id; fields go in number order; a message inside is always written.
-// Reading takes that and the older form, which writes all zeros; unknown fields are skipped.
+// Reading follows Go's protobuf, except that it refuses an enum number that it does not know and
+// does not look into Message.responses, which etcd never sends.
 //
 // Threads     Any; no state.
 // Ownership   Decoded Buffers are slices of the input Buffer and keep its owner alive.
 // Errors      DataLoss for bytes that are no such message. Never CHECK-fails on input.
-// Limits      None of its own: the caller bounds the input's size.
+// Limits      kDecodedEntriesMax, kDecodedMembersMax; the caller bounds the input's size.
 #pragma once
 
 #include <string>
@@ -18,6 +19,10 @@
 #include "raft/types.h"
 
 namespace mainstay::raft {
+
+// Two bytes of input can stand for a whole struct in memory, so lists have limits of their own.
+inline constexpr size_t kDecodedEntriesMax = 1 << 20;
+inline constexpr size_t kDecodedMembersMax = 1024;
 
 // Exact size of the encoded entry, and the encoding at `to`; returns the end. `to` has room for
 // EntrySize(entry).

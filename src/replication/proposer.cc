@@ -4,34 +4,19 @@
 
 #include "absl/container/inlined_vector.h"
 
-#include "common/coding.h"
 #include "common/limits.h"
 #include "common/log.h"
+#include "common/utf8.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "request/alarms.h"
 #include "request/entry_codec.h"
 #include "request/quota.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
 
 constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
-
-int64_t LeaseGrantId(std::string_view request) {
-  int64_t id = 0;
-  WireReader r(request);
-  while (r.Next()) {
-    if (r.field() == 2) {
-      id = r.i64();
-    }
-  }
-  return id;
-}
-
-// The later of two equal fields counts, so a chosen id is simply added behind.
-std::string WithLeaseId(std::string_view request, LeaseId id) {
-  std::string out(request);
-  AppendVarintField(&out, 2, static_cast<uint64_t>(id.value()));
-  return out;
-}
 
 }  // namespace
 
@@ -57,13 +42,9 @@ void Proposer::RaiseNoSpace() {
       .Hex("local-member-id", p_.self.value())
       .Num("quota-size-bytes", p_.options.quota_bytes())
       .Num("store-used-bytes", p_.shared.store_used_bytes.load());
-  std::string request;
-  AppendVarintField(&request, 1, 1);  // ACTIVATE
-  AppendVarintField(&request, 2, p_.self.value());
-  AppendVarintField(&request, 3, static_cast<uint64_t>(1));  // NOSPACE
   Proposal proposal;
   proposal.kind = RequestKind::kAlarm;
-  proposal.request = Buffer::Copy(request);
+  proposal.request = EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true);
   // Refused only when nothing is taken at all; the next request over the quota tries again.
   (void)ProposeOwn(std::move(proposal));
 }
@@ -82,8 +63,17 @@ Error Proposer::Admit(const Proposal& proposal) {
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
-  if (proposal.kind == RequestKind::kLeaseGrant && LeaseGrantId(proposal.request.view()) == 0) {
-    proposal.request = Buffer::Copy(WithLeaseId(proposal.request.view(), p_.ids.NextLease()));
+  // No user has such a name, and an etcd member would stop at the entry.
+  if (!ValidUtf8(proposal.info.username)) {
+    return Error::kPermissionDenied;
+  }
+  if (proposal.kind == RequestKind::kLeaseGrant) {
+    etcdserverpb::LeaseGrantRequest grant;
+    MS_CHECK(wire::Parse(proposal.request.view(), &grant));
+    if (grant.id() == 0) {
+      grant.set_id(p_.ids.NextLease().value());
+      proposal.request = wire::Serialize(grant);
+    }
   }
   PendingProposal out;
   out.waiter.id = p_.ids.Next();

@@ -2,29 +2,34 @@
 
 #include "backend/backend.h"
 #include "common/coding.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
 
 std::string EncodeAlarm(AlarmMember alarm) {
-  std::string out;
-  AppendVarintField(&out, 1, alarm.member.value());
-  AppendVarintField(&out, 2, static_cast<uint64_t>(alarm.type));
-  return out;
+  etcdserverpb::AlarmMember row;
+  row.set_memberid(alarm.member.value());
+  row.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  return row.SerializeAsString();
 }
 
 }  // namespace
 
-std::string_view AlarmName(AlarmType type) {
-  switch (type) {
-    case AlarmType::kNone:
-      return "NONE";
-    case AlarmType::kNoSpace:
-      return "NOSPACE";
-    case AlarmType::kCorrupt:
-      return "CORRUPT";
-  }
-  return "NONE";
+std::string AlarmName(AlarmType type) {
+  const auto number = static_cast<int>(type);
+  return etcdserverpb::AlarmType_IsValid(number) ? etcdserverpb::AlarmType_Name(number)
+                                                 : std::to_string(number);
+}
+
+Buffer EncodeAlarmRequest(AlarmMember alarm, bool active) {
+  etcdserverpb::AlarmRequest request;
+  request.set_action(active ? etcdserverpb::AlarmRequest::ACTIVATE
+                            : etcdserverpb::AlarmRequest::DEACTIVATE);
+  request.set_memberid(alarm.member.value());
+  request.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  return wire::Serialize(request);
 }
 
 void Alarms::Count(AlarmMember alarm, int by) {
@@ -37,8 +42,7 @@ void Alarms::Count(AlarmMember alarm, int by) {
       .AddGauge("etcd_debugging_server_alarms",
                 "Alarms for every member in cluster. 1 for 'server_id' server with current ID. 2 "
                 "for 'alarm_type' type of this alarm",
-                {{"server_id", HexId(alarm.member.value())},
-                 {"alarm_type", std::string(AlarmName(alarm.type))}})
+                {{"server_id", HexId(alarm.member.value())}, {"alarm_type", AlarmName(alarm.type)}})
       .Set(by > 0 ? 1 : 0);
 }
 
@@ -54,21 +58,11 @@ void Alarms::Clear() {
 }
 
 Status Alarms::Load(std::string_view key) {
-  AlarmMember alarm;
-  WireReader r(key);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      alarm.member = MemberId(r.varint());
-    } else if (r.field() == 2) {
-      if (r.varint() > static_cast<uint64_t>(AlarmType::kCorrupt)) {
-        return DataLoss("alarm row of unknown type");
-      }
-      alarm.type = static_cast<AlarmType>(r.varint());
-    }
-  }
-  if (!r.ok()) {
+  etcdserverpb::AlarmMember row;
+  if (!wire::Parse(key, &row)) {
     return DataLoss("alarm row is no AlarmMember");
   }
+  const AlarmMember alarm{MemberId(row.memberid()), static_cast<AlarmType>(row.alarm())};
   bool added = false;
   {
     MutexLock lock(mu_);

@@ -57,6 +57,8 @@ class Alarms {
 };
 
 // "NOSPACE", "CORRUPT", "NONE".
-std::string_view AlarmName(AlarmType type);
+std::string AlarmName(AlarmType type);
+// The etcdserverpb.AlarmRequest that raises or clears the alarm.
+Buffer EncodeAlarmRequest(AlarmMember alarm, bool active);
 
 }  // namespace mainstay::server

@@ -1,5 +1,5 @@
-// The payload of a normal log entry: etcdserverpb.InternalRaftRequest around the client's own
-// request bytes, put together and taken apart by hand, because every write passes here twice.
+// The payload of a normal log entry: etcdserverpb.InternalRaftRequest around one request in
+// canonical form, put together and taken apart by hand, because every write passes here twice.
 //
 // Threads  Pure functions; any.
 // Sources  docs/on-disk-format.md; fields >= 20000 are ours and unknown to etcd, which skips them.
@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "common/buffer.h"
+#include "wire/schema.h"
 
 namespace mainstay::server {
 
@@ -30,14 +31,20 @@ size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_vi
 
 struct DecodedEntry {
   EntryHeader header;
-  uint32_t kind = 0;              // the request field found; 0 = none that this version knows of
-  std::string_view request = {};  // points into the input
+  uint32_t kind = 0;              // the request's field number
+  std::string_view request = {};  // in canonical form; points into the input or into `rewritten`
+  // False for a request that other members may apply but this version cannot: its kind is unknown,
+  // or it nests deeper than wire::kDepthMax.
+  bool supported = true;
+  Buffer rewritten = {};
 };
 
-// False if `data` is no protobuf message. Views point into `data`. A field number that is neither
-// ours nor a request of the range that etcd uses for requests is skipped; the last request field
-// wins, as in protobuf's oneof-less merge.
+// Finds the request that etcd would apply. An entry that an older Mainstay proposed keeps the
+// meaning it had there. False if `data` is malformed or holds no request.
 bool DecodeEntry(std::string_view data, DecodedEntry* out);
+
+// The schema of etcdserverpb.InternalRaftRequest.
+const wire::Schema& EntrySchema();
 
 // header.id alone; 0 if absent or malformed.
 uint64_t PeekRequestId(std::string_view data);

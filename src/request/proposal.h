@@ -7,35 +7,9 @@
 #include "common/buffer.h"
 #include "env/clock.h"
 #include "request/reply_to.h"
+#include "request/request_kinds.h"
 
 namespace mainstay::server {
-
-// Field numbers of etcdserverpb.InternalRaftRequest that clients' calls propose.
-enum class RequestKind : uint32_t {
-  kPut = 4,
-  kDeleteRange = 5,
-  kTxn = 6,
-  kCompaction = 7,
-  kLeaseGrant = 8,
-  kLeaseRevoke = 9,
-  kAlarm = 10,
-  kLeaseCheckpoint = 11,
-  kAuthEnable = 1000,
-  kAuthDisable = 1011,
-  kAuthenticate = 1012,
-  kAuthUserAdd = 1100,
-  kAuthUserDelete = 1101,
-  kAuthUserChangePassword = 1103,
-  kAuthUserGrantRole = 1104,
-  kAuthUserRevokeRole = 1105,
-  kAuthRoleAdd = 1200,
-  kAuthRoleDelete = 1201,
-  kAuthRoleGrantPermission = 1203,
-  kAuthRoleRevokePermission = 1204,
-  kClusterVersionSet = 1300,
-  kClusterMemberAttrSet = 1301,
-  kDowngradeInfoSet = 1302,
-};
 
 // Who asks. Travels in the entry: apply checks it again.
 struct RequestInfo {
@@ -46,8 +20,8 @@ struct RequestInfo {
 
 struct Proposal {
   RequestKind kind = RequestKind::kPut;
-  // The client's request message as received; validated by rpc (grpc-api check order) but not
-  // rewritten. A LeaseGrant with ID 0 gets its id here; nothing else is changed.
+  // The request message, validated and in canonical form (wire/schema.h). The proposer gives a
+  // LeaseGrant with ID 0 its id and changes nothing else.
   Buffer request;
   RequestInfo info;
   // When the server gives up; MonoTime{0} = now + request_timeout(). A caller with a shorter

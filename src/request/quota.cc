@@ -2,74 +2,48 @@
 
 #include <algorithm>
 
-#include "common/coding.h"
+#include "mvcc/request.h"
+#include "request/request_kinds.h"
 
 namespace mainstay::server {
 namespace {
 
-constexpr uint32_t kPutField = 4;
-constexpr uint32_t kTxnField = 6;
-constexpr uint32_t kLeaseGrantField = 8;
 constexpr uint64_t kPutOverhead = 256;
 constexpr uint64_t kLeaseOverhead = 64;
-// mvcc::kTxnDepthMax: rpc refuses anything deeper.
-constexpr int kDepthMax = 128;
 
-uint64_t PutCost(std::string_view put) {
-  uint64_t cost = kPutOverhead;
-  WireReader r(put);
-  while (r.Next()) {
-    if (r.field() == 1 || r.field() == 2) {
-      cost += r.bytes().size();
-    }
-  }
-  return cost;
+uint64_t PutCost(const mvcc::PutRequest& put) {
+  return kPutOverhead + put.key.size() + put.value.size();
 }
 
-uint64_t TxnCost(std::string_view txn, int depth);
-
-// RequestOp: request_put = 2, request_txn = 4.
-uint64_t OpCost(std::string_view op, int depth) {
-  uint64_t cost = 0;
-  WireReader r(op);
-  while (r.Next()) {
-    if (r.field() == 2) {
-      cost = PutCost(r.bytes());
-    } else if (r.field() == 4) {
-      cost = TxnCost(r.bytes(), depth + 1);
-    } else {
-      cost = 0;  // a oneof: the last member wins
+uint64_t TxnCost(const mvcc::TxnRequest& txn) {
+  uint64_t highest = 0;
+  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
+    uint64_t cost = 0;
+    for (const mvcc::Op& op : *branch) {
+      if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
+        cost += PutCost(*put);
+      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+        cost += TxnCost(**nested);
+      }
     }
+    highest = std::max(highest, cost);
   }
-  return cost;
-}
-
-uint64_t TxnCost(std::string_view txn, int depth) {
-  if (depth > kDepthMax) {
-    return 0;
-  }
-  uint64_t success = 0;
-  uint64_t failure = 0;
-  WireReader r(txn);
-  while (r.Next()) {
-    if (r.field() == 2) {
-      success += OpCost(r.bytes(), depth);
-    } else if (r.field() == 3) {
-      failure += OpCost(r.bytes(), depth);
-    }
-  }
-  return std::max(success, failure);
+  return highest;
 }
 
 }  // namespace
 
 uint64_t RequestCost(uint32_t kind, std::string_view request) {
-  switch (kind) {
-    case kPutField:
-      return PutCost(request);
-    case kTxnField:
-      return TxnCost(request, 0);
-    case kLeaseGrantField:
+  switch (static_cast<RequestKind>(kind)) {
+    case RequestKind::kPut: {
+      mvcc::PutRequest put;
+      return mvcc::DecodePut(request, &put) ? PutCost(put) : 0;
+    }
+    case RequestKind::kTxn: {
+      mvcc::TxnRequest txn;
+      return mvcc::DecodeTxn(request, &txn) ? TxnCost(txn) : 0;
+    }
+    case RequestKind::kLeaseGrant:
       return kLeaseOverhead;
     default:
       return 0;
@@ -77,7 +51,7 @@ uint64_t RequestCost(uint32_t kind, std::string_view request) {
 }
 
 bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_view request) {
-  if (quota < 0 || (kind != kPutField && kind != kTxnField && kind != kLeaseGrantField)) {
+  if (quota < 0) {
     return false;
   }
   // Every put inside takes at least two bytes of encoding, so this is never less than the cost.

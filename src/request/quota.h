@@ -11,7 +11,7 @@ namespace mainstay::server {
 
 // Put = 256 + key + value; LeaseGrant = 64; Txn = the dearer branch's puts, nested ones counted;
 // all else 0. `kind` is a field number of InternalRaftRequest; `request` the encoded message.
-// Malformed bytes cost what was read.
+// Malformed bytes cost nothing.
 uint64_t RequestCost(uint32_t kind, std::string_view request);
 
 // True if a request of that cost does not fit. `quota` < 0 = no quota.

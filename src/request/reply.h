@@ -33,8 +33,8 @@ struct LeaseTimeToLiveResult {
   int64_t granted_ttl_s = 0;
   std::vector<std::string> keys;  // only if asked for
 };
-// etcdserverpb.AlarmType.
-enum class AlarmType : uint8_t { kNone = 0, kNoSpace = 1, kCorrupt = 2 };
+// etcdserverpb.AlarmType. An etcd member lets its clients raise any other number too.
+enum class AlarmType : int32_t { kNone = 0, kNoSpace = 1, kCorrupt = 2 };
 struct AlarmMember {
   MemberId member;
   AlarmType type = AlarmType::kNone;

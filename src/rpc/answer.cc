@@ -20,13 +20,8 @@ Header MakeCurrentHeader(const Call& call) {
   return MakeHeader(call, ServerOf(call).View().revision());
 }
 
-GrpcStatus MalformedStatus() {
-  return {Code::kInternal,
-          "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data"};
-}
-
 void FinishMalformed(const CallPtr& call) {
-  call->Finish(MalformedStatus());
+  FinishBroken(call, Internal("a request in canonical form does not decode"));
 }
 
 void FinishBroken(const CallPtr& call, const Status& status) {

@@ -33,10 +33,8 @@ Header MakeCurrentHeader(const Call& call);
 inline void FinishError(const CallPtr& call, Error error) {
   call->Finish(ToStatus(error));
 }
-// The request's bytes are no such message.
+// Ends a call whose request does not decode. That is our bug: Call::Incoming() has checked it.
 void FinishMalformed(const CallPtr& call);
-// Its status.
-GrpcStatus MalformedStatus();
 // The store or a file failed in a way that no client caused; the log says what.
 void FinishBroken(const CallPtr& call, const Status& status);
 

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "auth/view.h"
-#include "common/coding.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
 #include "rpc/protobuf.h"
 
 namespace mainstay::rpc::auth_service {
@@ -15,14 +15,12 @@ namespace {
 using server::Access;
 using server::RequestKind;
 
-// The log gets what was checked, not the client's bytes. All these answers are a header.
+// The answer to each of these requests is only a header.
 template <class Request>
 void ProposeChange(const CallPtr& call, RequestKind kind, Request request) {
-  request.DiscardUnknownFields();
-  ProposeFor(call, kind, Buffer::Copy(request.SerializeAsString()),
-             [](const CallPtr& c, server::Reply&& r) {
-               c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
-             });
+  ProposeFor(call, kind, wire::Serialize(request), [](const CallPtr& c, server::Reply&& r) {
+    c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
+  });
 }
 
 template <class Request>
@@ -113,15 +111,12 @@ void AnswerLogin(const CallPtr& call,
 void ProposeLogin(const CallPtr& call,
                   const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request,
                   const std::shared_ptr<const server::Logins::Login>& login) {
-  // InternalAuthenticateRequest, without the password.
-  std::string entry;
-  AppendBytesField(&entry, 1, login->user);
-  if (!login->letters.empty()) {
-    AppendBytesField(&entry, 3, login->letters);
-  }
+  etcdserverpb::InternalAuthenticateRequest entry;  // without the password
+  entry.set_name(login->user);
+  entry.set_simple_token(login->letters);
   server::Proposal proposal;
   proposal.kind = RequestKind::kAuthenticate;
-  proposal.request = Buffer::Copy(entry);
+  proposal.request = wire::Serialize(entry);
   proposal.info.client_address = std::string(call->client_address());
   call->loop().Propose(std::move(proposal), [call, request, login](server::Reply&& reply) {
     if (reply.error != Error::kOk) {

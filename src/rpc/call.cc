@@ -7,6 +7,7 @@
 #include "rpc/loop.h"
 #include "rpc/method.h"
 #include "rpc/services.h"
+#include "wire/parse.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -14,6 +15,24 @@ namespace {
 void Count(Counter* counter, double n = 1) {
   if (counter != nullptr) {
     counter->Add(n);
+  }
+}
+
+// What etcd answers to a request that is not wire::Readable().
+GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
+  if (form == wire::Form::kTooDeep) {
+    return ToStatus(Error::kTooManyOps);  // only a txn can nest
+  }
+  const std::string prefix = type == MethodType::kUnary
+                                 ? "grpc: error unmarshalling request: "
+                                 : "grpc: failed to unmarshal the received message: ";
+  switch (form) {
+    case wire::Form::kInvalidUtf8:
+      return {Code::kInternal, prefix + "string field contains invalid UTF-8"};
+    case wire::Form::kRecursionLimit:
+      return {Code::kInternal, prefix + "proto: exceeded maximum recursion depth"};
+    default:
+      return {Code::kInternal, prefix + "proto: cannot parse invalid wire-format data"};
   }
 }
 
@@ -114,16 +133,23 @@ void Call::Incoming(Buffer message) {
   Count(method_.metrics.received);
   Count(loop_.services().metrics().received_bytes, static_cast<double>(message.size()));
   const CallPtr self = shared_from_this();
-  if (method_.type == MethodType::kUnary) {
-    if (!std::exchange(started_request_, true)) {
-      method_.unary(self, std::move(message));
+  if (method_.type != MethodType::kBidiStream && std::exchange(started_request_, true)) {
+    return;
+  }
+  const wire::Form form = method_.request_schema->Inspect(message.view());
+  if (!wire::Readable(form)) {
+    GrpcStatus status = UnreadableStatus(form, method_.type);
+    if (handler_ != nullptr) {
+      handler_->OnMalformed(status);
     }
-    return;
+    return Finish(std::move(status));
   }
-  if (method_.type == MethodType::kServerStream && std::exchange(started_request_, true)) {
-    return;
+  if (form == wire::Form::kIrregular) {
+    message = wire::Canonicalize(*method_.request_schema, message.view());
   }
-  if (handler_ != nullptr) {
+  if (method_.type == MethodType::kUnary) {
+    method_.unary(self, std::move(message));
+  } else if (handler_ != nullptr) {
     handler_->OnMessage(std::move(message));
   }
 }

@@ -31,8 +31,10 @@ struct Method;
 class StreamHandler {
  public:
   virtual ~StreamHandler() = default;
-  // One request message. Server-streaming calls get exactly one.
+  // One request message, in canonical form. Server-streaming calls get exactly one.
   virtual void OnMessage(Buffer message) = 0;
+  // A message was malformed. The call ends with `status` next, unless the handler ends it first.
+  virtual void OnMalformed(const GrpcStatus& status) { (void)status; }
   // The client sends no more.
   virtual void OnHalfClose() {}
   // `bytes` of what was sent have left this server's memory, in the order of Send().
@@ -84,7 +86,8 @@ class Call : public std::enable_shared_from_this<Call> {
   void set_handler(std::unique_ptr<StreamHandler> handler);
 
   // ---- the transport
-  // Next message of the client, unframed.
+  // The client's next message, unframed. One that Go's protobuf refuses ends the call; the method
+  // gets any other in canonical form (wire/schema.h).
   void Incoming(Buffer message);
   void HalfClosed();
   void Written(size_t bytes);

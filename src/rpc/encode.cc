@@ -5,23 +5,22 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/field_numbers.h"
 #include "common/limits.h"
 
 namespace mainstay::rpc {
 namespace {
-
-constexpr uint32_t kHeaderField = 1;
 
 uint64_t U(int64_t v) {
   return static_cast<uint64_t>(v);
 }
 
 char* PutHeader(char* at, const Header& header) {
-  at = PutBytesHead(at, kHeaderField, HeaderSize(header));
-  at = PutVarintField(at, 1, header.cluster_id);
-  at = PutVarintField(at, 2, header.member_id);
-  at = PutVarintField(at, 3, U(header.revision));
-  return PutVarintField(at, 4, header.raft_term);
+  at = PutBytesHead(at, field::response::kHeader, HeaderSize(header));
+  at = PutVarintField(at, field::response_header::kClusterId, header.cluster_id);
+  at = PutVarintField(at, field::response_header::kMemberId, header.member_id);
+  at = PutVarintField(at, field::response_header::kRevision, U(header.revision));
+  return PutVarintField(at, field::response_header::kRaftTerm, header.raft_term);
 }
 
 // As a field 1, present even when empty.
@@ -120,33 +119,35 @@ size_t RestSize(const mvcc::RangeResult& r) {
   return r.rest != nullptr ? r.rest->encoded_bytes() : 0;
 }
 size_t RangeBodySize(const mvcc::RangeResult& r) {
-  return RecordsSize(2, r.kvs) + RestSize(r) + VarintFieldSize(3, r.more) +
-         VarintFieldSize(4, U(r.count));
+  return RecordsSize(field::range_response::kKvs, r.kvs) + RestSize(r) +
+         VarintFieldSize(field::range_response::kMore, r.more) +
+         VarintFieldSize(field::range_response::kCount, U(r.count));
 }
 void WriteRangeBody(Writer& w, const mvcc::RangeResult& r) {
-  w.Records(2, r.kvs);
+  w.Records(field::range_response::kKvs, r.kvs);
   if (r.rest != nullptr) {
     w.Rest(r.rest);
   }
-  w.Varint(3, r.more);
-  w.Varint(4, U(r.count));
+  w.Varint(field::range_response::kMore, r.more);
+  w.Varint(field::range_response::kCount, U(r.count));
 }
 
 size_t PutBodySize(const mvcc::PutResult& r) {
-  return r.prev_kv.empty() ? 0 : RecordSize(2, r.prev_kv);
+  return r.prev_kv.empty() ? 0 : RecordSize(field::put_response::kPrevKv, r.prev_kv);
 }
 void WritePutBody(Writer& w, const mvcc::PutResult& r) {
   if (!r.prev_kv.empty()) {
-    w.Record(2, r.prev_kv);
+    w.Record(field::put_response::kPrevKv, r.prev_kv);
   }
 }
 
 size_t DeleteBodySize(const mvcc::DeleteResult& r) {
-  return VarintFieldSize(2, U(r.deleted)) + RecordsSize(3, r.prev_kvs);
+  return VarintFieldSize(field::delete_response::kDeleted, U(r.deleted)) +
+         RecordsSize(field::delete_response::kPrevKvs, r.prev_kvs);
 }
 void WriteDeleteBody(Writer& w, const mvcc::DeleteResult& r) {
-  w.Varint(2, U(r.deleted));
-  w.Records(3, r.prev_kvs);
+  w.Varint(field::delete_response::kDeleted, U(r.deleted));
+  w.Records(field::delete_response::kPrevKvs, r.prev_kvs);
 }
 
 // Sizes of a txn's nested messages, in the order in which WriteTxnBody() needs them: computed once,
@@ -155,7 +156,7 @@ class TxnSizes {
  public:
   // Size of everything but the header.
   size_t Body(const mvcc::TxnResult& r) {
-    size_t size = VarintFieldSize(2, r.succeeded);
+    size_t size = VarintFieldSize(field::txn_response::kSucceeded, r.succeeded);
     for (const mvcc::OpResult& op : r.responses) {
       const size_t place = sizes_.size();
       sizes_.push_back(0);
@@ -216,11 +217,11 @@ struct OpWriter {
 };
 
 void WriteTxnBody(Writer& w, const mvcc::TxnResult& r, TxnSizes& sizes) {
-  w.Varint(2, r.succeeded);
+  w.Varint(field::txn_response::kSucceeded, r.succeeded);
   for (const mvcc::OpResult& op : r.responses) {
     const size_t inner = sizes.Next();
-    w.Head(3, 1 + VarintSize(inner) + inner);
-    w.Head(static_cast<uint32_t>(op.result.index()) + 1, inner);
+    w.Head(field::txn_response::kResponses, 1 + VarintSize(inner) + inner);
+    w.Head(static_cast<uint32_t>(op.result.index()) + field::op::kRange, inner);
     std::visit(OpWriter{w, sizes}, op.result);
   }
 }
@@ -228,8 +229,10 @@ void WriteTxnBody(Writer& w, const mvcc::TxnResult& r, TxnSizes& sizes) {
 }  // namespace
 
 size_t HeaderSize(const Header& header) {
-  return VarintFieldSize(1, header.cluster_id) + VarintFieldSize(2, header.member_id) +
-         VarintFieldSize(3, U(header.revision)) + VarintFieldSize(4, header.raft_term);
+  return VarintFieldSize(field::response_header::kClusterId, header.cluster_id) +
+         VarintFieldSize(field::response_header::kMemberId, header.member_id) +
+         VarintFieldSize(field::response_header::kRevision, U(header.revision)) +
+         VarintFieldSize(field::response_header::kRaftTerm, header.raft_term);
 }
 
 BufferChain EncodeHeaderOnly(const Header& header, BufferArena* arena) {
@@ -280,26 +283,28 @@ Buffer EncodeRangeHead(const Header& header, BufferArena* arena) {
 }
 
 Buffer EncodeRangeTail(bool more, int64_t count, BufferArena* arena) {
-  const size_t size = VarintFieldSize(3, more) + VarintFieldSize(4, U(count));
-  char* at = PutVarintField(arena->Reserve(size), 3, more);
-  PutVarintField(at, 4, U(count));
+  const size_t size = VarintFieldSize(field::range_response::kMore, more) +
+                      VarintFieldSize(field::range_response::kCount, U(count));
+  char* at = PutVarintField(arena->Reserve(size), field::range_response::kMore, more);
+  PutVarintField(at, field::range_response::kCount, U(count));
   return arena->Commit(size);
 }
 
 BufferChain WrapRangeStream(BufferChain range_response, BufferArena* arena) {
   const size_t length = range_response.size();
   const size_t size = 1 + VarintSize(length);
-  PutBytesHead(arena->Reserve(size), 1, length);
+  PutBytesHead(arena->Reserve(size), field::range_stream_response::kRangeResponse, length);
   range_response.Prepend(arena->Commit(size));
   return range_response;
 }
 
 BufferChain EncodeLease(const Header& header, LeaseId id, int64_t ttl_s, BufferArena* arena) {
-  const size_t size =
-      HeaderFieldSize(header) + VarintFieldSize(2, U(id.value())) + VarintFieldSize(3, U(ttl_s));
+  const size_t size = HeaderFieldSize(header) +
+                      VarintFieldSize(field::lease_response::kId, U(id.value())) +
+                      VarintFieldSize(field::lease_response::kTtl, U(ttl_s));
   char* at = PutHeader(arena->Reserve(size), header);
-  at = PutVarintField(at, 2, U(id.value()));
-  PutVarintField(at, 3, U(ttl_s));
+  at = PutVarintField(at, field::lease_response::kId, U(id.value()));
+  PutVarintField(at, field::lease_response::kTtl, U(ttl_s));
   return BufferChain(arena->Commit(size));
 }
 

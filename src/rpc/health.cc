@@ -5,46 +5,42 @@
 #include <string>
 
 #include "common/coding.h"
+#include "common/field_numbers.h"
+#include "proto/grpc/health/v1/health.pb.h"
 #include "rpc/answer.h"
+#include "rpc/protobuf.h"
 
 namespace mainstay::rpc {
 namespace {
 
-enum class Serving : uint8_t { kServing = 1, kNotServing = 2, kServiceUnknown = 3 };
+using grpc::health::v1::HealthCheckRequest;
+using grpc::health::v1::HealthCheckResponse;
+using Serving = HealthCheckResponse::ServingStatus;
 
 // etcd's is SERVING for ever; clients that watch it could use a member that cannot serve them.
 Serving StatusOf(const Call& call, std::string_view service) {
   if (!service.empty()) {
-    return Serving::kServiceUnknown;
+    return HealthCheckResponse::SERVICE_UNKNOWN;
   }
-  return ServerOf(call).GetHealth().serving ? Serving::kServing : Serving::kNotServing;
-}
-
-// HealthCheckRequest's only field.
-bool DecodeService(std::string_view bytes, std::string* service) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      *service = r.bytes();
-    }
-  }
-  return r.ok();
+  return ServerOf(call).GetHealth().serving ? HealthCheckResponse::SERVING
+                                            : HealthCheckResponse::NOT_SERVING;
 }
 
 std::string EncodeStatus(Serving status) {
-  std::string out;
-  AppendVarintField(&out, 1, static_cast<uint64_t>(status));
-  return out;
+  HealthCheckResponse response;
+  response.set_status(status);
+  return response.SerializeAsString();
 }
 
 class HealthWatchHandler : public StreamHandler {
  public:
   explicit HealthWatchHandler(Call& call) : call_(call) {}
   void OnMessage(Buffer message) override {
-    if (!DecodeService(message.view(), &service_)) {
-      return FinishMalformed(call_.shared_from_this());
+    HealthCheckRequest request;
+    if (ParseRequest(call_.shared_from_this(), message, &request)) {
+      service_ = request.service();
+      Look();
     }
-    Look();
   }
 
  private:
@@ -55,7 +51,7 @@ class HealthWatchHandler : public StreamHandler {
       told_ = status;
       call_.Send(BufferChain(Buffer::Copy(EncodeStatus(status))));
     }
-    if (status == Serving::kServiceUnknown || call_.ended()) {
+    if (status == HealthCheckResponse::SERVICE_UNKNOWN || call_.ended()) {
       return;
     }
     call_.After(ServerOf(call_).options().election_timeout, [this] { Look(); });
@@ -69,10 +65,11 @@ class HealthWatchHandler : public StreamHandler {
 }  // namespace
 
 void HealthCheck(const CallPtr& call, Buffer request) {
-  std::string service;
-  if (!DecodeService(request.view(), &service)) {
-    return FinishMalformed(call);
+  HealthCheckRequest check;
+  if (!ParseRequest(call, request, &check)) {
+    return;
   }
+  const std::string& service = check.service();
   if (!service.empty()) {
     return call->Finish({Code::kNotFound, "unknown service"});
   }
@@ -84,12 +81,12 @@ std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call) {
 }
 
 void HealthList(const CallPtr& call, Buffer /*request*/) {
-  // HealthListResponse{statuses: {"": status}}: an entry without key, value = field 2.
+  // Written by hand: under TSan, protobuf's maps have another layout than in Debian's library.
   std::string entry;
-  AppendBytesField(&entry, 1, "");
-  AppendBytesField(&entry, 2, EncodeStatus(StatusOf(*call, "")));
+  AppendBytesField(&entry, field::map_entry::kKey, "");
+  AppendBytesField(&entry, field::map_entry::kValue, EncodeStatus(StatusOf(*call, "")));
   std::string response;
-  AppendBytesField(&response, 1, entry);
+  AppendBytesField(&response, grpc::health::v1::HealthListResponse::kStatusesFieldNumber, entry);
   call->Reply(BufferChain(Buffer::Copy(response)));
 }
 

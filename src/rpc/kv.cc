@@ -143,10 +143,6 @@ void Txn(const CallPtr& call, Buffer request) {
 }
 
 void Compact(const CallPtr& call, Buffer request) {
-  mvcc::CompactionRequest compaction;
-  if (!mvcc::DecodeCompaction(request.view(), &compaction)) {
-    return FinishMalformed(call);
-  }
   if (!Permitted(call, server::Access::kAdmin)) {
     return;
   }

@@ -4,8 +4,8 @@
 #include <string>
 #include <utility>
 
-#include "common/coding.h"
 #include "rpc/answer.h"
+#include "rpc/protobuf.h"
 
 namespace mainstay::rpc::lease_service {
 namespace {
@@ -17,37 +17,25 @@ using server::RequestKind;
 constexpr size_t kRenewalsPendingMax = 64;
 constexpr size_t kRenewalsPendingFew = 16;
 
-// A message whose field 1 is a lease id: LeaseRevokeRequest, LeaseKeepAliveRequest,
-// LeaseTimeToLiveRequest (whose field 2 says whether keys are wanted).
-bool DecodeId(std::string_view bytes, LeaseId* id, bool* keys = nullptr) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      *id = LeaseId(r.i64());
-    } else if (r.field() == 2 && keys != nullptr) {
-      *keys = r.varint() != 0;
-    }
-  }
-  return r.ok();
-}
-
 // Renews one lease after the other: answers come in the order of the requests.
 class KeepAliveHandler : public StreamHandler {
  public:
   explicit KeepAliveHandler(Call& call) : call_(call) {}
 
   void OnMessage(Buffer message) override {
-    LeaseId id;
-    if (!DecodeId(message.view(), &id)) {
-      call_.loop().services().metrics().keep_alive_receive_failures->Add();
-      return FinishMalformed(call_.shared_from_this());
+    etcdserverpb::LeaseKeepAliveRequest request;
+    if (!ParseRequest(call_.shared_from_this(), message, &request)) {
+      return;
     }
-    pending_.push_back(id);
+    pending_.emplace_back(request.id());
     if (!paused_ && pending_.size() >= kRenewalsPendingMax) {
       paused_ = true;
       call_.SetInputPaused(true);
     }
     Next();
+  }
+  void OnMalformed(const GrpcStatus&) override {
+    call_.loop().services().metrics().keep_alive_receive_failures->Add();
   }
   void OnHalfClose() override {
     half_closed_ = true;
@@ -132,10 +120,6 @@ void Grant(const CallPtr& call, Buffer request) {
       error != Error::kOk) {
     return FinishError(call, error);
   }
-  LeaseId ignored;
-  if (!DecodeId(request.view(), &ignored)) {
-    return FinishMalformed(call);
-  }
   if (!Permitted(call, server::Access::kAuthenticated)) {
     return;
   }
@@ -147,10 +131,6 @@ void Grant(const CallPtr& call, Buffer request) {
 }
 
 void Revoke(const CallPtr& call, Buffer request) {
-  LeaseId ignored;
-  if (!DecodeId(request.view(), &ignored)) {
-    return FinishMalformed(call);
-  }
   if (!Permitted(call, server::Access::kAuthenticated)) {
     return;
   }
@@ -165,17 +145,14 @@ std::unique_ptr<StreamHandler> KeepAlive(const CallPtr& call) {
 }
 
 void TimeToLive(const CallPtr& call, Buffer request) {
-  LeaseId id;
-  bool keys = false;
-  if (!DecodeId(request.view(), &id, &keys)) {
-    return FinishMalformed(call);
-  }
-  if (!Permitted(call, server::Access::kAuthenticated)) {
+  etcdserverpb::LeaseTimeToLiveRequest asked;
+  if (!ParseRequest(call, request, &asked) || !Permitted(call, server::Access::kAuthenticated)) {
     return;
   }
+  const LeaseId id(asked.id());
   AskServer(
       call,
-      [id, keys](server::Server& server, const server::ReplyTo& to) {
+      [id, keys = asked.keys()](server::Server& server, const server::ReplyTo& to) {
         return server.LeaseTimeToLive(id, keys, to);
       },
       [id](const CallPtr& c, server::Reply&& r) {
@@ -183,14 +160,13 @@ void TimeToLive(const CallPtr& call, Buffer request) {
         if (!MayReadKeys(c, result.keys)) {
           return;
         }
-        BufferChain body = EncodeLease(MakeCurrentHeader(*c), id, result.ttl_s, &c->loop().arena());
-        std::string rest;
-        AppendVarintField(&rest, 4, static_cast<uint64_t>(result.granted_ttl_s));
-        for (const std::string& key : result.keys) {
-          AppendBytesField(&rest, 5, key);
-        }
-        body.Append(Buffer::Copy(rest));
-        c->Reply(std::move(body));
+        etcdserverpb::LeaseTimeToLiveResponse response;
+        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+        response.set_id(id.value());
+        response.set_ttl(result.ttl_s);
+        response.set_grantedttl(result.granted_ttl_s);
+        response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+        ReplyWith(c, response);
       });
 }
 
@@ -205,15 +181,12 @@ void Leases(const CallPtr& call, Buffer /*request*/) {
   if (!Permitted(call, operations)) {
     return;
   }
-  BufferChain body = EncodeHeaderOnly(MakeCurrentHeader(*call), &call->loop().arena());
-  std::string leases;
+  etcdserverpb::LeaseLeasesResponse response;
+  FillHeader(response.mutable_header(), MakeCurrentHeader(*call));
   for (const LeaseId id : ids) {
-    std::string status;
-    AppendVarintField(&status, 1, static_cast<uint64_t>(id.value()));
-    AppendBytesField(&leases, 2, status);
+    response.add_leases()->set_id(id.value());
   }
-  body.Append(Buffer::Copy(leases));
-  call->Reply(std::move(body));
+  ReplyWith(call, response);
 }
 
 }  // namespace mainstay::rpc::lease_service

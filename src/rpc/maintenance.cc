@@ -1,7 +1,9 @@
 #include "rpc/maintenance.h"
 
+#include <algorithm>
 #include <utility>
 
+#include "request/alarms.h"
 #include "rpc/protobuf.h"
 
 namespace mainstay::rpc::maintenance {
@@ -31,7 +33,15 @@ void AwaitJob(const CallPtr& call, Start start, Then then) {
 
 std::string AlarmLine(const server::AlarmMember& alarm) {
   return "memberID:" + std::to_string(alarm.member.value()) +
-         " alarm:" + etcdserverpb::AlarmType_Name(ToProto(alarm.type));
+         " alarm:" + server::AlarmName(alarm.type);
+}
+
+// An alarm of an undefined type can be raised through an etcd member. It must be possible to clear it.
+bool IsKnownAlarm(const Call& call, etcdserverpb::AlarmType type) {
+  return etcdserverpb::AlarmType_IsValid(type) ||
+         std::ranges::any_of(
+             ServerOf(call).GetHealth().alarms,
+             [type](const server::AlarmMember& alarm) { return ToProto(alarm.type) == type; });
 }
 
 }  // namespace
@@ -42,17 +52,14 @@ void Alarm(const CallPtr& call, Buffer request) {
     return;
   }
   if (!etcdserverpb::AlarmRequest_AlarmAction_IsValid(alarm.action()) ||
-      !etcdserverpb::AlarmType_IsValid(alarm.alarm())) {
+      !IsKnownAlarm(*call, alarm.alarm())) {
     return FinishError(call, Error::kUnknownEnum);
   }
   const bool only_asks = alarm.action() == etcdserverpb::AlarmRequest::GET;
   if (!Permitted(call, only_asks ? Access::kAuthenticated : Access::kAdmin)) {
     return;
   }
-  // The log gets what was checked, not the client's bytes: protobuf reads more (groups, enums cut
-  // to 32 bits) than the applier does, and an entry that cannot be read ends the member for good.
-  alarm.DiscardUnknownFields();
-  ProposeFor(call, server::RequestKind::kAlarm, Buffer::Copy(alarm.SerializeAsString()),
+  ProposeFor(call, server::RequestKind::kAlarm, std::move(request),
              [](const CallPtr& c, server::Reply&& r) {
                etcdserverpb::AlarmResponse response;
                FillHeader(response.mutable_header(), MakeHeader(*c, r));

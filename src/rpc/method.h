@@ -12,6 +12,7 @@
 #include "common/metrics.h"
 #include "rpc/call.h"
 #include "rpc/status.h"
+#include "wire/schema.h"
 
 namespace mainstay::rpc {
 
@@ -47,6 +48,7 @@ struct Method {
   bool metrics_on_use = false;
 
   std::string path = {};  // "/etcdserverpb.KV/Range"
+  const wire::Schema* request_schema = nullptr;
   mutable MethodMetrics metrics = {};
 };
 

@@ -3,15 +3,16 @@
 // Threads  The call's loop.
 #pragma once
 
-#include "google/protobuf/message_lite.h"
+#include "google/protobuf/message.h"
 
 #include "common/buffer.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "rpc/answer.h"
+#include "wire/parse.h"
 
 namespace mainstay::rpc {
 
-// False: the client was told that the bytes are no such message.
+// Parses a request that Call::Incoming() has made canonical. False if that ended the call.
 template <class Request>
 bool ParseRequest(const CallPtr& call, const Buffer& bytes, Request* request) {
   if (request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
@@ -21,11 +22,8 @@ bool ParseRequest(const CallPtr& call, const Buffer& bytes, Request* request) {
   return false;
 }
 
-inline void ReplyWith(const CallPtr& call, const google::protobuf::MessageLite& message) {
-  MutableBuffer out(message.ByteSizeLong());
-  message.SerializeToArray(out.data(), static_cast<int>(out.size()));
-  const size_t size = out.size();
-  call->Reply(BufferChain(std::move(out).Finish(size)));
+inline void ReplyWith(const CallPtr& call, const google::protobuf::Message& message) {
+  call->Reply(BufferChain(wire::Serialize(message)));
 }
 
 inline void FillHeader(etcdserverpb::ResponseHeader* to, const Header& from) {

@@ -18,6 +18,7 @@ Services::Services(Params params)
     : p_(std::move(params)), methods_(AllMethods()), used_(methods_.size()) {
   for (Method& method : methods_) {
     method.path = "/" + std::string(method.service) + "/" + std::string(method.name);
+    method.request_schema = &wire::Schema::Named(method.request_type);
   }
   for (const Method& method : methods_) {
     MS_CHECK((method.unary == nullptr) != (method.stream == nullptr));

@@ -10,6 +10,7 @@
 
 #include "common/coding.h"
 #include "env/this_thread.h"
+#include "proto/etcdserverpb/rpc.pb.h"
 #include "rpc/answer.h"
 #include "rpc/maintenance.h"
 #include "rpc/pump.h"
@@ -42,14 +43,16 @@ class Sha256 {
   EVP_MD_CTX* const context_;
 };
 
-// SnapshotResponse: remaining_bytes = 2, blob = 3, version = 4; no header, as etcd.
+// Written by hand to save a copy of the blob. It has no header, as in etcd.
 BufferChain EncodeChunk(uint64_t remaining, std::string_view blob, std::string_view version) {
-  const size_t size = VarintFieldSize(2, remaining) + BytesFieldSize(3, blob.size()) +
-                      BytesFieldSize(4, version.size());
+  using Response = etcdserverpb::SnapshotResponse;
+  const size_t size = VarintFieldSize(Response::kRemainingBytesFieldNumber, remaining) +
+                      BytesFieldSize(Response::kBlobFieldNumber, blob.size()) +
+                      BytesFieldSize(Response::kVersionFieldNumber, version.size());
   MutableBuffer out(size);
-  char* at = PutVarintField(out.data(), 2, remaining);
-  at = PutBytesField(at, 3, blob);
-  PutBytesField(at, 4, version);
+  char* at = PutVarintField(out.data(), Response::kRemainingBytesFieldNumber, remaining);
+  at = PutBytesField(at, Response::kBlobFieldNumber, blob);
+  PutBytesField(at, Response::kVersionFieldNumber, version);
   return BufferChain(std::move(out).Finish(size));
 }
 

@@ -9,6 +9,7 @@
 #include "common/coding.h"
 #include "rpc/hub_stream.h"
 #include "rpc/inner.h"
+#include "wire/parse.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -192,8 +193,8 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
   if (lease != LeaseId(0)) {
     return then(lease);
   }
-  std::string grant;
-  AppendVarintField(&grant, 1, kOwnLeaseTtlSeconds);
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_ttl(kOwnLeaseTtlSeconds);
   const server::Operation operation{.access = server::Access::kAuthenticated};
   if (const Error error = Forbids(*call, {&operation, 1}); error != Error::kOk) {
     return FinishInner(call, error);
@@ -202,7 +203,7 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), *who, server::RequestKind::kLeaseGrant, Buffer::Copy(grant),
+  ProposeInner(call->loop(), *who, server::RequestKind::kLeaseGrant, wire::Serialize(grant),
                [call, then = std::move(then)](server::Reply&& reply) mutable {
                  if (reply.error != Error::kOk) {
                    FinishInner(call, reply.error);

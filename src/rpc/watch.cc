@@ -3,126 +3,28 @@
 #include <string>
 #include <utility>
 
-#include "common/coding.h"
 #include "rpc/answer.h"
 #include "rpc/hub_stream.h"
+#include "rpc/protobuf.h"
 
 namespace mainstay::rpc {
 namespace {
 
-enum class RequestKind : uint8_t { kNone, kCreate, kCancel, kProgress };
-
-struct WatchRequest {
-  RequestKind kind = RequestKind::kNone;
-  watch::CreateRequest create;
-  int64_t cancel_id = 0;
-};
-
-void AddFilter(watch::CreateRequest* create, uint64_t filter) {
-  // Numbers that no version defines are ignored, as in etcd.
-  create->no_put = create->no_put || filter == 0;
-  create->no_delete = create->no_delete || filter == 1;
-}
-
-// Filters come packed from most encoders; one at a time is legal too.
-bool DecodeFilters(const WireReader& field, watch::CreateRequest* create) {
-  if (field.type() != WireType::kBytes) {
-    AddFilter(create, field.varint());
-    return true;
+watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
+  watch::CreateRequest to;
+  to.key = std::move(*from.mutable_key());
+  to.range_end = std::move(*from.mutable_range_end());
+  to.start_revision = from.start_revision();
+  to.progress_notify = from.progress_notify();
+  to.prev_kv = from.prev_kv();
+  to.watch_id = from.watch_id();
+  to.fragment = from.fragment();
+  // Unknown filters are ignored, as in etcd.
+  for (const int filter : from.filters()) {
+    to.no_put = to.no_put || filter == etcdserverpb::WatchCreateRequest::NOPUT;
+    to.no_delete = to.no_delete || filter == etcdserverpb::WatchCreateRequest::NODELETE;
   }
-  std::string_view packed = field.bytes();
-  while (!packed.empty()) {
-    uint64_t value = 0;
-    size_t used = 0;
-    for (; used < packed.size() && used < kVarintMax; ++used) {
-      value |= (static_cast<uint64_t>(packed[used]) & 0x7F) << (7 * used);
-      if ((static_cast<unsigned char>(packed[used]) & 0x80) == 0) {
-        break;
-      }
-    }
-    if (used == packed.size() || used == kVarintMax) {
-      return false;
-    }
-    AddFilter(create, value);
-    packed.remove_prefix(used + 1);
-  }
-  return true;
-}
-
-bool DecodeCreate(std::string_view bytes, watch::CreateRequest* create) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    switch (r.field()) {
-      case 1:
-        create->key = r.bytes();
-        break;
-      case 2:
-        create->range_end = r.bytes();
-        break;
-      case 3:
-        create->start_revision = r.i64();
-        break;
-      case 4:
-        create->progress_notify = r.varint() != 0;
-        break;
-      case 5:
-        if (!DecodeFilters(r, create)) {
-          return false;
-        }
-        break;
-      case 6:
-        create->prev_kv = r.varint() != 0;
-        break;
-      case 7:
-        create->watch_id = r.i64();
-        break;
-      case 8:
-        create->fragment = r.varint() != 0;
-        break;
-      default:
-        break;
-    }
-  }
-  return r.ok();
-}
-
-bool DecodeCancel(std::string_view bytes, int64_t* id) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      *id = r.i64();
-    }
-  }
-  return r.ok();
-}
-
-// Of a oneof that came more than once the last one counts.
-bool DecodeWatch(std::string_view bytes, WatchRequest* out) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    bool ok = true;
-    switch (r.field()) {
-      case 1:
-        out->kind = RequestKind::kCreate;
-        out->create = {};
-        ok = DecodeCreate(r.bytes(), &out->create);
-        break;
-      case 2:
-        out->kind = RequestKind::kCancel;
-        out->cancel_id = 0;
-        ok = DecodeCancel(r.bytes(), &out->cancel_id);
-        break;
-      case 3:
-        out->kind = RequestKind::kProgress;
-        break;
-      default:
-        break;
-    }
-    if (!ok) {
-      return false;
-    }
-  }
-  return r.ok();
+  return to;
 }
 
 // Requests of one stream that the hub has not run: with so many the stream's input stands, and goes
@@ -146,31 +48,36 @@ class WatchHandler : public StreamHandler, public HubListener {
     }
   }
 
+  void OnMalformed(const GrpcStatus& status) override {
+    call_.loop().services().metrics().watch_receive_failures->Add();
+    call_.FinishUnread(status);
+  }
   void OnMessage(Buffer message) override {
-    WatchRequest request;
-    if (!DecodeWatch(message.view(), &request)) {
-      call_.loop().services().metrics().watch_receive_failures->Add();
-      return call_.FinishUnread(MalformedStatus());
+    etcdserverpb::WatchRequest request;
+    if (!ParseRequest(call_.shared_from_this(), message, &request)) {
+      return;
     }
     bool taken = true;
-    switch (request.kind) {
-      case RequestKind::kNone:
+    switch (request.request_union_case()) {
+      case etcdserverpb::WatchRequest::REQUEST_UNION_NOT_SET:
+        return;
+      case etcdserverpb::WatchRequest::kCreateRequest: {
+        watch::CreateRequest create = ToCreateRequest(std::move(*request.mutable_create_request()));
+        create.refused = Refusal(create);
+        taken = stream_.Create(std::move(create));
         break;
-      case RequestKind::kCreate:
-        request.create.refused = Refusal(request.create);
-        taken = stream_.Create(std::move(request.create));
+      }
+      case etcdserverpb::WatchRequest::kCancelRequest:
+        taken = stream_.Cancel(request.cancel_request().watch_id());
         break;
-      case RequestKind::kCancel:
-        taken = stream_.Cancel(request.cancel_id);
-        break;
-      case RequestKind::kProgress:
+      case etcdserverpb::WatchRequest::kProgressRequest:
         taken = stream_.Progress();
         break;
     }
     if (!taken) {
       return call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }
-    untaken_ += request.kind == RequestKind::kNone ? 0 : 1;
+    ++untaken_;
     if (!paused_ && untaken_ >= kUntakenMax) {
       paused_ = true;
       call_.SetInputPaused(true);

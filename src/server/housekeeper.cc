@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/coding.h"
 #include "common/log.h"
 #include "common/planted.h"
+#include "common/utf8.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
 #include "request/removal.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
@@ -34,18 +36,25 @@ constexpr size_t kAnswersMax = 65536;
 // number).
 constexpr std::chrono::nanoseconds kLifeAfterRemoval = seconds(1);
 
-std::string AttributesRequest(MemberId self, const Options& options) {
-  std::string attributes;
-  if (!options.name.empty()) {
-    AppendBytesField(&attributes, 1, options.name);
+// A flag may hold any bytes, but a protobuf string must be UTF-8.
+std::string ReplaceInvalidUtf8(std::string_view text) {
+  std::string out;
+  while (!text.empty()) {
+    const size_t length = Utf8Length(text);
+    out += length > 0 ? text.substr(0, length) : "\uFFFD";
+    text.remove_prefix(std::max<size_t>(length, 1));
   }
+  return out;
+}
+
+Buffer AttributesRequest(MemberId self, const Options& options) {
+  membershippb::ClusterMemberAttrSetRequest request;
+  request.set_member_id(self.value());
+  request.mutable_member_attributes()->set_name(ReplaceInvalidUtf8(options.name));
   for (const std::string& url : options.advertise_client_urls) {
-    AppendBytesField(&attributes, 2, url);
+    request.mutable_member_attributes()->add_client_urls(ReplaceInvalidUtf8(url));
   }
-  std::string request;
-  AppendVarintField(&request, 1, self.value());
-  AppendBytesField(&request, 2, attributes);
-  return request;
+  return wire::Serialize(request);
 }
 
 }  // namespace
@@ -124,12 +133,8 @@ void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
   then();
 }
 
-bool Housekeeper::Go(Errand errand,
-                     RequestKind kind,
-                     const std::string& request,
-                     uint64_t b,
-                     MonoTime now,
-                     Term only_term) {
+bool Housekeeper::Go(
+    Errand errand, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term) {
   const auto slot = static_cast<size_t>(errand);
   if (errand != Errand::kRevoke && errand != Errand::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
@@ -139,7 +144,7 @@ bool Housekeeper::Go(Errand errand,
   }
   Proposal proposal;
   proposal.kind = kind;
-  proposal.request = Buffer::Copy(request);
+  proposal.request = std::move(request);
   proposal.reply_to = {this, static_cast<uint64_t>(errand), b};
   if (MS_PLANTED(kRevokeUnfenced)) {
     only_term = Term(0);
@@ -252,9 +257,9 @@ void Housekeeper::DecideVersion(MonoTime now) {
   if (!next) {
     return;
   }
-  std::string request;
-  AppendBytesField(&request, 1, *next);
-  if (Go(Errand::kVersion, RequestKind::kClusterVersionSet, request, 0, now,
+  membershippb::ClusterVersionSetRequest request;
+  request.set_ver(*next);
+  if (Go(Errand::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
          Term(p_.shared.term.load()))) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
@@ -271,9 +276,9 @@ void Housekeeper::EndLeases(MonoTime now) {
   }
   const std::vector<LeaseId> expired = p_.lessor.ExpiredLeases(now, p_.lessor.expired_batch_max());
   for (const LeaseId id : expired) {
-    std::string request;
-    AppendVarintField(&request, 1, static_cast<uint64_t>(id.value()));
-    if (Go(Errand::kRevoke, RequestKind::kLeaseRevoke, request, 0, now, *term)) {
+    etcdserverpb::LeaseRevokeRequest request;
+    request.set_id(id.value());
+    if (Go(Errand::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term)) {
       leases_expired_.Add();
     }
   }
@@ -288,14 +293,13 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
   if (due.empty()) {
     return;
   }
-  std::string request;
+  etcdserverpb::LeaseCheckpointRequest request;
   for (const lease::Checkpoint& checkpoint : due) {
-    std::string one;
-    AppendVarintField(&one, 1, static_cast<uint64_t>(checkpoint.id.value()));
-    AppendVarintField(&one, 2, static_cast<uint64_t>(checkpoint.remaining_ttl_seconds));
-    AppendBytesField(&request, 1, one);
+    etcdserverpb::LeaseCheckpoint* const to = request.add_checkpoints();
+    to->set_id(checkpoint.id.value());
+    to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }
-  Go(Errand::kCheckpoint, RequestKind::kLeaseCheckpoint, request, 0, now, *term);
+  Go(Errand::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now, *term);
   p_.lessor.OnCheckpointsProposed();
 }
 
@@ -306,10 +310,10 @@ void Housekeeper::Compact(MonoTime now) {
     return;
   }
   MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
-  std::string request;
-  AppendVarintField(&request, 1, static_cast<uint64_t>(*target));
-  if (!Go(Errand::kCompact, RequestKind::kCompaction, request, static_cast<uint64_t>(*target), now,
-          Term(0))) {
+  etcdserverpb::CompactionRequest request;
+  request.set_revision(*target);
+  if (!Go(Errand::kCompact, RequestKind::kCompaction, wire::Serialize(request),
+          static_cast<uint64_t>(*target), now, Term(0))) {
     compactor_.Done(*target, false, now);
   }
 }
@@ -330,11 +334,8 @@ void Housekeeper::WatchSpace(MonoTime now) {
   if (now - low_since_ < kLowFor) {
     return;
   }
-  std::string request;
-  AppendVarintField(&request, 1, 2);  // DEACTIVATE
-  AppendVarintField(&request, 2, p_.self.value());
-  AppendVarintField(&request, 3, static_cast<uint64_t>(AlarmType::kNoSpace));
-  if (Go(Errand::kClearAlarm, RequestKind::kAlarm, request, 0, now, Term(0))) {
+  if (Go(Errand::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false), 0,
+         now, Term(0))) {
     MS_LOG(kInfo, "alarm taken back: the store is well below its quota")
         .Num("quota-size-bytes", quota)
         .Num("store-used-bytes", used);

@@ -86,12 +86,8 @@ class Housekeeper : public Task, public ReplySink {
   void Compact(MonoTime now);
   void WatchSpace(MonoTime now);
   // True if taken; then Settle() follows. Only kRevoke and kPublish may be outstanding twice.
-  bool Go(Errand errand,
-          RequestKind kind,
-          const std::string& request,
-          uint64_t b,
-          MonoTime now,
-          Term only_term);
+  bool Go(
+      Errand errand, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term);
   bool Outstanding(Errand errand) const { return outstanding_[static_cast<size_t>(errand)]; }
   bool LeadsFor(MonoTime now) const;
 

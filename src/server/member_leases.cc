@@ -2,29 +2,26 @@
 // another member.
 #include <utility>
 
-#include "common/coding.h"
 #include "common/http_status.h"
 #include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
 
 // Messages of etcdserverpb and leasepb, as etcd's members send them to each other.
 std::string KeepAliveRequest(LeaseId id) {
-  std::string out;
-  AppendVarintField(&out, 1, static_cast<uint64_t>(id.value()));
-  return out;
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(id.value());
+  return request.SerializeAsString();
 }
 
 std::string InternalTimeToLiveRequest(LeaseId id, bool keys) {
-  std::string request = KeepAliveRequest(id);
-  if (keys) {
-    AppendVarintField(&request, 2, 1);
-  }
-  std::string out;
-  AppendBytesField(&out, 1, request);
-  return out;
+  leasepb::LeaseInternalRequest request;
+  request.mutable_leasetimetoliverequest()->set_id(id.value());
+  request.mutable_leasetimetoliverequest()->set_keys(keys);
+  return request.SerializeAsString();
 }
 
 // The raft thread is late by more ticks than this: who leads may have changed (operations 4.2).
@@ -36,48 +33,27 @@ std::optional<LeaseRenewResult> ReadKeepAlive(const transport::CallAnswer& answe
   if (answer.status == kHttpNotFound) {
     return LeaseRenewResult{0};
   }
-  LeaseRenewResult result;
-  LeaseId answered;
-  WireReader r(answer.body);
-  while (r.Next()) {
-    if (r.field() == 2) {
-      answered = LeaseId(r.i64());
-    } else if (r.field() == 3) {
-      result.ttl_s = r.i64();
-    }
+  etcdserverpb::LeaseKeepAliveResponse response;
+  if (answer.status != kHttpOk || !wire::Parse(answer.body, &response) ||
+      response.id() != id.value()) {
+    return std::nullopt;
   }
-  return answer.status == kHttpOk && r.ok() && answered == id ? std::optional(result)
-                                                              : std::nullopt;
+  return LeaseRenewResult{response.ttl()};
 }
 
 std::optional<LeaseTimeToLiveResult> ReadTimeToLive(const transport::CallAnswer& answer,
                                                     LeaseId id) {
-  LeaseTimeToLiveResult result;
   if (answer.status == kHttpNotFound) {
-    return result;
+    return LeaseTimeToLiveResult{};
   }
-  result.ttl_s = 0;
-  LeaseId answered;
-  WireReader outer(answer.body);
-  while (outer.Next()) {
-    WireReader r(outer.field() == 1 ? outer.bytes() : std::string_view());
-    while (r.Next()) {
-      if (r.field() == 2) {
-        answered = LeaseId(r.i64());
-      } else if (r.field() == 3) {
-        result.ttl_s = r.i64();
-      } else if (r.field() == 4) {
-        result.granted_ttl_s = r.i64();
-      } else if (r.field() == 5) {
-        result.keys.emplace_back(r.bytes());
-      }
-    }
-    if (!r.ok()) {
-      return std::nullopt;
-    }
+  leasepb::LeaseInternalResponse outer;
+  if (answer.status != kHttpOk || !wire::Parse(answer.body, &outer) ||
+      outer.leasetimetoliveresponse().id() != id.value()) {
+    return std::nullopt;
   }
-  return answer.status == kHttpOk && outer.ok() && answered == id ? std::optional(std::move(result))
-                                                                  : std::nullopt;
+  const etcdserverpb::LeaseTimeToLiveResponse& response = outer.leasetimetoliveresponse();
+  return LeaseTimeToLiveResult{
+      response.ttl(), response.grantedttl(), {response.keys().begin(), response.keys().end()}};
 }
 
 }  // namespace
@@ -191,7 +167,7 @@ std::optional<Reply> Member::RenewAfterClearingCheckpoint(RenewAsk ask) {
   request.add_checkpoints()->set_id(ask.id.value());
   Proposal proposal;
   proposal.kind = RequestKind::kLeaseCheckpoint;
-  proposal.request = Buffer::Copy(request.SerializeAsString());
+  proposal.request = wire::Serialize(request);
   proposal.reply_to = cleared;
   const Error error = proposer_.ProposeOwn(std::move(proposal), Term(shared_.term.load()));
   if (error != Error::kOk) {

@@ -3,8 +3,10 @@
 
 #include "common/coding.h"
 #include "common/log.h"
+#include "proto/membershippb/membership.pb.h"
 #include "request/version.h"
 #include "server/member.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 
@@ -154,13 +156,9 @@ CorruptionMonitor::Params Member::CorruptionParams() {
 }
 
 void Member::RaiseCorruptAlarm(MemberId member) {
-  std::string request;
-  AppendVarintField(&request, 1, 1);  // ACTIVATE
-  AppendVarintField(&request, 2, member.value());
-  AppendVarintField(&request, 3, static_cast<uint64_t>(AlarmType::kCorrupt));
   Proposal proposal;
   proposal.kind = RequestKind::kAlarm;
-  proposal.request = Buffer::Copy(request);
+  proposal.request = EncodeAlarmRequest({member, AlarmType::kCorrupt}, /*active=*/true);
   if (const Error error = proposer_.ProposeOwn(std::move(proposal)); error != Error::kOk) {
     MS_LOG(kError, "failed to raise the CORRUPT alarm; the next check will find it again")
         .Hex("corrupted-member-id", member.value());
@@ -297,14 +295,14 @@ std::optional<Reply> Member::ProposeDowngrade(bool enabled, std::string target, 
   if (done.sink == nullptr) {
     return NewReply(Error::kTooManyRequests);
   }
-  std::string request;
-  AppendVarintField(&request, 1, enabled ? 1 : 0);
+  membershippb::DowngradeInfoSetRequest request;
+  request.set_enabled(enabled);
   if (enabled) {
-    AppendBytesField(&request, 2, target);
+    request.set_ver(std::move(target));
   }
   Proposal proposal;
   proposal.kind = RequestKind::kDowngradeInfoSet;
-  proposal.request = Buffer::Copy(request);
+  proposal.request = wire::Serialize(request);
   proposal.reply_to = done;
   if (const Error error = proposer_.ProposeOwn(std::move(proposal)); error != Error::kOk) {
     deferred_.Forget(done);

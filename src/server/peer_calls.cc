@@ -6,11 +6,12 @@
 #include <string>
 #include <utility>
 
-#include "common/coding.h"
 #include "common/http_status.h"
 #include "membership/json.h"
 #include "membership/member.h"
+#include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
+#include "wire/parse.h"
 
 namespace mainstay::server {
 namespace {
@@ -103,31 +104,15 @@ std::string MembersToJson(const membership::View& view) {
   return out + "]\n";
 }
 
-// LeaseKeepAliveRequest, LeaseTimeToLiveRequest: the lease's id, and whether its keys are wanted.
-bool ReadLeaseRequest(std::string_view bytes, LeaseId* id, bool* keys) {
-  WireReader r(bytes);
-  while (r.Next()) {
-    if (r.field() == 1) {
-      *id = LeaseId(r.i64());
-    } else if (r.field() == 2) {
-      *keys = r.varint() != 0;
-    }
-  }
-  return r.ok();
-}
-
 std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
-  std::string response;
-  AppendBytesField(&response, 1, "");  // an empty header, as etcd's
-  AppendVarintField(&response, 2, static_cast<uint64_t>(id.value()));
-  AppendVarintField(&response, 3, static_cast<uint64_t>(result.ttl_s));
-  AppendVarintField(&response, 4, static_cast<uint64_t>(result.granted_ttl_s));
-  for (const std::string& key : result.keys) {
-    AppendBytesField(&response, 5, key);
-  }
-  std::string out;
-  AppendBytesField(&out, 1, response);
-  return out;
+  leasepb::LeaseInternalResponse outer;
+  etcdserverpb::LeaseTimeToLiveResponse& response = *outer.mutable_leasetimetoliveresponse();
+  response.mutable_header();  // present and empty, as etcd's
+  response.set_id(id.value());
+  response.set_ttl(result.ttl_s);
+  response.set_grantedttl(result.granted_ttl_s);
+  response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+  return outer.SerializeAsString();
 }
 
 struct Path {
@@ -278,11 +263,11 @@ void PeerCalls::HashKv(std::string_view body, Done done) {
 }
 
 void PeerCalls::Renew(std::string_view body, Done done) {
-  LeaseId id;
-  bool ignored = false;
-  if (!ReadLeaseRequest(body, &id, &ignored)) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  if (!wire::Parse(body, &request)) {
     return done(Unreadable());
   }
+  const LeaseId id(request.id());
   Await(
       std::move(done), [this, id](const ReplyTo& to) { return member_.LeaseRenewHere(id, to); },
       [id](const Reply& reply) -> CallAnswer {
@@ -293,26 +278,20 @@ void PeerCalls::Renew(std::string_view body, Done done) {
         if (ttl_s == 0) {
           return TextAnswer(kHttpNotFound, "lease not found");
         }
-        std::string response;
-        AppendVarintField(&response, 2, static_cast<uint64_t>(id.value()));
-        AppendVarintField(&response, 3, static_cast<uint64_t>(ttl_s));
-        return {kHttpOk, kProtobuf, std::move(response)};
+        etcdserverpb::LeaseKeepAliveResponse response;
+        response.set_id(id.value());
+        response.set_ttl(ttl_s);
+        return {kHttpOk, kProtobuf, response.SerializeAsString()};
       });
 }
 
 void PeerCalls::TimeToLive(std::string_view body, Done done) {
-  LeaseId id;
-  bool keys = false;
-  bool ok = true;
-  WireReader outer(body);
-  while (outer.Next()) {
-    if (outer.field() == 1) {
-      ok = ReadLeaseRequest(outer.bytes(), &id, &keys);
-    }
-  }
-  if (!ok || !outer.ok()) {
+  leasepb::LeaseInternalRequest request;
+  if (!wire::Parse(body, &request)) {
     return done(Unreadable());
   }
+  const LeaseId id(request.leasetimetoliverequest().id());
+  const bool keys = request.leasetimetoliverequest().keys();
   Await(
       std::move(done),
       [this, id, keys](const ReplyTo& to) { return member_.LeaseTimeToLiveHere(id, keys, to); },

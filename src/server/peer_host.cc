@@ -3,12 +3,49 @@
 #include <utility>
 
 #include "common/log.h"
+#include "server/peer_messages.h"
 
 namespace mainstay::server {
+
+bool PeerHost::Accept(const Status& checked, MemberId from) {
+  if (checked.ok()) {
+    return true;
+  }
+  if (const uint64_t count = ++refused_; count <= 100 || count % 10'000 == 0) {
+    MS_LOG(kWarn, "dropped a malformed Raft message")
+        .Hex("from", from.value())
+        .Unsigned("dropped", count)
+        .Error(Message(checked));
+  }
+  return false;
+}
+
+bool PeerHost::OnMessage(raft::Message message) {
+  if (!Accept(CheckPeerMessage(message), message.from)) {
+    return true;
+  }
+  if (message.type == raft::MessageType::kProp) {
+    // One message carries the proposals of many clients: only the bad ones are dropped.
+    size_t kept = 0;
+    for (raft::Entry& entry : message.entries) {
+      if (Accept(AdmitPeerProposal(&entry), message.from)) {
+        std::swap(message.entries[kept++], entry);
+      }
+    }
+    if (kept == 0) {
+      return true;
+    }
+    message.entries.resize(kept);
+  }
+  return p_.driver.Step(std::move(message));
+}
 
 void PeerHost::OnSnapshot(raft::Message message,
                           std::shared_ptr<SpooledFile> image,
                           absl::AnyInvocable<void(Status)> done) {
+  if (const Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
+    return done(checked);
+  }
   p_.snapshots_in.Receive(std::move(message), std::move(image), std::move(done));
 }
 

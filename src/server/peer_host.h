@@ -27,7 +27,7 @@ class PeerHost : public transport::Host {
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
-  bool OnMessage(raft::Message message) override { return p_.driver.Step(std::move(message)); }
+  bool OnMessage(raft::Message message) override;
   void OnSnapshot(raft::Message message,
                   std::shared_ptr<SpooledFile> image,
                   absl::AnyInvocable<void(Status)> done) override;
@@ -44,7 +44,11 @@ class PeerHost : public transport::Host {
   }
 
  private:
+  // True if `checked` is OK; otherwise logs the refusal, at a limited rate.
+  bool Accept(const Status& checked, MemberId from);
+
   Params p_;
+  std::atomic<uint64_t> refused_{0};
 };
 
 }  // namespace mainstay::server

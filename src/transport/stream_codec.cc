@@ -9,6 +9,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/field_numbers.h"
 #include "common/limits.h"
 #include "raft/codec.h"
 
@@ -60,7 +61,7 @@ class MsgAppV2Encoder : public StreamEncoder {
       }
       // The payload is an entry's last field: all before it is text, itself it is referenced.
       raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
-      AppendVarint(&text, WireTag(4, WireType::kBytes));
+      AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
       AppendVarint(&text, entry.data.size());
       out->Append(Buffer::Copy(std::exchange(text, {})));
       out->Append(entry.data);

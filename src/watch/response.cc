@@ -5,27 +5,17 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/field_numbers.h"
 #include "common/limits.h"
 
 namespace mainstay::watch {
 namespace {
 
-constexpr uint32_t kHeader = 1;
-constexpr uint32_t kWatchId = 2;
-constexpr uint32_t kCreated = 3;
-constexpr uint32_t kCanceled = 4;
-constexpr uint32_t kCompactRevision = 5;
-constexpr uint32_t kCancelReason = 6;
-constexpr uint32_t kFragment = 7;
-constexpr uint32_t kEventsField = 11;
-// Of an event.
-constexpr uint32_t kTypeField = 1;
-constexpr uint32_t kKvField = 2;
-constexpr uint32_t kPrevKvField = 3;
-
 size_t HeaderSize(const Header& h) {
-  return VarintFieldSize(1, h.cluster_id) + VarintFieldSize(2, h.member_id) +
-         VarintFieldSize(3, static_cast<uint64_t>(h.revision)) + VarintFieldSize(4, h.raft_term);
+  return VarintFieldSize(field::response_header::kClusterId, h.cluster_id) +
+         VarintFieldSize(field::response_header::kMemberId, h.member_id) +
+         VarintFieldSize(field::response_header::kRevision, static_cast<uint64_t>(h.revision)) +
+         VarintFieldSize(field::response_header::kRaftTerm, h.raft_term);
 }
 
 }  // namespace
@@ -33,27 +23,31 @@ size_t HeaderSize(const Header& h) {
 size_t HeadSize(const ResponseHead& head) {
   const size_t header = HeaderSize(head.header);
   return 1 + VarintSize(header) + header +
-         VarintFieldSize(kWatchId, static_cast<uint64_t>(head.watch_id)) +
-         VarintFieldSize(kCreated, head.created) + VarintFieldSize(kCanceled, head.canceled) +
-         VarintFieldSize(kCompactRevision, static_cast<uint64_t>(head.compact_revision)) +
-         BytesFieldSize(kCancelReason, head.cancel_reason.size()) +
-         VarintFieldSize(kFragment, head.fragment);
+         VarintFieldSize(field::watch_response::kWatchId, static_cast<uint64_t>(head.watch_id)) +
+         VarintFieldSize(field::watch_response::kCreated, head.created) +
+         VarintFieldSize(field::watch_response::kCanceled, head.canceled) +
+         VarintFieldSize(field::watch_response::kCompactRevision,
+                         static_cast<uint64_t>(head.compact_revision)) +
+         BytesFieldSize(field::watch_response::kCancelReason, head.cancel_reason.size()) +
+         VarintFieldSize(field::watch_response::kFragment, head.fragment);
 }
 
 Buffer EncodeHead(const ResponseHead& head, BufferArena* arena) {
   const size_t size = HeadSize(head);
   char* const start = arena->Reserve(size);
-  char* at = PutBytesHead(start, kHeader, HeaderSize(head.header));
-  at = PutVarintField(at, 1, head.header.cluster_id);
-  at = PutVarintField(at, 2, head.header.member_id);
-  at = PutVarintField(at, 3, static_cast<uint64_t>(head.header.revision));
-  at = PutVarintField(at, 4, head.header.raft_term);
-  at = PutVarintField(at, kWatchId, static_cast<uint64_t>(head.watch_id));
-  at = PutVarintField(at, kCreated, head.created);
-  at = PutVarintField(at, kCanceled, head.canceled);
-  at = PutVarintField(at, kCompactRevision, static_cast<uint64_t>(head.compact_revision));
-  at = PutBytesField(at, kCancelReason, head.cancel_reason);
-  at = PutVarintField(at, kFragment, head.fragment);
+  char* at = PutBytesHead(start, field::response::kHeader, HeaderSize(head.header));
+  at = PutVarintField(at, field::response_header::kClusterId, head.header.cluster_id);
+  at = PutVarintField(at, field::response_header::kMemberId, head.header.member_id);
+  at = PutVarintField(at, field::response_header::kRevision,
+                      static_cast<uint64_t>(head.header.revision));
+  at = PutVarintField(at, field::response_header::kRaftTerm, head.header.raft_term);
+  at = PutVarintField(at, field::watch_response::kWatchId, static_cast<uint64_t>(head.watch_id));
+  at = PutVarintField(at, field::watch_response::kCreated, head.created);
+  at = PutVarintField(at, field::watch_response::kCanceled, head.canceled);
+  at = PutVarintField(at, field::watch_response::kCompactRevision,
+                      static_cast<uint64_t>(head.compact_revision));
+  at = PutBytesField(at, field::watch_response::kCancelReason, head.cancel_reason);
+  at = PutVarintField(at, field::watch_response::kFragment, head.fragment);
   MS_CHECK_EQ(static_cast<size_t>(at - start), size);
   return arena->Commit(size);
 }
@@ -61,9 +55,9 @@ Buffer EncodeHead(const ResponseHead& head, BufferArena* arena) {
 namespace {
 
 size_t BodySize(const mvcc::Event& event, bool prev) {
-  return VarintFieldSize(kTypeField, static_cast<uint64_t>(event.type)) +
-         BytesFieldSize(kKvField, event.kv.size()) +
-         (prev ? BytesFieldSize(kPrevKvField, event.prev_kv.size()) : 0);
+  return VarintFieldSize(field::event::kType, static_cast<uint64_t>(event.type)) +
+         BytesFieldSize(field::event::kKv, event.kv.size()) +
+         (prev ? BytesFieldSize(field::event::kPrevKv, event.prev_kv.size()) : 0);
 }
 
 bool HasPrev(const mvcc::Event& event, bool wanted) {
@@ -73,7 +67,8 @@ bool HasPrev(const mvcc::Event& event, bool wanted) {
 }  // namespace
 
 size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv) {
-  return BytesFieldSize(kEventsField, BodySize(event, HasPrev(event, with_prev_kv)));
+  return BytesFieldSize(field::watch_response::kEvents,
+                        BodySize(event, HasPrev(event, with_prev_kv)));
 }
 
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
@@ -106,11 +101,11 @@ BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
   for (const EventRef& ref : events) {
     const mvcc::Event& event = *ref;
     const bool prev = HasPrev(event, with_prev_kv && !ref.omit_prev_kv);
-    at = PutBytesHead(at, kEventsField, BodySize(event, prev));
-    at = PutVarintField(at, kTypeField, static_cast<uint64_t>(event.type));
-    put(kKvField, event.kv);
+    at = PutBytesHead(at, field::watch_response::kEvents, BodySize(event, prev));
+    at = PutVarintField(at, field::event::kType, static_cast<uint64_t>(event.type));
+    put(field::event::kKv, event.kv);
     if (prev) {
-      put(kPrevKvField, event.prev_kv);
+      put(field::event::kPrevKv, event.prev_kv);
     }
   }
   MS_CHECK_EQ(static_cast<size_t>(at - block.data()), size);

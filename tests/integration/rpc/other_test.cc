@@ -7,6 +7,7 @@
 #include <latch>
 #include <thread>
 
+#include "common/coding.h"
 #include "proto/grpc/health/v1/health.grpc.pb.h"
 #include "proto/grpc/reflection/v1/reflection.pb.h"
 #include "tests/integration/rpc/client.h"
@@ -188,8 +189,42 @@ TEST_F(MaintenanceTest, AlarmsAreRaisedListedAndCleared) {
   EXPECT_EQ(response.alarms_size(), 0);
 }
 
-// What protobuf accepts must not reach the log unless the applier reads it too: an entry that
-// cannot be read ends the member, now and at every start.
+Outcome CallWithBytes(const std::shared_ptr<grpc::Channel>& channel,
+                      const std::string& method,
+                      std::string_view hex) {
+  const grpc::Slice slice(Unhex(hex).value());
+  grpc::ByteBuffer request(&slice, 1);
+  grpc::ByteBuffer response;
+  grpc::GenericStub stub(channel);
+  grpc::ClientContext context;
+  context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
+  grpc::CompletionQueue queue;
+  auto call = stub.PrepareUnaryCall(&context, "/etcdserverpb." + method, request, &queue);
+  call->StartCall();
+  grpc::Status status;
+  call->Finish(&response, &status, nullptr);
+  void* tag = nullptr;
+  bool ok = false;
+  EXPECT_TRUE(queue.Next(&tag, &ok));
+  return Of(status);
+}
+
+TEST_F(MaintenanceTest, M46EveryMethodReadsItsRequestAsGoDoes) {
+  for (const char* method : {"KV/Put", "KV/Compact", "KV/RangeStream", "Watch/Watch",
+                             "Lease/LeaseKeepAlive", "Maintenance/Status", "Auth/RoleAdd"}) {
+    const Outcome outcome = CallWithBytes(channel_, method, "78ffffffffffffffffff7f");
+    EXPECT_EQ(outcome.code, StatusCode::INTERNAL) << method;
+    EXPECT_TRUE(outcome.text.ends_with("cannot parse invalid wire-format data")) << outcome;
+  }
+  EXPECT_EQ(CallWithBytes(channel_, "Auth/RoleAdd", "0a81808080800072"), kFine)
+      << "a padded length";
+  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016a1201767b7c"), kFine) << "a group";
+  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016b1201761001"), kFine)
+      << "the value again, as a varint";
+  EXPECT_EQ(Get("j").kvs().at(0).value(), "v");
+  EXPECT_EQ(Get("k").kvs().at(0).value(), "v");
+}
+
 TEST_F(MaintenanceTest, OddAlarmRequestsAreRefusedOrHarmless) {
   const Outcome unknown_enum{StatusCode::INVALID_ARGUMENT,
                              "mainstay: an enum field holds a number that is not defined"};
@@ -205,21 +240,7 @@ TEST_F(MaintenanceTest, OddAlarmRequestsAreRefusedOrHarmless) {
   EXPECT_EQ(alarm({"\x08\x01\x18\x01\x53\x54", 6}), kFine) << "an unknown group";
 
   // 2^32 + 1: an enum keeps the lower 32 bits. As bytes, since a stub would write 1.
-  const grpc::Slice slice("\x08\x81\x80\x80\x80\x10\x18\x81\x80\x80\x80\x10", 12);
-  grpc::ByteBuffer request(&slice, 1);
-  grpc::ByteBuffer response;
-  grpc::GenericStub stub(channel_);
-  grpc::ClientContext context;
-  SetDeadline(&context);
-  grpc::CompletionQueue queue;
-  auto call = stub.PrepareUnaryCall(&context, "/etcdserverpb.Maintenance/Alarm", request, &queue);
-  call->StartCall();
-  grpc::Status status;
-  call->Finish(&response, &status, nullptr);
-  void* tag = nullptr;
-  bool ok = false;
-  ASSERT_TRUE(queue.Next(&tag, &ok));
-  EXPECT_EQ(Of(status), kFine);
+  EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kFine);
 
   pb::AlarmResponse alarms;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms), kFine);

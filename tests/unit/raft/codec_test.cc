@@ -168,8 +168,8 @@ TEST(MessageCodecTest, BigPayloadsAreReferencedSmallOnesJoined) {
 TEST(MessageCodecTest, UnknownFieldsAreSkippedUnknownTypesRefused) {
   EXPECT_TRUE(DecodeMessage(Bytes("0803680172026869")).ok());  // 13 and 14 are local to etcd
   EXPECT_FALSE(DecodeMessage(Bytes("0813")).ok());             // 19: a storage message
-  EXPECT_FALSE(DecodeMessage(Bytes("0a0103")).ok());           // type as bytes
-  EXPECT_FALSE(DecodeEntry(Bytes("0803")).ok());               // entry type 3
+  EXPECT_EQ(DecodeMessage(Bytes("08030a0104"))->type, MessageType::kApp);  // as bytes: unknown
+  EXPECT_FALSE(DecodeEntry(Bytes("0803")).ok());                           // entry type 3
 }
 
 TEST(MessageCodecTest, DamagedBytesAreRefusedOrReadButDoNoHarm) {
@@ -205,6 +205,16 @@ TEST(SnapshotCodecTest, RoundTrips) {
   std::string meta;
   AppendSnapshotMeta(&meta, back->meta);
   EXPECT_EQ(*DecodeSnapshotMeta(meta), back->meta);
+}
+
+TEST(MessageCodecTest, ListsAreLimited) {
+  std::string entries;
+  for (size_t i = 0; i <= kDecodedEntriesMax; ++i) {
+    entries.append("\x3a\x00", 2);
+  }
+  EXPECT_FALSE(DecodeMessage(Buffer::Copy(entries)).ok());
+  EXPECT_TRUE(DecodeConfState(std::string(2 * kDecodedMembersMax, '\x08')).ok());
+  EXPECT_FALSE(DecodeConfState(std::string(2 * kDecodedMembersMax + 2, '\x08')).ok());
 }
 
 }  // namespace

@@ -9,5 +9,5 @@ mainstay_test(server_member_test SRCS member_put_test.cc member_requests_test.cc
 mainstay_test(server_install_test SRCS install_test.cc DEPS server proto sim_disk)
 mainstay_test(server_state_hash_test SRCS state_hash_test.cc DEPS server)
 mainstay_test(server_store_guard_test SRCS store_guard_test.cc DEPS server proto sim_disk)
-mainstay_test(server_cluster_test SRCS cluster_cases_test.cc cluster_test.cc cluster_members_test.cc cluster_leases_test.cc DEPS server proto)
+mainstay_test(server_cluster_test SRCS cluster_cases_test.cc cluster_test.cc cluster_members_test.cc cluster_leases_test.cc cluster_wire_test.cc DEPS server proto)
 mainstay_test(server_boot_test SRCS boot_test.cc initial_cluster_test.cc restore_test.cc DEPS server proto)

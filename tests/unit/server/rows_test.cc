@@ -1,12 +1,10 @@
-// Goal: rows and small requests are read and written byte for byte as etcd does, and damaged ones
+// Goal: rows are read and written byte for byte as etcd does, and damaged ones
 // are named. Method: literal bytes.
 #include <gtest/gtest.h>
 
 #include "backend/backend.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "proto/membershippb/membership.pb.h"
 #include "request/alarms.h"
-#include "request/small_requests.h"
 #include "storage/conf_state_json.h"
 
 namespace mainstay::server {
@@ -77,39 +75,6 @@ TEST(AlarmsTest, LeaveWithTheirMember) {
             (std::vector<AlarmMember>{{MemberId(6), AlarmType::kNoSpace}}));
   EXPECT_FALSE(alarms.corrupt());
   EXPECT_TRUE(alarms.no_space());
-}
-
-TEST(SmallRequestsTest, AgreeWithProtobuf) {
-  etcdserverpb::LeaseGrantRequest grant;
-  grant.set_ttl(-5);
-  grant.set_id(-1);
-  const auto lease = DecodeLeaseGrant(grant.SerializeAsString());
-  ASSERT_TRUE(lease.has_value());
-  EXPECT_EQ(lease->ttl_s, -5);
-  EXPECT_EQ(lease->id, LeaseId(-1));
-
-  membershippb::ClusterMemberAttrSetRequest attributes;
-  attributes.set_member_id(9);
-  attributes.mutable_member_attributes()->set_name("n");
-  attributes.mutable_member_attributes()->add_client_urls("http://a:1");
-  attributes.mutable_member_attributes()->add_client_urls("http://b:1");
-  const auto member = DecodeMemberAttributes(attributes.SerializeAsString());
-  ASSERT_TRUE(member.has_value());
-  EXPECT_EQ(member->member, MemberId(9));
-  EXPECT_EQ(member->name, "n");
-  EXPECT_EQ(member->client_urls.size(), 2u);
-
-  etcdserverpb::LeaseCheckpointRequest checkpoints;
-  auto* one = checkpoints.add_checkpoints();
-  one->set_id(3);
-  one->set_remaining_ttl(44);
-  const auto decoded = DecodeLeaseCheckpoint(checkpoints.SerializeAsString());
-  ASSERT_TRUE(decoded.has_value());
-  ASSERT_EQ(decoded->size(), 1u);
-  EXPECT_EQ((*decoded)[0].remaining_ttl_seconds, 44);
-
-  EXPECT_FALSE(DecodeAlarm("\x08\x07").has_value()) << "no such action";
-  EXPECT_FALSE(DecodeLeaseRevoke("\x08").has_value()) << "cut off";
 }
 
 }  // namespace

@@ -1,0 +1,106 @@
+// The kinds of request that a log entry can hold.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+namespace mainstay::server {
+
+// Field numbers of etcdserverpb.InternalRaftRequest.
+enum class RequestKind : uint32_t {
+  kRange = 3,
+  kPut = 4,
+  kDeleteRange = 5,
+  kTxn = 6,
+  kCompaction = 7,
+  kLeaseGrant = 8,
+  kLeaseRevoke = 9,
+  kAlarm = 10,
+  kLeaseCheckpoint = 11,
+  kAuthEnable = 1000,
+  kAuthDisable = 1011,
+  kAuthenticate = 1012,
+  kAuthStatus = 1013,
+  kAuthUserAdd = 1100,
+  kAuthUserDelete = 1101,
+  kAuthUserGet = 1102,
+  kAuthUserChangePassword = 1103,
+  kAuthUserGrantRole = 1104,
+  kAuthUserRevokeRole = 1105,
+  kAuthUserList = 1106,
+  kAuthRoleList = 1107,
+  kAuthRoleAdd = 1200,
+  kAuthRoleDelete = 1201,
+  kAuthRoleGet = 1202,
+  kAuthRoleGrantPermission = 1203,
+  kAuthRoleRevokePermission = 1204,
+  kClusterVersionSet = 1300,
+  kClusterMemberAttrSet = 1301,
+  kDowngradeInfoSet = 1302,
+  kDowngradeVersionTest = 9900,
+};
+
+enum class RequestScope : uint8_t {
+  kKeys,     // keys and leases; alarms can forbid these requests
+  kAuth,     // users, roles and tokens
+  kCluster,  // versions, member attributes, alarms and lease checkpoints
+  kNothing,  // reads, which only etcd members put into the log
+};
+
+struct RequestKindInfo {
+  RequestKind kind;
+  std::string_view name;  // as in etcd's metrics
+  RequestScope scope;
+};
+
+// If an entry holds several requests, etcd applies the one that comes first in this table
+// (etcd: server/etcdserver/apply/uber_applier.go, dispatch).
+inline constexpr RequestKindInfo kRequestKinds[] = {
+    {RequestKind::kClusterVersionSet, "ClusterVersionSet", RequestScope::kCluster},
+    {RequestKind::kClusterMemberAttrSet, "ClusterMemberAttrSet", RequestScope::kCluster},
+    {RequestKind::kDowngradeInfoSet, "DowngradeInfoSet", RequestScope::kCluster},
+    {RequestKind::kDowngradeVersionTest, "DowngradeVersionTest", RequestScope::kNothing},
+    {RequestKind::kRange, "Range", RequestScope::kNothing},
+    {RequestKind::kPut, "Put", RequestScope::kKeys},
+    {RequestKind::kDeleteRange, "DeleteRange", RequestScope::kKeys},
+    {RequestKind::kTxn, "Txn", RequestScope::kKeys},
+    {RequestKind::kCompaction, "Compaction", RequestScope::kKeys},
+    {RequestKind::kLeaseGrant, "LeaseGrant", RequestScope::kKeys},
+    {RequestKind::kLeaseRevoke, "LeaseRevoke", RequestScope::kKeys},
+    {RequestKind::kLeaseCheckpoint, "LeaseCheckpoint", RequestScope::kCluster},
+    {RequestKind::kAlarm, "Alarm", RequestScope::kCluster},
+    {RequestKind::kAuthenticate, "Authenticate", RequestScope::kAuth},
+    {RequestKind::kAuthEnable, "AuthEnable", RequestScope::kAuth},
+    {RequestKind::kAuthDisable, "AuthDisable", RequestScope::kAuth},
+    {RequestKind::kAuthStatus, "AuthStatus", RequestScope::kNothing},
+    {RequestKind::kAuthUserAdd, "AuthUserAdd", RequestScope::kAuth},
+    {RequestKind::kAuthUserDelete, "AuthUserDelete", RequestScope::kAuth},
+    {RequestKind::kAuthUserChangePassword, "AuthUserChangePassword", RequestScope::kAuth},
+    {RequestKind::kAuthUserGrantRole, "AuthUserGrantRole", RequestScope::kAuth},
+    {RequestKind::kAuthUserGet, "AuthUserGet", RequestScope::kNothing},
+    {RequestKind::kAuthUserRevokeRole, "AuthUserRevokeRole", RequestScope::kAuth},
+    {RequestKind::kAuthRoleAdd, "AuthRoleAdd", RequestScope::kAuth},
+    {RequestKind::kAuthRoleGrantPermission, "AuthRoleGrantPermission", RequestScope::kAuth},
+    {RequestKind::kAuthRoleGet, "AuthRoleGet", RequestScope::kNothing},
+    {RequestKind::kAuthRoleRevokePermission, "AuthRoleRevokePermission", RequestScope::kAuth},
+    {RequestKind::kAuthRoleDelete, "AuthRoleDelete", RequestScope::kAuth},
+    {RequestKind::kAuthUserList, "AuthUserList", RequestScope::kNothing},
+    {RequestKind::kAuthRoleList, "AuthRoleList", RequestScope::kNothing},
+};
+
+// The row for a field number; null if this version does not know it.
+constexpr const RequestKindInfo* FindRequestKind(uint32_t number) {
+  for (const RequestKindInfo& info : kRequestKinds) {
+    if (static_cast<uint32_t>(info.kind) == number) {
+      return &info;
+    }
+  }
+  return nullptr;
+}
+
+constexpr std::string_view RequestTypeName(uint32_t number) {
+  const RequestKindInfo* const info = FindRequestKind(number);
+  return info != nullptr ? info->name : "Unknown";
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,96 @@
+// Goal: no malformed message from a peer stops a member or gets into the log (M46).
+// Method: three members on one clock, and messages that none of them sent.
+#include "common/coding.h"
+#include "tests/unit/server/cluster_harness.h"
+
+namespace mainstay::server {
+namespace {
+
+class ClusterWireTest : public ClusterTest {
+ protected:
+  void SetUp() override {
+    ClusterTest::SetUp();
+    StartCluster(3);
+    ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  }
+  static Buffer Bytes(std::string_view hex) { return Buffer::Copy(Unhex(hex).value()); }
+  // An entry as an etcd member makes it.
+  static raft::Entry Request(RequestKind kind, std::string_view hex) {
+    return {.data = EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), Bytes(hex).view())};
+  }
+  const raft::Entry& LastEntry(int i) { return nodes_.at(i)->disk.written.entries.back(); }
+  void Forward(std::vector<raft::Entry> entries) {
+    network_.Inject({.type = raft::MessageType::kProp,
+                     .to = IdOf(Leader()),
+                     .from = IdOf(Follower()),
+                     .entries = std::move(entries)});
+    Run();
+  }
+  // Appends and commits one entry at member i, in the leader's name.
+  void Append(int i, raft::Entry entry) {
+    const raft::EntryId last = LastEntry(i).id();
+    entry.term = last.term;
+    entry.index = last.index.Next();
+    network_.Inject({.type = raft::MessageType::kApp,
+                     .to = IdOf(i),
+                     .from = IdOf(Leader()),
+                     .term = last.term,
+                     .log_term = last.term,
+                     .index = last.index,
+                     .entries = {entry},
+                     .commit = entry.index});
+    Run();
+  }
+};
+
+TEST_F(ClusterWireTest, M46ForwardedProposalsAreMadeCanonicalOrDropped) {
+  const Index before = LastEntry(1).index;
+  Forward({
+      {.data = Bytes("ff")},
+      {.data = Bytes("22030a016b")},  // no id
+      {.type = raft::EntryType::kConfChange, .data = Bytes("180722017b")},
+      {.type = raft::EntryType::kConfChangeV2, .data = Bytes("12021007")},
+      Request(RequestKind{77}, ""),
+      Request(RequestKind::kPut, ""),
+      Request(RequestKind::kPut, "0a016b18ffffffffffffffffff7f"),
+      Request(RequestKind::kPut, "1201760a016b10017b7c"),  // the only valid one
+      Request(RequestKind::kTxn, "12070a050a016b3009"),
+      Request(RequestKind::kAuthRoleAdd, "0a01ff"),
+      Request(RequestKind::kClusterVersionSet, "0a0178"),
+  });
+  for (int i = 1; i <= 3; ++i) {
+    EXPECT_EQ(LastEntry(i).index, before.Next());
+    EXPECT_EQ(LastEntry(i).data, Request(RequestKind::kPut, "0a016b120176").data);
+    EXPECT_EQ(Get(i, "k"), "v");
+  }
+}
+
+TEST_F(ClusterWireTest, M46CommittedEntriesDoWhatTheyDoInEtcd) {
+  const int i = Follower();
+  Append(i, {.type = raft::EntryType::kConfChange, .data = Bytes("ff")});
+  Append(i, {.data = Bytes("ff")});
+  Append(i, Request(RequestKind::kLeaseGrant, "083c"));  // id 0
+  Append(i, Request(RequestKind::kAlarm, "0807"));
+  Append(i, Request(RequestKind::kAlarm, "080118ac02"));
+  Append(i, Request(RequestKind::kTxn, "1200"));
+  Append(i, Request(RequestKind::kPut, "120176"));  // no key
+  Append(i, Request(RequestKind::kPut, "0a016b12017610017b7c"));
+  EXPECT_TRUE(nodes_.at(i)->fatal.ok()) << nodes_.at(i)->fatal;
+  Stop(i);
+  ASSERT_NO_FATAL_FAILURE(Open(i));
+  EXPECT_EQ(Get(i, "k"), "v");
+  EXPECT_TRUE(At(i).Leases().empty());
+  EXPECT_EQ(At(i).GetStatus().alarms, (std::vector<AlarmMember>{{MemberId(0), AlarmType{300}}}));
+}
+
+TEST_F(ClusterWireTest, M46TermThatWouldOverflowIsDropped) {
+  network_.Inject({.type = raft::MessageType::kHeartbeat,
+                   .to = IdOf(1),
+                   .from = IdOf(2),
+                   .term = Term(UINT64_MAX)});
+  Pass(std::chrono::seconds(5));
+  EXPECT_EQ(Put(1, "k", "v").error, Error::kOk);
+}
+
+}  // namespace
+}  // namespace mainstay::server
