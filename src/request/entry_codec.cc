@@ -13,7 +13,7 @@
 namespace mainstay::server {
 namespace {
 
-static_assert(wire::kDepthMax == 1 + 2 * mvcc::kTxnDepthMax + 2);
+static_assert(wire::kDepthMax == 2 + 2 * mvcc::kTxnDepthMax + 2);
 
 size_t HeaderBodySize(const EntryHeader& h) {
   return VarintFieldSize(field::request_header::kId, h.id) +

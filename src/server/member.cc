@@ -87,6 +87,7 @@ Member::Member(Options options, Environment env, BootResult boot)
                   .snapshots_out = snapshot_sender_,
                   .snapshots_in = snapshot_receiver_,
                   .calls = peer_calls_,
+                  .cluster = *boot_.cluster,
                   .removed = [this] { OnOwnRemoval(); }}),
       corruption_(CorruptionParams()),
       guard_(GuardParams()),

@@ -28,7 +28,7 @@ bool PeerHost::OnMessage(raft::Message message) {
     // One message carries the proposals of many clients: only the bad ones are dropped.
     size_t kept = 0;
     for (raft::Entry& entry : message.entries) {
-      if (Accept(AdmitPeerProposal(&entry), message.from)) {
+      if (Accept(AdmitPeerProposal(p_.cluster, &entry), message.from)) {
         std::swap(message.entries[kept++], entry);
       }
     }

@@ -8,6 +8,7 @@
 #include <functional>
 #include <memory>
 
+#include "membership/cluster.h"
 #include "replication/raft_driver.h"
 #include "replication/snapshot_receiver.h"
 #include "replication/snapshot_sender.h"
@@ -23,6 +24,7 @@ class PeerHost : public transport::Host {
     SnapshotSender& snapshots_out;
     SnapshotReceiver& snapshots_in;
     PeerCalls& calls;
+    const membership::Cluster& cluster;
     std::function<void()> removed;  // from the cluster, as another member says
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}

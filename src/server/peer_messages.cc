@@ -24,7 +24,7 @@ bool IsClusterVersion(const std::string& text) {
 }
 
 // Repeats the checks that a correct member makes before it proposes.
-bool IsValidRequest(const DecodedEntry& entry) {
+bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entry) {
   switch (static_cast<RequestKind>(entry.kind)) {
     case RequestKind::kPut: {
       mvcc::PutRequest put;
@@ -45,7 +45,8 @@ bool IsValidRequest(const DecodedEntry& entry) {
     }
     case RequestKind::kClusterMemberAttrSet: {
       membershippb::ClusterMemberAttrSetRequest request;
-      return wire::Parse(entry.request, &request) && request.has_member_attributes();
+      return wire::Parse(entry.request, &request) && request.has_member_attributes() &&
+             cluster.view()->members.contains(MemberId(request.member_id()));
     }
     default:
       return true;
@@ -98,7 +99,7 @@ Status CheckPeerMessage(const raft::Message& message) {
   return absl::OkStatus();
 }
 
-Status AdmitPeerProposal(raft::Entry* entry) {
+Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry) {
   if (entry->is_conf_change()) {
     return AdmitConfChange(entry);
   }
@@ -113,7 +114,7 @@ Status AdmitPeerProposal(raft::Entry* entry) {
   if (!DecodeEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
     return InvalidArgument("the entry has no id, or no request that this version knows");
   }
-  if (!IsValidRequest(decoded)) {
+  if (!IsValidRequest(cluster, decoded)) {
     return InvalidArgument("invalid " + std::string(RequestTypeName(decoded.kind)) + " request");
   }
   return absl::OkStatus();

@@ -1,7 +1,7 @@
 // Checks a decoded Raft message from another member before the core sees it.
 //
 // Role        Keeps out what no correct member sends and what would stop a Mainstay or etcd member.
-//             It uses no state, so it cannot detect a well-formed lie: that needs peer certificates.
+//             It cannot detect a well-formed lie: that needs peer certificates.
 // Threads     Any.
 // Limits      kPeerCounterMax, kPeerEntryBytesMax.
 #pragma once
@@ -10,6 +10,7 @@
 #include <cstdint>
 
 #include "common/status.h"
+#include "membership/cluster.h"
 #include "raft/types.h"
 
 namespace mainstay::server {
@@ -24,6 +25,6 @@ Status CheckPeerMessage(const raft::Message& message);
 
 // Rewrites an entry that a peer proposes into canonical form. InvalidArgument with the reason if it
 // must not enter the log.
-Status AdmitPeerProposal(raft::Entry* entry);
+Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry);
 
 }  // namespace mainstay::server

@@ -25,8 +25,8 @@ namespace mainstay::wire {
 
 // Go refuses messages nested deeper than this; the outermost one counts.
 inline constexpr size_t kGoDepthMax = 10'000;
-// Our limit, because decoders recurse: a txn, 1,024 more inside it, and an operation in the last.
-inline constexpr size_t kDepthMax = 1 + 2 * 1024 + 2;
+// Our limit, because decoders recurse: a log entry, its txn, 1,024 more inside, and an operation.
+inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
 enum class Form : uint8_t {
   kCanonical,

@@ -56,6 +56,7 @@ TEST_F(ClusterWireTest, M46ForwardedProposalsAreMadeCanonicalOrDropped) {
       Request(RequestKind::kPut, "1201760a016b10017b7c"),  // the only valid one
       Request(RequestKind::kTxn, "12070a050a016b3009"),
       Request(RequestKind::kAuthRoleAdd, "0a01ff"),
+      Request(RequestKind::kClusterMemberAttrSet, "08071200"),  // no such member
       Request(RequestKind::kClusterVersionSet, "0a0178"),
   });
   for (int i = 1; i <= 3; ++i) {
@@ -90,6 +91,18 @@ TEST_F(ClusterWireTest, M46TermThatWouldOverflowIsDropped) {
                    .term = Term(UINT64_MAX)});
   Pass(std::chrono::seconds(5));
   EXPECT_EQ(Put(1, "k", "v").error, Error::kOk);
+}
+
+TEST_F(ClusterWireTest, M46DeepestTxnPassesThroughAFollower) {
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::TxnRequest* innermost = &txn;
+  for (int level = 0; level < mvcc::kTxnDepthMax; ++level) {
+    innermost = innermost->add_success()->mutable_request_txn();
+  }
+  innermost->add_success()->mutable_request_put()->set_key("k");
+  EXPECT_EQ(Await(Propose(Follower(), RequestKind::kTxn, txn.SerializeAsString())).error,
+            Error::kOk);
+  EXPECT_EQ(Get(Leader(), "k"), "");
 }
 
 }  // namespace
