@@ -50,14 +50,14 @@ MonoTime Applier::NextWake() const {
   return compacting_ && !p_.shared.stand_aside.load() ? next_compaction_step_ : kNever;
 }
 
-// A request that is alone is served soonest by whoever has it. With others under way each thread
-// has enough to do. The engine may still make it wait.
+// With one request in flight, running apply on the calling thread saves a wake-up. With more, every
+// thread is busy anyway. The engine may still block.
 Cost Applier::cost() const {
   return p_.inbox.size() <= 1 && p_.shared.proposals_waiting.load() == 0 ? Cost::kMayBlock
                                                                          : Cost::kUnbounded;
 }
 
-// At most one batch: whoever is woken by its answers may be waiting for the end of this call.
+// Applies one batch at most, because its answers may wait for this call to return.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -82,7 +82,7 @@ bool Applier::RunOnce() {
   while (!pending_.empty() && !conf_wait_ && !Full() && !p_.shared.fatal.raised()) {
     ApplyItem item = std::move(pending_.front());
     pending_.pop_front();
-    Take(std::move(item));
+    HandleItem(std::move(item));
     any = true;
   }
   Commit();
@@ -93,16 +93,16 @@ bool Applier::Full() const {
   return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax;
 }
 
-void Applier::Take(ApplyItem&& item) {
+void Applier::HandleItem(ApplyItem&& item) {
   switch (item.kind) {
     case ApplyItem::Kind::kEntry:
-      TakeEntry(std::move(item));
+      HandleEntry(std::move(item));
       break;
     case ApplyItem::Kind::kReads:
-      TakeReads(std::move(item.reads));
+      HandleReads(std::move(item.reads));
       break;
     case ApplyItem::Kind::kLeadership:
-      TakeLeadership(item.leads, item.term);
+      HandleLeadership(item.leads, item.term);
       break;
     case ApplyItem::Kind::kInstall:
       Install(*item.prepared);
@@ -110,7 +110,7 @@ void Applier::Take(ApplyItem&& item) {
   }
 }
 
-void Applier::TakeReads(std::unique_ptr<ReadBatch> reads) {
+void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
   if (reads->index <= last_.index || MS_PLANTED(kReadBeforeApply)) {
     std::move(reads->reads.begin(), reads->reads.end(), std::back_inserter(reads_ready_));
   } else {
@@ -118,7 +118,7 @@ void Applier::TakeReads(std::unique_ptr<ReadBatch> reads) {
   }
 }
 
-void Applier::TakeLeadership(bool leads, Term term) {
+void Applier::HandleLeadership(bool leads, Term term) {
   leads_term_ = leads ? term : Term(0);
   if (!leads) {
     p_.lessor.Demote();
@@ -134,7 +134,7 @@ void Applier::StartOfTerm(Term term) {
   }
 }
 
-void Applier::TakeEntry(ApplyItem&& item) {
+void Applier::HandleEntry(ApplyItem&& item) {
   MS_CHECK_EQ(item.entry.index, last_.index.Next());
   if (batch_entries_ == 0) {
     p_.store.KeepEvents(p_.hub.listens());
@@ -151,7 +151,7 @@ void Applier::TakeEntry(ApplyItem&& item) {
     ApplyRequest(item);
   }
   if (p_.shared.fatal.raised()) {
-    return;  // not applied: whoever can read it goes on from here
+    return;  // not applied: a newer version resumes at this entry
   }
   last_ = item.entry.id();
   ++batch_entries_;
@@ -194,7 +194,7 @@ void Applier::ApplyRequest(ApplyItem& item) {
   answers_.push_back({*item.waiter, std::move(reply)});
 }
 
-// What alarms forbid, decided from replicated state only (grpc-api 5.3, 5.4).
+// Refuses a change of keys or leases that an alarm forbids. Uses replicated state only.
 Error Applier::Forbidden(uint32_t kind, std::string_view request) const {
   if (p_.alarms.corrupt()) {
     return Error::kCorrupt;
@@ -205,9 +205,10 @@ Error Applier::Forbidden(uint32_t kind, std::string_view request) const {
 Reply Applier::Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item) {
   if (!entry.supported) {
     // Skipping it would leave this member with another state than those that know the request.
-    p_.shared.fatal.Raise(FailedPrecondition(
-        "log entry " + std::to_string(item.entry.index.value()) + " carries request field " +
-        std::to_string(entry.kind) + ", which this version cannot apply; start a version that can"));
+    p_.shared.fatal.Raise(
+        FailedPrecondition("log entry " + std::to_string(item.entry.index.value()) +
+                           " carries request field " + std::to_string(entry.kind) +
+                           ", which this version cannot apply; start a version that can"));
     return {};
   }
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
@@ -224,7 +225,7 @@ Reply Applier::Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem&
     case RequestKind::kDeleteRange:
     case RequestKind::kTxn:
     case RequestKind::kLeaseGrant:
-      return ApplyKeys(entry);
+      return ApplyWithQuota(entry);
     case RequestKind::kCompaction:
       return ApplyCompaction(entry, later, item);
     case RequestKind::kLeaseRevoke:

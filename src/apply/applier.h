@@ -10,15 +10,13 @@
 //             I4 every kind of entry moves the applied index in the store, with or without a change
 //                (case C48).
 // Threads     RunOnce(), NextWake(): "apply". Pin(), hash_samples(): any. FailAll(): the owner,
-// when
-//             no thread runs this task.
-// Errors      A malformed entry has no effect.
-//             A request that this version does not know, or a failing backend, is fatal: nothing after
-//             it is applied. While SharedState::stand_aside is set nothing is applied either, and
-//             nobody waits here: entries are kept for the store that is to come.
+//             when no thread runs this task.
+// Errors      A malformed entry has no effect. A request that this version does not know, or a
+//             failing backend, is fatal: nothing after it is applied. While
+//             SharedState::stand_aside is set nothing is applied either, and waiters fail: entries
+//             are kept for the store that is to come.
 // Limits      One batch: kBatchBytesMax and kBatchEntriesMax. Compaction works in steps that take
-// at
-//             most a fifth of the time.
+//             at most a fifth of the time.
 #pragma once
 
 #include <deque>
@@ -123,17 +121,17 @@ class Applier : public Task {
     Error refusal = Error::kOk;
   };
 
-  void Take(ApplyItem&& item);
-  void TakeReads(std::unique_ptr<ReadBatch> reads);
-  void TakeLeadership(bool leads, Term term);
-  void TakeEntry(ApplyItem&& item);
+  void HandleItem(ApplyItem&& item);
+  void HandleReads(std::unique_ptr<ReadBatch> reads);
+  void HandleLeadership(bool leads, Term term);
+  void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
   void ApplyRequest(ApplyItem& item);
   Reply Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item);
   Error Forbidden(uint32_t kind, std::string_view request) const;
 
   // applier_requests.cc: one per kind.
-  Reply ApplyKeys(const DecodedEntry& entry);
+  Reply ApplyWithQuota(const DecodedEntry& entry);
   Reply ApplyPut(const DecodedEntry& entry);
   Reply ApplyDeleteRange(const DecodedEntry& entry);
   Reply ApplyTxn(const DecodedEntry& entry);
@@ -155,7 +153,7 @@ class Applier : public Task {
     Flatten(request, &operations);
     return MayApply(entry, operations);
   }
-  void TellLessor();
+  void ReattachLeasedKeys();
   Reply Malformed(const DecodedEntry& entry);
   mvcc::WriteContext Context() { return {batch_, lease_lookup_, lease_changes_}; }
 

@@ -9,8 +9,7 @@
 
 namespace mainstay::server {
 
-// Entries stay, and nobody waits for what they do: whether it has happened is for the next store to
-// say.
+// Keeps the entries and fails their waiters: only the next store shows whether they took effect.
 bool Applier::Park() {
   bool any = !p_.shared.parked.load();
   if (any) {
@@ -34,7 +33,7 @@ bool Applier::Park() {
         reads_waiting_.emplace(item.reads->index.value(), std::move(item.reads->reads));
         break;
       case ApplyItem::Kind::kLeadership:
-        TakeLeadership(item.leads, item.term);
+        HandleLeadership(item.leads, item.term);
         break;
       case ApplyItem::Kind::kInstall:
         FailWaiting(Error::kStoreFault);
@@ -76,12 +75,12 @@ void Applier::Install(PreparedStore& prepared) {
       .Unsigned("incoming-leader-snapshot-term", meta.term.value());
   {
     MutexLock lock(pin_mu_);
-    // Permissions first: nobody may read what they allowed until now. Tokens go, since what would
-    // have ended one of them may have been skipped.
+    // Permissions go first, so that old ones never grant access to new data. Tokens are dropped,
+    // because the snapshot may skip an entry that revoked one.
     p_.users.Adopt(std::move(prepared.users));
     p_.logins.Clear();
-    // The hub first, as with any new revision (Publish): whoever reads at it and then watches
-    // starts behind it. Watchers go on from their cursors, in the new store's history.
+    // The hub learns the revision first, as in Publish(), so that a watch created after a read
+    // starts behind it. Watchers continue from their cursors in the new store's history.
     std::unique_ptr<mvcc::Store> old = p_.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
@@ -95,7 +94,7 @@ void Applier::Install(PreparedStore& prepared) {
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
   if (fault == StoreFault::kDiverged) {
-    p_.hub.Disown(p_.store.revision());
+    p_.hub.CancelAllAsCompacted(p_.store.revision());
   }
   p_.alarms.Clear();
   for (const std::string& key : prepared.alarm_keys) {

@@ -53,17 +53,17 @@ Error Applier::MayApply(const DecodedEntry& entry, std::span<const Operation> op
   return p_.authorizer.Check({entry.header.username, entry.header.auth_revision}, operations);
 }
 
-void Applier::TellLessor() {
+void Applier::ReattachLeasedKeys() {
   for (const mvcc::LeaseChange& change : lease_changes_) {
     p_.lessor.Reattach(change.key, change.from, change.to);
   }
   lease_changes_.clear();
 }
 
-// Requests that have a price. Over the quota they are done all the same, since members may differ
-// in what they have left, but answered with kNoSpace; the alarm then stops the next ones everywhere
-// (grpc-api 5.3).
-Reply Applier::ApplyKeys(const DecodedEntry& entry) {
+// A request over the quota is still applied, because quotas may differ among members, but it is
+// answered with kNoSpace. The alarm then stops later ones everywhere (etcd:
+// server/etcdserver/apply/quota.go).
+Reply Applier::ApplyWithQuota(const DecodedEntry& entry) {
   const bool over = RequestOverQuota(p_.options.quota_bytes(), p_.store.logical_bytes(), entry.kind,
                                      entry.request);
   Reply reply;
@@ -101,7 +101,7 @@ Reply Applier::ApplyPut(const DecodedEntry& entry) {
   }
   mvcc::WriteContext context = Context();
   ErrorOr<mvcc::PutResult> result = p_.store.Put(request, context);
-  TellLessor();
+  ReattachLeasedKeys();
   return FromResult(std::move(result), p_.store.revision());
 }
 
@@ -115,7 +115,7 @@ Reply Applier::ApplyDeleteRange(const DecodedEntry& entry) {
   }
   mvcc::WriteContext context = Context();
   ErrorOr<mvcc::DeleteResult> result = p_.store.DeleteRange(request, context);
-  TellLessor();
+  ReattachLeasedKeys();
   return FromResult(std::move(result), p_.store.revision());
 }
 
@@ -129,7 +129,7 @@ Reply Applier::ApplyTxn(const DecodedEntry& entry) {
   }
   mvcc::WriteContext context = Context();
   ErrorOr<mvcc::TxnResult> result = p_.store.Txn(request, context);
-  TellLessor();
+  ReattachLeasedKeys();
   return FromResult(std::move(result), p_.store.revision());
 }
 
@@ -153,7 +153,7 @@ Reply Applier::ApplyCompaction(const DecodedEntry& entry, bool* later, const App
   reply.revision = p_.store.revision();
   reply.raft_term = item.entry.term.value();
   compacting_ = p_.store.compacting();
-  // Also a refused one waits for the removal that runs (grpc-api 2.6).
+  // As in etcd, a refused compaction also waits for the running removal.
   const bool waits = request.physical() && compacting_ &&
                      (reply.error == Error::kOk || reply.error == Error::kCompacted);
   if (waits && item.waiter) {
@@ -201,7 +201,7 @@ Reply Applier::ApplyLeaseRevoke(const DecodedEntry& entry) {
   if (keys.ok()) {
     mvcc::WriteContext context = Context();
     p_.store.DeleteKeys(*keys, context);
-    TellLessor();
+    ReattachLeasedKeys();
   } else {
     reply.error = keys.error();
   }

@@ -3,8 +3,10 @@
 // be compared.
 //
 // Role        Filled by a job after each compaction that the applier starts; asked by
-// Member::HashKv(). Invariants  Holds the newest kKept compactions by revision. Of one process:
-// gone after a restart, as etcd's. Threads     Any.
+//             Member::HashKv().
+// Invariants  Holds the newest kKept compactions by revision. Of one process: gone after a restart,
+//             as etcd's.
+// Threads     Any.
 #pragma once
 
 #include <cstdint>

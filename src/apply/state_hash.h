@@ -14,7 +14,7 @@
 // Threads     One at a time: "apply", which gives others copies.
 // Limits      kLevels x kSlots samples.
 // Sources     docs/on-disk-format.md for what is kept in the store, docs/peer-protocol.md for what
-//             is told.
+//             is reported.
 #pragma once
 
 #include <array>
@@ -98,7 +98,7 @@ struct HashVerdict {
   enum class Kind : uint8_t {
     kSame,       // all that can be compared
     kFound,      // `wrong` differ from `quorum` voters that agree with each other
-    kUndecided,  // somebody differs, and no side has a quorum
+    kUndecided,  // members differ, and no side has a quorum
   };
   Kind kind = Kind::kSame;
   std::vector<MemberId> wrong{};

@@ -3,14 +3,15 @@
 // flushed.
 //
 // Role        Written by server::Applier; read through mvcc. The only folder that knows RocksDB.
-// Invariants  I1 a batch is applied whole or not at all.  I2 flushed_applied_index() <=
-// applied().index.
+// Invariants  I1 a batch is applied whole or not at all.
+//             I2 flushed_applied_index() <= applied().index.
 //             I3 after a crash the content is that of some batch boundary at or after
-//             flushed_applied_index().
+//                flushed_applied_index().
 // Threads     Write(): "apply". WantsTuning(): one. Everything else: any.
 // Ownership   Snapshots and iterators must not outlive the backend.
 // Errors      A failed write or background error is final: the owner stops this member. DataLoss
-// when a checksum fails. Sources     docs/on-disk-format.md for the keys.
+//             when a checksum fails.
+// Sources     docs/on-disk-format.md for the keys.
 #pragma once
 
 #include <array>

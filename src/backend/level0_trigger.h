@@ -1,8 +1,8 @@
 // Level0Trigger: from how many files of level 0 on the engine compacts them. Each such compaction
 // rewrites what it meets below, so many files at a time are cheap for writes; a list that is read
-// from the engine has to look into each of them. Whoever is there decides.
+// from the engine has to look into each of them. The current workload decides.
 //
-// Threads  The caller's.
+// Threads     The caller's.
 #pragma once
 
 #include <cstdint>

@@ -34,7 +34,7 @@ class MemoryIterator : public Iterator {
   Rows::const_iterator at_;
 };
 
-// Rows are copied on write while somebody holds them: slow for big stores, simple for tests.
+// Rows are copied on write while a reader holds them: slow for big stores, simple for tests.
 class Memory : public MemoryBackend {
  public:
   Memory(std::shared_ptr<const Rows> rows, AppliedMark mark)

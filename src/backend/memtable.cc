@@ -193,9 +193,9 @@ class Space {
 
 class Table;
 
-// Memory of iterators that ended without being deleted. The engine means to hand them some from an
-// arena, whose type is not public, and only calls their destructors. Whoever returns from one may
-// still touch the memory, so it goes when the thread ends its next one.
+// Memory of iterators that were destroyed but not deleted. The engine expects them in an arena,
+// whose type is not public, and only calls their destructors. The caller may still touch the memory
+// afterwards, so it is freed when the thread destroys its next iterator.
 void FreeLater(void* memory) {
   struct Last {
     void* memory = nullptr;

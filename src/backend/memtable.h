@@ -1,9 +1,9 @@
 // The engine's table in memory, made for rows that are written far more often than read there: they
-// stand in the order in which they came, and are sorted when somebody looks. A skip list, the
+// stand in the order in which they came, and are sorted on the first read. A skip list, the
 // engine's own, searches a place for each of them.
 //
-// Threads  One writer, any readers beside it.
-// Sources  rocksdb/memtablerep.h; its contract includes the form of an entry.
+// Threads     One writer, any readers beside it.
+// Sources     rocksdb/memtablerep.h; its contract includes the form of an entry.
 #pragma once
 
 #include <memory>

@@ -1,16 +1,15 @@
 // lease::Lessor: which leases exist, which keys hang on them and, on the leader, when they end.
 //
-// Role        apply writes the replicated part (leases, attachments, checkpoints) and its rows;
-//             the leader's driver promotes and demotes it, asks for expired leases and proposes
-//             their revocation; rpc renews and reads.
+// Role        apply writes the replicated part (leases, attachments, checkpoints) and its rows; the
+//             leader's driver promotes and demotes it, asks for expired leases and proposes their
+//             revocation; rpc renews and reads.
 // Invariants  I1 the replicated part depends on entries and earlier state only, never on a clock.
 //             I2 a key that a lease lists was attached by the newest version of that key.
 //             I3 deadlines exist only while promoted, on the monotonic clock that callers pass in.
 // Threads     All methods: any thread; one writer ("apply") for the replicated part. No lock is
-// held
-//             while a waiter is called.
+//             held while a waiter is called.
 // Errors      kLeaseExist, kLeaseTtlTooLarge, kLeaseNotFound. Malformed rows: Status DataLoss.
-// Limits      TTL <= kTtlMax seconds; renewals that wait for a revoke <= `renew_waiters_max`.
+// Limits      TTL <= kTtlMaxSeconds; renewals that wait for a revoke <= `renew_waiters_max`.
 #pragma once
 
 #include <cstdint>
@@ -115,7 +114,7 @@ class Lessor {
   // This member leads in `term`: every deadline becomes now + extend + (checkpointed remainder,
   // else full TTL), spread so that at most three quarters of the revoke rate fall into any second.
   void Promote(Term term, Time extend, Time now);
-  // No deadline any more; waiting renewals are told.
+  // Drops all deadlines and wakes the waiting renewals.
   void Demote();
   // The term of the last Promote(), if promoted.
   std::optional<Term> primary_term() const;

@@ -73,7 +73,7 @@ void Lessor::Promote(Term term, Time extend, Time now) {
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // Leases that piled up while nobody led must not eat the whole revoke rate when they end.
+  // All leases restart together, and must not use up the revoke rate when they expire together.
   Spread(&deadlines,
          static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
   for (const auto& [deadline, id] : deadlines) {

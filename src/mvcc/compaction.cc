@@ -101,7 +101,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
       return false;  // a reader may still need what would go
     }
     s.job_to = s.compact_revision;
-    // What it finds is not changed by anybody else: one is enough for all steps.
+    // Only this job changes these rows, so one iterator serves all steps.
     s.job = s.backend.NewIterator(nullptr, RevisionRowLower(s.finished < 0 ? 0 : s.finished),
                                   RevisionRowLower(s.job_to + 1));
   }

@@ -1,4 +1,4 @@
-// What watchers are told: the changes of one revision, in order.
+// What watchers receive: the changes of one revision, in order.
 #pragma once
 
 #include <cstdint>

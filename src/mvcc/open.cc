@@ -156,9 +156,9 @@ StatusOr<LoadedIndex> LoadRecords(const backend::Backend& backend) {
   return out;
 }
 
-// What the last stop left, if it belongs to this very content. The records are checked all the
-// same: damage is to be found before anybody reads it.
-StatusOr<LoadedIndex> TakeSavedIndex(const backend::Backend& backend, const IndexFile& saved) {
+// Loads the index that the last shutdown saved, if it matches the store's content. The records are
+// still checked, to find damage before a client reads it.
+StatusOr<LoadedIndex> UseSavedIndex(const backend::Backend& backend, const IndexFile& saved) {
   if (saved.files == nullptr || !saved.files->Exists(saved.path)) {
     return NotFound("no index was saved");
   }
@@ -180,7 +180,7 @@ StatusOr<LoadedIndex> TakeSavedIndex(const backend::Backend& backend, const Inde
 }
 
 StatusOr<LoadedIndex> LoadKeys(const backend::Backend& backend, const IndexFile& saved) {
-  StatusOr<LoadedIndex> index = TakeSavedIndex(backend, saved);
+  StatusOr<LoadedIndex> index = UseSavedIndex(backend, saved);
   if (absl::IsNotFound(index.status())) {
     return LoadRecords(backend);
   }
@@ -219,7 +219,7 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   impl->logical_bytes = loaded.bytes;
   // The newest rows may have been deletes that a compaction took: the revision never goes back.
   impl->revision = std::max({int64_t{1}, loaded.revision, impl->compact_revision});
-  auto version = std::make_shared<Version_>();
+  auto version = std::make_shared<PublishedState>();
   version->shared = impl->shared;
   version->root = impl->tree.root();
   version->revision = impl->revision;

@@ -150,10 +150,10 @@ class RecordSource {
 // The live keys from `from` on, in order.
 class LiveWalk {
  public:
-  LiveWalk(const Version_& version, std::string_view from, int64_t at)
+  LiveWalk(const PublishedState& version, std::string_view from, int64_t at)
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
-    PassDead();
+    SkipTombstones();
   }
   bool Valid() const { return cursor_.Valid(); }
   // Of the next one. REQUIRES: Valid().
@@ -162,12 +162,12 @@ class LiveWalk {
     MS_CHECK(Valid());
     const Item item{cursor_.record(), live_};
     cursor_.Next();
-    PassDead();
+    SkipTombstones();
     return item;
   }
 
  private:
-  void PassDead() {
+  void SkipTombstones() {
     for (; cursor_.Valid(); cursor_.Next()) {
       live_ = cursor_.record()->LiveAt(at_);
       if (live_ != nullptr) {
@@ -183,7 +183,7 @@ class LiveWalk {
 }  // namespace
 
 struct RangeCursor::State {
-  State(std::shared_ptr<const Version_> seen, const RangeRequest& asked)
+  State(std::shared_ptr<const PublishedState> seen, const RangeRequest& asked)
       : version(std::move(seen)), request(asked), source(*version->shared) {
     // What these point at may be gone.
     request.key = {};
@@ -218,7 +218,7 @@ struct RangeCursor::State {
     ++at;
     return owner.empty() ? Buffer::Copy(record) : std::move(owner);
   }
-  std::shared_ptr<const Version_> version;
+  std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   std::vector<Item> items;  // [at, end): selected and not read yet
   size_t at = 0;

@@ -1,8 +1,9 @@
 // RecordCache: hot records in memory, bounded in bytes. A record never changes, so an entry is
-// right for ever. What was just written waits in a row of its own, where it costs the writer next
-// to nothing; only what somebody reads is taken into the cache.
+// valid. What was just written waits in a row of its own, where it costs the writer next to
+// nothing; only what is read is taken into the cache.
 //
-// Threads  Any. Sharded by revision; each shard has its own lock, held for a lookup or an insert.
+// Threads     Any. Sharded by revision; each shard has its own lock, held for a lookup or an
+//             insert.
 #pragma once
 
 #include <array>
@@ -55,7 +56,7 @@ class RecordCache {
   // Get() of each revision, for a fraction of the time: a lock is taken once, and the memory that
   // the lookups wait for comes in together. REQUIRES: at most kBatchMax of them, `records` as long.
   static constexpr size_t kBatchMax = 256;
-  // What was just written is taken in, or lent as slices of big blocks to who forgets them soon.
+  // Recent writes are either copied into the cache or returned as short-lived slices of big blocks.
   enum class Recent { kTaken, kLent };
   void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
   bool Contains(Revision revision);

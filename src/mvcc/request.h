@@ -76,7 +76,7 @@ struct Op {
 struct TxnRequest {
   std::vector<Compare> compare;
   std::vector<Op> success, failure;
-  bool too_deep = false;  // nested beyond kTxnDepthMax, hence not read
+  bool too_deep = false;  // nested beyond kTxnDepthMax; the content was not read
 };
 
 // Bounds the stack. Each level counts as an operation, so only a --max-txn-ops above this number
@@ -88,8 +88,8 @@ bool DecodePut(std::string_view wire, PutRequest* out);
 bool DecodeDeleteRange(std::string_view wire, DeleteRangeRequest* out);
 bool DecodeTxn(std::string_view wire, TxnRequest* out);
 
-// etcd's checks before a request is taken (grpc-api 2.1 to 2.5), in its order. kOk, or what the
-// client is told.
+// Validates a request in etcd's order (etcd: server/etcdserver/api/v3rpc/key.go). Returns kOk or
+// the client's error.
 Error CheckRange(const RangeRequest& request);
 Error CheckPut(const PutRequest& request);
 Error CheckDeleteRange(const DeleteRangeRequest& request);
@@ -114,15 +114,15 @@ struct KeyRange {
 // ---- results
 // -----------------------------------------------------------------------------------------------------
 class RangeCursor;
-struct UnreadRange;
+struct DeferredRange;
 struct RangeResult {
   std::vector<Buffer> kvs;  // encoded mvccpb.KeyValue each
   bool more = false;
   int64_t count = 0;
   int64_t revision = 0;  // for the header
-  // A txn's range that is too long to be read while the store waits: nothing above but `revision`
-  // is set, and whoever answers reads it.
-  std::shared_ptr<const UnreadRange> unread = {};
+  // Set for a txn's range that is too long to read during apply. Only `revision` is valid then, and
+  // rpc reads the range when it answers.
+  std::shared_ptr<const DeferredRange> deferred = {};
   // Records that follow `kvs`, for answers that are streamed.
   std::shared_ptr<RangeCursor> rest = {};
 };

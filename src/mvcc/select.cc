@@ -69,7 +69,7 @@ Status SortItems(const RangeRequest& request, const RecordReader& read, std::vec
 
 }  // namespace
 
-StatusOr<Selection> Select(const Version_& version,
+StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read) {
   Selection out;

@@ -43,7 +43,7 @@ void Store::Impl::Finish(Txn* txn) {
   }
 }
 
-void Store::Impl::Tell(Event::Type type, Buffer kv, const KeyRecord* old) {
+void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old) {
   mvcc::Record inside;
   MS_CHECK(DecodeRecord(kv.view(), &inside));
   const bool replaces = old != nullptr && old->live();
@@ -137,7 +137,7 @@ void Store::Impl::PutKey(Txn* txn,
   next.bytes = static_cast<uint32_t>(size) & 0x7FFFFFFF;
 
   if (keeps_events) {
-    Tell(Event::Type::kPut, record, old);
+    RecordEvent(Event::Type::kPut, record, old);
   }
   const int64_t old_lease = lives ? old->newest.lease : 0;
   if (old_lease != lease.value()) {
@@ -162,7 +162,7 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
     const mvcc::Record told{.key = record->key(), .mod_revision = at.main};
     const size_t told_size = EncodedSize(told);
     EncodeRecord(told, arena.Reserve(told_size));
-    Tell(Event::Type::kDelete, arena.Commit(told_size), record);
+    RecordEvent(Event::Type::kDelete, arena.Commit(told_size), record);
   }
   if (record->newest.lease != 0) {
     context.lease_changes.push_back(
@@ -256,7 +256,7 @@ Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteCo
 
 }  // namespace
 
-Store::Store(std::unique_ptr<Impl> impl, std::shared_ptr<Version_> first)
+Store::Store(std::unique_ptr<Impl> impl, std::shared_ptr<PublishedState> first)
     : impl_(std::move(impl)), current_(std::move(first)) {
   impl_->published = current_;
 }
@@ -308,7 +308,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   s.batch_records.clear();
   // The arena's block goes on: the watch log keeps these slices, and a block of its own for each
   // small batch would cost it many times their bytes.
-  auto next = std::make_shared<Version_>();
+  auto next = std::make_shared<PublishedState>();
   next->shared = s.shared;
   next->root = s.tree.root();
   next->revision = s.revision;
@@ -320,7 +320,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   if (before_visible) {
     before_visible(std::move(events));
   }
-  std::shared_ptr<Version_> before;
+  std::shared_ptr<PublishedState> before;
   {
     MutexLock lock(mu_);
     before = std::move(current_);
@@ -335,7 +335,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
 std::unique_ptr<Store> Store::Exchange(
     std::unique_ptr<Store> next, const std::function<void(int64_t revision)>& before_visible) {
   MS_CHECK_MSG(impl_->events.empty() && impl_->batch_records.empty(), "inside a batch");
-  std::shared_ptr<Version_> version;
+  std::shared_ptr<PublishedState> version;
   {
     MutexLock lock(next->mu_);
     version = std::move(next->current_);

@@ -2,15 +2,17 @@
 // backend.
 //
 // Role        Fed by server::Applier; read through ReadView; hands an EventBatch per revision to
-// the watch hub. Invariants  I1 revision() only grows, by one per write that changed something.  I2
-// compacted <= revision.
+//             the watch hub.
+// Invariants  I1 revision() only grows, by one per write that changed something.
+//             I2 compacted <= revision.
 //             I3 every live key has exactly one newest version, the same in the index and in the
-//             backend. I4 what apply does depends on the requests and the state before them only.
+//                backend.
+//             I4 what apply does depends on the requests and the state before them only.
 // Threads     "apply": everything that changes. View() and ReadViews: any.
 // Ownership   Owns the index. Borrows the Backend, which outlives it and every view. After
-// Exchange() views of before still belong to the content that was given away. Errors      Error
-// values for clients; Status for a broken store. CHECK-fails on I1-I3. Sources
-// docs/on-disk-format.md for the rows; etcd's grpc-api pages for behaviour.
+//             Exchange() views of before still belong to the content that was given away.
+// Errors      Error values for clients; Status for a broken store. CHECK-fails on I1-I3.
+// Sources     docs/on-disk-format.md for the rows; etcd: server/storage/mvcc for behaviour.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +35,7 @@
 
 namespace mainstay::mvcc {
 
-struct Version_;
+struct PublishedState;
 
 // Reads one range in bounded pieces. Its answer's length is known before any value is read. Not
 // thread-safe; may touch the disk. Keeps its view alive.
@@ -126,16 +128,16 @@ class ReadView {
   friend class Store;
   friend class RangeCursor;
   friend class RevisionImage;
-  explicit ReadView(std::shared_ptr<const Version_> version) : version_(std::move(version)) {}
-  std::shared_ptr<const Version_> version_;
+  explicit ReadView(std::shared_ptr<const PublishedState> version) : version_(std::move(version)) {}
+  std::shared_ptr<const PublishedState> version_;
 };
 
-// What a ReadView's ForEachRevision() visits, piece by piece while the store goes on. Holds no
-// view: that would keep compactions and memory waiting for whoever reads slowly. It holds what the
-// engine had on disk, and a bit for each row. Must not outlive the backend.
+// Reads the rows of ReadView::ForEachRevision() in pieces while the store keeps changing. It holds
+// no view, so a slow reader delays no compaction; it pins the engine's files and keeps one bit per
+// row. Must not outlive the backend.
 class RevisionImage {
  public:
-  // Walks over all rows, not their records: `row` hears of key and record size.
+  // Calls `row` with the key and record size of each row, without reading the records.
   static StatusOr<RevisionImage> Open(const ReadView& view,
                                       const std::function<Status(std::string_view, size_t)>& row);
   // The next rows, until there are `bytes_min` of records. False: these were the last.
@@ -155,7 +157,7 @@ class RevisionImage {
 };
 
 // A range of a write txn as the txn saw it: between what it did before and after.
-struct UnreadRange {
+struct DeferredRange {
   ReadView view;
   RangeRequest request;  // without its keys
   std::string key, range_end;
@@ -218,12 +220,11 @@ class Store {
   // One step of the removal: puts deletes of at most Options::compaction_batch rows into the batch.
   // False if nothing can be done now (nothing to do, or a view of the time before still lives).
   bool CompactSome(backend::WriteBatch& batch);
-  // Called after the batch is in the backend: readers see it from now on. Returns the events of the
-  // batch's revisions. `before_visible` gets them first, so that a watch hub knows of a revision
-  // before anybody can read it.
+  // Makes the batch visible to readers, once it is in the backend. Returns its events.
+  // `before_visible` gets them first, so that the watch hub knows a revision before any reader.
   void Publish(const std::function<void(std::vector<EventBatch>&&)>& before_visible);
-  // Whether Publish() is to hand out events; true at first. False spares their cost while nobody
-  // watches. REQUIRES: between two batches.
+  // Whether Publish() returns events; true at first. False saves their cost while there are no
+  // watchers. REQUIRES: between two batches.
   void KeepEvents(bool keep);
 
   // Operations since the last call, those inside transactions included; "apply" only. For metrics.
@@ -243,9 +244,9 @@ class Store {
   int64_t logical_bytes() const;
   int64_t key_count() const;
 
-  // Takes over the content of `next` and gives back its own, for views taken before: that may be
-  // destroyed once open_views() of it is 1. `before_visible` is called with the new revision before
-  // anybody can read it. Not inside a batch. "apply".
+  // Swaps in the content of `next` and returns the old content, which earlier views still use.
+  // Destroy it once its open_views() is 1. `before_visible` gets the new revision before any
+  // reader. REQUIRES: on "apply", between two batches.
   std::unique_ptr<Store> Exchange(std::unique_ptr<Store> next,
                                   const std::function<void(int64_t revision)>& before_visible);
 
@@ -267,11 +268,11 @@ class Store {
 
  private:
   struct Impl;
-  Store(std::unique_ptr<Impl> impl, std::shared_ptr<Version_> first);
+  Store(std::unique_ptr<Impl> impl, std::shared_ptr<PublishedState> first);
   std::unique_ptr<Impl> impl_;  // "apply"
 
   mutable Mutex mu_;
-  std::shared_ptr<Version_> current_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<PublishedState> current_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::mvcc

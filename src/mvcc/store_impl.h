@@ -75,7 +75,7 @@ struct Store::Impl {
   PutResult PutIn(Txn* txn, const KeyRecord* old, const PutRequest& request, WriteContext& context);
   DeleteResult DeleteRangeIn(Txn* txn, const DeleteRangeRequest& request, WriteContext& context);
   RangeResult RangeIn(Txn* txn, const RangeRequest& request);
-  RangeResult LeaveUnread(std::shared_ptr<Version_> seen, const RangeRequest& request);
+  RangeResult DeferRange(std::shared_ptr<PublishedState> seen, const RangeRequest& request);
 
   // txn.cc
   bool Holds(const Compare& compare);
@@ -87,7 +87,7 @@ struct Store::Impl {
       Txn* txn, const TxnRequest& request, const Path& path, WriteContext& context, TxnResult* out);
 
   // For watchers: a change that replaced `old`, with the record that they are to see.
-  void Tell(Event::Type type, Buffer kv, const KeyRecord* old);
+  void RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old);
   // Gives the events the replaced records that are in memory.
   void FillPredecessors();
   Buffer Record(std::string_view key, const VersionInfo& version);
@@ -118,12 +118,12 @@ struct Store::Impl {
   int64_t finished = -1;
   int64_t job_to = -1;
   std::unique_ptr<backend::Iterator> job;
-  std::weak_ptr<Version_> published;   // what readers see now; the Store keeps it alive
-  std::weak_ptr<const Version_> gate;  // the last version of before the newest Compact()
+  std::weak_ptr<PublishedState> published;   // what readers see now; the Store keeps it alive
+  std::weak_ptr<const PublishedState> gate;  // the last version of before the newest Compact()
 };
 
 // view.cc: live keys in the range, at the newest revision.
-int64_t CountLive(const Version_& version, KeyRange range);
+int64_t CountLive(const PublishedState& version, KeyRange range);
 
 // select.cc: what a range request selects from a version.
 struct Selection {
@@ -137,7 +137,7 @@ struct Selection {
 };
 using RecordReader = std::function<StatusOr<Buffer>(std::string_view key, const VersionInfo&)>;
 // REQUIRES: the revision was checked. `at` as in the request (<= 0: newest).
-StatusOr<Selection> Select(const Version_& version,
+StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read);
 // The fields of a keys_only answer: all but the value. etcd 3.7 drops the lease too; 3.6 did not,

@@ -570,7 +570,7 @@ void TreeCursor::Next() {
     Climb();
     return;
   }
-  // Whoever walks over many records waits for memory most.
+  // A long walk spends most of its time on cache misses.
   const Leaf& leaf = AsLeaf(step.node);
   __builtin_prefetch(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
 }

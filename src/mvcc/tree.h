@@ -2,10 +2,10 @@
 // writer copies the nodes on its path once per version.
 //
 // Invariants  Leaves hold keys in order; counts_[i] of an inner node is the number of live keys
-// under child i. Threads     A published root: any, while its version lives. Editing: "apply".
+//             under child i.
+// Threads     A published root: any, while its version lives. Editing: "apply".
 // Ownership   Nodes, separators and records replaced by an edit go to the editor's garbage and are
-// freed when no view
-//             that can reach them is left (version.h).
+//             freed when no view that can reach them is left (version.h).
 #pragma once
 
 #include <array>
@@ -43,7 +43,7 @@ struct KeyRecord {
     }
     return v;
   }
-  // The same, but null for a tombstone.
+  // The newest version visible at `revision`; null if the key was deleted by then.
   const VersionInfo* LiveAt(int64_t revision) const {
     const VersionInfo* v = At(revision);
     return v != nullptr && !v->tombstone ? v : nullptr;
@@ -135,7 +135,7 @@ const KeyRecord* FindKey(const Node* root, std::string_view key);
 // Live keys before `key`.
 int64_t LiveBefore(const Node* root, std::string_view key);
 int64_t LiveTotal(const Node* root);
-// Frees every node, separator, record and version of a tree that nobody reads.
+// Frees every node, separator, record and version. REQUIRES: the tree has no readers.
 void DestroyTree(const Node* root);
 
 // Walks records in key order.

@@ -32,7 +32,7 @@ bool Judge(CompareResult wanted, const T& a, const T& b) {
 }
 
 // True if the range looks at no more than `keys_max` keys.
-bool IsShort(const Version_& seen, const RangeRequest& request, int64_t keys_max) {
+bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t keys_max) {
   const KeyRange range{request.key, request.range_end};
   if (range.single()) {
     return true;
@@ -133,28 +133,29 @@ Error Store::Impl::Validate(const TxnRequest& request,
 }
 
 // The records come from the version's successor, the running batch, once that is written.
-RangeResult Store::Impl::LeaveUnread(std::shared_ptr<Version_> seen, const RangeRequest& request) {
+RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
+                                    const RangeRequest& request) {
   RangeResult out;
   out.revision = seen->revision;
   tree.NextVersion();  // what the txn changes from here on is not seen
   // What the batch replaces is freed with the version before it.
   seen->next = published.lock();
-  out.unread = std::make_shared<UnreadRange>(UnreadRange{ReadView(std::move(seen)), request,
-                                                         std::string(request.key),
-                                                         std::string(request.range_end)});
+  out.deferred = std::make_shared<DeferredRange>(DeferredRange{ReadView(std::move(seen)), request,
+                                                               std::string(request.key),
+                                                               std::string(request.range_end)});
   return out;
 }
 
 // Reads what is short; apply has other writes to do.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  auto seen = std::make_shared<Version_>();  // the state including the running batch
+  auto seen = std::make_shared<PublishedState>();  // the state including the running batch
   seen->shared = shared;
   seen->root = tree.root();
   seen->revision = Seen(*txn);
   seen->compact_revision = compact_revision;
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
-    return LeaveUnread(std::move(seen), request);
+    return DeferRange(std::move(seen), request);
   }
   const RecordReader read = [this](std::string_view key, const VersionInfo& v) -> StatusOr<Buffer> {
     return Record(key, v);
@@ -166,7 +167,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
     bytes += request.keys_only ? 0 : item.version->bytes;
   }
   if (bytes > 0 && txn->record_bytes + bytes > options.txn_read_bytes_max) {
-    return LeaveUnread(std::move(seen), request);
+    return DeferRange(std::move(seen), request);
   }
   RangeResult out;
   out.count = selection->count;
@@ -180,7 +181,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   return out;
 }
 
-StatusOr<RangeCursor> UnreadRange::Open() const {
+StatusOr<RangeCursor> DeferredRange::Open() const {
   RangeRequest range = request;
   range.key = key;
   range.range_end = range_end;

@@ -23,7 +23,7 @@ struct Shared {
   mutable std::atomic<uint64_t> looks = 0;  // of lists into the cache
 };
 
-struct Version_ {
+struct PublishedState {
   std::shared_ptr<const Shared> shared;
   const Node* root = nullptr;
   int64_t revision = 1;
@@ -31,21 +31,21 @@ struct Version_ {
   int64_t logical_bytes = 0;
 
   // Written once, by the apply thread, when the next version is published.
-  std::shared_ptr<Version_> next;
+  std::shared_ptr<PublishedState> next;
   Garbage replaced;
 
-  // One by one: a long chain of versions that nobody else holds must not recurse. Whether a
-  // successor dies is left to its own count; one that does hands its successor to the loop.
-  ~Version_() {
-    static thread_local std::shared_ptr<Version_>* following = nullptr;
+  // Frees a long chain of versions in a loop instead of recursively. A successor whose count drops
+  // to zero passes its own successor to that loop.
+  ~PublishedState() {
+    static thread_local std::shared_ptr<PublishedState>* following = nullptr;
     if (following != nullptr) {
       *following = std::move(next);
       return;
     }
-    std::shared_ptr<Version_> pending = std::move(next);
+    std::shared_ptr<PublishedState> pending = std::move(next);
     following = &pending;
     while (pending != nullptr) {
-      const std::shared_ptr<Version_> at = std::move(pending);
+      const std::shared_ptr<PublishedState> at = std::move(pending);
     }
     following = nullptr;
   }

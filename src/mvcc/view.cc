@@ -75,7 +75,7 @@ int64_t ReadView::Count(KeyRange range) const {
   return CountLive(*version_, range);
 }
 
-int64_t CountLive(const Version_& version, KeyRange range) {
+int64_t CountLive(const PublishedState& version, KeyRange range) {
   if (range.single()) {
     const KeyRecord* record = FindKey(version.root, range.key);
     return record != nullptr && record->live() ? 1 : 0;

@@ -2,7 +2,8 @@
 //
 // Role        The applier changes them; everybody reads.
 // Threads     Load(), Clear(), Activate(), Deactivate(), DropMember(): "apply" (and recovery).
-// Reads: any. Sources     Bucket "alarm": key = encoded etcdserverpb.AlarmMember, empty value.
+//             Reads: any.
+// Sources     Bucket "alarm": key = encoded etcdserverpb.AlarmMember, empty value.
 #pragma once
 
 #include <atomic>

@@ -63,7 +63,7 @@ void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out) {
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
   out->push_back({Access::kWrite, request.key, {}});
   if (request.lease != LeaseId(0)) {
-    // Whoever may not write the lease's keys could not revoke it, and must not hang on to it.
+    // A user that may not write a lease's keys could not revoke it, and must not attach to it.
     out->push_back({.access = Access::kWriteLease, .lease = request.lease});
   }
   if (request.prev_kv) {

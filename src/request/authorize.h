@@ -3,7 +3,7 @@
 //
 // Threads    Any.
 // Ownership  Borrows the users and the leases.
-// Sources    grpc-api 5.5.
+// Sources    etcd: server/etcdserver/apply/auth.go.
 #pragma once
 
 #include <cstdint>
@@ -28,7 +28,7 @@ enum class Access : uint8_t {
   kReadLease,      // all keys of the lease
   kWriteLease,     // all keys of the lease
   kAdmin,          // role root
-  kAuthenticated,  // anybody with a name
+  kAuthenticated,  // any known user
 };
 
 struct Operation {
@@ -40,7 +40,7 @@ struct Operation {
 
 struct Identity {
   std::string_view username;
-  uint64_t auth_revision = 0;  // 0: nobody in particular
+  uint64_t auth_revision = 0;  // 0: anonymous
 };
 
 class Authorizer {
@@ -48,8 +48,8 @@ class Authorizer {
   Authorizer(const auth::Store& users, const lease::Lessor& lessor)
       : users_(users), lessor_(lessor) {}
 
-  // False while authentication is off: Check() then allows everything, and nobody need flatten a
-  // request for it.
+  // False while authentication is off. Check() then allows everything, so callers can skip
+  // Flatten().
   bool enabled() const { return users_.enabled(); }
   // Of users, roles and permissions.
   uint64_t revision() const { return users_.view()->revision; }
@@ -63,8 +63,8 @@ class Authorizer {
   const lease::Lessor& lessor_;
 };
 
-// The operations that a request consists of, as grpc-api 2.3 to 2.5 say: a txn's compares and both
-// branches count, at every depth. Views point into the request.
+// Lists the operations of a request. A txn's compares and both branches count, at every depth.
+// Views point into the request.
 void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out);

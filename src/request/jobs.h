@@ -1,10 +1,9 @@
 // Work of a request off the hot threads, and answers that come by another way than the log: each is
 // answered once, also when the member stops first.
 //
-// Threads  Any. Stop() waits for jobs that run, not for those that have not begun.
-// Limits   Jobs: the pool's queue, then kTooManyRequests. Deferred calls: one per request that
-// waits, bounded by
-//          kDeferredMax, then kTooManyRequests.
+// Threads     Any. Stop() waits for jobs that run, not for those that have not begun.
+// Limits      Jobs: the pool's queue, then kTooManyRequests. Deferred calls: one per request that
+//             waits, bounded by kDeferredMax, then kTooManyRequests.
 #pragma once
 
 #include <condition_variable>

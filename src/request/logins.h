@@ -5,7 +5,7 @@
 // Threads     Any.
 // Ownership   Borrows the users, the options, the clock and the machine's randomness.
 // Errors      kInvalidAuthToken, kAuthNotEnabled, kAuthFailed, kNoPasswordUser, kVerifyOnly.
-// Sources     grpc-api 5.5.
+// Sources     etcd: server/auth/store.go.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,4 @@
-// What one member is told at start. Flags and their checks are main's; these are the values after
-// them.
+// A member's settings. Flags and their checks are main's; these are the values after them.
 #pragma once
 
 #include <chrono>
@@ -33,7 +32,7 @@ struct InitialMember {
   std::vector<std::string> peer_urls;
 };
 
-// A running cluster that was told of this member before it starts, as the others describe it.
+// The running cluster that this member joins, as its other members describe it.
 struct JoinedCluster {
   ClusterId id;
   MemberId self;
@@ -106,8 +105,8 @@ struct Options {
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
-  // A leader whose quorum has left it may take itself for one so long: it checks whom it heard once
-  // an election timeout, and its ticks may be late.
+  // How long a leader that lost its quorum may still act as one. It checks the quorum once per
+  // election timeout, and its ticks may be late.
   std::chrono::nanoseconds deposed_leader_max() const {
     return 2 * election_timeout + 3 * heartbeat;
   }
@@ -126,7 +125,7 @@ struct Environment {
   FileSystem& files;
   Random& random;
   Executor& executor;
-  WorkPool& pool;         // for what somebody waits for: reads of old entries and revisions
+  WorkPool& pool;         // for latency-sensitive reads of old entries and revisions
   WorkPool& upkeep_pool;  // for what takes as long as the store is large; may be the same
   MetricRegistry& metrics;
   BackendFactory open_backend;

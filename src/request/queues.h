@@ -77,8 +77,8 @@ struct WalItem {
   std::vector<raft::Entry> entries;
   std::optional<raft::HardState> hard_state;
   bool must_sync = false;
-  // First of all: the store in this directory, made from the leader's snapshot `meta`, becomes the
-  // one in use, and the log starts anew behind it.
+  // Runs first: the store in this directory, made from the leader's snapshot `meta`, becomes the
+  // current one, and the log restarts after it.
   struct Install {
     raft::SnapshotMeta meta;
     std::string store_dir;

@@ -1,7 +1,7 @@
-// What a request may add to the store, by etcd's price list (grpc-api 5.3), against
-// --quota-backend-bytes.
+// What a request may add to the store, by etcd's price list (etcd: server/storage/quota.go),
+// against --quota-backend-bytes.
 //
-// Threads  Any.
+// Threads     Any.
 #pragma once
 
 #include <cstdint>

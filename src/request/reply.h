@@ -26,7 +26,7 @@ struct LeaseGrantResult {
   int64_t ttl_s = 0;  // after raising to the minimum
 };
 struct LeaseRenewResult {
-  int64_t ttl_s = 0;  // granted TTL; 0 if the lease is not there (no error: grpc-api 4.3)
+  int64_t ttl_s = 0;  // the granted TTL; 0, and no error, if the lease does not exist
 };
 struct LeaseTimeToLiveResult {
   int64_t ttl_s = -1;  // remaining whole seconds; -1 if the lease is not there
@@ -83,8 +83,7 @@ using ReplyBody =
 // One answer. Encoding it into a response message is rpc's work, on the loop's thread.
 struct Reply {
   Error error = Error::kOk;
-  int64_t revision =
-      0;  // for the header: of the write, or current where the table in grpc-api 2.0 says so
+  int64_t revision = 0;    // for the header: the write's revision, or else the current one
   uint64_t raft_term = 0;  // term of the last applied entry when the answer was made
   ReplyBody body = {};
 };
@@ -98,7 +97,7 @@ class ReplySink {
   // `a` and `b` as given in ReplyTo. Called exactly once for each request that was taken, never for
   // a refused one.
   virtual void Deliver(uint64_t a, uint64_t b, Reply&& reply) = 0;
-  // No more answers of this batch: wake whoever waits, once.
+  // Ends a batch of answers and wakes the receiver once.
   virtual void Flush() = 0;
 };
 

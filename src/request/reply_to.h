@@ -7,8 +7,8 @@ namespace mainstay::server {
 
 class ReplySink;  // reply.h
 
-// Where an answer goes. `sink` null = nobody waits. Whoever owns `sink` keeps it alive until
-// Server::Stop() returned.
+// Where an answer goes; it is dropped if `sink` is null. The sink must live until Server::Stop()
+// has returned.
 struct ReplyTo {
   ReplySink* sink = nullptr;
   uint64_t a = 0;

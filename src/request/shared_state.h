@@ -42,8 +42,8 @@ class Waker {
   std::atomic<int> callers_{0};
 };
 
-// The first fatal condition of a member. Whoever raises it stops acknowledging; others see it at
-// their next step. Threads  Any.
+// A member's first fatal error. The task that raises it stops acknowledging; the others see it at
+// their next step. Any thread may use it.
 class Fatal {
  public:
   bool raised() const { return raised_.load(std::memory_order_acquire); }
@@ -83,7 +83,7 @@ class Fatal {
   absl::AnyInvocable<void(const Status&)> then_ ABSL_GUARDED_BY(mu_);
 };
 
-// What is wrong with this member's store, so that nobody may be answered from it.
+// Why this member's store must not serve clients.
 enum class StoreFault : uint8_t {
   kNone,
   kDiverged,    // it is whole, and not what the majority has
@@ -124,7 +124,7 @@ struct SharedState {
   std::atomic<bool> parked{false};
   std::atomic<uint64_t> parked_at{0};
   std::atomic<uint64_t> stores_switched{0};  // WalItem::Install::keeps_log done; by "wal"
-  // ---- written by whoever admits or answers a read barrier
+  // ---- written by the threads that admit or answer a read barrier
   std::atomic<uint64_t> reads_pending{0};
   // ---- written by the owner
   std::atomic<bool> accepting{false};

@@ -1,7 +1,7 @@
 // A WorkPool whose jobs end with their owner, although the pool behind it lives on.
 //
-// Threads  TrySubmit(): any. Close(): the owner; waits for jobs that run, drops those that have not
-// begun.
+// Threads     TrySubmit(): any. Close(): the owner; waits for jobs that run, drops those that have
+//             not begun.
 #pragma once
 
 #include <memory>
@@ -28,7 +28,7 @@ class TrackedPool : public WorkPool {
         ++state->running;
       }
       work();
-      work = nullptr;  // what it holds goes before the owner is told that it is done
+      work = nullptr;  // release its captures before the owner is notified
       MutexLock lock(state->mu);
       if (--state->running == 0) {
         state->idle.notify_all();

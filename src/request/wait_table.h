@@ -1,9 +1,9 @@
 // Requests that were proposed and wait for their entry to be applied, found by request id or by
 // deadline.
 //
-// Threads  One ("raft").
-// Limits   Every waiter was admitted through a bounded queue and leaves at its deadline; one entry
-// of memory each.
+// Threads     One ("raft").
+// Limits      Every waiter was admitted through a bounded queue and leaves at its deadline; one
+//             entry of memory each.
 #pragma once
 
 #include <cstdint>
@@ -30,14 +30,14 @@ struct Waiter {
 class WaitTable {
  public:
   void Add(const Waiter& waiter);
-  // Nullopt: nobody here waits for that request.
+  // Nullopt if the request has no waiter on this member.
   std::optional<Waiter> Take(uint64_t id);
   // Takes out those whose deadline has come, earliest first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
   void TakeAll(std::vector<Waiter>* out);
   // Takes out those that began before `time`, by id. Looks at all.
   void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
-  // Not after the earliest deadline; kNever if nobody waits for a time.
+  // Not after the earliest deadline; kNever if there is none.
   MonoTime next_deadline();
   size_t size() const { return by_id_.size(); }
 

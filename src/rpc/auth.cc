@@ -58,7 +58,7 @@ void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
       });
 }
 
-// What is read: after a barrier, for root, or for whom `own` holds.
+// Serves a read after a barrier, to root or to a user that `own` accepts.
 template <class Request, class Own, class Fill>
 void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   auto request = std::make_shared<Request>();
@@ -78,9 +78,7 @@ void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   });
 }
 
-constexpr auto kNobodyElse = [](const auth::View&, const std::string&, const auto&) {
-  return false;
-};
+constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&) { return false; };
 
 // One login from the start; again if users or roles change meanwhile.
 void LogIn(const CallPtr& call,
@@ -249,7 +247,7 @@ void UserGet(const CallPtr& call, Buffer request) {
 
 void UserList(const CallPtr& call, Buffer request) {
   using Request = etcdserverpb::AuthUserListRequest;
-  Read<Request>(call, request, kNobodyElse,
+  Read<Request>(call, request, kRootOnly,
                 [](const CallPtr& c, const auth::View& view, const Request&) {
                   etcdserverpb::AuthUserListResponse response;
                   FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
@@ -298,7 +296,7 @@ void RoleGet(const CallPtr& call, Buffer request) {
 
 void RoleList(const CallPtr& call, Buffer request) {
   using Request = etcdserverpb::AuthRoleListRequest;
-  Read<Request>(call, request, kNobodyElse,
+  Read<Request>(call, request, kRootOnly,
                 [](const CallPtr& c, const auth::View& view, const Request&) {
                   etcdserverpb::AuthRoleListResponse response;
                   FillHeader(response.mutable_header(), MakeCurrentHeader(*c));

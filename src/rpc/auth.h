@@ -2,7 +2,7 @@
 //
 // Role        Changes go through the log, as in etcd, and are checked when they are applied; what
 //             only reads waits for a read barrier, which promises the same.
-// Sources     grpc-api 5.5.
+// Sources     etcd: server/etcdserver/api/v3rpc/auth.go.
 #pragma once
 
 #include "common/buffer.h"

@@ -3,11 +3,10 @@
 //
 // Role        The transport makes a Call, hands it to Services::Begin() and feeds it: Incoming(),
 //             HalfClosed(), Written(), Gone(). Services answer with Send() and Finish().
-// Invariants  I1 after Finish() or Gone() nothing is sent and the handler hears nothing more.
-//             I2 Finish() counts the call once, whoever ended it.
+// Invariants  I1 after Finish() or Gone() nothing is sent and the handler gets no more calls.
+//             I2 Finish() counts the call once, on whichever side it ends.
 // Threads     The loop that the call belongs to, for everything.
-// Ownership   Shared by the transport and whoever must answer later (a waiting slot); a
-// StreamHandler
+// Ownership   Shared by the transport and the slots that wait for an answer; a StreamHandler
 //             belongs to its call.
 // Limits      What was sent and is not written is the sender's to bound: Written() says what left.
 #pragma once
@@ -39,7 +38,7 @@ class StreamHandler {
   virtual void OnHalfClose() {}
   // `bytes` of what was sent have left this server's memory, in the order of Send().
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // The call is over, whoever ended it: nothing can be sent and nothing else will be heard.
+  // The call has ended, on either side. No message is sent or received after this.
   virtual void OnEnd() {}
 };
 
@@ -67,11 +66,11 @@ class Call : public std::enable_shared_from_this<Call> {
   // A unary answer: the message and OK.
   void Reply(BufferChain message);
   void Finish(GrpcStatus status);
-  // Finish() that drops what the client has not read; then it hears of a reset and not of the
-  // status. For calls that end because of what they hold, or of which nothing may be left behind.
+  // Like Finish(), but drops the output that the client has not read; the client then sees a reset
+  // instead of the status. For calls that must release their memory at once.
   void FinishUnread(GrpcStatus status);
-  // While paused the handler hears of no message and of no half-close, and the client is granted no
-  // more input. Going on may call the handler from inside.
+  // While paused, the handler gets no message and no half-close, and the client gets no more
+  // flow-control credit. Resuming may call the handler before this returns.
   virtual void SetInputPaused(bool paused) = 0;
   // Paces large answers by what the client's connection has unsent.
   virtual net::AnswerMemory& memory();

@@ -1,6 +1,6 @@
 // etcdserverpb.Cluster: who belongs to the cluster, and its changes.
 //
-// Sources  grpc-api 5.1.
+// Sources  etcd: server/etcdserver/api/v3rpc/member.go.
 #pragma once
 
 #include "common/buffer.h"

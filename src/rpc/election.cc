@@ -7,9 +7,9 @@
 
 #include "proto/v3electionpb/v3election.pb.h"
 #include "rpc/hub_stream.h"
-#include "rpc/inner.h"
+#include "rpc/internal_client.h"
+#include "rpc/lock_queue.h"
 #include "rpc/protobuf.h"
-#include "rpc/turn.h"
 
 namespace mainstay::rpc::election {
 namespace {
@@ -38,7 +38,7 @@ struct LeaderLook {
   mvcc::ReadView view;
   int64_t revision = 0;
   Status status;
-  Buffer record;  // empty: nobody leads
+  Buffer record;  // empty if there is no leader
 
   void Run(const std::string& prefix) {
     StatusOr<Buffer> found = FindByCreation(view, prefix);
@@ -95,7 +95,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
                   [this](const LeaderLook& look) { Follow(look); });
   }
 
-  // Tells of the leader and of all that its key sees; without one, waits for a key.
+  // Reports the leader and every change of its key. Without a leader, waits for a key.
   void Follow(const LeaderLook& look) {
     watch::CreateRequest create;
     create.start_revision = look.revision + 1;
@@ -160,7 +160,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
   Call& call_;
   std::string prefix_;
   std::optional<HubStream> stream_;
-  bool leads_ = false;  // somebody, whose key is watched; else the whole queue is
+  bool leads_ = false;  // true: watches the leader's key; false: the whole queue
   int64_t told_ = 0;    // mod revision of the last message: no two keys of a queue share one
   size_t unwritten_ = 0;
 };
@@ -173,23 +173,24 @@ void Campaign(const CallPtr& call, Buffer request) {
     return;
   }
   WithLease(call, LeaseId(campaign.lease()), [call, campaign](LeaseId lease) {
-    AwaitTurn(call,
-              {.queue = campaign.name(),
-               .lease = lease,
-               .value = campaign.value(),
-               .renew_value = true,
-               // etcd does not look, and lets a candidate win whose lease has ended.
-               .lost = Error::kElectionNotLeader},
-              [name = campaign.name(), lease](const CallPtr& c, const Place& place, const Header&) {
-                v3electionpb::CampaignResponse response;
-                FillHeader(response.mutable_header(), place.entered);
-                v3electionpb::LeaderKey* leader = response.mutable_leader();
-                leader->set_name(name);
-                leader->set_key(place.key);
-                leader->set_rev(place.created);
-                leader->set_lease(lease.value());
-                ReplyWith(c, response);
-              });
+    AcquireInOrder(
+        call,
+        {.queue = campaign.name(),
+         .lease = lease,
+         .value = campaign.value(),
+         .renew_value = true,
+         // etcd does not look, and lets a candidate win whose lease has ended.
+         .lost = Error::kElectionNotLeader},
+        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& place, const Header&) {
+          v3electionpb::CampaignResponse response;
+          FillHeader(response.mutable_header(), place.entered);
+          v3electionpb::LeaderKey* leader = response.mutable_leader();
+          leader->set_name(name);
+          leader->set_key(place.key);
+          leader->set_rev(place.created);
+          leader->set_lease(lease.value());
+          ReplyWith(c, response);
+        });
   });
 }
 

@@ -1,7 +1,7 @@
-// v3electionpb.Election: a queue of keys (turn.h), whose first one leads; its value is what the
+// v3electionpb.Election: a queue of keys (lock_queue.h), whose first leads; its value is what the
 // leader proclaims.
 //
-// Sources  grpc-api 4.5.
+// Sources  etcd: server/etcdserver/api/v3election/election.go.
 #pragma once
 
 #include <memory>

@@ -1,10 +1,10 @@
-// The one table of what a client is told: the gRPC code and the exact text of every Error.
+// The one table of client errors: the gRPC code and the exact text of every Error.
 //
 // etcd's clients map errors by text (its Go client keeps a table of them), so the text is the
 // contract; the code drives retries.
 //
-// Threads  Pure functions; any.
-// Sources  grpc-api 6.1, 6.2.
+// Threads     Pure functions; any.
+// Sources     etcd: api/v3rpc/rpctypes/error.go.
 #pragma once
 
 #include <string_view>

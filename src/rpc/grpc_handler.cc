@@ -22,7 +22,7 @@ class WireCall : public Call {
     return wire_ == nullptr ? std::string_view() : wire_->peer().address;
   }
   std::optional<std::string_view> certificate_name() const override {
-    // A TLS listener that asks for certificates lets nobody in without one.
+    // A TLS listener that asks for certificates refuses clients without one.
     if (wire_ == nullptr || !wire_->peer().tls) {
       return std::nullopt;
     }

@@ -7,7 +7,7 @@
 #include "common/coding.h"
 #include "common/field_numbers.h"
 #include "proto/grpc/health/v1/health.pb.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/protobuf.h"
 
 namespace mainstay::rpc {
@@ -17,7 +17,7 @@ using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 using Serving = HealthCheckResponse::ServingStatus;
 
-// etcd's is SERVING for ever; clients that watch it could use a member that cannot serve them.
+// etcd always says SERVING, which sends clients to a member that cannot serve them.
 Serving StatusOf(const Call& call, std::string_view service) {
   if (!service.empty()) {
     return HealthCheckResponse::SERVICE_UNKNOWN;

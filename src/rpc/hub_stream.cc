@@ -6,7 +6,7 @@
 
 #include "common/limits.h"
 #include "common/mutex.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 
@@ -19,7 +19,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
 
   void Send(BufferChain body) override { Offer({.body = std::move(body)}); }
   void Fail(Error error) override { Offer({.error = error}); }
-  void Took() override { Offer({.took = true}); }
+  void OnRequestHandled() override { Offer({.took = true}); }
 
   // ---- the loop
   // What comes now can never be written: it is given back at once.
@@ -81,7 +81,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     if (item.error != Error::kOk) {
       listener_.OnHubFailed(item.error);
     } else if (item.took) {
-      listener_.OnHubTook();
+      listener_.OnHubRequestHandled();
     } else {
       listener_.OnHubMessage(std::move(item.body));
     }

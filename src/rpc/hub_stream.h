@@ -1,10 +1,9 @@
-// HubStream: one stream of the watch hub, heard on the loop of the call that it serves.
+// HubStream: one stream of the watch hub, delivered on the loop of the call that it serves.
 //
 // Threads     The call's loop.
 // Ownership   Part of the call's StreamHandler, which is the listener or holds it.
 // Limits      The hub's. What it sent counts against the stream until Drained() gives it back; the
-// rest
-//             goes back when the stream closes.
+//             rest goes back when the stream closes.
 #pragma once
 
 #include <memory>
@@ -25,7 +24,7 @@ class HubListener {
   // The hub has ended the stream; nothing follows.
   virtual void OnHubFailed(Error error) = 0;
   // The hub ran one more request of the stream.
-  virtual void OnHubTook() {}
+  virtual void OnHubRequestHandled() {}
 };
 
 class HubStream {

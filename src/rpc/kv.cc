@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/read_txn.h"
 #include "rpc/txn_answer.h"
 
@@ -61,7 +61,7 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
   const Header header = MakeHeader(*call, reply);
   const auto result =
       std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
-  if (!HasUnread(*result)) {
+  if (!HasDeferred(*result)) {
     return AnswerTxn(call, header, *result, Error::kTimeout);
   }
   const auto status = std::make_shared<mainstay::Status>();
@@ -69,7 +69,7 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
   const bool taken = call->loop().RunInPool(
       [result, status, whole_max = options.whole_answer_bytes_max,
        answer_max = options.response_bytes_max] {
-        *status = ReadUnread(whole_max, answer_max, &result->record_bytes, result.get());
+        *status = ReadDeferred(whole_max, answer_max, &result->record_bytes, result.get());
       },
       [call, header, result, status] {
         if (call->ended()) {

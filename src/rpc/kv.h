@@ -1,6 +1,6 @@
 // etcdserverpb.KV.
 //
-// Sources  grpc-api 2.
+// Sources  etcd: server/etcdserver/api/v3rpc/key.go.
 #pragma once
 
 #include <memory>

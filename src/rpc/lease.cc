@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/protobuf.h"
 
 namespace mainstay::rpc::lease_service {

@@ -1,6 +1,6 @@
 // etcdserverpb.Lease.
 //
-// Sources  grpc-api 4.
+// Sources  etcd: server/etcdserver/api/v3rpc/lease.go.
 #pragma once
 
 #include <memory>

@@ -3,9 +3,9 @@
 #include <utility>
 
 #include "proto/v3lockpb/v3lock.pb.h"
-#include "rpc/inner.h"
+#include "rpc/internal_client.h"
+#include "rpc/lock_queue.h"
 #include "rpc/protobuf.h"
-#include "rpc/turn.h"
 
 namespace mainstay::rpc::lock {
 
@@ -15,17 +15,17 @@ void Lock(const CallPtr& call, Buffer request) {
     return;
   }
   WithLease(call, LeaseId(lock.lease()), [call, name = lock.name()](LeaseId lease) {
-    AwaitTurn(call, {.queue = name, .lease = lease},
-              [](const CallPtr& c, const Place& place, const Header& now) {
-                v3lockpb::LockResponse response;
-                FillHeader(response.mutable_header(), now);
-                response.set_key(place.key);
-                ReplyWith(c, response);
-              });
+    AcquireInOrder(call, {.queue = name, .lease = lease},
+                   [](const CallPtr& c, const QueueEntry& place, const Header& now) {
+                     v3lockpb::LockResponse response;
+                     FillHeader(response.mutable_header(), now);
+                     response.set_key(place.key);
+                     ReplyWith(c, response);
+                   });
   });
 }
 
-// The key alone counts: whoever names it may take it away.
+// Unlock checks no ownership: any client that knows the key may delete it.
 void Unlock(const CallPtr& call, Buffer request) {
   v3lockpb::UnlockRequest unlock;
   if (!ParseRequest(call, request, &unlock)) {

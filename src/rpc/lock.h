@@ -1,6 +1,6 @@
-// v3lockpb.Lock: a queue of keys (turn.h), whose first one holds the lock.
+// v3lockpb.Lock: a queue of keys (lock_queue.h), whose first one holds the lock.
 //
-// Sources  grpc-api 4.5.
+// Sources  etcd: server/etcdserver/api/v3lock/lock.go.
 #pragma once
 
 #include "common/buffer.h"

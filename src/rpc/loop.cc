@@ -14,7 +14,7 @@ constexpr int kLeaderlessLooksMax = 3;  // etcd's number
 // Versions beyond so many count as "other": a client must not fill the metrics page.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
-// So many answers whoever has them sends himself; more are the loop's work.
+// The producing thread sends up to this many answers itself; more go to the loop's thread.
 constexpr size_t kFewAnswers = 8;
 
 }  // namespace
@@ -92,7 +92,7 @@ void Loop::Post(WorkFn work) {
   }
   host_.Post([this, alive = std::weak_ptr<bool>(alive_)] {
     if (!alive.expired()) {
-      TakeWork();
+      DrainWork();
     }
   });
 }
@@ -113,7 +113,7 @@ void Loop::Flush() {
   }
   auto take = [this, alive = std::weak_ptr<bool>(alive_)] {
     if (!alive.expired()) {
-      TakeAnswers();
+      DrainAnswers();
     }
   };
   if (count <= kFewAnswers) {
@@ -123,7 +123,7 @@ void Loop::Flush() {
   }
 }
 
-void Loop::TakeAnswers() {
+void Loop::DrainAnswers() {
   std::vector<Delivered> delivered;
   {
     MutexLock lock(mu_);
@@ -135,7 +135,7 @@ void Loop::TakeAnswers() {
   }
 }
 
-void Loop::TakeWork() {
+void Loop::DrainWork() {
   std::vector<WorkFn> posted;
   {
     MutexLock lock(mu_);

@@ -4,8 +4,8 @@
 // Role        The transport makes one per event loop and implements LoopHost on its loop. The Loop
 //             is the ReplySink that the server and the pool answer to.
 // Invariants  I1 an awaited answer reaches its call on the loop's thread, once, or never if the
-// call
-//             ended before.  I2 proposals of one wake-up go to the server in one go.
+//                call ended before.
+//             I2 proposals of one wake-up go to the server in one go.
 // Threads     Deliver(), Flush(), Post(): any. All else: the loop's thread.
 // Ownership   Borrows Services and the host; both outlive it. Must outlive Server::Stop() and the
 //             pool.
@@ -135,8 +135,8 @@ class Loop : public server::ReplySink {
     uint64_t slot;
     server::Reply reply;
   };
-  void TakeAnswers();
-  void TakeWork();
+  void DrainAnswers();
+  void DrainWork();
   void Answer(uint64_t slot, server::Reply&& reply);
   void LookForLeader();
 
@@ -155,7 +155,7 @@ class Loop : public server::ReplySink {
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);
   std::vector<WorkFn> posted_ ABSL_GUARDED_BY(mu_);
-  bool answers_told_ ABSL_GUARDED_BY(mu_) = false;  // TakeAnswers() will come
+  bool answers_told_ ABSL_GUARDED_BY(mu_) = false;  // DrainAnswers() will come
   std::shared_ptr<bool> alive_;
 };
 

@@ -1,6 +1,6 @@
 // etcdserverpb.Maintenance.
 //
-// Sources  grpc-api 5.2, 5.4.
+// Sources  etcd: server/etcdserver/api/v3rpc/maintenance.go.
 #pragma once
 
 #include <memory>

@@ -18,7 +18,7 @@ namespace mainstay::rpc {
 
 enum class MethodType : uint8_t { kUnary, kServerStream, kBidiStream };
 
-// Instruments of go-grpc-middleware's names (operations.md 5.5).
+// The metrics of one method, under go-grpc-middleware's names.
 struct MethodMetrics {
   Counter* started = nullptr;
   Counter* received = nullptr;

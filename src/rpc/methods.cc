@@ -1,6 +1,6 @@
 // The table of all methods: what etcd 3.7.1 registers on its client port, and reflection.
 //
-// Sources  grpc-api 1.1.
+// Sources  etcd: server/etcdserver/api/v3rpc/grpc.go.
 #include "rpc/auth.h"
 #include "rpc/cluster.h"
 #include "rpc/election.h"

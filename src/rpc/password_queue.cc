@@ -3,7 +3,7 @@
 #include <optional>
 #include <utility>
 
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 

@@ -7,7 +7,7 @@
 
 #include "common/buffer.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "wire/parse.h"
 
 namespace mainstay::rpc {

@@ -3,9 +3,9 @@
 #include <optional>
 #include <utility>
 
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/kv.h"
-#include "rpc/pump.h"
+#include "rpc/response_streamer.h"
 
 namespace mainstay::rpc::kv {
 namespace {
@@ -42,7 +42,7 @@ struct RangeJob {
 };
 using JobPtr = std::shared_ptr<RangeJob>;
 
-// True if the job failed; the client was told.
+// True if the job failed; the call has ended then.
 bool Failed(const CallPtr& call, const RangeJob& job) {
   if (!job.status.ok()) {
     FinishBroken(call, job.status);
@@ -56,8 +56,11 @@ bool Failed(const CallPtr& call, const RangeJob& job) {
 }
 
 // The records of an answer too big for one piece, as parts of one message.
-Pump::Step NextPart(RangeJob& job, bool* head_sent, const Buffer& head, const Buffer& tail) {
-  Pump::Step step;
+ResponseStreamer::Step NextPart(RangeJob& job,
+                                bool* head_sent,
+                                const Buffer& head,
+                                const Buffer& tail) {
+  ResponseStreamer::Step step;
   BufferChain part;
   if (!std::exchange(*head_sent, true)) {
     part.Append(head);
@@ -78,8 +81,8 @@ Pump::Step NextPart(RangeJob& job, bool* head_sent, const Buffer& head, const Bu
 }
 
 // A view keeps every compaction after it from removing anything.
-void LimitSlowReader(Pump& pump, Call& call, const JobPtr& job) {
-  pump.EndIfSlow(
+void LimitSlowReader(ResponseStreamer& streamer, Call& call, const JobPtr& job) {
+  streamer.EndIfSlow(
       call.loop().services().options().slow_range_period,
       [&server = ServerOf(call), seen = job->view.compact_revision()] {
         return server.View().compact_revision() > seen;
@@ -95,14 +98,14 @@ void StreamAnswer(const CallPtr& call, const JobPtr& job) {
   if (call->ended()) {
     return;
   }
-  auto handler = std::make_unique<PumpHandler>(*call, Pump::Mode::kParts,
-                                               [job, head, tail, head_sent = false]() mutable {
-                                                 return NextPart(*job, &head_sent, head, tail);
-                                               });
-  Pump& pump = handler->pump();
+  auto handler = std::make_unique<StreamerHandler>(*call, ResponseStreamer::Mode::kParts,
+                                                   [job, head, tail, head_sent = false]() mutable {
+                                                     return NextPart(*job, &head_sent, head, tail);
+                                                   });
+  ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  LimitSlowReader(pump, *call, job);
-  pump.Start();
+  LimitSlowReader(streamer, *call, job);
+  streamer.Start();
 }
 
 void AnswerRange(const CallPtr& call, const JobPtr& job) {
@@ -196,8 +199,8 @@ class RangeStreamHandler : public StreamHandler {
     }
   }
   void OnWritten(size_t bytes) override {
-    if (pump_.has_value()) {
-      pump_->OnWritten(bytes);
+    if (streamer_.has_value()) {
+      streamer_->OnWritten(bytes);
     }
   }
 
@@ -211,30 +214,30 @@ class RangeStreamHandler : public StreamHandler {
         call, [job = job_] { job->Open(); },
         [this, call] {
           if (!Failed(call, *job_)) {
-            StartPump(call);
+            StartStreamer(call);
           }
         });
   }
-  void StartPump(const CallPtr& call) {
+  void StartStreamer(const CallPtr& call) {
     const Buffer head =
         EncodeRangeHead(MakeHeader(*call, job_->cursor->revision()), &call->loop().arena());
     const Buffer tail =
         EncodeRangeTail(job_->cursor->more(), job_->cursor->count(), &call->loop().arena());
-    pump_.emplace(call_, Pump::Mode::kMessages,
-                  [job = job_, head, tail, &server = ServerOf(*call), first = true]() mutable {
-                    const size_t bytes =
-                        std::exchange(first, false) ? kFirstChunkBytes : kChunkBytes;
-                    return NextChunk(*job, server, head, tail, bytes);
-                  });
-    LimitSlowReader(*pump_, call_, job_);
-    pump_->Start();
+    streamer_.emplace(call_, ResponseStreamer::Mode::kMessages,
+                      [job = job_, head, tail, &server = ServerOf(*call), first = true]() mutable {
+                        const size_t bytes =
+                            std::exchange(first, false) ? kFirstChunkBytes : kChunkBytes;
+                        return NextChunk(*job, server, head, tail, bytes);
+                      });
+    LimitSlowReader(*streamer_, call_, job_);
+    streamer_->Start();
   }
-  static Pump::Step NextChunk(RangeJob& job,
-                              const server::Server& server,
-                              const Buffer& head,
-                              const Buffer& tail,
-                              size_t bytes_max) {
-    Pump::Step step;
+  static ResponseStreamer::Step NextChunk(RangeJob& job,
+                                          const server::Server& server,
+                                          const Buffer& head,
+                                          const Buffer& tail,
+                                          size_t bytes_max) {
+    ResponseStreamer::Step step;
     // The view would still answer; but it must not hold up a compaction for as long as a slow
     // client likes.
     if (server.View().compact_revision() > job.cursor->revision()) {
@@ -266,7 +269,7 @@ class RangeStreamHandler : public StreamHandler {
 
   Call& call_;
   JobPtr job_;
-  std::optional<Pump> pump_;
+  std::optional<ResponseStreamer> streamer_;
 };
 
 }  // namespace

@@ -1,7 +1,7 @@
 // A read-only transaction, evaluated on one view: it never goes through the log.
 //
 // Threads  One at a time: the loop, or the pool.
-// Sources  grpc-api 2.5: compares on the state before, ranges of the branch taken.
+// Sources  etcd: server/etcdserver/txn/txn.go.
 #pragma once
 
 #include "common/buffer.h"

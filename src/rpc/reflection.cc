@@ -11,7 +11,7 @@
 #include "proto/grpc/reflection/v1alpha/reflection.pb.h"
 #include "proto/v3electionpb/v3election.pb.h"
 #include "proto/v3lockpb/v3lock.pb.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/health.h"
 
 namespace mainstay::rpc {

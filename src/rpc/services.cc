@@ -5,7 +5,7 @@
 
 #include "common/check.h"
 #include "common/utf8.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -210,7 +210,7 @@ void Services::ObserveRead(ReadType type, bool success, MonoTime started) {
   }
 }
 
-std::shared_ptr<void> Services::TakeSnapshotPlace() {
+std::shared_ptr<void> Services::ReserveSnapshotSlot() {
   if (snapshots_->fetch_add(1) >= p_.options.snapshots_max) {
     snapshots_->fetch_sub(1);
     return nullptr;

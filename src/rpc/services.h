@@ -4,7 +4,7 @@
 //             http/gateway.h) look methods up and begin calls.
 // Threads     Find(), FindRoute(): any. Begin(): the call's loop.
 // Ownership   Borrows what Params names; all of it outlives this.
-// Sources     grpc-api 1.1, 7, 8.4.
+// Sources     etcd: server/etcdserver/api/v3rpc/interceptor.go.
 #pragma once
 
 #include <atomic>
@@ -118,7 +118,7 @@ class Services {
   void ObserveRead(ReadType type, bool success, MonoTime started);
   // The right to make a snapshot, until the last copy goes (any thread); null if all are given
   // away.
-  std::shared_ptr<void> TakeSnapshotPlace();
+  std::shared_ptr<void> ReserveSnapshotSlot();
 
  private:
   Error CheckGate(Call& call, bool stream);

@@ -11,9 +11,9 @@
 #include "common/coding.h"
 #include "env/this_thread.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/maintenance.h"
-#include "rpc/pump.h"
+#include "rpc/response_streamer.h"
 
 namespace mainstay::rpc::maintenance {
 namespace {
@@ -74,15 +74,15 @@ class Sending {
   // The client has gone: ends Next() early. Any thread.
   void Abandon() { wanted_.store(false); }
 
-  Pump::Step Next() {
-    Pump::Step step;
+  ResponseStreamer::Step Next() {
+    ResponseStreamer::Step step;
     YieldWhenPreempted pace;
     mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
     for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < image_->size(); ++i) {
       status = AddChunk(&step);
     }
     if (absl::IsCancelled(status)) {
-      step.done = true;  // nobody is there to be told
+      step.done = true;  // the client is gone
     } else if (!status.ok()) {
       MS_LOG(kError, "failed to make a snapshot").Error(Message(status));
       step.done = true;
@@ -101,7 +101,7 @@ class Sending {
                                                           [this] { return wanted_.load(); }));
     return {};
   }
-  mainstay::Status AddChunk(Pump::Step* step) {
+  mainstay::Status AddChunk(ResponseStreamer::Step* step) {
     std::string blob;
     MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob));
     sha_.Add(blob);
@@ -135,7 +135,7 @@ class SnapshotHandler : public StreamHandler {
       return;
     }
     Services& services = call_.loop().services();
-    std::shared_ptr<void> place = services.TakeSnapshotPlace();
+    std::shared_ptr<void> place = services.ReserveSnapshotSlot();
     if (place == nullptr) {
       return FinishError(call_.shared_from_this(), Error::kTooManyRequests);
     }
@@ -143,22 +143,22 @@ class SnapshotHandler : public StreamHandler {
     sending_ = std::make_shared<Sending>(call_.loop().services(), server.PinState(),
                                          server.GetStatus().storage_version);
     // The place is free again when the state is: a step may still run when the call has ended.
-    pump_.emplace(call_, Pump::Mode::kMessages, services.upkeep_pool(),
-                  [sending = sending_, place = std::move(place)] { return sending->Next(); });
-    pump_->EndIfSlow(
+    streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.upkeep_pool(),
+                      [sending = sending_, place = std::move(place)] { return sending->Next(); });
+    streamer_->EndIfSlow(
         services.options().slow_snapshot_period, [] { return true; }, Error::kTimeout);
-    pump_->Start();
+    streamer_->Start();
   }
   void OnWritten(size_t bytes) override {
-    if (pump_.has_value()) {
-      pump_->OnWritten(bytes);
+    if (streamer_.has_value()) {
+      streamer_->OnWritten(bytes);
     }
   }
 
  private:
   Call& call_;
   std::shared_ptr<Sending> sending_;
-  std::optional<Pump> pump_;
+  std::optional<ResponseStreamer> streamer_;
 };
 
 }  // namespace

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "common/log.h"
-#include "rpc/answer.h"
-#include "rpc/pump.h"
+#include "rpc/handler_util.h"
+#include "rpc/response_streamer.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -20,8 +20,8 @@ struct Sending {
   size_t at = 0;
 };
 
-Pump::Step NextPart(Sending& sending) {
-  Pump::Step step;
+ResponseStreamer::Step NextPart(Sending& sending) {
+  ResponseStreamer::Step step;
   BufferChain part;
   while (sending.at < sending.pieces.size() && part.size() < kPartBytes) {
     TxnPiece& piece = sending.pieces[sending.at];
@@ -65,30 +65,30 @@ Status FinishRange(mvcc::RangeCursor cursor,
   return absl::OkStatus();
 }
 
-bool HasUnread(const mvcc::TxnResult& result) {
+bool HasDeferred(const mvcc::TxnResult& result) {
   return std::any_of(result.responses.begin(), result.responses.end(), [](const auto& op) {
     if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
-      return HasUnread(**nested);
+      return HasDeferred(**nested);
     }
     const auto* range = std::get_if<mvcc::RangeResult>(&op.result);
-    return range != nullptr && range->unread != nullptr;
+    return range != nullptr && range->deferred != nullptr;
   });
 }
 
-Status ReadUnread(uint64_t whole_max,
-                  uint64_t answer_max,
-                  uint64_t* answer_bytes,
-                  mvcc::TxnResult* result) {
+Status ReadDeferred(uint64_t whole_max,
+                    uint64_t answer_max,
+                    uint64_t* answer_bytes,
+                    mvcc::TxnResult* result) {
   for (mvcc::OpResult& op : result->responses) {
     if (*answer_bytes > answer_max) {
       return absl::OkStatus();
     }
     if (auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
-      MS_RETURN_IF_ERROR(ReadUnread(whole_max, answer_max, answer_bytes, nested->get()));
+      MS_RETURN_IF_ERROR(ReadDeferred(whole_max, answer_max, answer_bytes, nested->get()));
     } else if (auto* range = std::get_if<mvcc::RangeResult>(&op.result);
-               range != nullptr && range->unread != nullptr) {
-      MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->unread->Open());
-      range->unread = nullptr;
+               range != nullptr && range->deferred != nullptr) {
+      MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open());
+      range->deferred = nullptr;
       MS_RETURN_IF_ERROR(FinishRange(std::move(cursor), whole_max, answer_bytes, range));
     }
   }
@@ -111,16 +111,16 @@ void AnswerTxn(const CallPtr& call,
     return;
   }
   const int64_t seen = answer.pieces.front().rest->compact_revision();
-  auto handler = std::make_unique<PumpHandler>(
-      *call, Pump::Mode::kParts,
+  auto handler = std::make_unique<StreamerHandler>(
+      *call, ResponseStreamer::Mode::kParts,
       [sending = Sending{std::move(answer.pieces)}]() mutable { return NextPart(sending); });
-  Pump& pump = handler->pump();
+  ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  pump.EndIfSlow(
+  streamer.EndIfSlow(
       call->loop().services().options().slow_range_period,
       [&server = ServerOf(*call), seen] { return server.View().compact_revision() > seen; },
       if_slow);
-  pump.Start();
+  streamer.Start();
 }
 
 }  // namespace mainstay::rpc

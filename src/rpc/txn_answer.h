@@ -1,7 +1,7 @@
 // How a transaction is answered: its short ranges are in the result, long ones are read on the pool
 // and leave in pieces, so that neither a write nor memory waits for them.
 //
-// Threads  FinishRange(), ReadUnread(): any one. AnswerTxn(): the call's loop.
+// Threads  FinishRange(), ReadDeferred(): any one. AnswerTxn(): the call's loop.
 // Sources  etcd reads a write txn's ranges while it applies it; the answer is the same.
 #pragma once
 
@@ -23,16 +23,16 @@ Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t* answer_bytes,
                    mvcc::RangeResult* out);
 
-// True if something of it waits for ReadUnread().
-bool HasUnread(const mvcc::TxnResult& result);
+// True if something of it waits for ReadDeferred().
+bool HasDeferred(const mvcc::TxnResult& result);
 // Opens what the store left unread, nested txns included, until the answer is above `answer_max`:
 // it will be refused.
-Status ReadUnread(uint64_t whole_max,
-                  uint64_t answer_max,
-                  uint64_t* answer_bytes,
-                  mvcc::TxnResult* result);
+Status ReadDeferred(uint64_t whole_max,
+                    uint64_t answer_max,
+                    uint64_t* answer_bytes,
+                    mvcc::TxnResult* result);
 
-// REQUIRES: !HasUnread(result), but where its record_bytes are too many to be sent. `if_slow` ends
+// REQUIRES: !HasDeferred(result), unless its record_bytes are too many to be sent. `if_slow` ends
 // a call whose client hardly reads while a compaction waits.
 void AnswerTxn(const CallPtr& call,
                const Header& header,

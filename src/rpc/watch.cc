@@ -3,7 +3,7 @@
 #include <string>
 #include <utility>
 
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 #include "rpc/hub_stream.h"
 #include "rpc/protobuf.h"
 
@@ -91,7 +91,7 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubMessage(BufferChain body) override { call_.Send(std::move(body)); }
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
   // May come back here through OnMessage().
-  void OnHubTook() override {
+  void OnHubRequestHandled() override {
     --untaken_;
     if (paused_ && untaken_ <= kUntakenFew) {
       paused_ = false;
@@ -100,7 +100,7 @@ class WatchHandler : public StreamHandler, public HubListener {
   }
   std::string Refusal(const watch::CreateRequest& create) const {
     if (create.start_revision < 0) {
-      return {};  // refused as compacted, whoever asks
+      return {};  // refused as compacted, for every user
     }
     // The interval as it was sent: an end of one zero byte is every key from here on (case C32).
     const server::Operation read{

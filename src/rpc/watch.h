@@ -1,6 +1,6 @@
 // etcdserverpb.Watch: a bidirectional stream on top of watch::Hub.
 //
-// Sources  grpc-api 3.
+// Sources  etcd: server/etcdserver/api/v3rpc/watch.go.
 #pragma once
 
 #include <memory>

@@ -1,9 +1,10 @@
 // What an etcd snapshot file says of itself: the summary of `snapshot status` and the hash of
 // `hashkv`.
 //
-// Threads  Any; each call reads the file on its own.
-// Errors   NotFound, DataLoss and InvalidArgument as bolt_reader.h says; DataLoss where the content
-// is not etcd's. Sources  docs/on-disk-format.md, "Snapshot file".
+// Threads     Any; each call reads the file on its own.
+// Errors      NotFound, DataLoss and InvalidArgument as bolt_reader.h says; DataLoss where the
+//             content is not etcd's.
+// Sources     docs/on-disk-format.md, "Snapshot file".
 #pragma once
 
 #include <cstdint>

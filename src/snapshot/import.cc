@@ -48,15 +48,15 @@ class Importer {
  public:
   Importer(backend::Backend& to, const ImportOptions& options) : to_(to), options_(options) {}
 
-  Status TakePair(std::string_view bucket, std::string_view key, std::string_view value) {
+  Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket == "key") {
-      MS_RETURN_IF_ERROR(TakeRecord(key, value));
+      MS_RETURN_IF_ERROR(ImportRecord(key, value));
     } else if (!IsBucket(bucket)) {
       return FailedPrecondition(fmt::format(
           "snapshot: bucket \"{}\" is unknown to this version, and what it holds would be lost",
           bucket));
     } else if (bucket == "meta") {
-      MS_RETURN_IF_ERROR(TakeMeta(key, value));
+      MS_RETURN_IF_ERROR(ImportMeta(key, value));
     } else if (bucket == "cluster" && key == "clusterVersion" && IsNewer(value)) {
       return FailedPrecondition(
           fmt::format("snapshot: the cluster's version \"{}\" is not supported", value));
@@ -88,7 +88,7 @@ class Importer {
 
  private:
   // One row of the history: two rows here.
-  Status TakeRecord(std::string_view key, std::string_view record) {
+  Status ImportRecord(std::string_view key, std::string_view record) {
     row_key_.assign("r").append(key);
     const auto id = mvcc::ParseRevisionRowKey(row_key_);
     if (!id || id->revision.main < 1 || id->revision.sub < 0 ||
@@ -121,7 +121,7 @@ class Importer {
     ++out_.records;
   }
 
-  Status TakeMeta(std::string_view key, std::string_view value) {
+  Status ImportMeta(std::string_view key, std::string_view value) {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
       out_.mark.index = Index(index);
@@ -195,7 +195,7 @@ StatusOr<Imported> ImportImage(FileSystem& files,
   MS_RETURN_IF_ERROR(
       reader.Walk([](std::string_view) { return absl::OkStatus(); },
                   [&](std::string_view bucket, std::string_view key, std::string_view value) {
-                    return importer.TakePair(bucket, key, value);
+                    return importer.ImportPair(bucket, key, value);
                   }));
   return importer.Finish();
 }

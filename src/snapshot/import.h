@@ -2,10 +2,10 @@
 // restore`, and under a follower that gets its leader's snapshot.
 //
 // Role        Reads through bolt_reader.h, which trusts nothing; writes the rows that mvcc and
-// server keep (docs/on-disk-format.md).
+//             server keep (docs/on-disk-format.md).
 // Invariants  I1 the applied mark comes with the last batch: a store whose import was cut off is at
-//             index 0 and no member boots from it. I2 what was written when OK is returned is
-//             flushed.
+//                index 0 and no member boots from it.
+//             I2 what was written when OK is returned is flushed.
 // Threads     The caller's; reads the file once, twice with a digest.
 // Errors      DataLoss and InvalidArgument as bolt_reader.h and digest.h say; DataLoss where the
 //             content is not etcd's. FailedPrecondition: the store is not empty, the image has

@@ -1,8 +1,8 @@
 // EventLog: the newest revisions' events, shared by all shards, bounded in bytes.
 //
-// Threads  Append(), Reset(): "apply"; the rest: any.
-// Limits   `bytes_max`: beyond it the oldest revisions leave; whoever still needs them reads
-// history.
+// Threads     Append(), Reset(): "apply"; the rest: any.
+// Limits      `bytes_max`: beyond it the oldest revisions leave; watchers that still need them read
+//             history.
 #pragma once
 
 #include <cstdint>

@@ -82,7 +82,7 @@ Hub::Hub(Params params) : impl_(std::make_unique<Impl>(params.options, params.re
 }
 
 Hub::~Hub() {
-  // A pool job may still hold an inbox: it must find nobody to wake.
+  // A pool job may still hold an inbox, and must not wake a shard that is gone.
   for (const auto& shard : impl_->shards) {
     shard->inbox()->SetHandle(nullptr);
   }
@@ -129,9 +129,9 @@ void Hub::Reset(int64_t revision) {
   impl_->WakeBusyShards();
 }
 
-void Hub::Disown(int64_t revision) {
+void Hub::CancelAllAsCompacted(int64_t revision) {
   for (const std::unique_ptr<Shard>& shard : impl_->shards) {
-    shard->inbox()->Push(message::Disown{revision});
+    shard->inbox()->Push(message::CancelAllAsCompacted{revision});
   }
 }
 

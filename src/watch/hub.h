@@ -8,17 +8,15 @@
 // Invariants  I1 of a synced watcher, every event up to its shard's `seen` revision was posted.
 //             I2 an unsynced watcher's cursor names the first revision that it may still need.
 //             I3 per watcher, event revisions strictly grow over messages; a revision is never
-//             split
-//                (but over fragments).
+//                split (but over fragments).
 //             I4 a progress message with revision R follows every event <= R that it speaks for.
-// Threads     Publish(), Reset(), Disown(): "apply". OpenStream(), Create(), Cancel(), Progress(),
-//             CloseStream(), OnDrained(): any thread; per stream in the order of the calls if they
-//             come from one thread. Shards run on "watch-N" (Start) or wherever RunShard() is
-//             called from (tests, simulator). History is read on the WorkPool, or in the shard
-//             without one.
+// Threads     Publish(), Reset(), CancelAllAsCompacted(): "apply". OpenStream(), Create(),
+//             Cancel(), Progress(), CloseStream(), OnDrained(): any thread; per stream in the order
+//             of the calls if they come from one thread. Shards run on "watch-N" (Start) or on the
+//             caller of shard_task() (tests, simulator). History is read on the WorkPool, or in the
+//             shard without one.
 // Ownership   Borrows what Params names; all of it outlives the hub, and `history` also outlives
-// the
-//             pool. A shard shares the sink until the stream is closed.
+//             the pool. A shard shares the sink until the stream is closed.
 // Errors      A stream whose history cannot be read, whose requests pile up, or that is unread when
 //             all together hold too much, ends by StreamSink::Fail(). Nothing else fails.
 // Limits      The log: `log_bytes_max`. Posted and unwritten bytes of a stream: `stream_bytes_max`
@@ -64,7 +62,7 @@ class StreamSink {
   // OnDrained() once it has left the server's memory (or can never leave it).
   virtual void Send(BufferChain body) = 0;
   // One more request of the stream was run. The caller may bound with it what it hands over.
-  virtual void Took() {}
+  virtual void OnRequestHandled() {}
   // The stream cannot go on; nothing follows. rpc ends the call with `error` and calls
   // CloseStream().
   virtual void Fail(Error error) = 0;
@@ -104,11 +102,10 @@ struct HubOptions {
   std::chrono::nanoseconds progress_interval = std::chrono::minutes(10);
   size_t log_bytes_max = 16 << 20;
   size_t stream_bytes_max = 1 << 20;
-  // With many streams each one's share shrinks, down to 64 KiB, so that all stay near this. At
-  // this much nobody catches up until something was written, a stream that holds bytes is sent no
-  // more than its last 64 KiB, and one that has a message unread for `stalled_max` is ended
-  // (kTooManyRequests): reading a little now and then does not help. Shared bytes count once for
-  // each stream.
+  // Limits the unwritten bytes of all streams. Each stream's share shrinks with their number, down
+  // to 64 KiB. At the limit, catching up pauses, every stream's share is 64 KiB, and a stream with
+  // a message unread for `stalled_max` ends with kTooManyRequests, even if it reads a little.
+  // Shared bytes count once for each stream.
   size_t all_streams_bytes_max = 256 << 20;
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);
   size_t stream_requests_max = 1000;
@@ -137,23 +134,23 @@ class Hub {
   Hub& operator=(const Hub&) = delete;
   ~Hub();
 
-  // Starts "watch-N" for each shard. Without it the owner calls RunShard().
+  // Starts "watch-N" for each shard. Without it the owner runs shard_task().
   void Start(Executor& executor);
   int shard_count() const;
   // The Task of one shard, for executors that tests and the simulator own.
   Task& shard_task(int shard);
 
   // ---- apply
-  // Events of the revisions after the last published one, in order, without a gap. REQUIRES: the
-  // last batch's revision == `revision`. To be called before anybody can read or be told of
-  // `revision`, so that a watch created afterwards starts after it. Without batches: they were not
-  // kept, as listens() was false before the first of them; who came since reads them from history.
+  // Publishes the events of the next revisions, in order and without a gap. Call it before any
+  // client can see `revision`, so that a later watch starts after it. `batches` is empty if
+  // listens() was false; newer watchers then read history. REQUIRES: the last batch's revision ==
+  // `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
-  // Whether anybody may want what is published next.
+  // True if a stream is open that may need the next events.
   bool listens() const;
-  // What was told until now may not have been so: every watcher is cancelled as compacted, which
-  // makes its client read anew, at `revision` or later.
-  void Disown(int64_t revision);
+  // For a store that had diverged, whose events may be wrong. Every watcher is cancelled as
+  // compacted, so that its client lists again at `revision` or later.
+  void CancelAllAsCompacted(int64_t revision);
   // The store was replaced (a snapshot from the leader): its revision is `revision` now, and the
   // history source answers from the new store. All watchers continue from their cursors.
   void Reset(int64_t revision);

@@ -79,7 +79,7 @@ void Inbox::Push(Drained drained) {
   }
 }
 
-void Inbox::TakeDrained(bool next_wakes, std::vector<Drained>* out) {
+void Inbox::CollectDrained(bool next_wakes, std::vector<Drained>* out) {
   out->clear();
   MutexLock lock(drained_mu_);
   out->swap(drained_);
@@ -119,7 +119,7 @@ Shard::~Shard() {
 
 bool Shard::RunOnce() {
   now_ = clock_.Now();
-  bool did = TakeDrained();
+  bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
   // The log is read after the inbox: a request sees at least the revision that its sender saw.
   did |= DrainLog();
@@ -152,8 +152,8 @@ void Shard::Handle(ShardMessage message) {
     HandleOpen(std::move(*open));
   } else if (const auto* close = std::get_if<message::Close>(&message)) {
     HandleClose(close->stream);
-  } else if (const auto* disown = std::get_if<message::Disown>(&message)) {
-    HandleDisown(disown->revision);
+  } else if (const auto* disown = std::get_if<message::CancelAllAsCompacted>(&message)) {
+    CancelAllAsCompacted(disown->revision);
   } else if (auto* history = std::get_if<message::History>(&message)) {
     HandleHistory(std::move(*history));
   } else if (const auto* create = std::get_if<message::Create>(&message)) {
@@ -212,7 +212,7 @@ void Shard::RunRequest(Stream& stream, ShardMessage message) {
       stream.progress_from = seen_;
     }
   }
-  stream.sink->Took();
+  stream.sink->OnRequestHandled();
 }
 
 void Shard::RefuseCreate(Stream& stream, std::string_view reason) {
@@ -271,11 +271,11 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   stats_->watcher_bytes += bytes;
   index_.Add(watcher.range, &watcher, &watcher.index_slot);
   PostHead(stream, {.header = MakeHeader(seen_), .watch_id = id, .created = true});
-  Place(watcher);
+  StartWatcher(watcher);
 }
 
 // Where a new watcher starts: live, from history, or nowhere.
-void Shard::Place(Watcher& watcher) {
+void Shard::StartWatcher(Watcher& watcher) {
   const int64_t start = watcher.start_revision;
   watcher.stream->sent_revision = seen_;
   // A store begins at revision 1, without an event.
@@ -288,10 +288,10 @@ void Shard::Place(Watcher& watcher) {
   watcher.starts_at_compaction = start != 0 && start == compacted;
   const bool gone = start != 0 && start <= seen_ && start < compacted;
   if (gone || watcher.cursor <= seen_) {
-    MakeUnsynced(watcher, std::min(watcher.cursor, seen_));
+    MarkUnsynced(watcher, std::min(watcher.cursor, seen_));
   }
   if (gone) {
-    MakeDead(watcher, compacted);
+    MarkCompacted(watcher, compacted);
   }
 }
 
@@ -323,12 +323,12 @@ void Shard::HandleClose(uint64_t number) {
 }
 
 bool Shard::WantsDrained() const {
-  return blocked_streams_ > 0 || now_ >= quiet_at_ || Pressed();
+  return blocked_streams_ > 0 || now_ >= quiet_at_ || OverByteLimit();
 }
 
-bool Shard::TakeDrained() {
+bool Shard::CollectDrained() {
   drained_wakes_ = WantsDrained();
-  inbox_->TakeDrained(drained_wakes_, &drained_);
+  inbox_->CollectDrained(drained_wakes_, &drained_);
   for (const Drained& drained : drained_) {
     HandleDrained(drained);
   }
@@ -362,25 +362,25 @@ void Shard::HandleDrained(const Drained& drained) {
   }
 }
 
-void Shard::HandleDisown(int64_t revision) {
+void Shard::CancelAllAsCompacted(int64_t revision) {
   for (const auto& [number, stream] : streams_) {
     for (const auto& [id, watcher] : stream->watchers) {
-      if (stream->failed || watcher->state == Watcher::State::kDead) {
+      if (stream->failed || watcher->state == Watcher::State::kCompacted) {
         continue;
       }
       if (watcher->state == Watcher::State::kSynced) {
-        MakeUnsynced(*watcher, std::min(watcher->cursor, seen_));
+        MarkUnsynced(*watcher, std::min(watcher->cursor, seen_));
       }
-      MakeDead(*watcher, revision);
+      MarkCompacted(*watcher, revision);
     }
   }
 }
 
 void Shard::RemoveWatcher(Watcher& watcher) {
   Stream& stream = *watcher.stream;
-  if (watcher.state != Watcher::State::kDead) {
+  if (watcher.state != Watcher::State::kCompacted) {
     if (watcher.state == Watcher::State::kUnsynced) {
-      MakeSynced(watcher);
+      MarkSynced(watcher);
     }
     index_.Remove(watcher.range, watcher.index_slot);
     --stream.live_watchers;
@@ -419,12 +419,12 @@ size_t Shard::StreamBytesMax() const {
                   std::max(kStreamBytesMin, options_.all_streams_bytes_max / streams));
 }
 
-bool Shard::Pressed() const {
+bool Shard::OverByteLimit() const {
   return stats_->unwritten_bytes.load() >= static_cast<int64_t>(options_.all_streams_bytes_max);
 }
 
 bool Shard::EndStalled() {
-  if (!Pressed()) {
+  if (!OverByteLimit()) {
     stalled_look_at_ = kNever;
     return false;
   }
@@ -475,7 +475,7 @@ void Shard::Post(Stream& stream, BufferChain body, size_t events) {
   stats_->events += static_cast<int64_t>(events);
   stream.sink->Send(std::move(body));
   UpdateBlocked(stream);
-  if (stalled_look_at_ == kNever && Pressed()) {
+  if (stalled_look_at_ == kNever && OverByteLimit()) {
     stalled_look_at_ = now_ + kStalledLook;
   }
 }
@@ -485,7 +485,7 @@ void Shard::PostHead(Stream& stream, const ResponseHead& head) {
 }
 
 void Shard::UpdateBlocked(Stream& stream) {
-  const size_t max = Pressed() ? kStreamBytesMin : StreamBytesMax();
+  const size_t max = OverByteLimit() ? kStreamBytesMin : StreamBytesMax();
   // Given back only at half: a stream at its limit must not flip with every byte.
   const bool blocked = stream.unwritten_bytes >= (stream.blocked ? max / 2 + 1 : max);
   if (blocked == stream.blocked) {
@@ -517,7 +517,7 @@ bool Shard::DrainLog() {
   while (seen_ < target) {
     int64_t base = 0;
     if (!log_.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base)) {
-      LoseTrack(base);
+      MarkAllUnsynced(base);
       continue;
     }
     MS_CHECK(!batches_.empty());
@@ -537,14 +537,14 @@ bool Shard::DrainLog() {
   return true;
 }
 
-// The log no longer goes back to where this shard was: whoever was fed live reads history now.
-void Shard::LoseTrack(int64_t base) {
+// The event log no longer reaches back to this shard's revision: live watchers read history now.
+void Shard::MarkAllUnsynced(int64_t base) {
   const int64_t next = seen_ + 1;
   seen_ = base;
   for (auto& [number, stream] : streams_) {
     for (auto& [id, watcher] : stream->watchers) {
       if (watcher->state == Watcher::State::kSynced && watcher->cursor <= base) {
-        MakeUnsynced(*watcher, std::max(watcher->cursor, next));
+        MarkUnsynced(*watcher, std::max(watcher->cursor, next));
       }
     }
   }
@@ -634,7 +634,7 @@ void Shard::SettleLive() {
     watcher->touched = false;
     if (watcher->held != 0) {
       watcher->log_lacks_prev_at = watcher->lacks_prev ? watcher->held : 0;
-      MakeUnsynced(*watcher, std::exchange(watcher->held, 0));
+      MarkUnsynced(*watcher, std::exchange(watcher->held, 0));
       watcher->lacks_prev = false;
     }
   }

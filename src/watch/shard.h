@@ -61,7 +61,7 @@ struct Progress {
 struct Close {
   uint64_t stream;
 };
-struct Disown {
+struct CancelAllAsCompacted {
   int64_t revision;
 };
 struct History {
@@ -75,7 +75,7 @@ using ShardMessage = std::variant<message::Open,
                                   message::Cancel,
                                   message::Progress,
                                   message::Close,
-                                  message::Disown,
+                                  message::CancelAllAsCompacted,
                                   message::History>;
 
 // So much of what a stream was sent has left the server's memory.
@@ -93,9 +93,9 @@ class Inbox {
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
   void Push(Drained drained);
   // `next_wakes`: the next Push(Drained) wakes the shard; else it waits for the shard's next turn.
-  void TakeDrained(bool next_wakes, std::vector<Drained>* out);
+  void CollectDrained(bool next_wakes, std::vector<Drained>* out);
   void Wake();
-  // Null: nobody to wake (not started, or stopped).
+  // Null while the shard is not running.
   void SetHandle(TaskHandle* handle);
 
  private:
@@ -136,9 +136,9 @@ struct Stream {
 
 struct Watcher {
   enum class State : uint8_t {
-    kSynced,    // fed live; its next revision is max(cursor, seen + 1)
-    kUnsynced,  // its next revision is `cursor`, below seen + 1
-    kDead,      // cancelled as compacted; only the id is still taken
+    kSynced,     // fed live; its next revision is max(cursor, seen + 1)
+    kUnsynced,   // its next revision is `cursor`, below seen + 1
+    kCompacted,  // cancelled as compacted; only the id is still taken
   };
   Stream* stream = nullptr;
   int64_t id = 0;
@@ -198,11 +198,11 @@ class Shard : public Task {
   void Handle(ShardMessage message);
   void HandleOpen(message::Open message);
   void HandleCreate(Stream& stream, CreateRequest request);
-  void Place(Watcher& watcher);
+  void StartWatcher(Watcher& watcher);
   void HandleCancel(Stream& stream, int64_t watch_id);
   void HandleClose(uint64_t number);
   void HandleDrained(const Drained& drained);
-  void HandleDisown(int64_t revision);
+  void CancelAllAsCompacted(int64_t revision);
   // Runs a request now, or keeps it until the stream has credit.
   void HandleRequest(uint64_t number, ShardMessage message);
   void RunRequest(Stream& stream, ShardMessage message);
@@ -218,19 +218,19 @@ class Shard : public Task {
   void PostHead(Stream& stream, const ResponseHead& head);
   // Takes the stream's credit away or gives it back.
   void UpdateBlocked(Stream& stream);
-  // Somebody waits for room, or it is quiet: what clients took is of interest at once. While
-  // messages go out it need not wake anybody, as each of them brings such news.
+  // True if drained bytes must wake the shard: a stream waits for credit, or the shard is idle. A
+  // shard that is sending picks them up on its next run.
   bool WantsDrained() const;
-  bool TakeDrained();
+  bool CollectDrained();
   size_t StreamBytesMax() const;
   // All streams together hold what they may.
-  bool Pressed() const;
+  bool OverByteLimit() const;
   // Under pressure, ends streams whose clients leave messages unread for too long.
   bool EndStalled();
 
   // ---- live events (shard.cc)
   bool DrainLog();
-  void LoseTrack(int64_t base);
+  void MarkAllUnsynced(int64_t base);
   void Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event);
   // Sends what was offered, or sets `held`.
   void FlushTouched();
@@ -239,10 +239,10 @@ class Shard : public Task {
   void SettleLive();
 
   // ---- catching up (shard_catch_up.cc)
-  void MakeUnsynced(Watcher& watcher, int64_t cursor);
-  void MakeSynced(Watcher& watcher);
+  void MarkUnsynced(Watcher& watcher, int64_t cursor);
+  void MarkSynced(Watcher& watcher);
   // REQUIRES: unsynced. Tells the client that its next revision is gone.
-  void MakeDead(Watcher& watcher, int64_t compact_revision);
+  void MarkCompacted(Watcher& watcher, int64_t compact_revision);
   void SetRunnable(Watcher& watcher, bool runnable);
   void Advance(Watcher& watcher, int64_t cursor);
   bool CatchUp();
@@ -277,7 +277,7 @@ class Shard : public Task {
   BufferArena arena_{4096};  // small blocks: one unsent message must not hold many sent ones
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  bool drained_wakes_ = true;             // as the inbox was told
+  bool drained_wakes_ = true;             // the value last passed to the inbox
   MonoTime quiet_at_ = MonoTime::zero();  // unless more is sent until then
   size_t blocked_streams_ = 0;
   absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;  // in order: a run repeats

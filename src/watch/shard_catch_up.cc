@@ -38,7 +38,7 @@ void Shard::SetRunnable(Watcher& watcher, bool runnable) {
   }
 }
 
-void Shard::MakeUnsynced(Watcher& watcher, int64_t cursor) {
+void Shard::MarkUnsynced(Watcher& watcher, int64_t cursor) {
   MS_CHECK(watcher.state == Watcher::State::kSynced);
   MS_CHECK_LE(cursor, seen_);
   watcher.state = Watcher::State::kUnsynced;
@@ -48,7 +48,7 @@ void Shard::MakeUnsynced(Watcher& watcher, int64_t cursor) {
   SetRunnable(watcher, !watcher.stream->blocked);
 }
 
-void Shard::MakeSynced(Watcher& watcher) {
+void Shard::MarkSynced(Watcher& watcher) {
   MS_CHECK(watcher.state == Watcher::State::kUnsynced);
   SetRunnable(watcher, false);
   watcher.state = Watcher::State::kSynced;
@@ -56,10 +56,10 @@ void Shard::MakeSynced(Watcher& watcher) {
   --stats_->slow_watchers;
 }
 
-void Shard::MakeDead(Watcher& watcher, int64_t compact_revision) {
-  MakeSynced(watcher);
+void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
+  MarkSynced(watcher);
   index_.Remove(watcher.range, watcher.index_slot);
-  watcher.state = Watcher::State::kDead;
+  watcher.state = Watcher::State::kCompacted;
   Stream& stream = *watcher.stream;
   --stream.live_watchers;
   if (watcher.in_future_starts) {
@@ -79,7 +79,7 @@ void Shard::Advance(Watcher& watcher, int64_t cursor) {
     ++watcher.cursor;
   }
   if (cursor > seen_) {
-    MakeSynced(watcher);
+    MarkSynced(watcher);
   } else {
     SetRunnable(watcher, !watcher.stream->blocked);
   }
@@ -94,17 +94,17 @@ bool Shard::CatchUp() {
   if (reading_ || turns_.empty() || clock_.Now() < retry_at_) {
     return false;
   }
-  if (Pressed()) {
+  if (OverByteLimit()) {
     // What is read for one stream is mostly that stream's alone: it waits until others have read.
     retry_at_ = clock_.Now() + kRetryPressed;
     return false;
   }
-  // Whoever waited longest leads; others whose cursor falls into the same chunk ride along. One
-  // watcher far behind can so not hold up those who are nearly there.
+  // The watcher that waited longest picks the chunk, and others with a cursor inside it share it.
+  // So a watcher far behind cannot delay those that are nearly synced.
   Watcher& leader = *turns_.begin()->second;
   if (!ReadLog(leader)) {
     if (leader.cursor < history_.compacted_revision()) {
-      MakeDead(leader, history_.compacted_revision());
+      MarkCompacted(leader, history_.compacted_revision());
       return true;
     }
     ReadHistory(leader);
@@ -192,7 +192,7 @@ void Shard::HandleHistoryError(const message::History& message) {
     const int64_t compacted = history_.compacted_revision();
     retry_at_ = clock_.Now() + kRetry;
     while (!behind_.empty() && behind_.begin()->first.first < compacted) {
-      MakeDead(*behind_.begin()->second, compacted);
+      MarkCompacted(*behind_.begin()->second, compacted);
     }
     return;
   }
@@ -268,7 +268,7 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   if (lacks_prev && chunk_->from_history && !watcher.stream->blocked) {
     // A compaction at `held` removed the previous value after this watcher was created. A client
     // that resumes at the compacted revision gets the event, without prev_kv.
-    MakeDead(watcher, std::max(held, history_.compacted_revision()));
+    MarkCompacted(watcher, std::max(held, history_.compacted_revision()));
   }
 }
 

@@ -27,8 +27,8 @@ std::string DescribeBuffer(const Buffer& kv) {
 }
 
 std::string DescribeRange(const RangeResult& range) {
-  if (range.unread != nullptr) {
-    StatusOr<RangeCursor> cursor = range.unread->Open();
+  if (range.deferred != nullptr) {
+    StatusOr<RangeCursor> cursor = range.deferred->Open();
     EXPECT_TRUE(cursor.ok()) << cursor.status().ToString();
     RangeResult read;
     read.more = cursor->more();

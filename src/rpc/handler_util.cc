@@ -1,4 +1,4 @@
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 

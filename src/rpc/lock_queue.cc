@@ -1,4 +1,4 @@
-#include "rpc/turn.h"
+#include "rpc/lock_queue.h"
 
 #include <memory>
 #include <optional>
@@ -8,7 +8,7 @@
 
 #include "common/coding.h"
 #include "rpc/hub_stream.h"
-#include "rpc/inner.h"
+#include "rpc/internal_client.h"
 #include "wire/parse.h"
 
 namespace mainstay::rpc {
@@ -16,7 +16,7 @@ namespace {
 
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
 
-void Leave(Loop& loop, server::RequestInfo who, const Place& place) {
+void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& place) {
   if (who.auth_revision != 0) {  // as of now, since much may have changed while the call waited
     who.auth_revision = loop.services().server().authorizer().revision();
   }
@@ -34,7 +34,11 @@ void Leave(Loop& loop, server::RequestInfo who, const Place& place) {
 
 class TurnHandler : public StreamHandler, public HubListener {
  public:
-  TurnHandler(Call& call, Candidate candidate, Place place, server::RequestInfo who, FirstFn first)
+  TurnHandler(Call& call,
+              LockRequest candidate,
+              QueueEntry place,
+              server::RequestInfo who,
+              AcquiredFn first)
       : call_(call),
         prefix_(candidate.queue + "/"),
         lost_(candidate.lost),
@@ -69,13 +73,13 @@ class TurnHandler : public StreamHandler, public HubListener {
     bool stands = false;     // the own key
     std::string key_before;  // the youngest older one; empty: none
 
-    void Run(const std::string& prefix, const Place& place) {
+    void Run(const std::string& prefix, const QueueEntry& place) {
       status = Read(prefix, place);
       view = {};  // it would hold up compactions
     }
 
    private:
-    Status Read(const std::string& prefix, const Place& place) {
+    Status Read(const std::string& prefix, const QueueEntry& place) {
       mvcc::RangeRequest own;
       own.key = place.key;
       own.keys_only = true;
@@ -145,15 +149,15 @@ class TurnHandler : public StreamHandler, public HubListener {
   Call& call_;
   const std::string prefix_;
   const Error lost_;
-  const Place place_;
+  const QueueEntry place_;
   const server::RequestInfo who_;
-  FirstFn first_;
+  AcquiredFn first_;
   std::optional<HubStream> stream_;
   bool settled_ = false;  // first, or without a key: there is nothing to take along
 };
 
 // Puts the key there, or finds it; and gives a key that is there its new value.
-etcdserverpb::TxnRequest Entry(const Candidate& candidate, const std::string& key) {
+etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
   etcdserverpb::TxnRequest txn;
   RequireCreatedAt(key, 0, &txn);
   etcdserverpb::PutRequest put;
@@ -213,8 +217,8 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
                });
 }
 
-void AwaitTurn(const CallPtr& call, Candidate candidate, FirstFn first) {
-  Place place;
+void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first) {
+  QueueEntry place;
   place.key = fmt::format("{}/{:x}", candidate.queue, candidate.lease.value());
   const etcdserverpb::TxnRequest entry = Entry(candidate, place.key);
   const std::optional<server::RequestInfo> client = InnerClient(call);

@@ -1,4 +1,4 @@
-#include "rpc/inner.h"
+#include "rpc/internal_client.h"
 
 #include <memory>
 

@@ -45,7 +45,7 @@ ErrorOr<server::RequestInfo> WhoAsks(const Call& call);
 
 // What keeps the client from it; kOk: nothing. Costs nothing while authentication is off.
 Error Forbids(const Call& call, std::span<const server::Operation> operations);
-// False: refused, and the client was told.
+// False if the caller lacks permission; the call has ended then.
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
 bool Permitted(const CallPtr& call, server::Access access);
 // For what `request` reads. Of a view that was taken before: what was allowed to be read then, or

@@ -1,32 +1,32 @@
-#include "rpc/pump.h"
+#include "rpc/response_streamer.h"
 
 #include <algorithm>
 #include <utility>
 
 #include "common/log.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 
-Pump::Pump(Call& call, Mode mode, Produce produce)
-    : Pump(call, mode, call.loop().services().long_answer_pool(), std::move(produce)) {}
+ResponseStreamer::ResponseStreamer(Call& call, Mode mode, Produce produce)
+    : ResponseStreamer(call, mode, call.loop().services().long_answer_pool(), std::move(produce)) {}
 
-Pump::Pump(Call& call, Mode mode, WorkPool& pool, Produce produce)
+ResponseStreamer::ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce)
     : call_(call),
       mode_(mode),
       pool_(pool),
       shared_(std::make_shared<Shared>(Shared{this, std::move(produce), {}})) {}
 
-Pump::~Pump() {
+ResponseStreamer::~ResponseStreamer() {
   shared_->owner = nullptr;
 }
 
-void Pump::EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error) {
+void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error) {
   limit_ = {period, std::move(pressing), error};
   LookAgain();
 }
 
-void Pump::LookAgain() {
+void ResponseStreamer::LookAgain() {
   call_.After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
     const std::shared_ptr<Shared> shared = weak.lock();
     if (shared != nullptr && shared->owner != nullptr) {
@@ -35,7 +35,7 @@ void Pump::LookAgain() {
   });
 }
 
-void Pump::Look() {
+void ResponseStreamer::Look() {
   if (done_ || call_.ended()) {
     return;
   }
@@ -48,19 +48,19 @@ void Pump::Look() {
         .Str("method", call_.method().name)
         .Str("remote-addr", call_.client_address());
     done_ = true;
-    call_.Finish(ToStatus(limit_.error));  // and with it goes this pump
+    call_.Finish(ToStatus(limit_.error));  // and with it goes this streamer
     return;
   }
   LookAgain();
 }
 
-void Pump::OnWritten(size_t bytes) {
+void ResponseStreamer::OnWritten(size_t bytes) {
   written_ += bytes;
   unwritten_ -= std::min(unwritten_, bytes);
   Kick();
 }
 
-void Pump::Kick() {
+void ResponseStreamer::Kick() {
   const size_t ahead_max = call_.loop().services().options().read_ahead_bytes_max;
   if (running_ || awaits_room_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
     return;
@@ -91,7 +91,7 @@ void Pump::Kick() {
   }
 }
 
-void Pump::OnStep() {
+void ResponseStreamer::OnStep() {
   running_ = false;
   Step step = std::exchange(shared_->step, {});
   done_ = step.done;  // before sending: what is written at once must not start another step

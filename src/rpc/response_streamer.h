@@ -1,10 +1,9 @@
-// Pump: sends what is read on the pool, ahead of the client by a bounded amount only.
+// ResponseStreamer: sends what is read on the pool, ahead of the client by a bounded amount only.
 //
-// Threads    The call's loop; `produce` runs on the pool, never twice at a time.
-// Ownership  Part of the call's StreamHandler. What a running `produce` needs outlives it.
-// Limits     ServicesOptions::read_ahead_bytes_max plus one step, sent and not written. A client
-// that
-//            hardly reads does not hold what `produce` pins for ever: see EndIfSlow().
+// Threads     The call's loop; `produce` runs on the pool, never twice at a time.
+// Ownership   Part of the call's StreamHandler. What a running `produce` needs outlives it.
+// Limits      ServicesOptions::read_ahead_bytes_max plus one step, sent and not written. A client
+//             that hardly reads cannot pin the data of `produce` indefinitely: see EndIfSlow().
 #pragma once
 
 #include <chrono>
@@ -21,7 +20,7 @@
 
 namespace mainstay::rpc {
 
-class Pump {
+class ResponseStreamer {
  public:
   struct Step {
     std::vector<BufferChain> parts;
@@ -33,11 +32,11 @@ class Pump {
   // kMessages: each part is a message. kParts: parts of the message that SendBegin() announced.
   enum class Mode : uint8_t { kMessages, kParts };
 
-  Pump(Call& call, Mode mode, Produce produce);  // on Services::long_answer_pool()
-  Pump(Call& call, Mode mode, WorkPool& pool, Produce produce);
-  Pump(const Pump&) = delete;
-  Pump& operator=(const Pump&) = delete;
-  ~Pump();
+  ResponseStreamer(Call& call, Mode mode, Produce produce);  // on Services::long_answer_pool()
+  ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce);
+  ResponseStreamer(const ResponseStreamer&) = delete;
+  ResponseStreamer& operator=(const ResponseStreamer&) = delete;
+  ~ResponseStreamer();
   void Start() { Kick(); }
   // From now on, every `period`: if `pressing` says that what is held is missed elsewhere, and the
   // client took less than ServicesOptions::slow_progress_bytes_min since the last look, the call
@@ -47,7 +46,7 @@ class Pump {
 
  private:
   struct Shared {
-    Pump* owner;  // null once the pump is gone; the loop's thread
+    ResponseStreamer* owner;  // null once the streamer is gone; the loop's thread
     Produce produce;
     Step step;
   };
@@ -73,17 +72,17 @@ class Pump {
   bool done_ = false;
 };
 
-// A handler that is nothing but a pump: for unary answers that are streamed.
-class PumpHandler : public StreamHandler {
+// A handler that is nothing but a streamer: for unary answers that are streamed.
+class StreamerHandler : public StreamHandler {
  public:
-  PumpHandler(Call& call, Pump::Mode mode, Pump::Produce produce)
-      : pump_(call, mode, std::move(produce)) {}
+  StreamerHandler(Call& call, ResponseStreamer::Mode mode, ResponseStreamer::Produce produce)
+      : streamer_(call, mode, std::move(produce)) {}
   void OnMessage(Buffer) override {}
-  void OnWritten(size_t bytes) override { pump_.OnWritten(bytes); }
-  Pump& pump() { return pump_; }
+  void OnWritten(size_t bytes) override { streamer_.OnWritten(bytes); }
+  ResponseStreamer& streamer() { return streamer_; }
 
  private:
-  Pump pump_;
+  ResponseStreamer streamer_;
 };
 
 }  // namespace mainstay::rpc

@@ -2,7 +2,7 @@
 // library, and that shows: an error keeps its text and loses its code.
 //
 // Threads  The call's loop; FindByCreation(): any.
-// Sources  grpc-api 4.5.
+// Sources  etcd: server/etcdserver/api/v3client/v3client.go.
 #pragma once
 
 #include <optional>
@@ -16,7 +16,7 @@
 #include "common/status.h"
 #include "mvcc/store.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "rpc/answer.h"
+#include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
 
@@ -25,7 +25,7 @@ inline void FinishInner(const CallPtr& call, Error error) {
   call->Finish(InnerStatus(error));
 }
 
-// The caller's identity, for what is done in its name. Nullopt: it has a wrong token, and was told.
+// The caller's identity. Nullopt if its token is invalid; the call has ended then.
 std::optional<server::RequestInfo> InnerClient(const CallPtr& call);
 // Whether it may read all keys with `prefix`, which ends with a slash.
 Error ForbidsQueue(const Call& call, const std::string& prefix);
@@ -44,8 +44,8 @@ void ProposeTxn(Loop& loop,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);
 
-// A linearizable view that also shows `revision`, which may be known here just before anybody can
-// read it. Errors end the call.
+// Gets a linearizable view that includes `revision`, which may not be published yet. Errors end the
+// call.
 using ViewFn = absl::AnyInvocable<void(mvcc::ReadView)>;
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then);
 
