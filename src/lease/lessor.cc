@@ -2,6 +2,7 @@
 #include "lease/lessor.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "backend/backend.h"
@@ -248,6 +249,29 @@ std::vector<std::string> Lessor::Keys(LeaseId id) const {
     return {};
   }
   return {lease->keys.begin(), lease->keys.end()};
+}
+
+void Lessor::CheckInvariants() const {
+  MutexLock lock(state_->mu);
+  const bool primary = state_->term.has_value();
+  std::set<std::string_view> attached;
+  for (const auto& [id, lease] : state_->leases) {
+    MS_CHECK_NE(id, 0);
+    MS_CHECK_GE(lease.ttl_seconds, state_->options.min_ttl_seconds);
+    MS_CHECK_LT(lease.serial, state_->next_serial);
+    MS_CHECK((lease.deadline != kForever) == primary);
+    MS_CHECK_LE(lease.checkpoint_round, state_->checkpoint_rounds_proposed + 1);
+    for (const std::string& key : lease.keys) {
+      MS_CHECK_MSG(attached.insert(key).second, "a key is attached to two leases");
+    }
+  }
+  size_t waiting = 0;
+  for (const auto& [id, waiters] : state_->waiters) {
+    MS_CHECK(primary && state_->Find(id) != nullptr);
+    waiting += waiters.size();
+  }
+  MS_CHECK_EQ(waiting, state_->waiter_count);
+  MS_CHECK(primary || (state_->expiries.empty() && state_->checkpoints.empty()));
 }
 
 size_t Lessor::size() const {

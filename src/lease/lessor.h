@@ -144,6 +144,8 @@ class Lessor {
   std::vector<LeaseId> Leases() const;
   std::vector<std::string> Keys(LeaseId id) const;  // ascending; empty if unknown
   size_t size() const;
+  // Walks all leases and CHECK-fails if they are inconsistent. For tests.
+  void CheckInvariants() const;
 
  private:
   struct State;

@@ -368,6 +368,34 @@ int64_t Store::revision() const {
 int64_t Store::compact_revision() const {
   return impl_->compact_revision;
 }
+void Store::CheckInvariants() const {
+  const Impl& s = *impl_;
+  MS_CHECK_LE(s.finished, s.compact_revision);
+  MS_CHECK_LE(s.compact_revision, s.revision);
+  MS_CHECK_LE(View().revision(), s.revision);
+  int64_t live = 0;
+  int64_t bytes = 0;
+  const KeyRecord* previous = nullptr;
+  TreeCursor cursor(s.tree.root());
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* const record = cursor.record();
+    MS_CHECK(previous == nullptr || previous->key() < record->key());
+    MS_CHECK(FindKey(s.tree.root(), record->key()) == record);
+    MS_CHECK_EQ(LiveBefore(s.tree.root(), record->key()), live);
+    MS_CHECK_LE(record->newest.mod, s.revision);
+    for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older) {
+      MS_CHECK(v->tombstone || (v->version >= 1 && v->create <= v->mod));
+      MS_CHECK(v->older == nullptr ||
+               (Revision{v->older->mod, v->older->sub} < Revision{v->mod, v->sub}));
+      bytes += RowBytes(*v);
+    }
+    live += record->live() ? 1 : 0;
+    previous = record;
+  }
+  MS_CHECK_EQ(live, key_count());
+  MS_CHECK_EQ(bytes, s.logical_bytes);
+}
+
 int64_t Store::logical_bytes() const {
   return impl_->logical_bytes;
 }

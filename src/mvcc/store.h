@@ -243,6 +243,8 @@ class Store {
   // The exact logical size: bytes of all retained rows in etcd's layout. "apply" only.
   int64_t logical_bytes() const;
   int64_t key_count() const;
+  // Walks the whole index and CHECK-fails if it is inconsistent. For tests; "apply" only.
+  void CheckInvariants() const;
 
   // Swaps in the content of `next` and returns the old content, which earlier views still use.
   // Destroy it once its open_views() is 1. `before_visible` gets the new revision before any

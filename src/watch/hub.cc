@@ -103,6 +103,12 @@ int Hub::shard_count() const {
   return static_cast<int>(impl_->shards.size());
 }
 
+void Hub::CheckInvariants() const {
+  for (const auto& shard : impl_->shards) {
+    shard->CheckInvariants();
+  }
+}
+
 Task& Hub::shard_task(int shard) {
   return *impl_->shards.at(static_cast<size_t>(shard));
 }

@@ -139,6 +139,8 @@ class Hub {
   int shard_count() const;
   // The Task of one shard, for executors that tests and the simulator own.
   Task& shard_task(int shard);
+  // Walks all watchers and CHECK-fails if a shard is inconsistent. REQUIRES: no shard is running.
+  void CheckInvariants() const;
 
   // ---- apply
   // Publishes the events of the next revisions, in order and without a gap. Call it before any

@@ -145,6 +145,40 @@ MonoTime Shard::NextWake() const {
   return std::min(out, stalled_look_at_);
 }
 
+void Shard::CheckInvariants() const {
+  size_t indexed = 0;
+  size_t runnable = 0;
+  size_t blocked = 0;
+  for (const auto& [number, stream] : streams_) {
+    size_t live = 0;
+    for (const auto& [id, watcher] : stream->watchers) {
+      const bool unsynced = watcher->state == Watcher::State::kUnsynced;
+      MS_CHECK(watcher->stream == stream.get() && watcher->id == id);
+      MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->held == 0);
+      MS_CHECK(stream->unsynced.contains(id) == unsynced);
+      MS_CHECK(!unsynced || watcher->cursor <= seen_);
+      MS_CHECK(watcher->runnable == (unsynced && !stream->blocked));
+      MS_CHECK(watcher->runnable == behind_.contains(std::pair(watcher->cursor, watcher->turn)));
+      live += watcher->state != Watcher::State::kCompacted ? 1 : 0;
+      runnable += watcher->runnable ? 1 : 0;
+    }
+    size_t unwritten = 0;
+    for (const auto& posted : stream->posted) {
+      unwritten += posted.bytes;
+    }
+    MS_CHECK_EQ(unwritten, stream->unwritten_bytes);
+    MS_CHECK_EQ(live, stream->live_watchers);
+    MS_CHECK_LE(stream->sent_revision, seen_);
+    indexed += live;
+    blocked += stream->blocked ? 1 : 0;
+  }
+  MS_CHECK_EQ(indexed, index_.size());
+  MS_CHECK_EQ(runnable, behind_.size());
+  MS_CHECK_EQ(runnable, turns_.size());
+  MS_CHECK_EQ(blocked, blocked_streams_);
+  MS_CHECK_EQ(ticks_.size(), streams_.size());
+}
+
 // ---- requests
 
 void Shard::Handle(ShardMessage message) {

@@ -187,6 +187,8 @@ class Shard : public Task {
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
+  // REQUIRES: between two calls of RunOnce().
+  void CheckInvariants() const;
 
   const std::shared_ptr<Inbox>& inbox() { return inbox_; }
   // Streams that were opened and not yet forgotten; counted by the opener so that Publish() may

@@ -374,6 +374,7 @@ class Pair {
     }
     CompareHistory(view);
     CompareRows(view);
+    store_->CheckInvariants();
     ASSERT_EQ(store_->logical_bytes(), twin_.LogicalBytes());
     ASSERT_EQ(store_->published_logical_bytes(), twin_.LogicalBytes());
     std::vector<std::pair<std::string, int64_t>> leased;

@@ -403,6 +403,7 @@ void HubProperty::RunSeed(uint64_t seed) {
         with_pool_ ? &pool_ : nullptr);
   for (int i = 0; i < 2500 && !HasFailure(); ++i) {
     Step();
+    hub_->CheckInvariants();
   }
   Settle();
   while (!clients_.empty()) {

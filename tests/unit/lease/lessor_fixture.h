@@ -17,6 +17,7 @@ using std::chrono::seconds;
 
 class LessorFixture : public testing::Test {
  protected:
+  void TearDown() override { lessor_->CheckInvariants(); }
   ErrorOr<int64_t> Grant(int64_t id, int64_t ttl) {
     ErrorOr<int64_t> out = Error::kInternal;
     rows_.Write(

@@ -150,7 +150,7 @@ TEST_F(LessorTest, RowsDoNotDependOnTheClock) {
   for (int i = 0; i < 3000; ++i) {
     now_ += milliseconds(random.Below(2000));
     const auto id = static_cast<int64_t>(1 + random.Below(50));
-    const std::string key = "k" + std::to_string(random.Below(20));
+    const std::string key = std::to_string(id) + "/" + std::to_string(random.Below(20));
     switch (random.Below(4)) {
       case 0: {
         const auto mine = Grant(id, static_cast<int64_t>(random.Below(100)));

@@ -273,6 +273,7 @@ TEST_F(PrimaryTest, RandomLifeEqualsANaiveTwin) {
       MustRevoke(due.value());
       twin.erase(due.value());
     }
+    lessor_->CheckInvariants();
     for (const auto& [other, state] : twin) {
       ASSERT_GT(state.second, now_ - Deadlines::kSlot) << "late by less than a slot";
     }

@@ -34,6 +34,7 @@ class StoreHistoryTest : public testing::Test {
     mvcc::WriteContext context{batch, leases_, changes};
     store_->KeepEvents(hub_->listens());
     write(context);
+    store_->CheckInvariants();
     ASSERT_TRUE(backend_->Write(batch, {Index(++index_), Term(1)}).ok());
     store_->Publish([&](std::vector<mvcc::EventBatch>&& batches) {
       hub_->Publish(std::move(batches), store_->revision());
