@@ -1,12 +1,10 @@
 // mainstay::client::LeaseKeeper: keeps one lease alive.
 //
-// Role        Made by Client::KeepAlive(). Sends a renewal at once and then each third of the TTL,
-// over
-//             one stream, which it opens anew when lost.
+// Role        Made by Client::KeepAlive(). Sends a renewal at once and then every third of the TTL,
+//             over one stream that it reopens when it breaks.
 // Threads     Next() from one thread at a time; Stop() from any.
-// Errors      Ends when the server says the lease is gone, when no renewal got through for a whole
-// TTL, or
-//             with the server's error (status()).
+// Errors      Ends when the lease is gone, when no renewal has succeeded for a whole TTL, or with
+//             the server's error (status()).
 // Limits      16 undelivered answers; older ones are dropped, since only the newest counts.
 #pragma once
 

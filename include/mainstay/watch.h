@@ -1,14 +1,11 @@
 // mainstay::client::Watch: one watch that survives lost connections.
 //
-// Role        Made by Client::StartWatch(). Delivers every event of a key range once, in revision
-// order. Invariants  I1 after a lost stream the watch is created again at the revision after the
-// last one
-//             delivered.  I2 fragments of one revision are joined before delivery.
+// Role        Made by Client::StartWatch(). Delivers each event of a key range once, in order.
+// Invariants  I1 after a lost stream the watch resumes after the last revision delivered.
+//             I2 fragments of one revision are joined before delivery.
 // Threads     Next() from one thread at a time; RequestProgress() and Cancel() from any.
-// Errors      The last answer says why the watch ended: `canceled` with compact_revision, or the
-// status. Limits      At most `pending_max` answers wait; beyond that the stream is not read, and
-// the server holds
-//             back.
+// Errors      The last answer is `canceled` and has the reason: compact_revision or the status.
+// Limits      At most `pending_max` answers wait; beyond that the stream is not read.
 #pragma once
 
 #include <chrono>

@@ -8,7 +8,7 @@ namespace {
 
 constexpr std::string_view kToTheEnd("\0", 1);
 
-// Whether the end `a` lies before the end `b`; an empty one is the last.
+// True if the end `a` is less than the end `b`. An empty end is infinite.
 bool EndsBefore(std::string_view a, std::string_view b) {
   return !a.empty() && (b.empty() || a < b);
 }

@@ -1,9 +1,8 @@
-// Intervals: which keys somebody may read, or write: the union of intervals, asked for keys and
-// whole ranges.
+// Intervals: the union of the key ranges that a user may read, or write.
 //
 // Threads  Immutable once built; any.
-// Sources  grpc-api 5.5. etcd's answer for an inverted range depends on the shape of its tree when
-//          several permissions are near; here it counts as its first key, as there with one.
+// Sources  etcd: server/auth/range_perm_cache.go. An inverted range counts as its first key. etcd
+//          agrees for one permission; with several, its answer depends on the shape of its tree.
 #pragma once
 
 #include <string>

@@ -276,7 +276,7 @@ class KeyedJwt : public Jwt {
          reinterpret_cast<const unsigned char*>(text.data()), text.size(), out.data(), &size);
     return {reinterpret_cast<char*>(out.data()), size};
   }
-  // Salts of our own are as long as the digest; others' may be of any length.
+  // Our salts are as long as the digest. Verification accepts any length.
   bool SetPadding(EVP_PKEY_CTX* context, int salt_length) const {
     return method_.family != Family::kRsaPss ||
            (EVP_PKEY_CTX_set_rsa_padding(context, RSA_PKCS1_PSS_PADDING) > 0 &&

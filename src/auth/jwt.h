@@ -1,9 +1,8 @@
-// JSON web tokens: who somebody is, as of which state of users and roles, signed. Members need not
-// remember them.
+// JSON web tokens: a signed user name and auth revision. Members keep no state for them.
 //
 // Threads  Any.
 // Errors   Open(): InvalidArgument with etcd's texts.
-// Sources  grpc-api 5.5; RFC 7515, 7518, 7519. Claims: username, revision, exp.
+// Sources  etcd: server/auth/jwt.go; RFC 7515, 7518, 7519. Claims: username, revision, exp.
 #pragma once
 
 #include <chrono>

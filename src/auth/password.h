@@ -18,7 +18,7 @@ using Salt = std::array<char, 16>;  // random
 
 // kPasswordTooLong, kAuthFailed for one that cannot be hashed. REQUIRES: cost in its limits.
 ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Salt& salt);
-// False also for a hash that is none.
+// Also false for a malformed hash.
 bool IsPassword(std::string_view password, const std::string& hash);
 
 }  // namespace mainstay::auth

@@ -34,7 +34,7 @@ struct Role {
 
 struct User {
   std::string name;
-  std::string password;            // bcrypt's text; empty: nobody can log in with one
+  std::string password;            // bcrypt hash; empty: no login by password
   std::vector<std::string> roles;  // ascending
   // Absent in records of etcd before 3.4.
   std::optional<bool> no_password;

@@ -28,7 +28,7 @@ void AddPermissions(const Role& role, Account* to) {
   }
 }
 
-// Puts the user there, with what its roles permit in `view`.
+// Stores the user in `view`, with the permissions of its roles.
 void SetUser(User user, View* view) {
   auto account = std::make_shared<Account>();
   for (const std::string& name : user.roles) {
@@ -53,7 +53,7 @@ bool Has(const User& user, std::string_view role) {
   return std::binary_search(user.roles.begin(), user.roles.end(), role);
 }
 
-// Everybody who has the role, by name: what it permits has changed.
+// Rebuilds the permissions of every user who has the role.
 std::vector<User> Holders(const View& view, std::string_view role) {
   std::vector<User> out;
   for (const auto& [name, account] : view.users) {

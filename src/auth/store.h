@@ -1,14 +1,13 @@
-// auth::Store: users, roles, permissions, and whether they count.
+// auth::Store: users, roles, permissions, and whether authentication is on.
 //
 // Role        apply changes it, in the same atomic batch as the applied index; everyone else reads
 //             immutable views.
 // Invariants  I1 the rows say what view() says, in etcd's bytes.
 //             I2 a change depends on the request and the state before it only.
 // Threads     view(), enabled(): any. All else: "apply".
-// Errors      As grpc-api 5.5 lists them; a refused change changes nothing. Malformed rows: Status
-//             DataLoss.
-// Limits      Users and roles are as many as root makes; a change copies the lists of them.
-// Sources     grpc-api 5.5; docs/on-disk-format.md, buckets auth, authUsers, authRoles.
+// Errors      etcd's; a refused change has no effect. Malformed rows are DataLoss.
+// Limits      None on the number of users and roles. A change copies their lists.
+// Sources     etcd: server/auth/store.go; docs/on-disk-format.md, buckets auth*.
 #pragma once
 
 #include <atomic>

@@ -1,10 +1,10 @@
 // auth::Tokens: etcd's simple tokens: sixteen random letters, a dot, and a place in the log. Every
 // member learns of a login from the log and keeps its tokens in memory, so a restart forgets them.
 //
-// Invariants  The letters tell tokens apart; the number only says from where on members know one.
+// Invariants  The letters identify a token. The number is the log index of its login.
 // Threads     Any.
-// Limits      kTokensMax; beyond it the one that ends first goes.
-// Sources     grpc-api 5.5.
+// Limits      kTokensMax; beyond it the token that expires first is evicted.
+// Sources     etcd: server/auth/simple_token.go.
 #pragma once
 
 #include <chrono>
@@ -26,7 +26,7 @@ struct SimpleToken {
   std::string letters;
   uint64_t index = 0;
 };
-// Nullopt: it is no such token.
+// Nullopt if the text is not a simple token.
 std::optional<SimpleToken> ParseToken(std::string_view token);
 
 class Tokens {
@@ -35,7 +35,7 @@ class Tokens {
   explicit Tokens(Time ttl) : ttl_(ttl) {}
 
   void Add(std::string letters, std::string user, Time now);
-  // Whose it is; it then lives on for its whole time again.
+  // Returns the token's user and restarts its time to live.
   std::optional<std::string> Use(const std::string& letters, Time now);
   void DropUser(std::string_view user);
   void Clear();

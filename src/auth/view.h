@@ -1,7 +1,7 @@
 // View: who exists and who may do what, at one moment.
 //
 // Threads  Immutable once published; any.
-// Sources  grpc-api 5.5.
+// Sources  etcd: server/auth/store.go, isOpPermitted.
 #pragma once
 
 #include <cstdint>
@@ -32,7 +32,7 @@ struct View {
   std::map<std::string, Role, std::less<>> roles;
 
   const Account* Find(std::string_view user) const;
-  // While authentication is on: may `user`, as known at `revision` (0: nobody), use these keys?
+  // Checks that `user`, authenticated at `revision` (0: anonymous), may use these keys. Returns
   // kUserEmpty, kAuthOldRevision, kPermissionDenied, or kOk.
   Error MayUse(std::string_view user,
                uint64_t revision,

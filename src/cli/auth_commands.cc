@@ -27,7 +27,7 @@ int Ask(Invocation& in,
                        : Fail(kExitError, ErrorText(response.status()));
 }
 
-// The same where the fields form is the header and the simple form one line.
+// Runs a command whose fields form is the header and whose simple form is one line.
 template <class Response>
 int AskSimply(Invocation& in,
               const std::function<absl::StatusOr<Response>(client::Client&)>& ask,

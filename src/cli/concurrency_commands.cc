@@ -162,7 +162,7 @@ int Campaign(Invocation& in) {
   return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
 }
 
-// The leader is whoever has the oldest key; printed whenever it or its value changes.
+// The oldest key is the leader. It is printed whenever it or its value changes.
 int Observe(Invocation& in) {
   Connected to;
   if (const int code = to.Open(in); code != kExitOk) {

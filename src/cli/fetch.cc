@@ -46,9 +46,9 @@ absl::StatusOr<std::string> FetchPlaintext(const std::string& host_port, const s
     return NotFound(fmt::format("lookup {}: no such host", host_port));
   }
   const Socket socket(::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  const timeval patience{.tv_sec = 5, .tv_usec = 0};
-  setsockopt(socket.fd(), SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(socket.fd(), SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  const timeval timeout{.tv_sec = 5, .tv_usec = 0};
+  setsockopt(socket.fd(), SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+  setsockopt(socket.fd(), SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   const int connected = ::connect(socket.fd(), found->ai_addr, found->ai_addrlen);
   freeaddrinfo(found);
   if (connected != 0) {

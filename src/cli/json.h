@@ -12,7 +12,7 @@
 namespace mainstay::cli {
 
 std::string ToJson(const google::protobuf::Message& message);
-// The same with member and cluster ids as hexadecimal strings, as member commands print with --hex.
+// JSON with member and cluster ids as hexadecimal strings, as member commands print with --hex.
 // The term stays decimal.
 std::string ToJsonWithHexIds(const google::protobuf::Message& message);
 // The fields of `message` without the braces around them; for structs that embed a header.

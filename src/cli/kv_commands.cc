@@ -96,8 +96,7 @@ int RunCompaction(Invocation& in) {
   return kExitOk;
 }
 
-// --- txn
-// -------------------------------------------------------------------------------------------------
+// ---- txn
 
 // The next line, blanks around it cut; empty ends a section. Every line must end with a newline.
 int ReadLine(std::string& line) {

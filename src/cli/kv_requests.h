@@ -1,8 +1,8 @@
 // get, put and del: arguments and flags to requests. `txn` reads the same words, so they stand
 // apart from the commands.
 //
-// Errors  An exit code after printing; 0 = the request is complete.
-// Threads One.
+// Errors   An exit code after printing; 0 = the request is complete.
+// Threads  One.
 #pragma once
 
 #include <vector>

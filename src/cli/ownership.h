@@ -1,5 +1,5 @@
-// Ownership: the turn-taking behind lock and elect. A key under the name, bound to a lease; whoever
-// has the oldest key owns the name. Same keys as etcd's own recipes, so both kinds of client
+// Ownership: the queue behind lock and elect. Each client puts a key with a lease under the name,
+// and the oldest key owns it. The keys are those of etcd's recipes, so both kinds of client
 // exclude each other.
 //
 // Threads  Acquire(), Release() and WaitUntilLost() from one; Interrupt() from any.

@@ -66,7 +66,7 @@ class Printer {
   // `simple` is the line of the simple format; for responses that have no fields form.
   Printed Member(const google::protobuf::Message& response, std::string simple) const;
   Printed Plain(const google::protobuf::Message& response, std::string simple) const;
-  // The same where the fields form is the header.
+  // For responses whose fields form is just the header.
   Printed HeaderOnly(const google::protobuf::Message& response,
                      const pb::ResponseHeader& header,
                      std::string simple) const;

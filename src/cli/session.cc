@@ -248,7 +248,7 @@ int Session::Open(Invocation& invocation) {
     options_.endpoints = *found;
   }
   dial_timeout_ = flags.Duration("dial-timeout");
-  // Without time nothing is done; the client library takes zero for "no limit".
+  // A timeout of zero expires at once, but the client library takes zero for "no limit".
   command_timeout_ = std::max(flags.Duration("command-timeout"), std::chrono::nanoseconds(1));
   options_.keepalive_time = flags.Duration("keepalive-time");
   options_.keepalive_timeout = flags.Duration("keepalive-timeout");

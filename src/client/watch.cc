@@ -52,8 +52,8 @@ class Watch::Impl {
   }
 
   void RequestProgress() {
-    // The stream's write side belongs to whoever holds write_mu_: the reader writes only the create
-    // request, before it shows the stream here.
+    // write_mu_ guards the stream's write side. The reader thread writes only the create request,
+    // before it publishes the stream.
     MutexLock lock(write_mu_);
     if (stream_ == nullptr) {
       progress_wanted_ = true;

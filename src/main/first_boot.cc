@@ -76,7 +76,7 @@ struct Source {
 StatusOr<Source> ClusterFromConfig(const Config& config, NameService& names) {
   Source out{{}, config.initial_cluster_token};
   if (!config.discovery_endpoints.empty()) {
-    // Only itself until the discovery cluster has told of the others.
+    // The list has only this member until the discovery cluster returns the others.
     out.cluster[config.name] = config.initial_advertise_peer_urls;
     out.token = config.discovery_token;
     return out;

@@ -2,8 +2,8 @@
 // running cluster that it joins.
 //
 // Threads  The caller's; blocks while names are looked up and others are asked.
-// Errors   As etcd words them; DiscoveryFailed() tells those of a used-up discovery token.
-// Sources  operations.md 2.2, 2.3.
+// Errors   In etcd's words. DiscoveryFailed() recognises those of a used-up discovery token.
+// Sources  etcd: server/etcdserver/bootstrap.go.
 #pragma once
 
 #include <functional>

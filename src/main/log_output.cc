@@ -22,7 +22,7 @@ namespace mainstay::main {
 namespace {
 
 constexpr size_t kQueueLines = 8192;
-// A member that must end does so, also if nobody takes its last lines.
+// A blocked log output must not keep the process from exiting.
 constexpr std::chrono::seconds kFlushMax{2};
 
 int SyslogPriority(spdlog::level::level_enum level) {

@@ -1,8 +1,8 @@
 // Where log lines go: --log-outputs, --log-rotation-config-json. A thread of its own writes;
 // callers never wait.
 //
-// Threads  Write(): any. Lines beyond the queue's bound push out the oldest ones; the loss is
-// counted in a line.
+// Threads  Write(): any.
+// Limits   8,192 lines wait; beyond that the oldest are dropped.
 #pragma once
 
 #include <memory>

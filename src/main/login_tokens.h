@@ -2,7 +2,7 @@
 //
 // Errors   InvalidArgument with etcd's texts; those of reading the key files.
 // Threads  The caller's; reads files.
-// Sources  operations.md 1, "Auth".
+// Sources  etcd: server/auth/options.go.
 #pragma once
 
 #include "common/status.h"

@@ -48,8 +48,8 @@ namespace mainstay::main {
 namespace {
 
 constexpr size_t kMetricsMemoryBytes = 64 << 20;
-// For what somebody waits for, and for what nobody should notice: hashes, snapshots and
-// defragmentation take as long as the store is large.
+// Reads that clients wait for have their own pool, because upkeep (hashes, snapshots,
+// defragmentation) takes time in proportion to the store's size.
 constexpr int kReadThreads = 3;  // one may be busy with the log's next segment
 // Clients that read everything again and again take both cores of a small machine.
 constexpr int kLongAnswerThreads = 2;
@@ -223,7 +223,7 @@ class Member {
     }
   }
 
-  // From the outside in.
+  // Stops and destroys the parts, listeners first.
   void TakeApart() {
     if (server_ == nullptr) {
       return;
@@ -242,7 +242,7 @@ class Member {
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }
-    // The member has let go of its links, and nobody is left who could ask it about them.
+    // The member has stopped, so nothing uses the links any more.
     peers_.reset();
     read_pool_.reset();
     long_answer_pool_.reset();
@@ -260,7 +260,7 @@ class Member {
   }
 
  private:
-  // While clients are still served: who waits for the successor is answered by it.
+  // Transfers leadership while clients are still served, so that their requests complete.
   void HandOver(std::chrono::nanoseconds patience) {
     const auto done = std::make_shared<std::promise<void>>();
     std::future<void> handed_over = done->get_future();
@@ -304,7 +304,7 @@ class Member {
              "discovery token is ignored since cluster already initialized; valid logs are found")
           .Str("data-dir", config_.data_dir);
     }
-    // Of use only to a first boot that was cut off; then it is what it was.
+    // These are used only to finish a first boot that was interrupted.
     if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
         cluster.ok()) {
       options->initial_cluster = server::InitialMembers(*cluster);
@@ -354,8 +354,8 @@ int Fatal(std::string_view message, const Status& status) {
   return 1;
 }
 
-// The end of a member that was removed from its cluster, in etcd's words. One that served until
-// then did what it was told to; one that was started again was not meant to be.
+// Logs, in etcd's words, that the member was removed. That is a success if it was serving, and an
+// error if it was started again after its removal.
 int Removed(const Status& status, bool served) {
   MS_LOG(kWarn, "server error").Error(Message(status));
   MS_LOG(kWarn, "data-dir used by this member must be removed");
@@ -430,8 +430,8 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
     return server::WasRemoved(built) ? Removed(built, false) : Fatal("discovery failed", built);
   }
   member->Start();
-  // Until the member is ready a signal ends it at once, by its default action; nothing was promised
-  // to anybody.
+  // Until the member is ready, a signal's default action ends it at once. It has acknowledged
+  // nothing to clients yet.
   while (!member->ready() && !member->failed()) {
     Wait();
   }

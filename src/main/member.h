@@ -1,5 +1,5 @@
-// Member: builds one member out of its parts, runs it until a signal or a fatal error, and takes it
-// apart again.
+// The server process: builds one member from its parts, runs it until a signal or a fatal error,
+// and shuts it down.
 #pragma once
 
 #include "main/config.h"

@@ -16,7 +16,7 @@ namespace mainstay::main {
 // Makes the self-signed pair for --peer-auto-tls.
 StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config);
 
-// How the discovery cluster is dialled (--discovery-cert and its kin).
+// The TLS settings for dialling the discovery cluster.
 net::ClientTlsOptions DiscoveryTls(const Config& config);
 
 }  // namespace mainstay::main

@@ -1,8 +1,8 @@
-// What a member that does not exist yet asks of a cluster that runs: is it in it, and as whom.
+// What a new member asks a running cluster: whether it belongs to it, and under which id.
 //
 // Threads  The caller's; blocks.
 // Errors   FailedPrecondition and Unavailable, in etcd's words.
-// Sources  etcd-files.md 13.5, operations.md 2.2.
+// Sources  etcd: server/etcdserver/cluster_util.go.
 #pragma once
 
 #include <chrono>
@@ -18,7 +18,7 @@
 
 namespace mainstay::main {
 
-// transport::CallUrl() with the TLS settings of whoever is asked.
+// transport::CallUrl() with the TLS settings for the server that is asked.
 using Ask = std::function<StatusOr<transport::UrlAnswer>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 

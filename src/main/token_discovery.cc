@@ -54,7 +54,7 @@ class Discovery {
   }
 
  private:
-  // FailedPrecondition is final; everything else may pass.
+  // FailedPrecondition is final; every other error is retried.
   Status Retry(std::string_view step, const std::function<Status()>& attempt) {
     for (int tries = 1;; ++tries) {
       const Status status = attempt();
@@ -113,7 +113,7 @@ class Discovery {
       }
       members_.push_back({kv.key(), kv.value(), kv.create_revision()});
     }
-    // More than asked for may come at once: who was first is in.
+    // If too many register at once, the earliest ones form the cluster.
     std::sort(members_.begin(), members_.end(), [](const Registered& a, const Registered& b) {
       return a.create_revision < b.create_revision;
     });

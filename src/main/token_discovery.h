@@ -1,11 +1,11 @@
 // etcd's v3 discovery: members that share a token find each other through keys of another cluster,
 // etcd's or Mainstay's.
 //
-// Role        Talks to the JSON gateway of the discovery cluster: the server carries no gRPC
-// client. Threads     The caller's; blocks until all members are there, as etcd does. Errors
-// FailedPrecondition with etcd's text when the token's size key is missing or bad or
-//             the cluster is full. Everything else is tried again, ever more seldom.
-// Sources     operations.md 2.3.
+// Role        Uses the discovery cluster's JSON gateway, because the server has no gRPC client.
+// Threads     The caller's; blocks until all members have registered, as etcd does.
+// Errors      FailedPrecondition with etcd's text if the token's size key is missing or bad, or
+//             the cluster is full. Other errors are retried with back-off.
+// Sources     etcd: server/etcdserver/api/v3discovery/discovery.go.
 #pragma once
 
 #include <chrono>

@@ -132,7 +132,7 @@ bool View::ReadyToAddVoter() const {
 bool View::ReadyToRemoveVoter(MemberId id) const {
   std::vector<MemberId> rest = Voters();
   std::erase(rest, id);
-  // Removing the last member would leave nobody to ask.
+  // The last member cannot be removed.
   return !rest.empty() && Started(*this, rest) >= Quorum(rest.size());
 }
 

@@ -48,7 +48,7 @@ struct View {
   const Member* Find(MemberId id) const;
   std::vector<MemberId> Voters() const;
   std::vector<MemberId> Learners() const;
-  // --strict-reconfig-check, the part that needs no connections (operations.md 2.9): are enough
+  // The part of --strict-reconfig-check that needs no connections: are enough
   // members started for the quorum after the change?
   bool ReadyToAddVoter() const;
   bool ReadyToRemoveVoter(MemberId id) const;
@@ -81,7 +81,7 @@ class Cluster {
   Status LoadRow(std::string_view bucket, std::string_view key, std::string_view value);
 
   // ---- apply
-  // A snapshot replaced the store: goes on with what `loaded` says, but for the cluster id.
+  // After a snapshot has replaced the store, adopts `loaded` except for its cluster id.
   void Adopt(const View& loaded);
   // Whether the change may be applied. kMemberNotFound (unknown or removed), kMemberExist,
   // kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kMemberBadUrls (an update with URLs that do

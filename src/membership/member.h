@@ -50,7 +50,7 @@ struct ChangeContext {
 std::string ChangeContextToJson(const ChangeContext& context);
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json);
 
-// etcd's rules for one URL (operations.md 1.1). InvalidArgument with etcd's text.
+// Applies etcd's rules (client/pkg/types/urls.go) to one URL. InvalidArgument with etcd's text.
 Status CheckUrl(std::string_view url);
 // Trims, checks and sorts. An empty list is an error.
 StatusOr<std::vector<std::string>> ParseUrls(std::vector<std::string> urls);

@@ -13,7 +13,7 @@ namespace {
 
 constexpr std::string_view kStreams = "/raft/stream/";
 
-// Of a request that is answered already.
+// The sink of a request that is already answered.
 class DeafSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}
@@ -84,7 +84,7 @@ class Acceptor::MessageSink : public net::StreamSink {
   bool answered_ = false;
 };
 
-// Whatever is the host's to answer.
+// A request that the host answers.
 class Acceptor::CallSink : public net::StreamSink {
  public:
   CallSink(Acceptor& acceptor, net::Stream& stream)
@@ -117,7 +117,7 @@ class Acceptor::CallSink : public net::StreamSink {
     call_.path = head.path;
     call_.content_type = head.headers.Get("content-type");
     call_.authorization = head.headers.Get("authorization");
-    deadline_.Set(kCallPatience, [this] { Fail(503, "request timed out"); });
+    deadline_.Set(kCallTimeout, [this] { Fail(503, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
         SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallAnswer answer) {
           gate->Post([this, answer = std::move(answer)] { Answer(answer); });
@@ -185,7 +185,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
       return OpenStream(stream);
     }
     if (is_snapshot) {
-      return TakeSnapshot(stream);
+      return ReceiveSnapshot(stream);
     }
     return std::make_unique<MessageSink>(*this, stream);
   }
@@ -218,7 +218,7 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
   return {};
 }
 
-std::unique_ptr<net::StreamSink> Acceptor::TakeSnapshot(net::Stream& stream) {
+std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
   if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
     RespondError(stream, 503, "too many snapshots", cluster_);
     return std::make_unique<DeafSink>();

@@ -1,10 +1,10 @@
-// Acceptor: what others ask of this member on the peer port.
+// Acceptor: serves the requests that arrive on the peer port.
 //
 // Role        rafthttp's paths are answered here; everything else is the host's (Host::OnCall).
 // Threads     The loop's.
 // Errors      As docs/peer-protocol.md lists them: a stock etcd ends its server at a 403 or 410, so
 //             only a removed member gets one.
-// Limits      kCallsMax calls at a time, kCallBytesMax of body each, kCallPatience for the answer;
+// Limits      kCallsMax calls at a time, kCallBytesMax of body each, kCallTimeout for the answer;
 //             kFrameBytesMax for a message.
 #pragma once
 
@@ -18,7 +18,7 @@
 
 namespace mainstay::transport {
 
-inline constexpr std::chrono::nanoseconds kCallPatience = std::chrono::seconds(30);
+inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
 
 class Acceptor : public net::Handler {
  public:
@@ -35,8 +35,8 @@ class Acceptor : public net::Handler {
   class MessageSink;
   class CallSink;
   std::unique_ptr<net::StreamSink> OpenStream(net::Stream& stream);
-  std::unique_ptr<net::StreamSink> TakeSnapshot(net::Stream& stream);
-  // Whether a message that came by POST is for this member, and of one that may speak.
+  std::unique_ptr<net::StreamSink> ReceiveSnapshot(net::Stream& stream);
+  // Checks the receiver and the sender of a message that came by POST.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
   // Also learns how to reach a sender that is no member yet. False: refused, and answered.
   bool Admit(net::Stream& stream);

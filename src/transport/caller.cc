@@ -73,7 +73,7 @@ void OutgoingCall::OnEnd(const net::Ended& ended) {
 Caller::~Caller() {
   // Each `done` takes its call out of the map.
   while (!calls_.empty()) {
-    calls_.begin()->second->TakeDone()(Unavailable("the member has stopped"));
+    calls_.begin()->second->ReleaseDone()(Unavailable("the member has stopped"));
   }
 }
 

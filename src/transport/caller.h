@@ -14,11 +14,11 @@
 
 namespace mainstay::transport {
 
-// One call to whoever answers at the first of `urls` that can be reached.
+// One call, sent to the first of `urls` that can be reached.
 class OutgoingCall : public net::ResponseSink {
  public:
   using Done = absl::AnyInvocable<void(StatusOr<UrlAnswer>)>;
-  // `done` is called once, later, and may destroy this. Not at all if this goes before.
+  // `done` is called once, later, and may destroy this. It is not called after destruction.
   OutgoingCall(net::Loop& loop,
                net::Client& client,
                std::vector<net::Url> urls,
@@ -31,8 +31,8 @@ class OutgoingCall : public net::ResponseSink {
   void OnHead(int status, const net::Headers& headers) override;
   void OnBody(std::string_view bytes) override;
   void OnEnd(const net::Ended& ended) override;
-  // The caller's, for when this goes early.
-  Done TakeDone() { return std::move(done_); }
+  // Returns the callback, for a call that is destroyed before its end.
+  Done ReleaseDone() { return std::move(done_); }
 
  private:
   void TryNext();

@@ -1,5 +1,4 @@
-// Who speaks on the peer port: the headers that go with each request, and what the other side must
-// say to be heard.
+// The headers that identify a member on the peer port, and their validation.
 #pragma once
 
 #include <string>

@@ -102,7 +102,7 @@ void Link::Send(raft::Message message) {
 }
 
 void Link::Flush() {
-  told_unreachable_ = false;
+  reported_unreachable_ = false;
   message_writer_.Flush();
   app_writer_.Flush();
 }
@@ -151,7 +151,7 @@ void Link::OnStreamUp(const char* what) {
     context_.active.Set(id_, context_.loop.clock().Now());
     metrics_->active.Set(1);
   }
-  told_connected_ = true;
+  reported_connected_ = true;
   context_.host.OnConnected(id_);
 }
 
@@ -177,7 +177,7 @@ void Link::OnSent(size_t bytes) {
 
 void Link::OnDropped(size_t count) {
   metrics_->sent_failures.Add(static_cast<double>(count));
-  if (!std::exchange(told_unreachable_, true)) {
+  if (!std::exchange(reported_unreachable_, true)) {
     context_.host.OnUnreachable(id_);
   }
 }
@@ -196,17 +196,18 @@ void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
       continue;
     }
     metrics_->received_failures.Add();
-    if (unheard_++ % 1000 == 0) {
+    if (dropped_inbound_++ % 1000 == 0) {
       MS_LOG(kWarn, "dropped internal Raft message since receiving buffer is full")
           .Hex("remote-peer-id", id_.value())
-          .Unsigned("dropped", unheard_);
+          .Unsigned("dropped", dropped_inbound_);
     }
   }
 }
 
 void Link::OnRefused(const net::Url&) {
   // Only once no stream is left: a member that ends closes its listener before its streams.
-  if (++refused_ >= picker_.size() && streams_up_ == 0 && std::exchange(told_connected_, false)) {
+  if (++refused_ >= picker_.size() && streams_up_ == 0 &&
+      std::exchange(reported_connected_, false)) {
     MS_LOG(kWarn, "the member's process is gone").Hex("remote-peer-id", id_.value());
     context_.host.OnDisconnected(id_);
   }

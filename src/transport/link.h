@@ -32,7 +32,7 @@ class Link : private StreamEvents, private ReaderEvents {
   const std::vector<std::string>& urls() const { return urls_; }
   void SetUrls(std::vector<std::string> urls);
 
-  // By the fastest way that is open. What does not fit is dropped and told.
+  // Uses the fastest open channel. A message that does not fit is dropped and reported.
   void Send(raft::Message message);
   // After a batch of Send()s.
   void Flush();
@@ -60,10 +60,10 @@ class Link : private StreamEvents, private ReaderEvents {
   UrlPicker picker_;
   const std::unique_ptr<Metrics> metrics_;
   int streams_up_ = 0;
-  size_t refused_ = 0;             // URLs in a row at which nobody listens
-  bool told_connected_ = false;    // the host believes that the member lives
-  bool told_unreachable_ = false;  // since the last Flush()
-  size_t unheard_ = 0;  // messages that the host had no room for, since the last log line
+  size_t refused_ = 0;                 // consecutive URLs that refused the connection
+  bool reported_connected_ = false;    // the host believes that the member lives
+  bool reported_unreachable_ = false;  // since the last Flush()
+  size_t dropped_inbound_ = 0;  // messages that the host had no room for, since the last log line
 
   uint64_t last_snapshot_ = 0;
   std::map<uint64_t, std::unique_ptr<SnapshotSender>> snapshots_;

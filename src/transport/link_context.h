@@ -30,11 +30,11 @@ inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
 struct LinkTimes {
-  // Something comes on each stream of ours at least this often.
+  // Each of our streams sends something at least this often.
   std::chrono::nanoseconds heartbeat;
-  // A stream of a member that keeps such a promise, and is silent for so long, is dead.
+  // The read timeout for a member that announces its heartbeat interval.
   std::chrono::nanoseconds silence;
-  // The same for members that promise nothing: etcd's.
+  // The read timeout for members that do not, such as etcd's.
   std::chrono::nanoseconds read;
   std::chrono::nanoseconds write;
 };

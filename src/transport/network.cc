@@ -219,7 +219,7 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
   }
   const bool first = outbox_.empty();
   if (outbox_.size() + messages.size() > kOutboxMax) {
-    // The oldest are worth least: Raft says everything again.
+    // Drop the oldest messages; Raft retransmits.
     const size_t surplus = std::min(outbox_.size(), outbox_.size() + messages.size() - kOutboxMax);
     MS_LOG(kWarn, "the peer loop is behind: dropped Raft messages").Unsigned("count", surplus);
     for (size_t i = 0; i < surplus; ++i) {

@@ -73,7 +73,7 @@ struct UrlAnswer {
   CallAnswer answer{};
   ClusterId cluster{};  // X-Etcd-Cluster-ID; 0 without one
 };
-// One exchange with whoever answers at `url` ("https://10.0.0.1:2380"): for the time before there
+// One request to the server at `url` ("https://10.0.0.1:2380"), for the time before there
 // is a member (GET /members, GET /version). Blocks up to `timeout`; any thread. Any HTTP status is
 // an answer. Unavailable: not reached; DeadlineExceeded; InvalidArgument: no such URL or bad files.
 StatusOr<UrlAnswer> CallUrl(const std::string& url,

@@ -4,9 +4,9 @@
 //           simulated network in the simulator.
 //   Host    what the links may ask of their member. Implemented by server::Member.
 //
-// Messages travel one way and may be lost, delayed and doubled; nothing answers them. But for a
-// kProp, which must never be sent again: its entries would be carried out twice. Calls are HTTP
-// exchanges beside them: what etcd's members ask each other on the peer port.
+// Messages travel one way and may be lost, delayed or duplicated. The exception is kProp, which is
+// never resent, because its entries would be applied twice. Calls are the HTTP requests that
+// etcd's members send to each other on the peer port.
 //
 // Sources  docs/peer-protocol.md; etcd's rafthttp for the paths and the meaning of answers.
 #pragma once
@@ -40,8 +40,8 @@ struct CallAnswer {
   std::string content_type{};
   std::string body{};
 };
-// Called once. An error: nobody answered (Unavailable, DeadlineExceeded); the call may have been
-// carried out all the same.
+// Called once. An error (Unavailable, DeadlineExceeded) means that no answer arrived; the call may
+// still have been executed.
 using CallDone = absl::AnyInvocable<void(StatusOr<CallAnswer>)>;
 
 // The member behind the links. All methods: thread "peer" (in the simulator: the network's step);
@@ -53,20 +53,20 @@ class Host {
   // dropped.
   virtual bool OnMessage(raft::Message message) = 0;
   // A leader's snapshot, whole: `message` is a kSnap, `image` an etcd database image. `done` says
-  // whether the store took it, on any thread; the sender hears of it.
+  // whether the store accepted it, on any thread; the result goes to the sender.
   virtual void OnSnapshot(raft::Message message,
                           std::shared_ptr<SpooledFile> image,
                           absl::AnyInvocable<void(Status)> done) = 0;
   // A path for the image of a snapshot that is about to come; null: refuse it.
   virtual std::shared_ptr<SpooledFile> NewSpool() = 0;
-  // The fate of a Peers::SendSnapshot().
+  // The result of a Peers::SendSnapshot().
   virtual void OnSnapshotSent(MemberId to, bool ok) = 0;
   // Messages to `peer` could not be delivered.
   virtual void OnUnreachable(MemberId peer) = 0;
   // A stream from or to `peer` is up.
   virtual void OnConnected(MemberId peer) = 0;
   // The network itself says that `peer` is gone: its streams were reset and a new connection is
-  // refused. Not told for mere silence.
+  // refused. Silence alone does not trigger this.
   virtual void OnDisconnected(MemberId peer) = 0;
   // A member of the cluster says that this one was removed from it.
   virtual void OnRemoved() = 0;
@@ -98,7 +98,7 @@ class Peers {
   virtual void SetMembers(Members members) = 0;
 
   // Hands messages to the links, each by its `to`. What does not fit into a link's queue is dropped
-  // and told by Host::OnUnreachable(). No kSnap.
+  // and reported by Host::OnUnreachable(). No kSnap.
   virtual void Send(std::vector<raft::Message> messages) = 0;
   // Sends a kSnap with its image; Host::OnSnapshotSent() follows once.
   virtual void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) = 0;

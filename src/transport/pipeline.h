@@ -1,4 +1,4 @@
-// Pipeline: messages to a member as POST /raft, one each: the way while a stream is down.
+// Pipeline: sends each message to a member as one POST /raft, while its stream is down.
 //
 // Threads  The loop's.
 // Limits   kPipelinePostsMax at a time, kPipelineQueueMax wait; Offer() refuses more. An answer is
@@ -39,7 +39,7 @@ class Pipeline {
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
   net::Backoff mismatches_;  // answers that name another cluster or version
-  std::string logged_;       // the last refusal in the log: each is told once
+  std::string logged_;       // the last refusal logged, to avoid repeats
 };
 
 // True if an answer says that this member was removed from the cluster. etcd's members answer 403

@@ -1,7 +1,7 @@
 // PoolRunner: pieces of disk work, one after the other, off the loop.
 //
-// Threads  The loop's; the work itself runs on the pool. Work under way when this goes is finished
-//          there, and nobody hears of it: it owns what it touches.
+// Threads  The loop's; the work runs on the pool. Work in flight at destruction finishes without
+//          its callback, so it must own what it touches.
 // Limits   One piece at a time. While the pool is full it is offered again.
 #pragma once
 

@@ -11,7 +11,7 @@
 
 namespace mainstay::transport {
 
-// The image on disk. The pool's while disk_ is busy, the loop's otherwise.
+// The image file. The pool owns it while disk_ is busy, and the loop otherwise.
 struct SnapshotReceiver::Target {
   std::shared_ptr<SpooledFile> spool;
   std::unique_ptr<File> file;
@@ -69,7 +69,7 @@ void SnapshotReceiver::OnBody(Buffer data) {
     head_.Want(length);
   }
   if (state_ == State::kMessage && head_.Take(&in)) {
-    TakeMessage();
+    ReadMessage();
   }
   if (state_ != State::kImage || in.empty()) {
     return;
@@ -82,7 +82,7 @@ void SnapshotReceiver::OnBody(Buffer data) {
   WriteNext();
 }
 
-void SnapshotReceiver::TakeMessage() {
+void SnapshotReceiver::ReadMessage() {
   const LinkContext* const context = find_context_();
   if (context == nullptr) {
     return Fail(503, "stopped");
@@ -202,7 +202,7 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
     metrics_->failures.Add();
   }
   waiting_.clear();
-  // The rest of the image is of no use to anybody.
+  // The rest of the image is not needed.
   RespondError(stream_, status, text, cluster_);
 }
 

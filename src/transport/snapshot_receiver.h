@@ -42,7 +42,7 @@ class SnapshotReceiver : public net::StreamSink {
  private:
   struct Target;
   struct Metrics;
-  void TakeMessage();
+  void ReadMessage();
   void WriteNext();
   void Complete();
   void Answered(const Status& status);

@@ -11,7 +11,7 @@
 
 namespace mainstay::transport {
 
-// The image on disk. The pool's while disk_ is busy, the loop's otherwise.
+// The image file. The pool owns it while disk_ is busy, and the loop otherwise.
 struct SnapshotSender::Source {
   std::shared_ptr<SpooledFile> image;
   std::unique_ptr<File> file;

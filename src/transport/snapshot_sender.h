@@ -2,7 +2,7 @@
 // the image's bytes.
 //
 // Threads  The loop's; the image is read on the pool.
-// Errors   Told once, as a text: the member refused it, the connection broke, the disk failed.
+// Errors   Reported once, as text: a refusal, a broken connection or a disk failure.
 // Limits   kSnapshotChunk bytes are read at a time, and the next ones once the socket took them.
 //          kSnapshotAnswerMax for the answer after the last byte: the member may install it first.
 #pragma once

@@ -59,7 +59,7 @@ class MsgAppV2Encoder : public StreamEncoder {
         raft::AppendEntry(&text, entry);
         continue;
       }
-      // The payload is an entry's last field: all before it is text, itself it is referenced.
+      // The payload is an entry's last field. It is referenced; the fields before it are copied.
       raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
       AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
       AppendVarint(&text, entry.data.size());
@@ -144,7 +144,7 @@ class MsgAppV2Decoder : public StreamDecoder {
   Status Piece(std::vector<raft::Message>* out) {
     switch (state_) {
       case State::kType:
-        return TakeType(bytes_.first());
+        return ReadType(bytes_.first());
       case State::kEntryCount:
         entries_left_ = bytes_.number();
         frame_bytes_ = 0;
@@ -191,7 +191,7 @@ class MsgAppV2Decoder : public StreamDecoder {
     return absl::OkStatus();
   }
 
-  Status TakeType(char type) {
+  Status ReadType(char type) {
     switch (type) {
       case kLinkHeartbeat:
         Expect(State::kType, 1);
@@ -236,7 +236,7 @@ ByteCollector::~ByteCollector() {
 bool ByteCollector::Take(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
   if (n > 0 && !is_small() && (block_ == nullptr || block_->size() < got_ + n)) {
-    // All at once where that is little; else in steps, so that a mere claim costs no memory.
+    // Large frames are allocated in steps, so that an announced length alone costs no memory.
     const uint64_t size = std::min(want_, std::max<uint64_t>({kFirstBlock, 2 * got_, got_ + n}));
     BufferOwner* const bigger = BufferOwner::Allocate(static_cast<size_t>(size));
     if (block_ != nullptr) {

@@ -2,17 +2,16 @@
 // them (docs/peer-protocol.md).
 //
 //   message    { u64 big-endian length, raftpb.Message }; a link heartbeat is a kHeartbeat from and
-//              to nobody
-//   msgappv2   kApp only. What the stream itself tells is left out: entries that follow the last
-//              ones in the same term go without the message around them
+//              to member 0
+//   msgappv2   kApp only. Entries that follow the previous ones in the same term are sent without
+//              the message around them
 //
 // Threads    One encoder and one decoder for each stream, each on one thread.
 // Ownership  Entries and snapshot data share their bytes: encoding references big ones, decoded
 //            ones are slices of what came.
-// Errors     DataLoss for bytes that are no such stream; the stream is of no use afterwards.
-// Limits     kFrameBytesMax for one message. Memory grows with what has come, not with what a
-// length
-//            claims.
+// Errors     DataLoss for malformed bytes; the stream cannot be used afterwards.
+// Limits     kFrameBytesMax for one message. Memory grows with the bytes received, not with the
+//            announced length.
 #pragma once
 
 #include <cstddef>
@@ -46,7 +45,7 @@ class StreamDecoder {
   // Takes all of `bytes` and appends the messages that are complete. Link heartbeats are left out.
   virtual Status Take(std::string_view bytes, std::vector<raft::Message>* out) = 0;
 };
-// `local` and `remote` are who messages are for and from where the stream does not say it.
+// `local` and `remote` are the receiver and sender of messages whose frame omits them.
 std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
 
 // { u64 big-endian length, raftpb.Message }: also the head of a snapshot's body.

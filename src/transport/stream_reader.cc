@@ -14,7 +14,7 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::chrono::nanoseconds kFirstStep = std::chrono::milliseconds(5);
-// A member that says no is asked again less often than one that says nothing.
+// The shortest pause after an HTTP error. A failed connection is retried sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
 
@@ -56,7 +56,7 @@ void StreamReader::Dial() {
   exchange_ = context_.streams.Start(url_, std::move(request), *this);
   // For the head; connecting has its own limit.
   silence_max_ = context_.times.read;
-  heard_ = context_.loop.clock().Now();
+  last_received_ = context_.loop.clock().Now();
   Watch();
 }
 
@@ -69,17 +69,17 @@ void StreamReader::ResetBackoff() {
 
 void StreamReader::Watch() {
   watch_.Set(silence_max_ / 8, [this] {
-    if (context_.loop.now() - heard_ <= silence_max_) {
+    if (context_.loop.now() - last_received_ <= silence_max_) {
       return Watch();
     }
     urls_.Failed(url_);
-    Lost(fmt::format("silent for {}", GoDuration(context_.loop.now() - heard_)));
+    Lost(fmt::format("silent for {}", GoDuration(context_.loop.now() - last_received_)));
   });
 }
 
 void StreamReader::OnHead(int status, const net::Headers& headers) {
   status_ = status;
-  heard_ = context_.loop.now();
+  last_received_ = context_.loop.now();
   if (status != 200) {
     return;
   }
@@ -88,7 +88,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     refusal_ = "unsupported stream type";
     return;
   }
-  // A member that promises to speak often is believed dead soon.
+  // A member that announces frequent heartbeats gets a shorter timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
@@ -96,7 +96,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
                                    context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
                              : context_.times.read;
   decoder_ = NewStreamDecoder(type_, context_.identity.self, remote_);
-  up_since_ = heard_;
+  up_since_ = last_received_;
   logged_.clear();
   refusals_.Reset();
   Watch();
@@ -104,7 +104,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
 }
 
 void StreamReader::OnBody(std::string_view bytes) {
-  heard_ = context_.loop.now();
+  last_received_ = context_.loop.now();
   if (decoder_ == nullptr) {
     refusal_.append(
         bytes.substr(0, kRefusalBytesMax - std::min(kRefusalBytesMax, refusal_.size())));

@@ -22,7 +22,7 @@ class ReaderEvents {
  public:
   virtual ~ReaderEvents() = default;
   virtual void OnMessages(std::vector<raft::Message> messages, size_t bytes) = 0;
-  // Nobody listens at `url`.
+  // The connection to `url` was refused.
   virtual void OnRefused(const net::Url& url) = 0;
 };
 
@@ -65,10 +65,10 @@ class StreamReader : public net::ResponseSink {
   std::string refusal_;                     // body of an answer that is no stream
   std::unique_ptr<StreamDecoder> decoder_;  // null while the stream is down
   std::chrono::nanoseconds silence_max_{};
-  MonoTime heard_{};
+  MonoTime last_received_{};
   MonoTime up_since_{};
   std::chrono::nanoseconds next_step_{};  // until the next dial, if this one fails
-  std::string logged_;                    // the last refusal in the log: each is told once
+  std::string logged_;                    // the last refusal logged, to avoid repeats
   net::Backoff refusals_;
   net::LoopTimer redial_;
   net::LoopTimer watch_;

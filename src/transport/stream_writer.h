@@ -17,7 +17,7 @@
 
 namespace mainstay::transport {
 
-// Hears of what happens to the streams of a link.
+// Receives the events of a link's streams.
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
@@ -25,7 +25,7 @@ class StreamEvents {
   // Once for each OnStreamUp().
   virtual void OnStreamDown(const char* what, const std::string& reason) = 0;
   virtual void OnSent(size_t bytes) = 0;
-  // Messages that were to go on the stream did not.
+  // Messages for the stream were dropped.
   virtual void OnDropped(size_t count) = 0;
 };
 
@@ -44,7 +44,7 @@ class StreamWriter {
   bool Offer(raft::Message& message);
   // Hands to the socket what fits. After a batch of Offer()s.
   void Flush();
-  // Says that the link lives, if nothing else did since the last call.
+  // Sends a link heartbeat, unless something was sent since the last call.
   void Beat();
 
  private:

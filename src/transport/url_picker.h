@@ -31,7 +31,7 @@ class UrlPicker {
     out.insert(out.end(), urls_.begin(), urls_.begin() + static_cast<std::ptrdiff_t>(picked_));
     return out;
   }
-  // `url` did not work: the next one's turn, unless that has come already.
+  // Moves on to the next URL, if `url` is still the current one.
   void Failed(const net::Url& url) {
     if (!urls_.empty() && urls_[picked_].text == url.text) {
       picked_ = (picked_ + 1) % urls_.size();
