@@ -9,7 +9,7 @@
 #include "common/log.h"
 #include "main/config.h"
 #include "main/log_output.h"
-#include "main/member.h"
+#include "main/process.h"
 
 extern char** environ;
 
@@ -57,7 +57,7 @@ int Main(int argc, char** argv) {
   SetLogSink(sink->get());
   LogNotes(outcome);
   std::vector<std::string> command_line(argv, argv + argc);
-  const int code = RunMember(config, command_line);
+  const int code = RunProcess(config, command_line);
   FlushLog();
   SetLogSink(nullptr);
   return code;

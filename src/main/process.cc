@@ -1,4 +1,4 @@
-#include "main/member.h"
+#include "main/process.h"
 
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -126,13 +126,13 @@ Ask AskWith(net::ClientTlsOptions tls) {
   };
 }
 
-class Member {
+class Process {
  public:
-  Member(const Config& config, std::vector<std::string> command_line)
+  Process(const Config& config, std::vector<std::string> command_line)
       : config_(config), command_line_(std::move(command_line)) {}
-  Member(const Member&) = delete;
-  Member& operator=(const Member&) = delete;
-  ~Member() { TakeApart(); }
+  Process(const Process&) = delete;
+  Process& operator=(const Process&) = delete;
+  ~Process() { Shutdown(); }
 
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
@@ -224,19 +224,19 @@ class Member {
   }
 
   // Stops and destroys the parts, listeners first.
-  void TakeApart() {
+  void Shutdown() {
     if (server_ == nullptr) {
       return;
     }
-    const auto patience = server_->options().request_timeout();
+    const auto timeout = server_->options().request_timeout();
     if (ready()) {
-      HandOver(patience);
+      HandOver(timeout);
     }
     // Streams without an end of their own (watches) are cut after a moment; requests in flight are
     // answered first.
     // A start that failed half-way has no listeners, or only some.
     if (net_ != nullptr) {
-      net_->Shutdown(std::min<std::chrono::nanoseconds>(patience, std::chrono::milliseconds(500)));
+      net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
     }
     server_->Stop();
     if (metrics_net_ != nullptr) {
@@ -261,11 +261,11 @@ class Member {
 
  private:
   // Transfers leadership while clients are still served, so that their requests complete.
-  void HandOver(std::chrono::nanoseconds patience) {
+  void HandOver(std::chrono::nanoseconds timeout) {
     const auto done = std::make_shared<std::promise<void>>();
     std::future<void> handed_over = done->get_future();
     server_->HandOver([done](bool) { done->set_value(); });
-    if (handed_over.wait_for(patience) != std::future_status::ready) {
+    if (handed_over.wait_for(timeout) != std::future_status::ready) {
       MS_LOG(kWarn, "leadership transfer failed").Error("it took too long");
     }
   }
@@ -407,7 +407,7 @@ void NotifyInit() {
 
 }  // namespace
 
-int RunMember(const Config& config, const std::vector<std::string>& command_line) {
+int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
   g_event = ::eventfd(0, EFD_CLOEXEC);
   MS_LOG(kInfo, "starting an etcd server")
       .Str("etcd-version", "3.7.1")
@@ -418,8 +418,8 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
     return Fatal("failed to lock memory", locked);
   }
-  auto member = std::make_unique<Member>(config, command_line);
-  if (const Status built = member->Build(); !built.ok()) {
+  auto process = std::make_unique<Process>(config, command_line);
+  if (const Status built = process->Build(); !built.ok()) {
     if (DiscoveryFailed(built)) {
       MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
           .Str("discovery-token", config.discovery_token)
@@ -429,28 +429,28 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
     }
     return server::WasRemoved(built) ? Removed(built, false) : Fatal("discovery failed", built);
   }
-  member->Start();
+  process->Start();
   // Until the member is ready, a signal's default action ends it at once. It has acknowledged
   // nothing to clients yet.
-  while (!member->ready() && !member->failed()) {
+  while (!process->ready() && !process->failed()) {
     Wait();
   }
-  if (!member->failed()) {
+  if (!process->failed()) {
     struct sigaction action {};
     action.sa_handler = OnSignal;
     sigaction(SIGTERM, &action, nullptr);
     sigaction(SIGINT, &action, nullptr);
-    member->Serve();
+    process->Serve();
     NotifyInit();
-    while (g_signal.load() == 0 && !member->failed()) {
+    while (g_signal.load() == 0 && !process->failed()) {
       Wait();
     }
   }
-  if (member->failed()) {
-    const Status status = member->fatal();
+  if (process->failed()) {
+    const Status status = process->fatal();
     if (server::WasRemoved(status)) {
-      const bool served = member->ready();
-      member.reset();
+      const bool served = process->ready();
+      process.reset();
       return Removed(status, served);
     }
     const int code = Fatal("the member cannot go on", status);
@@ -461,7 +461,7 @@ int RunMember(const Config& config, const std::vector<std::string>& command_line
   MS_LOG(kInfo, "received signal; shutting down")
       .Str("signal", signal == SIGTERM ? "terminated" : "interrupt");
   MS_LOG(kInfo, "closing etcd server").Str("name", config.name).Str("data-dir", config.data_dir);
-  member.reset();
+  process.reset();
   MS_LOG(kInfo, "closed etcd server").Str("name", config.name).Str("data-dir", config.data_dir);
   FlushLog();
   if (::getpid() == 1) {

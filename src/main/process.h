@@ -8,6 +8,6 @@ namespace mainstay::main {
 
 // Returns the process's exit code; a signal after readiness ends the process by that signal, as
 // etcd does.
-int RunMember(const Config& config, const std::vector<std::string>& command_line);
+int RunProcess(const Config& config, const std::vector<std::string>& command_line);
 
 }  // namespace mainstay::main
