@@ -226,7 +226,8 @@ std::optional<std::string> FromBase64(std::string_view text, Base64Form form) {
   // Unlike Go, Abseil skips blanks, stops at a zero byte, takes '.' for '=' and needs no padding.
   constexpr std::string_view kRefusedByGo(" \t\v\f.\0", 6);
   std::string out;
-  const bool ok = joined.find_first_of(kRefusedByGo) == std::string::npos &&
+  const bool ok = std::none_of(kRefusedByGo.begin(), kRefusedByGo.end(),
+                               [&](char c) { return joined.find(c) != std::string::npos; }) &&
                   (form == Base64Form::kUrlBare
                        ? !joined.ends_with('=') && absl::WebSafeBase64Unescape(joined, &out)
                        : joined.size() % 4 == 0 && absl::Base64Unescape(joined, &out));

@@ -7,6 +7,7 @@
 #include "google/protobuf/descriptor.h"
 
 #include "common/check.h"
+#include "common/go_text.h"
 #include "common/utf8.h"
 #include "http/json.h"
 #include "http/json_message.h"
@@ -151,60 +152,19 @@ std::optional<T> ParseInteger(std::string_view text) {
   return r.ec == std::errc() && r.ptr == end ? std::optional(out) : std::nullopt;
 }
 
-int Base64Digit(char c, bool url) {
-  if (c >= 'A' && c <= 'Z') {
-    return c - 'A';
-  }
-  if (c >= 'a' && c <= 'z') {
-    return c - 'a' + 26;
-  }
-  if (IsDigit(c)) {
-    return c - '0' + 52;
-  }
-  return c == (url ? '-' : '+') ? 62 : c == (url ? '_' : '/') ? 63 : -1;
-}
-
 // Either alphabet, but not both; padding if the length is a multiple of four and none otherwise.
 // Line ends are passed over, though they count in that length.
 std::optional<std::string> ParseBase64(std::string_view text) {
-  const bool url = text.find_first_of("-_") != std::string_view::npos;
-  const bool padded = text.size() % 4 == 0;
-  std::string out;
-  uint32_t group = 0;
-  int held = 0;
-  int padding = 0;
-  for (const char c : text) {
-    if (c == '\r' || c == '\n') {
-      continue;
-    }
-    if (padded && c == '=' && held + padding >= 2 && held + padding < 4 && held > 0) {
-      ++padding;
-      continue;
-    }
-    const int digit = Base64Digit(c, url);
-    if (digit < 0 || padding > 0) {
-      return std::nullopt;
-    }
-    group = group << 6 | static_cast<uint32_t>(digit);
-    if (++held == 4) {
-      out.push_back(static_cast<char>(group >> 16));
-      out.push_back(static_cast<char>(group >> 8));
-      out.push_back(static_cast<char>(group));
-      group = 0;
-      held = 0;
-    }
-  }
-  if (held == 1 || (padded && held > 0 && held + padding != 4)) {
+  std::string digits(text);
+  const auto has = [text](char c) { return text.find(c) != std::string_view::npos; };
+  if ((has('-') || has('_')) && (has('+') || has('/'))) {
     return std::nullopt;
   }
-  if (held > 1) {
-    group <<= 6 * (4 - held);
-    out.push_back(static_cast<char>(group >> 16));
-    if (held == 3) {
-      out.push_back(static_cast<char>(group >> 8));
-    }
-  }
-  return out;
+  // Each of FromBase64()'s forms has one alphabet.
+  const bool padded = text.size() % 4 == 0;
+  std::replace(digits.begin(), digits.end(), padded ? '-' : '+', padded ? '+' : '-');
+  std::replace(digits.begin(), digits.end(), padded ? '_' : '/', padded ? '/' : '_');
+  return FromBase64(digits, padded ? Base64Form::kStandardPadded : Base64Form::kUrlBare);
 }
 
 enum class Kind : uint8_t {

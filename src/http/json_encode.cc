@@ -4,6 +4,7 @@
 #include "google/protobuf/descriptor.h"
 
 #include "common/check.h"
+#include "common/go_text.h"
 #include "common/log.h"
 #include "common/utf8.h"
 #include "http/json_message.h"
@@ -13,22 +14,6 @@ namespace {
 
 namespace pb = google::protobuf;
 using pb::FieldDescriptor;
-
-void AppendBase64(std::string* out, std::string_view bytes) {
-  static constexpr std::string_view kDigits =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  const auto byte = [&](size_t i) {
-    return i < bytes.size() ? static_cast<unsigned char>(bytes[i]) : 0u;
-  };
-  out->reserve(out->size() + (bytes.size() + 2) / 3 * 4);
-  for (size_t i = 0; i < bytes.size(); i += 3) {
-    const unsigned group = byte(i) << 16 | byte(i + 1) << 8 | byte(i + 2);
-    out->push_back(kDigits[group >> 18]);
-    out->push_back(kDigits[group >> 12 & 63]);
-    out->push_back(i + 1 < bytes.size() ? kDigits[group >> 6 & 63] : '=');
-    out->push_back(i + 2 < bytes.size() ? kDigits[group & 63] : '=');
-  }
-}
 
 class Encoder {
  public:
@@ -83,7 +68,7 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
         return Text(text);
       }
       out_.push_back('"');
-      AppendBase64(&out_, text);
+      out_ += ToBase64(text);
       out_.push_back('"');
       return;
     }
