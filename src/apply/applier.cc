@@ -47,7 +47,7 @@ Applier::Applier(Params params)
 }
 
 MonoTime Applier::NextWake() const {
-  return compacting_ && !p_.shared.stand_aside.load() ? next_compaction_step_ : kNever;
+  return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
 // With one request in flight, running apply on the calling thread saves a wake-up. With more, every
@@ -68,11 +68,8 @@ bool Applier::RunOnce() {
     popped_.clear();
     any = true;
   }
-  if (p_.shared.stand_aside.load(std::memory_order_acquire) && !conf_wait_) {
-    if (p_.shared.store_fault.load() != StoreFault::kNone) {
-      return Park() || any;
-    }
-    p_.shared.stand_aside.store(false);  // asked for when the store had just been replaced
+  if (!p_.shared.repair.may_lead_and_apply() && !conf_wait_ && !p_.shared.fatal.raised()) {
+    return Park() || any;
   }
   if (compacting_) {
     if (const MonoTime now = p_.clock.Now(); now >= next_compaction_step_) {
@@ -303,7 +300,10 @@ void Applier::Announce() {
   p_.shared.store_used_bytes.store(p_.store.published_logical_bytes());
   p_.shared.revision.store(p_.store.revision() + (MS_PLANTED(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
-  p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
+  if (p_.shared.applied_term.load() != last_.term.value()) {
+    p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
+    p_.shared.timer.Wake();  // a new member may publish itself now
+  }
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
   p_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));

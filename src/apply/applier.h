@@ -13,7 +13,7 @@
 //             when no thread runs this task.
 // Errors      A malformed entry has no effect. A request that this version does not know, or a
 //             failing backend, is fatal: nothing after it is applied. While
-//             SharedState::stand_aside is set nothing is applied either, and waiters fail: entries
+//             a faulty store is replaced nothing is applied either, and waiters fail: entries
 //             are kept for the store that is to come.
 // Limits      One batch: kBatchBytesMax and kBatchEntriesMax. Compaction works in steps that take
 //             at most a fifth of the time.

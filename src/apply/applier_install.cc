@@ -11,10 +11,10 @@ namespace mainstay::server {
 
 // Keeps the entries and fails their waiters: only the next store shows whether they took effect.
 bool Applier::Park() {
-  bool any = !p_.shared.parked.load();
+  bool any = !p_.shared.repair.apply_stopped();
   if (any) {
-    p_.shared.parked_at.store(last_.index.value());
-    p_.shared.parked.store(true, std::memory_order_release);
+    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());  // no batch is open
+    p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
   }
   while (!pending_.empty()) {
@@ -53,20 +53,18 @@ void Applier::Unpark() {
   parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
                  std::make_move_iterator(pending_.end()));
   pending_ = std::exchange(parked_, {});
-  p_.shared.parked.store(false);
-  p_.shared.store_fault.store(StoreFault::kNone);
-  p_.shared.stand_aside.store(false, std::memory_order_release);
+  p_.shared.repair.Advance(RepairEvent::kStoreInstalled);
 }
 
 void Applier::Install(PreparedStore& prepared) {
-  const bool was_parked = p_.shared.parked.load();
+  const bool was_parked = p_.shared.repair.apply_stopped();
   if (!was_parked) {
     Commit();  // what is applied may be answered
   }
   if (p_.shared.fatal.raised()) {
     return;
   }
-  const StoreFault fault = p_.shared.store_fault.load();
+  const bool was_faulty = !p_.shared.repair.store_ok();
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
   MS_LOG(kInfo, "applying snapshot")
@@ -93,7 +91,7 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  if (fault == StoreFault::kDiverged) {
+  if (was_faulty && p_.shared.repair.store_diverged()) {
     p_.hub.CancelAllAsCompacted(p_.store.revision());
   }
   p_.alarms.Clear();
@@ -110,7 +108,7 @@ void Applier::Install(PreparedStore& prepared) {
   OnClusterChanged();
   p_.members_changed();
   Announce();
-  if (fault != StoreFault::kNone) {
+  if (was_faulty) {
     p_.faulty_store_replaced();
     Unpark();
   }

@@ -91,6 +91,17 @@ std::optional<AppliedMark> DecodeMark(std::string_view bytes) {
   return out;
 }
 
+// Without its file CURRENT the engine would begin a new database and delete the tables of the old.
+Status CheckTablesAreListed(const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, PosixFileSystem().List(dir));
+  const auto is_table = [](const std::string& name) { return name.ends_with(".sst"); };
+  if (std::any_of(names.begin(), names.end(), is_table) &&
+      !std::binary_search(names.begin(), names.end(), "CURRENT")) {
+    return DataLoss("store: " + dir + "/CURRENT is missing");
+  }
+  return absl::OkStatus();
+}
+
 // Instead of RocksDB's own log file, which on a full disk ends the process by an assertion.
 class WarningsOnly : public rocksdb::Logger {
  public:
@@ -276,6 +287,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
                              [](rocksdb::EventListener*) {});
     // Else the engine warns of a new store that it cannot read it.
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
+    MS_RETURN_IF_ERROR(CheckTablesAreListed(dir));
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);

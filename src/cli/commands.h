@@ -21,6 +21,7 @@ Command DowngradeCommand();
 Command SnapshotCommand();
 Command SnapshotStatusCommand();
 Command SnapshotRestoreCommand();
+Command UtilityLogCommand();
 Command UtilityDefragCommand();
 Command AuthCommand();
 Command UserCommand();

@@ -10,6 +10,7 @@
 #include "membership/member.h"
 #include "storage/data_dir.h"
 #include "storage/initial_cluster.h"
+#include "storage/log_salvage.h"
 #include "storage/restore.h"
 
 namespace mainstay::cli {
@@ -65,15 +66,76 @@ int RunRestore(Invocation& in) {
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));
 }
 
+// The directory of a member that does not run and has a store that may be opened.
+StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
+  FileSystem& files = PosixFileSystem();
+  if (!files.Exists(options.data_dir + "/member/store") &&
+      !files.Exists(options.data_dir + "/member/store.current")) {
+    return NotFound("there is no store of Mainstay in it");
+  }
+  MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, options));
+  if (!dir.fault.empty()) {
+    return DataLoss(dir.fault);
+  }
+  return dir;
+}
+
+void PrintSalvage(const server::LogSalvage& plan) {
+  const uint64_t kept = plan.last_kept.value();
+  fmt::print("Damage: {}\nKept:   entries up to {} ({} in the store, {} in the log)\n", plan.damage,
+             kept, plan.kept.snapshot.index.value(), plan.kept.entries.size());
+  if (!plan.last_synced) {
+    fmt::print("Lost:   all entries behind {}; no sync mark says how many there were\n", kept);
+  } else if (const uint64_t last = plan.last_synced->value(); last > kept) {
+    fmt::print("Lost:   entries {} to {} ({} requests that may have been acknowledged)\n", kept + 1,
+               last, last - kept);
+  } else {
+    fmt::print("Lost:   no entry that is known to have been synced\n");
+  }
+}
+
+Status RepairLog(const server::Options& options, bool dry_run) {
+  FileSystem& files = PosixFileSystem();
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
+  MS_ASSIGN_OR_RETURN(const server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
+  if (plan.damage.empty()) {
+    fmt::print("The log in {} is whole; there is nothing to repair.\n", dir.wal);
+    return absl::OkStatus();
+  }
+  PrintSalvage(plan);
+  if (dry_run) {
+    fmt::print("The log was not changed (--dry-run).\n");
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(server::RebuildLog(files, options, plan));
+  if (dir.has_log) {
+    fmt::print("Copy:   {}/*.damaged\n", dir.wal);
+  }
+  fmt::print("The member can start. {}\n",
+             plan.has_other_voters
+                 ? "It votes again when it has caught up with a leader, or with --force-vote."
+                 : "Lost revisions will be used again: restart clients that cache or watch.");
+  return absl::OkStatus();
+}
+
+int RunLogRepair(Invocation& in) {
+  server::Options options;
+  options.data_dir = in.flags.String("data-dir");
+  options.wal_dir = in.flags.String("wal-dir");
+  if (options.data_dir.empty()) {
+    return Fail(kExitError, "required flag(s) \"data-dir\" not set");
+  }
+  const Status status = RepairLog(options, in.flags.Bool("dry-run"));
+  return status.ok() ? kExitOk
+                     : Fail(kExitError, fmt::format("failed to repair the log of {}: {}",
+                                                    options.data_dir, Message(status)));
+}
+
 Status Defragment(const std::string& data_dir) {
   server::Options options;
   options.data_dir = data_dir;
-  FileSystem& files = PosixFileSystem();
-  if (!files.Exists(data_dir + "/member/store") &&
-      !files.Exists(data_dir + "/member/store.current")) {
-    return NotFound("there is no store of Mainstay in it");
-  }
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(files, options));
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   const uint64_t before = store->FilesBytes();
   MS_RETURN_IF_ERROR(store->CompactAll(nullptr));
@@ -126,6 +188,22 @@ Command SnapshotRestoreCommand() {
            {"mark-compacted", 0, FlagType::kBool, "false",
             "mark everything up to the new revision as compacted (goes with --bump-revision)"}},
       .run = RunRestore};
+}
+
+Command UtilityLogCommand() {
+  const Command repair{
+      .name = "repair",
+      .summary = "Lets a member with a damaged log start without what is lost",
+      .description =
+          "Shows where the log of a stopped member is damaged and which entries are lost, then "
+          "writes a new log of the rest. The old segments are kept as *.damaged. Run it as the "
+          "user "
+          "that runs the server. A member of a healthy cluster needs no repair: just start it.",
+      .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
+                {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
+                {"dry-run", 0, FlagType::kBool, "false", "only show what would be lost"}},
+      .run = RunLogRepair};
+  return {.name = "log", .summary = "Works on a member's Raft log", .subcommands = {repair}};
 }
 
 Command UtilityDefragCommand() {

@@ -155,8 +155,8 @@ Command UtilityRoot() {
   return {.name = "mainstayutl",
           .summary = "Works on snapshot files of Mainstay and etcd, without a server",
           .inherited_flags = UtilityFlags(),
-          .subcommands = {hashkv, snapshot, UtilityDefragCommand(), MigrateCommand(),
-                          CompletionCommand(), VersionCommand()}};
+          .subcommands = {hashkv, snapshot, UtilityLogCommand(), UtilityDefragCommand(),
+                          MigrateCommand(), CompletionCommand(), VersionCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -257,7 +257,12 @@ class Posix : public FileSystem {
     for (size_t at = 0; at != std::string::npos;) {
       at = path.find('/', at + 1);
       made = path.substr(0, at);
-      if (!made.empty() && ::mkdir(made.c_str(), 0700) != 0 && errno != EEXIST) {
+      if (::mkdir(made.c_str(), 0700) == 0) {
+        // A synced file is lost with its directory. A parent that may not be read cannot be synced.
+        if (const std::string parent = made + "/.."; ::access(parent.c_str(), R_OK) == 0) {
+          MS_RETURN_IF_ERROR(SyncDir(parent));
+        }
+      } else if (errno != EEXIST) {
         return ErrnoStatus("create directory " + made, errno);
       }
     }

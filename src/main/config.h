@@ -35,7 +35,6 @@ struct Config {
   // Member
   std::string name = "default";
   std::string data_dir, wal_dir;
-  uint64_t max_wals = 5;
   uint64_t heartbeat_ms = 100, election_ms = 1000;
   std::vector<std::string> listen_peer_urls{"http://localhost:2380"};
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};

@@ -237,6 +237,8 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
     learners += member.is_learner ? 1 : 0;
     if (member.id != out.self) {
       others.push_back(member);
+    } else {
+      out.served_before = !member.client_urls.empty();
     }
   }
   if (!IsCompatible(others, ask, params.timeout)) {

@@ -22,6 +22,15 @@ bool HasNoTerm(MessageType type) {
   return type == MessageType::kProp || type == MessageType::kReadIndex;
 }
 
+// No cluster counts that far, and counting on from there could overflow.
+bool IsAbsurd(const Message& message) {
+  constexpr uint64_t kCountMax = uint64_t{1} << 62;
+  return message.term.value() > kCountMax || message.index.value() > kCountMax ||
+         message.commit.value() > kCountMax ||
+         (message.snapshot && (message.snapshot->meta.index.value() > kCountMax ||
+                               message.snapshot->meta.term > message.term));
+}
+
 }  // namespace
 
 Core::Core(const Options& options, InitialState initial)
@@ -55,7 +64,7 @@ void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    vote_ = kNobody;
+    vote_ = recovering() ? options_.id : kNobody;  // it may have voted in this term before
   }
 }
 
@@ -124,8 +133,11 @@ void Core::StandAside(bool aside) {
 // ---- messages ---------------------------------------------------------------------------------
 
 void Core::Step(Message message) {
-  if (message.from == options_.id || message.from == kNobody) {
+  if (message.from == options_.id || message.from == kNobody || IsAbsurd(message)) {
     return;
+  }
+  if (recovery_ == Recovery::kFindingLeader) {
+    return StepWhileFindingLeader(message);
   }
   if (!HasNoTerm(message.type)) {
     if (message.term < term_ || message.term == Term(0)) {
@@ -151,7 +163,13 @@ bool Core::StepNewerTerm(const Message& message) {
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
+  const bool led = role_ == Role::kLeader;
   BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNobody);
+  // A recovering member needs a new term, not a new leader: there is no timeout to wait for.
+  if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
+    StartCampaign(/*transfer=*/true);
+    return false;
+  }
   return true;
 }
 
@@ -159,9 +177,13 @@ void Core::StepOlderTerm(const Message& message) {
   // The sender is behind. With pre-vote or check-quorum on, this member's higher term may reach a
   // leader in no other way: nobody answers its vote requests, and it would ignore the leader's
   // messages for ever. So it tells.
-  const bool tells = options_.check_quorum || options_.pre_vote;
+  const bool tells = options_.check_quorum || options_.pre_vote || recovering();
   if (tells && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
-    Send(Make(MessageType::kAppResp, message.from));
+    Message answer = Make(MessageType::kAppResp, message.from);
+    if (recovering()) {
+      answer.context = Buffer::Static(kCampaignTransfer);
+    }
+    Send(std::move(answer));
   } else if (message.type == MessageType::kPreVote) {
     Message refusal = Make(MessageType::kPreVoteResp, message.from);
     refusal.reject = true;
@@ -236,7 +258,10 @@ void Core::StepAsFollower(Message&& message) {
 }
 
 void Core::StepAsLeader(Message&& message) {
-  MS_CHECK_MSG(!ComesFromLeader(message.type), "two leaders in one term");
+  if (ComesFromLeader(message.type)) {
+    conflict_ = Conflict::kTwoLeaders;
+    return;
+  }
   switch (message.type) {
     case MessageType::kProp: {
       std::vector<Proposal> proposals;
@@ -326,6 +351,7 @@ void Core::ReleaseHeld(uint64_t seq) {
 void Core::AppliedTo(Index index) {
   log_.AppliedTo(index);
   MaybeLeaveJoint();
+  MaybeFinishRecovery();
 }
 
 bool Core::FitsStore(const SnapshotMeta& meta) const {
@@ -364,6 +390,7 @@ Output Core::TakeOutput() {
   FlushReads();
   FlushAppends();
   Output out;
+  out.conflict = std::exchange(conflict_, std::nullopt);
   CollectPersist(&out);
   out.committed = std::exchange(loaded_, {});
   std::vector<Entry> committed = log_.TakeCommitted();
@@ -422,8 +449,8 @@ bool Core::HasOutput() const {
   const bool wishes = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.wish != SendWish::kNone;
   });
-  return !messages_.empty() || !after_persist_.empty() || log_.has_unstaged() || snapshot_ ||
-         now != saved_ || !loaded_.empty() || log_.has_committed() ||
+  return conflict_ || !messages_.empty() || !after_persist_.empty() || log_.has_unstaged() ||
+         snapshot_ || now != saved_ || !loaded_.empty() || log_.has_committed() ||
          (!apply_log_requested_ && log_.NeededForApply(options_.id)) || !read_results_.empty() ||
          reads_to_start || wishes || !log_requests_.empty() || !snapshot_requests_.empty() ||
          SoftState{.role = role_, .leader = leader_, .term = term_} != told_;
@@ -466,6 +493,7 @@ void Core::CheckInvariants() const {
   MS_CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   MS_CHECK(role_ != Role::kCandidate || vote_ == options_.id);
   MS_CHECK(role_ == Role::kFollower || role_ == Role::kLeader || leader_ == kNobody);
+  MS_CHECK(!recovering() || role_ == Role::kFollower);
   // No entry is from a term that this member has not entered.
   MS_CHECK_LE(log_.last_id().term, term_);
   MS_CHECK(saved_.term <= term_ && saved_.commit <= log_.committed());

@@ -12,10 +12,8 @@
 // Invariants  CheckInvariants() lists them in code; tests run it after every step.
 // Threads     One caller at a time: thread "raft", or a test.
 // Ownership   Owns everything it holds; entry payloads are shared Buffers.
-// Errors      Malformed, stale and foreign messages are dropped. A message that proves a broken
-//             cluster (a committed entry overwritten, two leaders in one term, a commit index
-//             beyond what this member acknowledged and lost) CHECK-fails, and so does a wrong call
-//             by the driver.
+// Errors      Malformed, stale and foreign messages are dropped. One that proves lost data is reported
+//             as Output::conflict. A wrong call by the driver CHECK-fails.
 // Limits      Options: message, in-flight, uncommitted, apply and tail bytes. Reads waiting are
 //             bounded by the driver (kReadsPendingMax); those of peers by kRemoteReadsMax. Messages
 //             held back for the disk are bounded by the writes in flight, so by the driver.
@@ -75,6 +73,10 @@ class Core {
   // While aside this member keeps the log and votes as ever, but does not lead: what it has applied
   // is not to be relied on.
   void StandAside(bool aside);
+  // This member may have lost entries that it acknowledged and votes that it gave. It neither votes
+  // nor campaigns until recovering() is false again; recovery.cc has the steps.
+  void BeginRecovery();
+  bool recovering() const { return recovery_ != Recovery::kNone; }
 
   // ---- the disk and the store -----------------------------------------------------------------
 
@@ -145,6 +147,7 @@ class Core {
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
+  enum class Recovery : uint8_t { kNone, kFindingLeader, kCatchingUp };
   struct HeldMessage {
     uint64_t seq;
     Message message;
@@ -216,6 +219,11 @@ class Core {
   void HandleSnapshot(Message&& message);
   bool Restore(Snapshot&& snapshot);
 
+  // ---- recovery.cc
+  void StepWhileFindingLeader(const Message& message);
+  void MaybeFinishRecovery();
+  bool ContradictsCommitted(const Message& append) const;
+
   // ---- membership.cc
   void SetConfig(Config config);
   void MaybeLeaveJoint();
@@ -247,6 +255,8 @@ class Core {
   MemberId leader_;
   bool leader_lost_ = false;  // the network said that the leader is gone; it has not spoken since
   bool aside_ = false;
+  Recovery recovery_ = Recovery::kNone;
+  Buffer recovery_nonce_;
   int election_elapsed_ = 0;
   int heartbeat_elapsed_ = 0;
   int election_timeout_ = 0;  // this time's random one, in [election_ticks, 2 * election_ticks)
@@ -280,6 +290,7 @@ class Core {
   std::vector<ReadResult> read_results_;
   std::vector<LogRequest> log_requests_;
   std::vector<MemberId> snapshot_requests_;
+  std::optional<Conflict> conflict_;
   SoftState told_;
 };
 

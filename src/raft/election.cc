@@ -19,7 +19,8 @@ void Core::TickFollower() {
 
 bool Core::Promotable() const {
   const bool snapshot_on_its_way = snapshot_ || snapshot_seq_ != 0;
-  return config_.IsVoter(options_.id) && !snapshot_on_its_way && !DiskStalled() && !aside_;
+  return config_.IsVoter(options_.id) && !snapshot_on_its_way && !DiskStalled() && !aside_ &&
+         !recovering();
 }
 
 void Core::Campaign() {
@@ -86,7 +87,7 @@ void Core::HandleVoteRequest(const Message& message) {
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
   const bool up_to_date =
       log_.IsUpToDate({message.log_term, message.index}) || MS_PLANTED(kIgnoreUpToDate);
-  if (!free_to_vote || !up_to_date) {
+  if (!free_to_vote || !up_to_date || recovering()) {
     answer.reject = true;
     Send(std::move(answer));
     if (role_ == Role::kFollower && free_to_vote) {

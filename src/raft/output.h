@@ -75,7 +75,17 @@ struct SoftState {
   friend bool operator==(const SoftState&, const SoftState&) = default;
 };
 
+// What a message proves that cannot happen while all members keep what they have written.
+enum class Conflict : uint8_t {
+  kLogIsOlder,      // the leader counts on entries that this member acknowledged and does not have
+  kHistoryDiffers,  // the leader lacks entries that this member knows to be committed
+  kTwoLeaders,      // another member leads the same term
+};
+
 struct Output {
+  // Set: the member must stop, and carry out nothing else. The message had no effect on the log.
+  std::optional<Conflict> conflict{};
+
   // 0 when nothing has to be persisted; else the number to give to Core::Persisted. Grows by one
   // each time.
   uint64_t persist_seq = 0;

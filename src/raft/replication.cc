@@ -444,6 +444,10 @@ void Core::HandleAppend(Message&& message) {
   if (!AreInOrder(message)) {
     return;
   }
+  if (ContradictsCommitted(message)) {
+    conflict_ = Conflict::kHistoryDiffers;
+    return;
+  }
   Message answer = Make(MessageType::kAppResp, message.from);
   if (message.index < log_.committed()) {
     // What is committed agrees with any leader; it may go on from there.
@@ -467,6 +471,11 @@ void Core::HandleAppend(Message&& message) {
 }
 
 void Core::HandleHeartbeat(const Message& message) {
+  // A heartbeat's commit index is never beyond what this member has acknowledged.
+  if (message.commit > log_.last_index()) {
+    conflict_ = Conflict::kLogIsOlder;
+    return;
+  }
   log_.CommitTo(message.commit);
   Message answer = Make(MessageType::kHeartbeatResp, message.from);
   answer.context = message.context;

@@ -60,7 +60,8 @@ StoreGuard::StoreGuard(Params params)
   reason_ = p_.fault;
   if (!reason_.empty()) {
     p_.keeper.Keep(p_.keeper.dir());
-    marked_.store(true);
+    p_.shared.repair.Advance(RepairEvent::kStoreUnreadable);
+    p_.shared.repair.Advance(RepairEvent::kLeadershipEnded);
   }
 }
 
@@ -79,7 +80,7 @@ void StoreGuard::Tick(MonoTime now) {
   if (p_.peers == nullptr) {
     return;
   }
-  const bool faulty = p_.shared.store_fault.load() != StoreFault::kNone;
+  const bool faulty = !p_.shared.repair.store_ok();
   if (std::exchange(was_faulty_, faulty) && !faulty) {
     replaced_.Add();
     next_ask_ = MonoTime{0};
@@ -94,7 +95,7 @@ void StoreGuard::Tick(MonoTime now) {
   }
   CopyMembers(now);
   if (const Status status = p_.keeper.backend()->failure(); absl::IsDataLoss(status)) {
-    return Fence(StoreFault::kUnreadable, std::string(Message(status)));
+    return Fence(RepairEvent::kStoreUnreadable, std::string(Message(status)));
   }
   Compare();
 }
@@ -160,8 +161,7 @@ void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
     }
   }
   add(p_.self, p_.facts());
-  if (p_.shared.store_fault.load() != StoreFault::kNone || reports.empty() ||
-      reports.back().member != p_.self) {
+  if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
     return;  // or not a member yet
   }
   comparisons_.Add();
@@ -169,7 +169,7 @@ void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
   if (const auto revision = OutvotedAtCompaction(
           reports.back().facts, std::span(reports).first(reports.size() - 1), quorum)) {
     differences_.Add();
-    return Fence(StoreFault::kDiverged,
+    return Fence(RepairEvent::kStoreDiverged,
                  "another history than the majority's at revision " + std::to_string(*revision));
   }
   const HashVerdict verdict = JudgeHashes(reports, quorum);
@@ -200,7 +200,7 @@ void StoreGuard::Decide(const HashVerdict& verdict, const membership::View& clus
           .Str("since", where);
     }
     if (std::find(verdict.wrong.begin(), verdict.wrong.end(), p_.self) != verdict.wrong.end()) {
-      Fence(StoreFault::kDiverged, "another state than the majority's since " + where);
+      Fence(RepairEvent::kStoreDiverged, "another state than the majority's since " + where);
     }
     return;
   }
@@ -216,7 +216,7 @@ void StoreGuard::Decide(const HashVerdict& verdict, const membership::View& clus
 
 // ---- fencing
 
-void StoreGuard::Fence(StoreFault fault, const std::string& reason) {
+void StoreGuard::Fence(RepairEvent fault, const std::string& reason) {
   if (Others().empty()) {
     p_.shared.fatal.Raise(DataLoss(reason +
                                    "; no other member has the data: restore a snapshot into "
@@ -227,8 +227,7 @@ void StoreGuard::Fence(StoreFault fault, const std::string& reason) {
     MutexLock lock(mu_);
     reason_ = reason;
   }
-  StoreFault none = StoreFault::kNone;
-  if (!p_.shared.store_fault.compare_exchange_strong(none, fault)) {
+  if (!p_.shared.repair.Advance(fault)) {
     return;
   }
   marked_.store(false);
@@ -243,11 +242,11 @@ void StoreGuard::Fence(StoreFault fault, const std::string& reason) {
 
 // A leader goes on to lead until somebody takes over, unless it cannot even read its store.
 void StoreGuard::StepBack() {
-  if (p_.shared.stand_aside.load() || handing_over_.load()) {
+  if (p_.shared.repair.store() != StorePhase::kFenced || handing_over_.load()) {
     return;
   }
-  const bool may_go_on = p_.shared.store_fault.load() == StoreFault::kDiverged &&
-                         hand_overs_.fetch_add(1) < kHandOversMax;
+  const bool may_go_on =
+      p_.shared.repair.store_diverged() && hand_overs_.fetch_add(1) < kHandOversMax;
   if (!p_.shared.is_leader.load() || !may_go_on) {
     return StandAside();
   }
@@ -261,7 +260,7 @@ void StoreGuard::StepBack() {
 }
 
 void StoreGuard::StandAside() {
-  p_.shared.stand_aside.store(true, std::memory_order_release);
+  p_.shared.repair.Advance(RepairEvent::kLeadershipEnded);
   p_.shared.raft.Wake();
   p_.shared.apply.Wake();
 }
@@ -300,10 +299,11 @@ void StoreGuard::MustEnd(const Status& status) {
 // ---- replacing
 
 void StoreGuard::AskForStore(MonoTime now) {
-  if (!p_.shared.parked.load() || p_.receiving()) {
+  if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  if (!marked_.load()) {
+  // A store that merely could not be opened is given up only when another one is to be had.
+  if (!marked_.load() && p_.shared.leader.load() != 0) {
     MarkOnDisk();
   }
   if (next_ask_ == MonoTime{0}) {
@@ -333,7 +333,7 @@ void StoreGuard::AskForStore(MonoTime now) {
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];
   transport::Call call{.method = "POST", .path = kStorePath};
   call.content_type = "application/protobuf";
-  call.body = EncodeStoreRequest({p_.self, Index(p_.shared.parked_at.load())});
+  call.body = EncodeStoreRequest({p_.self, Index(p_.shared.applied_index.load())});
   p_.peers->Ask(helper, std::move(call), kAskTimeout,
                 [this, helper](const StatusOr<transport::CallAnswer>& answer) {
                   OnStoreAnswer(helper, answer);

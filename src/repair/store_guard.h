@@ -84,7 +84,7 @@ class StoreGuard {
   void Tick(MonoTime now);
   // A quorum of the others holds another state than this member, as somebody else found. Any
   // thread.
-  void Diverged(const std::string& reason) { Fence(StoreFault::kDiverged, reason); }
+  void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
   // The store cannot be written any more, and this member is about to end. If others can help, the
   // next start gets another store from them.
   void MustEnd(const Status& status);
@@ -101,7 +101,7 @@ class StoreGuard {
   void Compare();
   void Judge(const std::vector<MemberAnswer>& answers);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
-  void Fence(StoreFault fault, const std::string& reason);
+  void Fence(RepairEvent fault, const std::string& reason);
   void StepBack();
   void StandAside();
   void MarkOnDisk();

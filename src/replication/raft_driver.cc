@@ -32,6 +32,7 @@ RaftDriver::RaftDriver(Params params)
       apply_(params.apply),
       peers_(params.peers),
       need_snapshot_(std::move(params.need_snapshot)),
+      on_conflict_(std::move(params.on_conflict)),
       log_(params.log),
       pool_(params.pool),
       self_(params.core.id),
@@ -160,7 +161,10 @@ bool RaftDriver::RunOnce() {
   if (shared_.fatal.raised()) {
     return false;
   }
-  core_.StandAside(shared_.stand_aside.load(std::memory_order_acquire));
+  core_.StandAside(!shared_.repair.may_lead_and_apply());
+  if (shared_.repair.log() == LogPhase::kMissing && !core_.recovering()) {
+    core_.BeginRecovery();
+  }
   bool any = Tick(clock_.Now());
   any = TakeFromDisk() || any;
   any = FinishSwitch() || any;
@@ -259,7 +263,11 @@ bool RaftDriver::TakeFromApply() {
   const uint64_t applied = shared_.applied_index.load(std::memory_order_acquire);
   if (applied > last_applied_) {
     last_applied_ = applied;
+    const bool was_recovering = core_.recovering();
     core_.AppliedTo(Index(applied));
+    if (was_recovering && !core_.recovering()) {
+      shared_.repair.Advance(RepairEvent::kLogCaughtUp);
+    }
     // Possible now, if a configuration change was all that stood in the way (the first start of a
     // member).
     CampaignIfAlone();
@@ -457,6 +465,12 @@ bool RaftDriver::QuorumConnectedSince(MonoTime since) const {
 // ---- carrying out
 
 void RaftDriver::Carry(raft::Output output) {
+  if (output.conflict) {
+    shared_.fatal.Raise(on_conflict_(*output.conflict));
+  }
+  if (shared_.fatal.raised()) {
+    return;
+  }
   // Before anybody hears of it. On others' copies alone an entry can be committed, and answered by
   // them, long before this member's own disk lets it be applied here.
   shared_.commit_index.store(core_.commit_index().value(), std::memory_order_release);

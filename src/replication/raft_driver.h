@@ -80,6 +80,8 @@ class RaftDriver : public Task {
     raft::InitialState initial;
     // A follower needs a snapshot: SendSnapshot(), or Report() of kSnapshotFailed. Must not block.
     std::function<void(MemberId)> need_snapshot = nullptr;
+    // The core has found that data was lost: returns what this member ends with.
+    std::function<Status(raft::Conflict)> on_conflict = nullptr;
   };
   explicit RaftDriver(Params params);
 
@@ -189,6 +191,7 @@ class RaftDriver : public Task {
   ApplyQueue& apply_;
   transport::Peers* const peers_;
   const std::function<void(MemberId)> need_snapshot_;
+  const std::function<Status(raft::Conflict)> on_conflict_;
   const DurableLog& log_;
   WorkPool& pool_;
   const MemberId self_;
@@ -255,7 +258,6 @@ class RaftDriver : public Task {
   // A store that takes the place of a faulty one while the log stays; until it is the one in use on
   // disk.
   std::optional<IncomingSnapshot> switching_;
-  uint64_t stores_switched_ = 0;
   uint64_t installs_sent_ = 0;  // to apply
 
   // ---- metrics

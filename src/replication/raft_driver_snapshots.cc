@@ -103,12 +103,12 @@ bool RaftDriver::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || shared_.installs.load(std::memory_order_acquire) != installs_sent_;
   if (incoming.prepared == nullptr || another_comes ||
-      !shared_.parked.load(std::memory_order_acquire) || switching_ ||
-      !core_.FitsStore(incoming.prepared->meta)) {
+      shared_.repair.store() != StorePhase::kParked || !core_.FitsStore(incoming.prepared->meta)) {
     return false;
   }
   WalItem item;
   item.install = WalItem::Install{incoming.prepared->meta, incoming.prepared->dir, true};
+  shared_.repair.Advance(RepairEvent::kStoreLoaded);
   switching_ = std::move(incoming);
   wal_.Push(std::move(item));
   shared_.wal.Wake();
@@ -116,10 +116,9 @@ bool RaftDriver::SwitchStore(IncomingSnapshot& incoming) {
 }
 
 bool RaftDriver::FinishSwitch() {
-  if (!switching_ || shared_.stores_switched.load(std::memory_order_acquire) == stores_switched_) {
+  if (!switching_ || shared_.repair.store() != StorePhase::kSwitched) {
     return false;
   }
-  ++stores_switched_;
   IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
   const raft::SnapshotMeta& meta = done.prepared->meta;
   core_.AdoptStore(

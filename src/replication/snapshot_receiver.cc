@@ -40,7 +40,7 @@ void SnapshotReceiver::Load(Arrival arrival) {
   // The commit index only grows: what it has passed is not wanted any more, and the leader learns
   // so by the answer to the message alone. Unless the store is to be replaced.
   const bool for_parked =
-      p_.shared.parked.load() && meta.index.value() >= p_.shared.parked_at.load();
+      p_.shared.repair.apply_stopped() && meta.index.value() >= p_.shared.applied_index.load();
   if (for_parked || meta.index.value() > p_.shared.commit_index.load()) {
     MS_LOG(kInfo, "loading a snapshot of the leader")
         .Hex("from", arrival.message.from.value())

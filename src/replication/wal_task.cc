@@ -18,7 +18,7 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   if (item.install && item.install->keeps_log) {
     MS_RETURN_IF_ERROR(
         SetCurrentStore(p_.files, p_.member_dir, item.install->store_dir, item.install->meta.id()));
-    p_.shared.stores_switched.fetch_add(1, std::memory_order_release);
+    p_.shared.repair.Advance(RepairEvent::kStoreSwitched);
     p_.shared.raft.Wake();
   } else if (item.install) {
     MS_CHECK(item.hard_state);  // the commit index moved
@@ -67,8 +67,9 @@ bool WalTask::RunOnce() {
       bytes += entry.cost_bytes();
     }
   }
-  if (status.ok() && must_sync) {
-    status = p_.log.Sync();
+  if (status.ok()) {
+    // A commit index that survives a kill is what --force-new-cluster goes by.
+    status = must_sync ? p_.log.Sync() : p_.log.Write();
   }
   popped_.clear();
   if (!status.ok()) {

@@ -41,6 +41,8 @@ struct JoinedCluster {
     std::vector<std::string> peer_urls;
   };
   std::vector<Peer> members;  // self included
+  // This member has served before, so its directory was emptied: it has forgotten what it promised.
+  bool served_before = false;
 };
 
 // What a login gets.
@@ -59,6 +61,8 @@ struct Options {
   std::optional<JoinedCluster> join{};
   // Everybody else is removed from the cluster at this start. Without a log: no effect.
   bool force_new_cluster = false;
+  // A member that has lost part of its log votes at once. Acknowledged writes may be lost.
+  bool force_vote = false;
   std::vector<std::string> advertise_client_urls;
 
   std::chrono::milliseconds heartbeat{100};
@@ -74,6 +78,7 @@ struct Options {
   uint64_t snapshot_count = 10000;
   uint64_t snapshot_catchup_entries = 5000;
   uint64_t wal_segment_bytes = 64000000;
+  uint64_t max_wals = 5;  // segments that stay although the store has their entries; 0 = all
   bool unsafe_no_fsync = false;
 
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;

@@ -13,6 +13,7 @@
 #include "common/status.h"
 #include "env/clock.h"
 #include "env/executor.h"
+#include "request/repair_state.h"
 
 namespace mainstay::server {
 
@@ -83,13 +84,6 @@ class Fatal {
   absl::AnyInvocable<void(const Status&)> then_ ABSL_GUARDED_BY(mu_);
 };
 
-// Why this member's store must not serve clients.
-enum class StoreFault : uint8_t {
-  kNone,
-  kDiverged,    // it is whole, and not what the majority has
-  kUnreadable,  // the engine finds damage in it
-};
-
 struct SharedState {
   // ---- written by "raft"
   std::atomic<uint64_t> commit_index{0};
@@ -116,14 +110,6 @@ struct SharedState {
   std::atomic<int64_t> store_used_bytes{0};  // what the quota measures
   std::atomic<bool> is_learner{false};
   std::atomic<int64_t> removed_at_ns{0};  // when this member's own removal was applied; 0 = never
-  // ---- while a store is replaced because of a fault (store_guard.h)
-  // Set by StoreGuard. All three are taken back by "apply" when it has another store.
-  std::atomic<StoreFault> store_fault{StoreFault::kNone};
-  std::atomic<bool> stand_aside{false};  // do not lead, do not apply
-  // Set by "apply": it stands still, and a store of `parked_at` or behind can take the place.
-  std::atomic<bool> parked{false};
-  std::atomic<uint64_t> parked_at{0};
-  std::atomic<uint64_t> stores_switched{0};  // WalItem::Install::keeps_log done; by "wal"
   // ---- written by the threads that admit or answer a read barrier
   std::atomic<uint64_t> reads_pending{0};
   // ---- written by the owner
@@ -133,6 +119,7 @@ struct SharedState {
   Waker wal;
   Waker apply;
   Waker timer;
+  RepairState repair;
   Fatal fatal;
 };
 

@@ -107,15 +107,15 @@ void Housekeeper::Settle(const Answer& answer, MonoTime now) {
         .Hex("local-member-id", p_.self.value())
         .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
         .Duration("publish-timeout", p_.options.request_timeout());
-    // What was replayed is flushed at once: a member that is killed within the second must not
-    // replay it again.
-    p_.maintain();
     std::vector<absl::AnyInvocable<void()>> then;
     {
       MutexLock lock(mu_);
       ready_.store(true, std::memory_order_release);
       then.swap(on_ready_);
     }
+    // At once, since the member may be killed within the second: what was replayed is flushed, and
+    // the members are noted beside the store.
+    p_.maintain();
     for (auto& call : then) {
       call();
     }

@@ -83,10 +83,13 @@ Member::Member(Options options, Environment env, BootResult boot)
       snapshot_sender_(SenderParams()),
       snapshot_receiver_(ReceiverParams()),
       peer_calls_(*this),
+      log_repair_(LogRepairParams()),
       peer_host_({.driver = driver_,
                   .snapshots_out = snapshot_sender_,
                   .snapshots_in = snapshot_receiver_,
                   .calls = peer_calls_,
+                  .log_repair = log_repair_,
+                  .shared = shared_,
                   .cluster = *boot_.cluster,
                   .removed = [this] { OnOwnRemoval(); }}),
       corruption_(CorruptionParams()),
@@ -100,10 +103,6 @@ Member::Member(Options options, Environment env, BootResult boot)
   // What the log may still hold is what it was told at open; a new mark is due once the store has
   // moved on.
   boot_.initial.entries.clear();
-  if (!boot_.store_fault.empty()) {
-    shared_.store_fault.store(StoreFault::kUnreadable);
-    shared_.stand_aside.store(true);
-  }
 }
 
 Member::~Member() {
@@ -125,25 +124,27 @@ RaftDriver::Params Member::DriverParams() {
           .peers = env_.peers,
           .core = CoreOptions(),
           .initial = boot_.initial,
-          .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); }};
+          .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); },
+          .on_conflict = [this](raft::Conflict found) { return log_repair_.OnConflict(found); }};
 }
 
 Housekeeper::Params Member::HousekeeperParams() {
-  return {.options = options_,
-          .clock = env_.clock,
-          .metrics = env_.metrics,
-          .shared = shared_,
-          .proposer = proposer_,
-          .driver = driver_,
-          .lessor = *boot_.lessor,
-          .cluster = *boot_.cluster,
-          .alarms = *boot_.alarms,
-          .leader_calls = leader_calls_,
-          .peers = env_.peers,
-          .self = boot_.self,
-          .revision = [this] { return shared_.revision.load(); },
-          .maintain = [this] { Maintain(); },
-          .may_publish = [this] { return corruption_.start_checked(); }};
+  return {
+      .options = options_,
+      .clock = env_.clock,
+      .metrics = env_.metrics,
+      .shared = shared_,
+      .proposer = proposer_,
+      .driver = driver_,
+      .lessor = *boot_.lessor,
+      .cluster = *boot_.cluster,
+      .alarms = *boot_.alarms,
+      .leader_calls = leader_calls_,
+      .peers = env_.peers,
+      .self = boot_.self,
+      .revision = [this] { return shared_.revision.load(); },
+      .maintain = [this] { Maintain(); },
+      .may_publish = [this] { return corruption_.start_checked() && !log_repair_.looks_new(); }};
 }
 
 SnapshotSender::Params Member::SenderParams() {
@@ -209,13 +210,15 @@ transport::Members Member::PeerMembers() const {
     out.members.push_back({id, member.peer_urls});
   }
   out.removed.assign(view->removed.begin(), view->removed.end());
-  // One that joins hears from members that its own store, still behind, does not know.
-  if (options_.join) {
-    for (const JoinedCluster::Peer& peer : options_.join->members) {
-      if (view->Find(peer.id) == nullptr && !view->removed.contains(peer.id)) {
-        out.members.push_back({peer.id, peer.peer_urls});
-      }
+  for (const JoinedCluster::Peer& peer : boot_.expected_peers) {
+    if (view->Find(peer.id) == nullptr && !view->removed.contains(peer.id)) {
+      out.members.push_back({peer.id, peer.peer_urls});
     }
+  }
+  // From the first moment on, not only when their removal is applied: they may still have a leader.
+  for (const MemberId id : boot_.forced_out) {
+    std::erase_if(out.members, [id](const transport::Member& member) { return member.id == id; });
+    out.removed.push_back(id);
   }
   return out;
 }
@@ -332,6 +335,7 @@ void Member::Maintain() {
   const MonoTime now = env_.clock.Now();
   keeper_.Reap(upkeep_pool_);
   guard_.Tick(now);
+  log_repair_.Tick(now);
   NoteHealth();
   if (!store_ok()) {
     return;  // the log must reach back to the store that is to come
@@ -471,6 +475,7 @@ HealthInfo Member::GetHealth() const {
   health.fatal = shared_.fatal.raised();
   health.disk_stalled = shared_.disk_stalled.load();
   health.store_faulty = !store_ok();
+  health.log_incomplete = shared_.repair.log() != LogPhase::kWhole;
   const std::chrono::nanoseconds leaderless(env_.clock.Now().count() -
                                             shared_.leaderless_since_ns.load());
   health.serving =

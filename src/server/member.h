@@ -49,9 +49,7 @@ class Member : public Server, private watch::HeaderSource {
   HealthInfo GetHealth() const override;
   bool has_leader() const override { return shared_.leader.load(std::memory_order_relaxed) != 0; }
   bool is_learner() const override { return shared_.is_learner.load(std::memory_order_relaxed); }
-  bool store_ok() const override {
-    return shared_.store_fault.load(std::memory_order_acquire) == StoreFault::kNone;
-  }
+  bool store_ok() const override { return shared_.repair.store_ok(); }
   const Options& options() const override { return options_; }
 
   void Propose(std::span<Proposal> batch, std::span<Error> outcomes) override;
@@ -120,6 +118,7 @@ class Member : public Server, private watch::HeaderSource {
   transport::Members PeerMembers() const;
   // member_maintenance.cc
   CorruptionMonitor::Params CorruptionParams();
+  LogRepair::Params LogRepairParams();
   StoreGuard::Params GuardParams();
   void RaiseCorruptAlarm(MemberId member);
   void HashForCheck(int64_t revision, CorruptionMonitor::HashThen then);
@@ -203,6 +202,7 @@ class Member : public Server, private watch::HeaderSource {
   SnapshotSender snapshot_sender_;
   SnapshotReceiver snapshot_receiver_;
   PeerCalls peer_calls_;
+  LogRepair log_repair_;
   PeerHost peer_host_;
   CorruptionMonitor corruption_;
   StoreGuard guard_;

@@ -167,6 +167,21 @@ void Member::RaiseCorruptAlarm(MemberId member) {
 
 // ---- a store that is replaced
 
+LogRepair::Params Member::LogRepairParams() {
+  const raft::InitialState& log = boot_.initial;
+  const Term last = log.entries.empty() ? log.compacted.term : log.entries.back().term;
+  return {.metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .fault = boot_.log_fault,
+          .last_term = last,
+          .force_vote = options_.force_vote};
+}
+
 StoreGuard::Params Member::GuardParams() {
   return {.clock = env_.clock,
           .metrics = env_.metrics,

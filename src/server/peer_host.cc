@@ -37,7 +37,7 @@ bool PeerHost::OnMessage(raft::Message message) {
     }
     message.entries.resize(kept);
   }
-  return p_.driver.Step(std::move(message));
+  return !p_.log_repair.Admit(message) || p_.driver.Step(std::move(message));
 }
 
 void PeerHost::OnSnapshot(raft::Message message,
@@ -70,9 +70,24 @@ void PeerHost::OnDisconnected(MemberId peer) {
   p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
 }
 
-void PeerHost::OnRemoved() {
-  MS_LOG(kWarn, "a member of the cluster says that this one was removed from it");
-  p_.removed();
+// One member's word is not enough: it may have been started with --force-new-cluster. A real removal
+// is known to so many that the rest are no majority.
+void PeerHost::OnRemoved(MemberId by) {
+  if (removed_by_.insert(by).second) {
+    MS_LOG(kWarn, "a member of the cluster says that this one was removed from it")
+        .Hex("remote-peer-id", by.value());
+  }
+  if (p_.shared.repair.store_ok() &&
+      p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
+    return;  // the members are not known yet; the link is refused again soon
+  }
+  std::vector<MemberId> voters = p_.cluster.view()->Voters();
+  const size_t quorum = voters.size() / 2 + 1;
+  const size_t refusing =
+      std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
+  if (voters.size() < quorum && (refusing > 0 || p_.shared.repair.log() == LogPhase::kWhole)) {
+    p_.removed();
+  }
 }
 
 }  // namespace mainstay::server

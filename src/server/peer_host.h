@@ -7,8 +7,10 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <set>
 
 #include "membership/cluster.h"
+#include "repair/log_repair.h"
 #include "replication/raft_driver.h"
 #include "replication/snapshot_receiver.h"
 #include "replication/snapshot_sender.h"
@@ -24,8 +26,10 @@ class PeerHost : public transport::Host {
     SnapshotSender& snapshots_out;
     SnapshotReceiver& snapshots_in;
     PeerCalls& calls;
+    LogRepair& log_repair;
+    const SharedState& shared;
     const membership::Cluster& cluster;
-    std::function<void()> removed;  // from the cluster, as another member says
+    std::function<void()> removed;  // from the cluster, as enough other members say
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
@@ -38,7 +42,7 @@ class PeerHost : public transport::Host {
   void OnUnreachable(MemberId peer) override;
   void OnConnected(MemberId peer) override;
   void OnDisconnected(MemberId peer) override;
-  void OnRemoved() override;
+  void OnRemoved(MemberId by) override;
   void OnCall(MemberId,
               transport::Call call,
               absl::AnyInvocable<void(transport::CallAnswer)> done) override {
@@ -51,6 +55,7 @@ class PeerHost : public transport::Host {
 
   Params p_;
   std::atomic<uint64_t> refused_{0};
+  std::set<MemberId> removed_by_;  // bounded by the links
 };
 
 }  // namespace mainstay::server

@@ -98,8 +98,9 @@ struct HealthInfo {
   bool is_learner = false;
   bool defragmenting = false;
   bool fatal = false;
-  bool disk_stalled = false;  // the log's disk has not answered for an election timeout
-  bool store_faulty = false;  // see Server::store_ok()
+  bool disk_stalled = false;    // the log's disk has not answered for an election timeout
+  bool store_faulty = false;    // see Server::store_ok()
+  bool log_incomplete = false;  // it lost entries and is fetching them; it does not vote
   // False: clients do better with another member. The disk hangs, or nobody has led for three
   // election timeouts: one without a leader is nothing that moving would help against.
   bool serving = true;

@@ -3,23 +3,27 @@
 #include <algorithm>
 #include <utility>
 
+#include "fmt/format.h"
+
 #include "common/coding.h"
 #include "common/log.h"
 #include "membership/member.h"
 #include "request/removal.h"
 #include "storage/conf_state_json.h"
 #include "storage/first_entries.h"
+#include "storage/log_salvage.h"
 #include "storage/side_state.h"
 
 namespace mainstay::server {
 namespace {
 
-// A log without an entry: of a first boot that was cut off before its first entries were down, or
+// A log without a hard state: of a first boot that was cut off before its first entries were down, or
 // of a member that joined a running cluster and was not reached yet. The founders of the former are
 // those that the log's identity was made of; the latter has none.
 std::vector<membership::Member> FoundersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
-  if (!who.ok() || who->ids.member != log.member || who->ids.cluster != log.cluster) {
+  if (!who.ok() || who->ids.member != log.identity.member ||
+      who->ids.cluster != log.identity.cluster) {
     return {};
   }
   return std::move(who->founders);
@@ -43,20 +47,11 @@ Status LoadSideState(BootResult& out,
       .status();
 }
 
-// Whether the log says that `id` is what the store says it is, or cannot tell.
-bool Holds(const RecoveredLog& log, raft::EntryId id) {
-  if (id.index == log.compacted.index) {
-    return log.compacted.term == id.term || log.compacted.term == Term(0);
-  }
-  const auto entry = std::find_if(log.entries.begin(), log.entries.end(),
-                                  [&](const raft::Entry& e) { return e.index == id.index; });
-  return entry != log.entries.end() && entry->term == id.term;
-}
-
 // A leader's snapshot became the store, and the power went before the log was restarted behind it:
 // that is done now (docs/on-disk-format.md).
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
-  if (out.dir.installed != out.applied || Holds(log, out.applied)) {
+  if (out.dir.installed != out.applied ||
+      CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
     return absl::OkStatus();
   }
   MS_LOG(kInfo, "finishing the installation of a snapshot")
@@ -72,92 +67,165 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
                           log.hard_state);
 }
 
-// What the log and the store say must fit together, else something on this disk is not what it was.
-Status CheckFit(const BootResult& out, const RecoveredLog& log) {
-  const Index last = log.entries.empty() ? log.compacted.index : log.entries.back().index;
-  const std::string at = std::to_string(out.applied.index.value());
-  if (out.applied.index < log.compacted.index) {
-    return DataLoss(
-        "the store holds the log up to index " + at + " but the log begins after index " +
-        std::to_string(log.compacted.index.value()) + ": entries between them are missing");
-  }
-  if (out.applied.index > last) {
-    return DataLoss("the store holds the log up to index " + at + " but the log ends at index " +
-                    std::to_string(last.value()) + ": the log lost its end");
-  }
-  if (log.hard_state.commit > last) {
-    return DataLoss("index " + std::to_string(log.hard_state.commit.value()) +
-                    " is committed but the log ends at index " + std::to_string(last.value()));
-  }
-  return absl::OkStatus();
-}
+// What the steps of a start work with.
+struct BootContext {
+  const Options& options;
+  const Environment& env;
+  const LogOpener& open_log;
+};
 
-// DataLoss of the store, as against that of the log, goes to `store_fault`.
-Status Note(Status status, std::string* store_fault) {
-  if (absl::IsDataLoss(status)) {
-    *store_fault = Message(status);
+// A store that cannot be read is faulty, whatever the reason. A full disk is not the store's fault.
+Status RecordStoreFault(Status status, BootResult& out) {
+  if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
+    out.store_fault = Message(status);
   }
   return status;
 }
 
-Status BootFromStore(const Options& options,
-                     const Environment& env,
-                     const LogOpener& open_log,
-                     BootResult& out) {
-  // Known to be good before anything is made.
-  std::optional<NewMember> fresh;
-  if (!out.dir.has_log) {
-    MS_ASSIGN_OR_RETURN(fresh, NewMemberFrom(options));
-    if (env.peers == nullptr && fresh->founders.size() != 1) {
-      return FailedPrecondition(
-          "a cluster of several members, but this one has no links to others");
-    }
+Status OpenBackend(const BootContext& boot, BootResult& out) {
+  MS_ASSIGN_OR_RETURN(out.backend, boot.env.open_backend(out.dir.store));
+  out.applied = {out.backend->applied().term, out.backend->applied().index};
+  MS_ASSIGN_OR_RETURN(out.initial.conf_state, LoadConfState(*out.backend));
+  return absl::OkStatus();
+}
+
+Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
+  MS_ASSIGN_OR_RETURN(
+      out.store,
+      mvcc::Store::Open(*out.backend,
+                        {.saved_index = {&boot.env.files, out.dir.store + kSavedIndexFile}}));
+  return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
+}
+
+StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
+  MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
+  if (boot.env.peers == nullptr && who.founders.size() != 1) {
+    return FailedPrecondition("a cluster of several members, but this one has no links to others");
   }
-  StatusOr<std::unique_ptr<backend::Backend>> backend = env.open_backend(out.dir.store);
-  MS_RETURN_IF_ERROR(Note(backend.status(), &out.store_fault));
-  out.backend = *std::move(backend);
-  const backend::AppliedMark mark = out.backend->applied();
-  out.applied = {mark.term, mark.index};
-  if (fresh && mark.index != Index(0)) {
-    return FailedPrecondition("the store in " + out.dir.store +
-                              " holds data but there is no log in " + out.dir.wal +
-                              "; restore a snapshot into a new --data-dir");
+  if (boot.options.join && boot.options.join->served_before) {
+    MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
+    dir.log_incomplete = true;
   }
-  std::optional<LogIdentity> create;
-  if (fresh) {
-    create = fresh->ids;
+  who.ids.instance = boot.env.random.Next64();
+  return boot.open_log(dir.wal, who.ids, {});
+}
+
+// DataLoss without a store fault: the log is damaged.
+StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
+  MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
+  MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
+  // Replay is no help here: the log of a restored member begins at 1 and lacks the restored data.
+  if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
+      out.applied.index < stored) {
+    return RecordStoreFault(
+        DataLoss(fmt::format("the store in {} is at index {}, but has been at {} before",
+                             out.dir.store, out.applied.index.value(), stored.value())),
+        out);
   }
-  MS_ASSIGN_OR_RETURN(RecoveredLog log, open_log(out.dir.wal, create, out.applied));
-  StatusOr<raft::ConfState> conf_state = LoadConfState(*out.backend);
-  MS_RETURN_IF_ERROR(Note(conf_state.status(), &out.store_fault));
-  out.initial.conf_state = *std::move(conf_state);
   MS_RETURN_IF_ERROR(FinishInstall(out, log));
-  if (log.entries.empty() && log.compacted.index == Index(0)) {
-    const auto founders = fresh ? std::move(fresh->founders) : FoundersOf(log, options);
-    if (!founders.empty()) {
-      MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(founders)));
-    }
+  MS_RETURN_IF_ERROR(
+      CheckLogFitsStore(log.compacted, log.entries, log.hard_state.commit, out.applied));
+  return log;
+}
+
+// An empty log behind the store, in the place of a damaged one. The core's first write comes when
+// the others have proved to be a majority with a leader (raft/recovery.cc). Until then no file
+// changes, so a mistake that hit all members, such as a wrong owner, can be mended.
+StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
+  const Options& options = boot.options;
+  MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
+  std::vector<MemberId> others = plan.members->Voters();
+  const size_t quorum = others.size() / 2 + 1;
+  std::erase(others, plan.kept.metadata.member);
+  if (others.size() < quorum || boot.env.peers == nullptr || options.force_new_cluster ||
+      options.force_vote) {
+    return DataLoss(fmt::format(
+        "{}. Check that {} is the right folder (--wal-dir), mounted and readable. If it is, "
+        "restore "
+        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to go on without what is lost",
+        Message(damage), out.dir.wal, options.data_dir,
+        options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
-  MS_RETURN_IF_ERROR(CheckFit(out, log));
-  out.self = log.member;
-  StatusOr<std::unique_ptr<mvcc::Store>> store = mvcc::Store::Open(
-      *out.backend, {.saved_index = {&env.files, out.dir.store + kSavedIndexFile}});
-  MS_RETURN_IF_ERROR(Note(store.status(), &out.store_fault));
-  out.store = *std::move(store);
-  MS_RETURN_IF_ERROR(Note(LoadSideState(out, log.cluster, options, env.metrics), &out.store_fault));
-  if (options.force_new_cluster && !fresh) {
-    MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
-  } else if (out.cluster->view()->removed.contains(out.self)) {
-    return RemovedFromCluster();
+  out.log_fault = plan.damage = Message(damage);
+  plan.kept.entries = {};
+  plan.kept.hard_state.commit = out.applied.index;
+  RecoveredLog log;
+  log.identity = plan.kept.metadata;
+  log.hard_state = plan.kept.hard_state;
+  log.compacted = out.applied;
+  log.log = OpenAtFirstWrite([&files = boot.env.files, options, plan,
+                              open_log = boot.open_log]() -> StatusOr<RecoveredLog> {
+    MS_RETURN_IF_ERROR(RebuildLog(files, options, plan));
+    return open_log(plan.wal_dir, std::nullopt, plan.kept.snapshot.id());
+  });
+  return log;
+}
+
+StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out) {
+  if (out.dir.is_new) {  // the log comes first (data_dir.h, I1)
+    MS_ASSIGN_OR_RETURN(RecoveredLog log, CreateLog(boot, out.dir));
+    MS_RETURN_IF_ERROR(OpenBackend(boot, out));
+    return log;
   }
+  MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
+  StatusOr<RecoveredLog> log = RecoverLog(boot, out);
+  if (absl::IsDataLoss(log.status()) && out.store_fault.empty()) {
+    return ReplaceLog(boot, log.status(), out);
+  }
+  return log;
+}
+
+void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.hard_state = log.hard_state;
   // What the store holds was committed, also where the last move of the commit index was not
   // synced.
   out.initial.hard_state.commit = std::max(log.hard_state.commit, out.applied.index);
-  out.initial.compacted = log.compacted;
+  out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
   out.initial.applied = out.applied.index;
+  out.forced_out = ForcedOut(out.initial.entries, log.hard_state.commit);
   out.log = std::move(log.log);
+}
+
+Status BootFromStore(const BootContext& boot, BootResult& out) {
+  const Options& options = boot.options;
+  MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenStoreAndLog(boot, out));
+  if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
+      !out.dir.log_incomplete && out.log_fault.empty()) {
+    if (const auto founders = FoundersOf(log, options); !founders.empty()) {
+      MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(founders)));
+    }
+  }
+  out.self = log.identity.member;
+  MS_RETURN_IF_ERROR(RecordStoreFault(LoadState(boot, log, out), out));
+  if (out.log_fault.empty()) {
+    MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
+  }
+  if (options.force_new_cluster && !out.dir.is_new) {
+    MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
+  } else if (out.cluster->view()->removed.contains(out.self)) {
+    return RemovedFromCluster();
+  }
+  AdoptLog(std::move(log), out);
+  return absl::OkStatus();
+}
+
+// Whether this member may vote, and whom it links up with until its store knows the members.
+Status DecideStanding(const BootContext& boot, BootResult& out) {
+  if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
+    MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
+    MS_RETURN_IF_ERROR(MarkLogComplete(boot.env.files, out.dir.member));
+  } else if (out.dir.log_incomplete && out.log_fault.empty()) {
+    out.log_fault = "the data directory was emptied, rolled back or repaired";
+  }
+  if (boot.options.join) {
+    out.expected_peers = boot.options.join->members;
+  } else if (!out.log_fault.empty() || out.dir.log_incomplete) {
+    MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
+    for (const auto& [id, member] : known->members) {
+      out.expected_peers.push_back({id, member.peer_urls});
+    }
+  }
   return absl::OkStatus();
 }
 
@@ -185,22 +253,33 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 }
 
 // The configuration stays unknown, so that this member cannot lead; a leader finds it all the same.
-Status BootWithoutStore(const Options& options,
-                        const Environment& env,
-                        const LogOpener& open_log,
-                        BootResult& out) {
+// Unless the fault is `permanent` the next start tries the store again.
+Status BootWithoutStore(const BootContext& boot, bool permanent, BootResult& out) {
+  const auto& [options, env, open_log] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
   if (env.peers == nullptr || options.force_new_cluster || !members.ok() ||
       out.cluster->view()->members.size() < 2) {
-    return DataLoss(out.store_fault +
-                    "; no other member has the data: restore a snapshot into a new --data-dir");
+    return DataLoss(fmt::format(
+        "{}; no other member has the data: {}restore a snapshot into a new --data-dir",
+        out.store_fault, permanent ? "" : "make " + out.dir.store + " readable again, or "));
   }
-  MS_RETURN_IF_ERROR(MarkStoreFaulty(env.files, out.dir.member, out.dir.store, out.store_fault));
-  MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenLogAtCommit(out.dir.wal, open_log));
-  out.self = log.member;
-  out.cluster->SetClusterId(log.cluster);
+  StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
+  if (absl::IsDataLoss(opened.status())) {
+    return DataLoss(
+        fmt::format("both store and log are damaged ({}; {}); if the other members are healthy, "
+                    "move {} away and "
+                    "start with --initial-cluster-state existing",
+                    out.store_fault, Message(opened.status()), options.data_dir));
+  }
+  MS_ASSIGN_OR_RETURN(RecoveredLog log, std::move(opened));
+  MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
+  if (permanent) {
+    MS_RETURN_IF_ERROR(MarkStoreFaulty(env.files, out.dir.member, out.dir.store, out.store_fault));
+  }
+  out.self = log.identity.member;
+  out.cluster->SetClusterId(log.identity.cluster);
   if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
   }
@@ -211,12 +290,7 @@ Status BootWithoutStore(const Options& options,
   out.users = std::make_unique<auth::Store>();
   MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
-  out.initial = {};
-  out.initial.hard_state = log.hard_state;
-  out.initial.compacted = log.compacted;
-  out.initial.entries = std::move(log.entries);
-  out.initial.applied = out.applied.index;
-  out.log = std::move(log.log);
+  AdoptLog(std::move(log), out);
   MS_LOG(kError, "the store is faulty: this member answers nobody until it has another one")
       .Hex("local-member-id", out.self.value())
       .Str("path", out.dir.store)
@@ -229,12 +303,14 @@ Status BootWithoutStore(const Options& options,
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
                           const LogOpener& open_log) {
+  const BootContext boot{options, env, open_log};
   BootResult out;
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(env.files, options));
-  out.was_initialised = out.dir.has_log;
+  out.was_initialised = !out.dir.is_new;
   out.store_fault = out.dir.fault;
+  Status status;
   if (out.store_fault.empty()) {
-    const Status status = BootFromStore(options, env, open_log, out);
+    status = BootFromStore(boot, out);
     if (out.store_fault.empty()) {
       MS_RETURN_IF_ERROR(status);
     }
@@ -246,8 +322,9 @@ StatusOr<BootResult> Boot(const Options& options,
     again.store_fault = out.store_fault;
     out.store.reset();  // before the backend that it borrows
     out = std::move(again);
-    MS_RETURN_IF_ERROR(BootWithoutStore(options, env, open_log, out));
+    MS_RETURN_IF_ERROR(BootWithoutStore(boot, absl::IsDataLoss(status), out));
   }
+  MS_RETURN_IF_ERROR(DecideStanding(boot, out));
   MS_LOG(kInfo, out.was_initialised ? "restarting local member" : "starting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())

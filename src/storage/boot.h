@@ -1,5 +1,5 @@
 // From a data directory to the parts of a member: made on first boot, recovered afterwards. A
-// damaged store does not keep a member of several from starting.
+// damaged store or log does not keep a member of several from starting.
 //
 // Errors   As Server::Open().
 // Threads  The caller's; touches the disk, may take seconds.
@@ -37,6 +37,11 @@ struct BootResult {
   // in for it, at the log's commit index and without content, until another member has sent its
   // own.
   std::string store_fault;
+  // Not empty: why the log lacks entries that this member has acknowledged. It must not vote.
+  std::string log_fault;
+  // Members that the store may not know of yet, and members that it may not know to be forced out.
+  std::vector<JoinedCluster::Peer> expected_peers;
+  std::vector<MemberId> forced_out;
   raft::InitialState initial;
 };
 

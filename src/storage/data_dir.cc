@@ -1,5 +1,6 @@
 #include "storage/data_dir.h"
 
+#include <algorithm>
 #include <charconv>
 #include <string_view>
 
@@ -8,6 +9,7 @@
 #include "common/coding.h"
 #include "common/log.h"
 #include "membership/member.h"
+#include "wal/wal.h"
 
 namespace mainstay::server {
 namespace {
@@ -21,6 +23,33 @@ constexpr char kFaultyFile[] = "/store.faulty";
 // single spaces.
 constexpr char kMembersFile[] = "/members.copy";
 constexpr uint64_t kMembersBytesMax = 16 << 20;
+constexpr char kIncompleteFile[] = "/log.incomplete";
+
+using Names = std::vector<std::string>;
+
+// A folder that does not exist is empty. One that cannot be listed is not.
+StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
+  StatusOr<Names> names = files.List(dir);
+  if (absl::IsNotFound(names.status())) {
+    return Names();
+  }
+  if (!names.ok()) {
+    return Internal(fmt::format("{} cannot be listed ({}); mend its owner, permissions or disk",
+                                dir, Message(names.status())));
+  }
+  return names;
+}
+
+bool HasFile(const Names& names, std::string_view path) {
+  return std::binary_search(names.begin(), names.end(), path.substr(path.rfind('/') + 1));
+}
+
+bool IsStoreName(std::string_view name) {
+  constexpr std::string_view kPrefix = "store-";
+  return name == "store" ||
+         (name.starts_with(kPrefix) &&
+          name.find_first_not_of("0123456789abcdef-", kPrefix.size()) == name.npos);
+}
 
 std::optional<uint64_t> TakeWord(std::string_view* text) {
   uint64_t out = 0;
@@ -44,8 +73,7 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
   rest.remove_prefix(std::min(rest.size(), name.size() + 1));
   const std::optional<uint64_t> index = TakeWord(&rest);
   const std::optional<uint64_t> term = index ? TakeWord(&rest) : std::nullopt;
-  if (!name.starts_with("store-") || name.find('/') != std::string::npos || !term ||
-      !rest.empty()) {
+  if (!IsStoreName(name) || !term || !rest.empty()) {
     return DataLoss(path + " does not name a store");
   }
   dir->store = dir->member + "/" + name;
@@ -57,31 +85,50 @@ struct FaultyStore {
   std::string name;  // empty: there is none
   std::string fault{};
 };
-StatusOr<FaultyStore> ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
-  const StatusOr<std::string> content =
-      ReadWholeFile(files, member_dir + kFaultyFile, kCurrentBytesMax);
+// Without this note a fault is found again the way it was found the first time.
+FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
+  const std::string path = member_dir + kFaultyFile;
+  const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
   if (absl::IsNotFound(content.status())) {
-    return FaultyStore{};
+    return {};
   }
-  MS_RETURN_IF_ERROR(content.status());
-  const size_t space = content->find(' ');
-  if (space == std::string::npos) {
-    return FaultyStore{*content};
+  const size_t space = content.ok() ? content->find(' ') : std::string::npos;
+  if (space == std::string::npos || !IsStoreName(content->substr(0, space))) {
+    MS_LOG(kWarn, "ignoring a damaged note about a faulty store").Str("path", path);
+    return {};
   }
-  return FaultyStore{content->substr(0, space), content->substr(space + 1)};
+  return {content->substr(0, space), content->substr(space + 1)};
 }
 
-Status RemoveLeftovers(FileSystem& files, const DataDir& dir, const std::string& kept) {
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir.member));
+// A store with an identity was once in use. It may be the right one until the one that
+// store.current names is `confirmed`.
+Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
+  const std::string kept = ReadFaultyStore(files, dir.member).name;
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
   for (const std::string& name : names) {
     const std::string path = dir.member + "/" + name;
-    if ((name == "store" || name.starts_with("store-")) && path != dir.store && name != kept) {
+    if (IsStoreName(name) && path != dir.store && name != kept &&
+        (confirmed || !files.Exists(path + kMemberIdFile))) {
       MS_LOG(kInfo, "removing a store that is not in use").Str("path", path);
       MS_RETURN_IF_ERROR(files.RemoveTree(path));
     }
   }
+  return absl::OkStatus();
+}
+
+// Comes before the first write of a start, since the disk may be full. Unlike Remove(), RemoveTree()
+// gives the space back at once.
+Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
+  for (const std::string& folder : {dir.wal, dir.member}) {
+    MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, folder));
+    for (const std::string& name : names) {
+      if (name.ends_with(".tmp")) {
+        MS_RETURN_IF_ERROR(files.RemoveTree(folder + "/" + name));
+      }
+    }
+  }
   MS_RETURN_IF_ERROR(files.RemoveTree(dir.spool));
-  return files.MakeDirs(dir.spool);
+  return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
 }
 
 Status TestWritable(FileSystem& files, const std::string& dir) {
@@ -101,7 +148,7 @@ void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
     return;
   }
   for (const std::string& name : *names) {
-    if (name != "member" && name != "proxy") {
+    if (name != "member" && name != "lost+found") {
       MS_LOG(kWarn, "found invalid file under data directory")
           .Str("filename", name)
           .Str("data-dir", data_dir);
@@ -109,57 +156,100 @@ void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
   }
 }
 
-bool HasLog(FileSystem& files, const std::string& wal_dir) {
-  StatusOr<std::vector<std::string>> names = files.List(wal_dir);
-  if (!names.ok()) {
-    return false;
+// Where things lie, and whether there is a member (I1). Starting empty beside anything that is
+// refused here would look like losing everything.
+StatusOr<DataDir> Survey(FileSystem& files, const Options& options) {
+  const std::string& root = options.data_dir;
+  DataDir dir;
+  dir.member = root + "/member";
+  dir.wal = options.wal_dir.empty() ? dir.member + "/wal" : options.wal_dir;
+  dir.store = dir.member + "/store";
+  dir.spool = dir.member + "/spool";
+  MS_ASSIGN_OR_RETURN(const Names top, NamesIn(files, root));
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
+  MS_ASSIGN_OR_RETURN(const Names log, NamesIn(files, dir.wal));
+  const bool any_store = std::any_of(names.begin(), names.end(), IsStoreName);
+  if (HasFile(top, kRestoringDir)) {
+    return FailedPrecondition(root + kRestoringDir +
+                              " is a snapshot restore that was interrupted or still runs; run "
+                              "`mainstayutl snapshot restore` again");
   }
-  for (std::string_view name : *names) {
-    if (name.ends_with(".wal")) {
-      return true;
-    }
-  }
-  return false;
-}
-
-// A directory that stock etcd made: its bbolt file is there and ours is not. Starting empty beside
-// it would look like losing everything, so it is refused by name.
-Status RefuseForeign(FileSystem& files, const DataDir& dir, const std::string& data_dir) {
-  if (files.Exists(dir.member + "/snap/db") && !dir.has_store) {
+  if (HasFile(names, "snap") && !any_store) {
     return FailedPrecondition(
-        "data directory " + data_dir +
-        " was made by etcd (found member/snap/db and no member/store); Mainstay does not start "
+        "data directory " + root +
+        " was made by etcd (found member/snap and no member/store); Mainstay does not start "
         "on it and leaves it as it is: point --data-dir elsewhere");
   }
-  if (files.Exists(data_dir + "/proxy")) {
+  if (HasFile(top, "proxy")) {
     return FailedPrecondition(
-        "data directory " + data_dir +
+        "data directory " + root +
         " holds a proxy of etcd v2, which is not supported; remove it or point --data-dir "
         "elsewhere");
   }
-  if (dir.has_log && !dir.has_store) {
-    return FailedPrecondition("database file (" + dir.store + ") of the backend is missing");
+  if (HasFile(top, kLockFile)) {
+    return FailedPrecondition(root +
+                              " is the folder `member` of a data directory; point "
+                              "--data-dir at the directory above it");
   }
-  return absl::OkStatus();
+  dir.has_log = std::any_of(log.begin(), log.end(),
+                            [](const std::string& name) { return name.ends_with(".wal"); });
+  dir.log_incomplete = HasFile(names, kIncompleteFile);
+  dir.is_new = !dir.has_log && !any_store;
+  for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
+    dir.is_new = dir.is_new && !HasFile(names, trace);
+  }
+  return dir;
 }
 
-std::string WalDir(const Options& options) {
-  return options.wal_dir.empty() ? options.data_dir + "/member/wal" : options.wal_dir;
+// Whether the log is that of a first start that ended before it made its store.
+bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
+  return log.ok() && log->damage.empty() && log->entries.empty() && log->hard_state.term == Term(0);
+}
+
+// Which store is in use, whose it is, and whether it may be opened.
+Status FindStore(FileSystem& files, DataDir* dir) {
+  MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
+  if (const Status named = ReadCurrentStore(files, dir); !named.ok()) {
+    dir->fault = Message(named);
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir->member));
+  dir->has_store = HasFile(names, dir->store);
+  if (!dir->has_store) {
+    if (dir->is_new || (!dir->identity && LogIsBlank(files, dir->wal))) {
+      return absl::OkStatus();
+    }
+    dir->fault = "database file (" + dir->store + ") of the backend is missing";
+    // Without an identity the log may be that of another member, which may be running.
+    return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
+  }
+  if (const FaultyStore faulty = ReadFaultyStore(files, dir->member);
+      dir->store == dir->member + "/" + faulty.name) {
+    dir->fault = faulty.fault;
+  }
+  MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
+  if (owner) {
+    MS_RETURN_IF_ERROR(CheckIdentity(*dir, dir->store, *owner));
+    dir->identity = owner;
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
 
 bool HasMember(FileSystem& files, const Options& options) {
-  return HasLog(files, WalDir(options));
+  const StatusOr<DataDir> dir = Survey(files, options);
+  return !dir.ok() || !dir->is_new;  // OpenDataDir() reports the error
 }
 
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
-  DataDir dir;
-  dir.member = options.data_dir + "/member";
-  dir.wal = WalDir(options);
-  dir.store = dir.member + "/store";
-  dir.spool = dir.member + "/spool";
-  MS_RETURN_IF_ERROR(files.MakeDirs(options.data_dir));
+  // Once so that a refused directory stays as it is, and again when no process can change it.
+  MS_ASSIGN_OR_RETURN(const DataDir unlocked, Survey(files, options));
+  MS_RETURN_IF_ERROR(files.MakeDirs(unlocked.member));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(unlocked.member + kLockFile));
+  MS_ASSIGN_OR_RETURN(DataDir dir, Survey(files, options));
+  dir.lock = std::move(lock);
   if (const uint32_t mode = files.Permissions(options.data_dir); (mode & 077) != 0) {
     MS_LOG(kWarn, "check file permission")
         .Str("error",
@@ -167,30 +257,55 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
                  "\" exists, but the permission is wider than 0700; the recommended permission is "
                  "\"drwx------\" to prevent possible unprivileged access to the data");
   }
+  MS_RETURN_IF_ERROR(FindStore(files, &dir));
+  MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
   MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
-  MS_RETURN_IF_ERROR(files.MakeDirs(dir.member));
-  MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
-  MS_ASSIGN_OR_RETURN(dir.lock, files.Lock(dir.member + "/store.lock"));
-  MS_RETURN_IF_ERROR(ReadCurrentStore(files, &dir));
-  dir.has_log = HasLog(files, dir.wal);
-  dir.has_store = files.Exists(dir.store);
-  MS_RETURN_IF_ERROR(RefuseForeign(files, dir, options.data_dir));
-  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, dir.member));
-  if (dir.store == dir.member + "/" + faulty.name) {
-    dir.fault = faulty.fault;
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
+  if (dir.is_new) {
+    MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
   }
-  MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir, faulty.name));
   WarnOfStrangers(files, options.data_dir);
   MS_RETURN_IF_ERROR(files.SyncDir(options.data_dir));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.member));
   return dir;
 }
 
+Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity) {
+  MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
+  for (const std::string& folder : {dir.store, dir.member}) {
+    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, folder));
+    if (!found) {
+      MS_RETURN_IF_ERROR(WriteMemberId(files, folder, identity));
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status CheckIdentity(const DataDir& dir, const std::string& path, const LogIdentity& found) {
+  if (!dir.identity || *dir.identity == found) {
+    return absl::OkStatus();
+  }
+  return FailedPrecondition(
+      fmt::format("{} is foreign: it belongs to {}, but {} to {}; check --wal-dir and --data-dir",
+                  path, found.ToString(), dir.member, dir.identity->ToString()));
+}
+
+Status MarkLogIncomplete(FileSystem& files,
+                         const std::string& member_dir,
+                         std::string_view reason) {
+  return WriteFileAtomically(files, member_dir + kIncompleteFile, std::string(reason) + "\n");
+}
+
+Status MarkLogComplete(FileSystem& files, const std::string& member_dir) {
+  MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + kIncompleteFile));
+  return files.SyncDir(member_dir);
+}
+
 Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        std::string_view fault) {
-  MS_ASSIGN_OR_RETURN(const FaultyStore before, ReadFaultyStore(files, member_dir));
+  const FaultyStore before = ReadFaultyStore(files, member_dir);
   const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
   MS_RETURN_IF_ERROR(WriteFileAtomically(
       files, member_dir + kFaultyFile,
@@ -234,9 +349,10 @@ Status LoadMembersCopy(FileSystem& files,
 }
 
 std::string NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
+  const std::string faulty = member_dir + "/" + ReadFaultyStore(files, member_dir).name;
   for (int n = 1;; ++n) {
     std::string path = fmt::format("{}/store-{:016x}-{}", member_dir, index.value(), n);
-    if (!files.Exists(path)) {
+    if (!files.Exists(path) && path != faulty) {
       return path;
     }
   }
@@ -247,6 +363,10 @@ Status SetCurrentStore(FileSystem& files,
                        const std::string& store_dir,
                        raft::EntryId at) {
   const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> identity, ReadMemberId(files, member_dir));
+  if (identity) {
+    MS_RETURN_IF_ERROR(WriteMemberId(files, store_dir, *identity));
+  }
   return WriteFileAtomically(files, member_dir + kCurrentFile,
                              fmt::format("{} {} {}\n", name, at.index.value(), at.term.value()));
 }

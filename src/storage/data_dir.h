@@ -1,20 +1,24 @@
 // The data directory: where things lie, whose it is, and whether it may be used.
 //
+//   <data-dir>/member.part/     a restore that is not finished
 //   <data-dir>/member/          0700
+//     member.id                 format and identity (member_id.h)
 //     wal/                      the log, in etcd's format (or Options::wal_dir)
+//     log.newest, log.synced    how far the log went (wal/sync_mark.h)
+//     log.incomplete            the log lacks entries that were acknowledged: do not vote
 //     store/                    the state, RocksDB; or, once a leader's snapshot has replaced it:
 //     store-<index>-<n>/          the one that store.current names; all others are leftovers
-//     store.faulty              names a store that was found faulty: while it is the one in use,
-//     the
-//                               member needs another one; after that it is kept until the next one
+//     store.faulty              names the last store that was found faulty, which is kept
 //     members.copy              who the others are, for when the store cannot say so
 //     store.lock                held while a process uses the directory
 //     spool/                    snapshots on their way, out and in
 //
-// Errors   FailedPrecondition with a text for the operator: a stock etcd directory, a log without
-// its store.
-//          Unavailable: another process holds the directory. Internal: not writable.
-// Threads  The caller's; touches the disk.
+// Invariants  I1 a directory is new only if its folders could be listed and show no trace of a
+//                member. A first start makes the log before any such trace.
+// Errors      FailedPrecondition with a text for the operator: a directory of etcd, an unfinished
+//             restore, a log without its directory, another member's store, a newer format.
+//             Unavailable: another process holds the directory. Internal: no access.
+// Threads     The caller's; touches the disk.
 #pragma once
 
 #include <memory>
@@ -27,11 +31,15 @@
 #include "membership/cluster.h"
 #include "raft/types.h"
 #include "request/options.h"
+#include "storage/member_id.h"
 
 namespace mainstay::server {
 
 // In the store's own directory: the key index, from an orderly stop to the next start.
 inline constexpr char kSavedIndexFile[] = "/key-index";
+inline constexpr char kLockFile[] = "/store.lock";
+// In the data directory: member/ while a restore makes it.
+inline constexpr char kRestoringDir[] = "/member.part";
 
 struct DataDir {
   std::string member;
@@ -41,19 +49,30 @@ struct DataDir {
   // Where the store stood when it came as a snapshot; the log may not have been restarted behind
   // it yet.
   std::optional<raft::EntryId> installed;
-  std::string fault;  // what was found wrong with it, at an earlier start or while it ran
+  std::string fault;  // why the store must not be opened; empty if it may
   std::unique_ptr<FileLock> lock;
-  bool has_log =
-      false;  // at least one *.wal: the member exists, flags about the initial cluster do not count
+  std::optional<LogIdentity> identity;  // nothing in format 1, or before the first start is through
+  bool is_new = false;                  // only then do the flags about the initial cluster count
+  bool has_log = false;                 // at least one *.wal
   bool has_store = false;
+  bool log_incomplete = false;
 };
 
-// Whether there is a member already. Makes and locks nothing.
+// False only for a directory that is new (I1). Makes and locks nothing.
 bool HasMember(FileSystem& files, const Options& options);
 
-// Makes what is missing (0700), tests that it is writable, takes the lock, looks at what is there,
-// removes what was left over: stores that are not in use, and the spool's files.
+// Takes the lock, looks at what is there, removes temporary files and half-made stores, and tests
+// that the directory is writable. A new one gets its folders (0700).
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
+// Store and log were found to fit: writes the copies of member.id that are missing, and removes
+// stores that were replaced.
+Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity);
+// FailedPrecondition if `found`, the identity of what lies at `path`, is not the directory's.
+Status CheckIdentity(const DataDir& dir, const std::string& path, const LogIdentity& found);
+
+// Sets and clears DataDir::log_incomplete; durable when they return.
+Status MarkLogIncomplete(FileSystem& files, const std::string& member_dir, std::string_view reason);
+Status MarkLogComplete(FileSystem& files, const std::string& member_dir);
 
 // `store_dir` is not to be used any more, but kept; durable when it returns. Another one that was
 // kept until now goes.

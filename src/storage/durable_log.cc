@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/check.h"
 #include "request/tracked_pool.h"
 #include "wal/wal.h"
 
@@ -16,6 +17,7 @@ class WalLog : public DurableLog {
                 const std::optional<raft::HardState>& state) override {
     return writer_->Append(entries, state);
   }
+  Status Write() override { return writer_->Write(); }
   Status Sync() override {
     const Status status = writer_->Sync();
     Prepare();
@@ -50,11 +52,50 @@ class WalLog : public DurableLog {
   TrackedPool pool_;  // last: its jobs end before what they use
 };
 
+class LazyLog : public DurableLog {
+ public:
+  explicit LazyLog(std::function<StatusOr<RecoveredLog>()> open) : open_(std::move(open)) {}
+  Status Append(std::span<const raft::Entry> entries,
+                const std::optional<raft::HardState>& state) override {
+    MS_RETURN_IF_ERROR(Open());
+    return log_->Append(entries, state);
+  }
+  Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) override {
+    MS_RETURN_IF_ERROR(Open());
+    return log_->Restart(meta, state);
+  }
+  Status Write() override { return log_ ? log_->Write() : Status(); }
+  Status Sync() override { return log_ ? log_->Sync() : Status(); }
+  Status MarkSnapshot(const raft::SnapshotMeta& meta) override {
+    return log_ ? log_->MarkSnapshot(meta) : Status();
+  }
+  Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
+  StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
+    MS_CHECK(log_ != nullptr);  // only synced entries are asked for
+    return log_->Read(from, to, bytes_max);
+  }
+  Status Close() override { return log_ ? log_->Close() : Status(); }
+
+ private:
+  Status Open() {
+    if (log_ == nullptr) {
+      MS_ASSIGN_OR_RETURN(RecoveredLog opened, open_());
+      log_ = std::move(opened.log);
+    }
+    return absl::OkStatus();
+  }
+
+  const std::function<StatusOr<RecoveredLog>()> open_;
+  std::unique_ptr<DurableLog> log_;
+};
+
 wal::Options WalOptions(const Options& options, MetricRegistry& metrics) {
   const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
   wal::Options out;
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
+  out.segments_kept = options.max_wals;
+  out.marks_dir = options.data_dir + "/member";
   out.sync_seconds =
       &metrics.AddHistogram("etcd_disk_wal_fsync_duration_seconds",
                             "The latency distributions of fsync called by WAL.", bounds);
@@ -76,23 +117,25 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
                             raft::EntryId applied) -> StatusOr<RecoveredLog> {
     RecoveredLog out;
     if (create) {
-      MS_ASSIGN_OR_RETURN(
-          std::unique_ptr<wal::Writer> writer,
-          wal::Writer::Create(files, dir, {create->member, create->cluster}, wal_options));
-      out.member = create->member;
-      out.cluster = create->cluster;
+      MS_ASSIGN_OR_RETURN(std::unique_ptr<wal::Writer> writer,
+                          wal::Writer::Create(files, dir, *create, wal_options));
+      out.identity = *create;
       out.log = std::make_unique<WalLog>(std::move(writer), pool);
       return out;
     }
     MS_ASSIGN_OR_RETURN(wal::Recovered found, wal::Recover(files, dir, applied.index, wal_options));
-    out.member = found.metadata.member;
-    out.cluster = found.metadata.cluster;
+    out.identity = found.metadata;
+    out.stored = found.snapshot.index;
     out.hard_state = found.hard_state;
     out.compacted = found.before;
     out.entries = std::move(found.entries);
     out.log = std::make_unique<WalLog>(std::move(found.writer), pool);
     return out;
   };
+}
+
+std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open) {
+  return std::make_unique<LazyLog>(std::move(open));
 }
 
 }  // namespace mainstay::server

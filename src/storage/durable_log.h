@@ -13,6 +13,7 @@
 #include "common/types.h"
 #include "raft/types.h"
 #include "request/options.h"
+#include "storage/member_id.h"
 
 namespace mainstay::server {
 
@@ -23,6 +24,8 @@ class DurableLog {
   // before Sync().
   virtual Status Append(std::span<const raft::Entry> entries,
                         const std::optional<raft::HardState>& state) = 0;
+  // Everything appended survives the end of the process, though not a power cut.
+  virtual Status Write() = 0;
   // Everything appended is durable. A failure must not be retried.
   virtual Status Sync() = 0;
   // The store holds everything up to `meta.index`, durably: replay may begin behind it.
@@ -39,24 +42,22 @@ class DurableLog {
 
 struct RecoveredLog {
   std::unique_ptr<DurableLog> log;
-  MemberId member;  // 0 in a log just made
-  ClusterId cluster;
+  LogIdentity identity;
+  Index stored;  // by its snapshot marks the store held at least this index
   raft::HardState hard_state;
   raft::EntryId compacted;           // the entry before the first of `entries`
   std::vector<raft::Entry> entries;  // contiguous
 };
 
-struct LogIdentity {
-  MemberId member;
-  ClusterId cluster;
-};
-
 // Opens the log in `dir`, or makes it there, with that identity, when there is none. `applied` is
-// what the store holds: entries up to it need not be given back.
+// what the store holds: entries up to it need not be given back. DataLoss: the log is damaged or gone.
 using LogOpener = std::function<StatusOr<RecoveredLog>(
     const std::string& dir, std::optional<LogIdentity> create, raft::EntryId applied)>;
 
 // The log of production, over wal. Borrows the environment's files and pool.
 LogOpener WalOpener(const Options& options, const Environment& env);
+
+// A log without entries that calls `open` at its first write, and from then on is what that returns.
+std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);
 
 }  // namespace mainstay::server

@@ -130,21 +130,24 @@ Status WriteLastMember(const membership::View& members,
   const Index commit = std::max(log.hard_state.commit, applied);
   std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
-  const auto self = standings.find(log.member);
+  const auto self = standings.find(log.identity.member);
   if (self != standings.end() && self->second == Standing::kRemoved) {
     return FailedPrecondition(
         "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
         "instead");
   }
+  // The others may still run and hold other entries at these indexes in the present term.
+  log.hard_state.term = log.hard_state.term.Next();
+  log.hard_state.vote = log.identity.member;
   std::vector<raft::Entry> entries;
   const auto next = [&] { return raft::EntryId{log.hard_state.term, commit + entries.size() + 1}; };
   // Itself first: there is always a voter.
   if (self == standings.end() || self->second == Standing::kLearner) {
-    entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.member,
-                                OwnContext(log.member, self != standings.end(), options)));
+    entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.identity.member,
+                                OwnContext(log.identity.member, self != standings.end(), options)));
   }
   for (const auto& [id, standing] : standings) {
-    if (id != log.member && standing != Standing::kRemoved) {
+    if (id != log.identity.member && standing != Standing::kRemoved) {
       entries.push_back(ConfEntry(next(), raft::ConfChangeType::kRemoveNode, id, ""));
     }
   }
@@ -160,11 +163,26 @@ Status WriteLastMember(const membership::View& members,
   MS_RETURN_IF_ERROR(log.log->Sync());
   log.entries.insert(log.entries.end(), entries.begin(), entries.end());
   MS_LOG(kInfo, "forcing restart member")
-      .Hex("cluster-id", log.cluster.value())
-      .Hex("local-member-id", log.member.value())
+      .Hex("cluster-id", log.identity.cluster.value())
+      .Hex("local-member-id", log.identity.member.value())
       .Unsigned("wal-commit-index", before.value())
       .Unsigned("commit-index", log.hard_state.commit.value());
   return absl::OkStatus();
+}
+
+std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit) {
+  std::vector<MemberId> out;
+  for (const raft::Entry& entry : entries) {
+    if (entry.type != raft::EntryType::kConfChange || entry.index > commit) {
+      continue;
+    }
+    // A removal that was proposed has a request id. Apply reports an entry that does not decode.
+    const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+    if (change.ok() && change->type == raft::ConfChangeType::kRemoveNode && change->id == 0) {
+      out.push_back(change->node_id);
+    }
+  }
+  return out;
 }
 
 }  // namespace mainstay::server

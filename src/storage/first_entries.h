@@ -4,7 +4,7 @@
 // Threads  The caller's, before the member starts.
 // Errors   InvalidArgument: the options name no such member. FailedPrecondition: this member was
 //          removed from its cluster. Status of the disk.
-// Sources  operations.md 2.4, 2.6.
+// Sources  etcd: server/etcdserver/bootstrap.go.
 #pragma once
 
 #include <vector>
@@ -29,11 +29,14 @@ StatusOr<NewMember> NewMemberFrom(const Options& options);
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders);
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Drops what nobody knows to be committed, then writes committed entries that leave `log.member` as
+// Drops what nobody knows to be committed, then writes committed entries that leave this member as
 // the only member, a voter. `members` is what the store holds, up to `applied`.
 Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log);
+
+// The members that WriteLastMember() removed by these entries.
+std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
 }  // namespace mainstay::server

@@ -13,6 +13,7 @@
 #include "membership/rows.h"
 #include "snapshot/import.h"
 #include "storage/conf_state_json.h"
+#include "storage/data_dir.h"
 #include "storage/first_entries.h"
 #include "wal/wal.h"
 
@@ -27,26 +28,77 @@ struct Places {
   std::string part;
   std::string wal;  // where the log is written
   bool own_wal_dir = false;
+  wal::Options log_options;
+  std::vector<std::string> new_dirs;  // that this restore makes, deepest first
 };
+
+// True if `dir` is absent or holds nothing but what a new volume does, and perhaps `allowed`.
+bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::string>& allowed) {
+  const StatusOr<std::vector<std::string>> names = files.List(dir);
+  if (!names.ok()) {
+    return absl::IsNotFound(names.status());
+  }
+  return std::all_of(names->begin(), names->end(), [&](const std::string& name) {
+    return name == "lost+found" || std::count(allowed.begin(), allowed.end(), dir + "/" + name) > 0;
+  });
+}
+
+// Whether the log folder holds only what an interrupted restore into `places.part` wrote.
+bool HoldsOwnLog(FileSystem& files, const Places& places) {
+  const auto own = ReadMemberId(files, places.part);
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, places.wal, Index(0), {});
+  return own.ok() && own->has_value() && log.ok() &&
+         (log->metadata == **own || IsFree(files, places.wal, {places.wal + "/0.tmp"}));
+}
 
 StatusOr<Places> FindPlaces(FileSystem& files, const Options& member) {
   Places out;
   out.data_dir = member.data_dir;
   out.member = member.data_dir + "/member";
-  out.part = out.member + ".part";
+  out.part = member.data_dir + kRestoringDir;
   out.own_wal_dir = !member.wal_dir.empty() && member.wal_dir != out.member + "/wal";
   out.wal = out.own_wal_dir ? member.wal_dir : out.part + "/wal";
-  if (files.Exists(member.data_dir)) {
-    const StatusOr<std::vector<std::string>> names = files.List(member.data_dir);
-    if (!names.ok() || !names->empty()) {
-      return FailedPrecondition(
-          fmt::format("data-dir \"{}\" not empty or could not be read", member.data_dir));
-    }
+  out.log_options = {.segment_bytes = member.wal_segment_bytes, .marks_dir = out.part};
+  if (!IsFree(files, out.data_dir, {out.part, out.wal})) {
+    return FailedPrecondition(
+        fmt::format("data-dir \"{}\" not empty or could not be read", member.data_dir));
   }
-  if (out.own_wal_dir && files.Exists(member.wal_dir)) {
+  if (out.own_wal_dir && !IsFree(files, out.wal, {}) && !HoldsOwnLog(files, out)) {
     return FailedPrecondition(fmt::format("wal-dir \"{}\" exists", member.wal_dir));
   }
+  for (std::string dir : {out.wal, out.data_dir}) {
+    while (!dir.empty() && absl::IsNotFound(files.List(dir).status())) {
+      out.new_dirs.push_back(dir);
+      dir.resize(dir.find('/') == std::string::npos ? 0 : dir.rfind('/'));
+    }
+  }
   return out;
+}
+
+// member.part itself stays, so that no server takes the directory for a new one meanwhile.
+Status ClearAttempt(FileSystem& files, const Places& places) {
+  if (files.Exists(places.wal)) {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(places.wal));
+    for (const std::string& name : names) {
+      if (name.ends_with(".wal") || name.ends_with(".tmp")) {
+        MS_RETURN_IF_ERROR(files.RemoveTree(places.wal + "/" + name));
+      }
+    }
+    MS_RETURN_IF_ERROR(files.SyncDir(places.wal));
+  }
+  return files.RemoveTree(places.part + "/store");
+}
+
+// Leaves the places as they were before the first attempt.
+Status UndoRestore(FileSystem& files, const Places& places) {
+  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
+  MS_RETURN_IF_ERROR(files.RemoveTree(places.part));
+  for (const std::string& dir : places.new_dirs) {
+    if (const auto names = files.List(dir); names.ok() && names->empty()) {
+      MS_RETURN_IF_ERROR(files.RemoveTree(dir));
+    }
+  }
+  return absl::OkStatus();
 }
 
 raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMember& who) {
@@ -95,9 +147,9 @@ Status MakeLog(FileSystem& files,
                const NewMember& who,
                const std::vector<raft::Entry>& entries,
                const raft::SnapshotMeta& meta,
-               const std::string& dir) {
+               const Places& places) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
-                      wal::Writer::Create(files, dir, {who.ids.member, who.ids.cluster}, {}));
+                      wal::Writer::Create(files, places.wal, who.ids, places.log_options));
   // All have voted for the same member in term 1, so that none of them wins it twice.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
@@ -112,13 +164,14 @@ Status MakeMember(FileSystem& files,
                   const Places& places) {
   const std::vector<raft::Entry> entries = FirstEntries(who.founders);
   const raft::SnapshotMeta meta = MetaOf(entries, who);
-  MS_RETURN_IF_ERROR(files.MakeDirs(places.part));
+  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part, who.ids));
   MS_RETURN_IF_ERROR(MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
-  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places.wal));
+  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));
   MS_RETURN_IF_ERROR(files.SyncDir(places.part));
-  MS_RETURN_IF_ERROR(files.Rename(places.part, places.member));
-  return files.SyncDir(places.data_dir);
+  return files.Rename(places.part, places.member);
 }
 
 void LogPlaces(std::string_view message, const RestoreOptions& options, const Places& places) {
@@ -133,19 +186,19 @@ void LogPlaces(std::string_view message, const RestoreOptions& options, const Pl
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options) {
-  MS_ASSIGN_OR_RETURN(const NewMember who, NewMemberFrom(options.member));
+  MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
+  who.ids.instance = SystemRandom().Next64();
   MS_ASSIGN_OR_RETURN(const Places places, FindPlaces(files, options.member));
+  MS_RETURN_IF_ERROR(files.MakeDirs(places.part));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(places.part + kLockFile));
   LogPlaces("restoring snapshot", options, places);
-  const Status made = MakeMember(files, open_backend, options, who, places);
-  if (!made.ok()) {
-    // So that the next attempt finds the place as free as this one did.
-    for (const std::string& path : {places.part, places.own_wal_dir ? places.wal : ""}) {
-      if (const Status removed = path.empty() ? Status() : files.RemoveTree(path); !removed.ok()) {
-        MS_LOG(kWarn, "failed to remove what was restored in part").Error(Message(removed));
-      }
+  if (Status made = MakeMember(files, open_backend, options, who, places); !made.ok()) {
+    if (const Status removed = UndoRestore(files, places); !removed.ok()) {
+      MS_LOG(kWarn, "failed to remove what was restored in part").Error(Message(removed));
     }
     return made;
   }
+  MS_RETURN_IF_ERROR(files.SyncDir(places.data_dir));
   LogPlaces("restored snapshot", options, places);
   return absl::OkStatus();
 }

@@ -2,12 +2,12 @@
 // from the same file; started, they find each other as if they had always been that cluster.
 //
 // Role        Imports the image under a new membership and writes the log that belongs to it.
-// Invariants  I1 a directory whose restore was cut off starts no member.  I2 what was made is on
-//             disk when OK is returned.
+// Invariants  I1 a directory whose restore was cut off starts no member, and can be restored again.
+//             I2 what was made is on disk when OK is returned; a failure leaves nothing.
 // Threads     The caller's; minutes for a big file.
 // Errors      In etcdutl's words: FailedPrecondition where something is in the way, InvalidArgument
 //             for a cluster that does not fit, as snapshot::ImportImage() for the file.
-// Sources     etcd-files.md 10.
+// Sources     etcd: etcdutl/snapshot/v3_snapshot.go.
 #pragma once
 
 #include <cstdint>

@@ -46,10 +46,14 @@ void Links::SetMembers(const Members& members) {
   }
 }
 
-Link* Links::FindMember(MemberId id) {
+Link* Links::Find(MemberId id) {
   const auto found = links_.find(id);
-  return found != links_.end() && found->second->kind() == Link::Kind::kMember ? found->second.get()
-                                                                               : nullptr;
+  return found != links_.end() ? found->second.get() : nullptr;
+}
+
+Link* Links::FindMember(MemberId id) {
+  Link* const link = Find(id);
+  return link != nullptr && link->kind() == Link::Kind::kMember ? link : nullptr;
 }
 
 void Links::AddRemote(MemberId id, std::vector<std::string> urls) {

@@ -20,6 +20,8 @@ class Links {
   void SetMembers(const Members& members);
   // A member, or null.
   Link* FindMember(MemberId id);
+  // A member or a remote, or null.
+  Link* Find(MemberId id);
   bool IsRemoved(MemberId id) const { return removed_.contains(id); }
   // A sender that says how to reach it. Nothing happens if it is known, removed, or one too many.
   void AddRemote(MemberId id, std::vector<std::string> urls);

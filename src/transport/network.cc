@@ -263,7 +263,7 @@ void NetworkImpl::Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, 
     if (gate_ != nullptr) {
       return gate_->Post([this, to, call = std::move(call), timeout,
                           done = std::move(done)]() mutable {
-        Link* const link = running_->links.FindMember(to);
+        Link* const link = running_->links.Find(to);
         running_->caller.Ask(link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
                              std::move(call), timeout, std::move(done));
       });

@@ -35,7 +35,7 @@ class Pipeline::Post : public net::ResponseSink {
     std::string failure = ended.reason;
     if (ended.ok() && status_ != 204) {
       if (SaysRemoved(status_, text_)) {
-        pipeline_.context_.host.OnRemoved();
+        pipeline_.context_.host.OnRemoved(pipeline_.remote_);
       }
       failure = fmt::format("{} ({})", text_.substr(0, text_.find('\n')), status_);
     }

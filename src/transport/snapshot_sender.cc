@@ -137,7 +137,7 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
   }
   urls_.Failed(url_);
   if (SaysRemoved(status_, answer_)) {
-    context_.host.OnRemoved();
+    context_.host.OnRemoved(message_.to);
   }
   Finish(ended.ok() ? fmt::format("{} ({})", answer_.substr(0, answer_.find('\n')), status_)
                     : ended.reason);

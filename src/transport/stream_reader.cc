@@ -141,7 +141,7 @@ void StreamReader::Refused(const std::string& text) {
     reason.pop_back();
   }
   if (SaysRemoved(status_, text)) {
-    context_.host.OnRemoved();
+    context_.host.OnRemoved(remote_);
   }
   reason = fmt::format("{} ({})", reason, status_);
   if (reason != logged_) {

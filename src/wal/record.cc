@@ -12,6 +12,13 @@
 namespace mainstay::wal {
 namespace {
 
+// Our addition to etcdserverpb.Metadata; etcd skips it.
+constexpr uint32_t kInstanceField = 20000;
+
+// The page cache keeps what one call wrote in one piece (a large folio) and walks all of it for
+// each small write and sync: pieces of 1 MB cost 20 us more each time (tests/bench/micro, LogSync).
+constexpr size_t kZeroChunk = 32 << 10;
+
 bool AllZero(std::string_view bytes) {
   return std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; });
 }
@@ -146,10 +153,20 @@ void AppendFrame(
   out->append(padding, '\0');
 }
 
+Status Zero(File& file, uint64_t from, uint64_t to) {
+  const std::string zeros(kZeroChunk, '\0');
+  for (uint64_t at = from; at < to; at += kZeroChunk) {
+    MS_RETURN_IF_ERROR(file.WriteAt(
+        at, std::string_view(zeros).substr(0, std::min<uint64_t>(kZeroChunk, to - at))));
+  }
+  return absl::OkStatus();
+}
+
 std::string EncodeMetadata(const Metadata& metadata) {
   std::string out;
   AppendProto2(&out, 1, metadata.member.value());
   AppendProto2(&out, 2, metadata.cluster.value());
+  AppendVarintField(&out, kInstanceField, metadata.instance);
   return out;
 }
 
@@ -161,6 +178,8 @@ std::optional<Metadata> DecodeMetadata(std::string_view bytes) {
       out.member = MemberId(r.varint());
     } else if (r.field() == 2) {
       out.cluster = ClusterId(r.varint());
+    } else if (r.field() == kInstanceField) {
+      out.instance = r.varint();
     }
   }
   return r.ok() ? std::optional(out) : std::nullopt;

@@ -39,6 +39,10 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 
+// Writes zeros, not only allocates: blocks that were allocated but never written change metadata at
+// their first sync.
+Status Zero(File& file, uint64_t from, uint64_t to);
+
 std::string EncodeMetadata(const Metadata& metadata);
 std::optional<Metadata> DecodeMetadata(std::string_view bytes);
 std::string EncodeSnapshot(const raft::SnapshotMeta& meta);

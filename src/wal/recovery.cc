@@ -11,44 +11,42 @@
 namespace mainstay::wal {
 namespace {
 
-struct Found {
-  std::string name;
-  SegmentId id;
-};
-
-StatusOr<std::vector<Found>> ListSegments(FileSystem& fs, const std::string& dir) {
-  std::vector<Found> out;
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, fs.List(dir));
-  for (const std::string& name : names) {
-    if (const auto id = ParseSegmentName(name)) {
-      out.push_back({name, *id});
-    }
-  }
-  std::sort(out.begin(), out.end(),
-            [](const Found& a, const Found& b) { return a.id.sequence < b.id.sequence; });
-  for (size_t i = 1; i < out.size(); ++i) {
-    if (out[i].id.sequence != out[i - 1].id.sequence + 1) {
-      return DataLoss(fmt::format("wal: {}: the segment between {} and {} is missing", dir,
-                                  out[i - 1].name, out[i].name));
-    }
-  }
-  return out;
-}
-
-// Whether nothing but zeros stands from `offset` on.
-StatusOr<bool> IsZero(const File& file, uint64_t offset) {
+// The end of the last byte from `offset` on that is not zero; `offset` if there is none.
+StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
   constexpr size_t kPieceBytes = 256 << 10;
+  uint64_t end = offset;
   std::string piece;
   do {
     MS_RETURN_IF_ERROR(file.ReadAt(offset, kPieceBytes, &piece));
     // Each byte equals the next: one comparison of the piece with itself.
     if (!piece.empty() &&
         (piece[0] != '\0' || std::memcmp(piece.data(), piece.data() + 1, piece.size() - 1) != 0)) {
-      return false;
+      end = offset + piece.find_last_not_of('\0') + 1;
     }
     offset += piece.size();
   } while (piece.size() == kPieceBytes);
-  return true;
+  return end;
+}
+
+// The first frame behind `offset` that continues the checksum stated by the frame before it. Sets
+// `*crc` to that checksum.
+std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offset, uint32_t* crc) {
+  for (; offset + 8 <= segment.size(); offset += 8) {
+    FrameView frame, next;
+    if (LoadLE<uint64_t>(segment.data() + offset) == 0) {
+      continue;
+    }
+    uint32_t running = 0;
+    ReadFrame(segment, offset, &running, &frame);  // fails by its checksum, but fills `frame`
+    running = frame.crc;
+    if (frame.end > offset &&
+        ReadFrame(segment, frame.end, &running, &next) == FrameResult::kFrame &&
+        !next.data.empty()) {
+      *crc = frame.crc;
+      return frame.end;
+    }
+  }
+  return std::nullopt;
 }
 
 // A record's place, for errors: put into words only when there is one.
@@ -58,10 +56,10 @@ struct Where {
   std::string Text() const { return fmt::format("{} at offset {}", path, offset); }
 };
 
-// Takes the content of records in the order of the log.
-class Content {
+// Builds the contents of a log from its records, in order.
+class Replay {
  public:
-  explicit Content(Index after) : after_(after) {}
+  explicit Replay(Index after) : after_(after) {}
 
   // The records that follow are those of the next segment.
   void BeginSegment(Index first) {
@@ -69,10 +67,14 @@ class Content {
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
       last_ = first.Prev();  // what came before is released
+      before_.index = last_;
     }
   }
 
-  Status Take(const FrameView& frame, const Where& where) {
+  // Records were skipped: the next entry need not follow the last one.
+  void AllowGap() { first_ = Index(0); }
+
+  Status Add(const FrameView& frame, const Where& where) {
     switch (frame.type) {
       case kMetadata: {
         const auto metadata = DecodeMetadata(frame.data);
@@ -88,14 +90,14 @@ class Content {
         return absl::OkStatus();
       }
       case kEntry:
-        return TakeEntry(frame.data, where);
+        return AddEntry(frame.data, where);
       case kState: {
         MS_ASSIGN_OR_RETURN(state_, raft::DecodeHardState(frame.data));
         return absl::OkStatus();
       }
       case kSnapshot: {
         MS_ASSIGN_OR_RETURN(raft::SnapshotMeta meta, DecodeSnapshotRecord(frame.data));
-        TakeSnapshot(meta.id());
+        AddSnapshot(meta.id());
         snapshots_.push_back(std::move(meta));
         return absl::OkStatus();
       }
@@ -107,8 +109,10 @@ class Content {
 
   bool has_metadata() const { return has_metadata_; }
   Index last() const { return last_; }
-  Recovered Finish() {
-    Recovered out;
+  Term term() const { return state_.term; }
+  const Metadata& metadata() const { return metadata_; }
+  Contents Finish() {
+    Contents out;
     out.metadata = metadata_;
     out.hard_state = state_;
     for (const raft::SnapshotMeta& meta : snapshots_) {
@@ -127,7 +131,7 @@ class Content {
  private:
   // Mostly a mere mark: the log holds the entry, or did. But a snapshot that was installed replaces
   // the log (wal.h, I4).
-  void TakeSnapshot(raft::EntryId id) {
+  void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
       return;
@@ -138,7 +142,7 @@ class Content {
     first_ = id.index.Next();
   }
 
-  Status TakeEntry(std::string_view bytes, const Where& where) {
+  Status AddEntry(std::string_view bytes, const Where& where) {
     // Most entries are in the store already: only those that stay get memory of their own.
     StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
     if (!decoded.ok()) {
@@ -189,138 +193,230 @@ class Content {
 
 }  // namespace
 
-// Walks all segments, mends the tail, and hands the log to a Writer.
+// Reads the segments and holds them against the sync mark.
 class Recovery {
  public:
   Recovery(FileSystem& fs, const std::string& dir, Index after, Options options)
-      : fs_(fs), dir_(dir), options_(options), content_(after) {}
+      : fs_(fs), dir_(dir), after_(after), options_(std::move(options)), replay_(after) {}
 
-  StatusOr<Recovered> Run() {
-    MS_RETURN_IF_ERROR(RemoveTemporaries());
-    MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
-    if (segments_.empty()) {
-      return NotFound("wal: " + dir_ + " holds no log");
+  StatusOr<Recovered> Recover() {
+    MS_RETURN_IF_ERROR(Scan());
+    if (!damage_.empty()) {
+      return DataLoss(damage_);
     }
-    for (size_t i = 0; i < segments_.size(); ++i) {
-      MS_RETURN_IF_ERROR(Walk(segments_[i], i + 1 == segments_.size(), i == 0));
-    }
-    if (!content_.has_metadata()) {
-      return DataLoss("wal: " + dir_ + ": no metadata record");
-    }
-    const Index last = content_.last();
-    Recovered out = content_.Finish();
-    std::unique_ptr<Writer> writer(new Writer(fs_, dir_, out.metadata, options_));
-    for (const Found& segment : segments_) {
-      writer->segments_.push_back({segment.id.sequence, segment.id.first, segment.name});
-    }
-    MS_ASSIGN_OR_RETURN(writer->file_,
-                        fs_.Open(dir_ + "/" + segments_.back().name, OpenMode::kReadWrite));
-    writer->offset_ = end_;
+    std::unique_ptr<Writer> writer(new Writer(fs_, dir_, replay_.metadata(), options_));
+    MS_ASSIGN_OR_RETURN(writer->file_, fs_.Open(path_, OpenMode::kReadWrite));
+    MS_RETURN_IF_ERROR(CutTail(*writer->file_));
+    // What a killed process wrote may be in the page cache alone, and counts as durable from here.
+    MS_RETURN_IF_ERROR(writer->file_->DataSync());
+    MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+    writer->segments_ = std::move(segments_);
+    writer->synced_to_ = writer->offset_ = end_;
     writer->crc_ = crc_;
-    writer->last_ = last;
-    writer->state_ = out.hard_state;
+    writer->last_ = replay_.last();
     writer->places_ = std::move(places_);
-    out.writer = std::move(writer);
-    return out;
+    Contents contents = replay_.Finish();
+    writer->state_ = contents.hard_state;
+    MS_RETURN_IF_ERROR(writer->OpenMarks());
+    return Recovered{std::move(contents), std::move(writer)};
+  }
+
+  StatusOr<Salvaged> Salvage() {
+    skips_damage_ = true;
+    MS_RETURN_IF_ERROR(Scan());
+    return Salvaged{replay_.Finish(), damage_, mark_};
   }
 
  private:
-  Status RemoveTemporaries() {
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, fs_.List(dir_));
-    for (const std::string& name : names) {
-      if (name.ends_with(".tmp")) {
-        MS_RETURN_IF_ERROR(fs_.Remove(dir_ + "/" + name));
-      }
+  // Fails if the folder cannot be listed or is another member's. All other flaws go to `damage_`.
+  Status Scan() {
+    MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
+    mark_ = ReadSyncMark(fs_, options_.marks_dir);
+    RecordDamage(ReadSegments());
+    if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
+      return FailedPrecondition(fmt::format(
+          "wal: {} holds a foreign log: it belongs to {}, but {} to {}; check --wal-dir and "
+          "--data-dir",
+          dir_, replay_.metadata().ToString(), options_.marks_dir, mark_->metadata.ToString()));
     }
     return absl::OkStatus();
   }
 
-  Status Walk(const Found& segment, bool is_last, bool is_first) {
-    const std::string path = dir_ + "/" + segment.name;
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kRead));
-    FrameReader frames(*file, 0, &crc_);
-    content_.BeginSegment(segment.id.first);
-    places_->BeginSegment(segment.id.sequence, segment.name);
-    while (true) {
+  void RecordDamage(const Status& status) {
+    if (status.ok() || !damage_.empty()) {
+      return;
+    }
+    damage_ = Message(status);
+    const Index intact = std::max(replay_.last(), after_);
+    if (mark_ && mark_->last > intact) {
+      damage_ += fmt::format("; acknowledged entries {} to {} may be lost", intact.value() + 1,
+                             mark_->last.value());
+    }
+  }
+
+  Status ReadSegments() {
+    if (segments_.empty()) {
+      return DataLoss("the data directory holds data, but there is no log in " + dir_);
+    }
+    size_t begin = segments_.size() - 1;
+    while (begin > 0 && segments_[begin].first > after_) {
+      --begin;
+    }
+    for (size_t i = begin; i < segments_.size(); ++i) {
+      if (i > begin && segments_[i].sequence != segments_[i - 1].sequence + 1) {
+        return DataLoss(fmt::format("wal: {}: the segment between {} and {} is missing", dir_,
+                                    segments_[i - 1].name, segments_[i].name));
+      }
+      MS_RETURN_IF_ERROR(ReadSegment(segments_[i]));
+    }
+    if (mark_ && mark_->sequence > segments_.back().sequence) {
+      return DataLoss(fmt::format("wal: the newest segment {}/{} is missing", dir_,
+                                  SegmentName(mark_->sequence, mark_->first)));
+    }
+    return absl::OkStatus();
+  }
+
+  Status ReadSegment(const Segment& segment) {
+    previous_end_ = path_.empty() ? "" : Where{path_, end_}.Text();
+    path_ = dir_ + "/" + segment.name;
+    end_ = 0;
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path_, OpenMode::kRead));
+    replay_.BeginSegment(segment.first);
+    places_->BeginSegment(segment.sequence, segment.name);
+    Status status = ReadFrames(*file, segment);
+    std::string bytes;
+    while (absl::IsDataLoss(status) && skips_damage_ && replay_.last() < after_) {
+      RecordDamage(status);
+      if (bytes.empty()) {
+        MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+        MS_RETURN_IF_ERROR(file->ReadAt(0, size, &bytes));
+      }
+      const std::optional<uint64_t> next = NextIntactFrame(bytes, end_, &crc_);
+      if (!next) {
+        break;
+      }
+      end_ = *next;
+      replay_.AllowGap();
+      status = ReadFrames(*file, segment);
+    }
+    return status;
+  }
+
+  // From `end_` on, which is left at the first frame that does not verify.
+  Status ReadFrames(const File& file, const Segment& segment) {
+    const uint64_t synced = mark_ && mark_->sequence == segment.sequence ? mark_->offset : 0;
+    FrameReader frames(file, end_, &crc_);
+    for (;; end_ = frames.offset()) {
       FrameView frame;
       const uint32_t crc_before = crc_;
-      const Where where{path, frames.offset()};
       MS_ASSIGN_OR_RETURN(const FrameResult result, frames.Next(&frame));
-      switch (result) {
-        case FrameResult::kEnd:
-          return is_last ? Tail(path, where.offset, false) : absl::OkStatus();
-        case FrameResult::kTorn:
-          if (!is_last) {
-            return DataLoss("wal: " + where.Text() +
-                            ": a record is cut, but later segments follow");
-          }
-          return Tail(path, where.offset, true);
-        case FrameResult::kBad:
-          return DataLoss("wal: " + where.Text() + ": walpb: crc mismatch");
-        case FrameResult::kFrame:
-          break;
+      if (result != FrameResult::kFrame) {
+        return CheckEnd(file, result, synced, &segment == &segments_.back());
       }
-      if (frame.type == kCrc) {
-        // The oldest segment that is left starts the chain wherever it stands.
-        if (where.offset == 0 && is_first) {
-          crc_ = frame.crc;
-        } else if (frame.crc != crc_) {
-          return DataLoss("wal: " + where.Text() +
-                          ": the checksum does not go on from the segment before");
-        }
-      } else {
-        MS_RETURN_IF_ERROR(content_.Take(frame, where));
-        if (frame.type == kEntry) {
-          places_->Note(content_.last(), where.offset, crc_before);
-        }
+      MS_RETURN_IF_ERROR(frame.type == kCrc ? CheckChain(frame.crc)
+                                            : replay_.Add(frame, {path_, end_}));
+      if (frame.type == kEntry) {
+        places_->Note(replay_.last(), end_, crc_before);
+      }
+      if (end_ < synced && frames.offset() >= synced &&
+          (frames.offset() != synced || crc_ != mark_->crc || replay_.last() != mark_->last ||
+           replay_.term() != mark_->term)) {
+        return Flaw("the records up to here are not those that were synced");
       }
     }
   }
 
-  // Everything from `end` on was never acknowledged. What stands there goes, since old bytes behind
-  // new records would look like damage; a torn record is kept aside first, for whoever wants to
-  // look.
-  Status Tail(const std::string& path, uint64_t end, bool torn) {
-    end_ = end;
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
-    MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
-    MS_ASSIGN_OR_RETURN(const bool clean, IsZero(*file, end));
-    if (clean && size >= options_.segment_bytes) {
+  Status CheckChain(uint32_t stated) {
+    if (end_ == 0 && previous_end_.empty()) {
+      crc_ = stated;  // the first segment that is read starts the chain
+    }
+    if (stated == crc_) {
       return absl::OkStatus();
     }
-    if (torn) {
-      MS_LOG(kWarn, "found a torn record at the end of the log; cutting it off")
-          .Str("path", path)
-          .Unsigned("offset", end)
-          .Str("kept-as", path + ".broken");
-      std::string bytes;
-      MS_RETURN_IF_ERROR(file->ReadAt(0, size, &bytes));
-      MS_RETURN_IF_ERROR(WriteFileAtomically(fs_, path + ".broken", bytes));
+    return Flaw(end_ > 0 ? "walpb: crc mismatch"
+                         : "the checksum does not go on from the end of " + previous_end_);
+  }
+
+  // Whether a segment may end at `end_`. A power cut tears only what was not synced yet.
+  Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
+    if (result == FrameResult::kBad) {
+      return Flaw("walpb: crc mismatch");
     }
-    MS_RETURN_IF_ERROR(file->Truncate(end));
-    MS_RETURN_IF_ERROR(file->Preallocate(std::max(end, options_.segment_bytes)));
-    return file->DataSync();
+    if (end_ < synced) {
+      return Flaw(fmt::format("records are missing; the file was synced up to offset {}", synced));
+    }
+    if (end_ == 0 || !replay_.has_metadata()) {
+      return Flaw("the head of the segment is missing");
+    }
+    if (is_last) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
+    return data_end == end_ ? absl::OkStatus()
+                            : Flaw("records are missing, but later segments follow");
+  }
+
+  Status Flaw(const std::string& what) const {
+    return DataLoss("wal: " + Where{path_, end_}.Text() + ": " + what);
+  }
+
+  // Zeroes what stands behind `end_`, since old bytes behind new records would look like damage.
+  // That takes no space, so it works on a full disk.
+  Status CutTail(File& file) {
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
+    if (data_end > end_) {
+      std::string bytes;
+      MS_RETURN_IF_ERROR(file.ReadAt(end_, data_end - end_, &bytes));
+      const Status kept = WriteFileAtomically(fs_, path_ + ".broken", bytes);
+      MS_LOG(kWarn, "found a torn record at the end of the log; cutting it off")
+          .Str("path", path_)
+          .Unsigned("offset", end_)
+          .Str("kept-as", kept.ok() ? path_ + ".broken" : "nothing: " + std::string(Message(kept)));
+      MS_RETURN_IF_ERROR(Zero(file, end_, data_end));
+    }
+    MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
+    return size < options_.segment_bytes ? file.Preallocate(options_.segment_bytes)
+                                         : absl::OkStatus();
   }
 
   FileSystem& fs_;
   const std::string dir_;
+  const Index after_;
   const Options options_;
-  std::vector<Found> segments_;
-  Content content_;
+  bool skips_damage_ = false;
+  std::vector<Segment> segments_;
+  std::optional<SyncMark> mark_;
+  Replay replay_;
   std::unique_ptr<Places> places_ = std::make_unique<Places>();
-  uint32_t crc_ = 0;
+  std::string damage_;
+  // How far the log has been read.
+  std::string path_;
   uint64_t end_ = 0;
+  uint32_t crc_ = 0;
+  std::string previous_end_;  // of the segment before, in words
 };
 
-bool Exists(FileSystem& fs, const std::string& dir) {
-  const auto names = fs.List(dir);
-  return names.ok() && std::any_of(names->begin(), names->end(), [](const std::string& n) {
-           return ParseSegmentName(n).has_value();
-         });
+StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir) {
+  std::vector<Segment> out;
+  const StatusOr<std::vector<std::string>> names = fs.List(dir);
+  if (absl::IsNotFound(names.status())) {
+    return out;
+  }
+  MS_RETURN_IF_ERROR(names.status());
+  for (const std::string& name : *names) {  // sorted, which is the order of sequences
+    if (const auto id = ParseSegmentName(name)) {
+      out.push_back({id->sequence, id->first, name});
+    }
+  }
+  return out;
 }
 
 StatusOr<Recovered> Recover(FileSystem& fs, const std::string& dir, Index after, Options options) {
-  return Recovery(fs, dir, after, options).Run();
+  return Recovery(fs, dir, after, std::move(options)).Recover();
+}
+
+StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, Options options) {
+  return Recovery(fs, dir, after, std::move(options)).Salvage();
 }
 
 }  // namespace mainstay::wal

@@ -10,11 +10,13 @@
 //             I3 the running checksum goes through all segments.
 //             I4 a segment named by index S that begins with a snapshot record of S starts the log
 //                anew behind S; so does a snapshot record beyond the log's end.
+//             I5 the sync marks (sync_mark.h) never name a place beyond what is durable.
 // Threads     Writer: one, but for PrepareNext() and Read(), which may run elsewhere at the same
 //             time.
 // Errors      A failed write or sync poisons the Writer: each later call returns that error,
-//             nothing is retried. Recover(): a torn tail, never acknowledged, is cut off and kept
-//             as *.broken; anything else that does not verify is DataLoss naming file and offset.
+//             nothing is retried. Recover() cuts off a torn tail behind the sync marks. Any other
+//             flaw is DataLoss naming file and offset, and a log that the marks were not written
+//             for is FailedPrecondition; in both cases no file is changed.
 // Limits      A record holds at most kRecordBytesMax.
 // Sources     docs/on-disk-format.md, "Log".
 #pragma once
@@ -33,23 +35,37 @@
 #include "env/file_system.h"
 #include "raft/types.h"
 #include "wal/places.h"
+#include "wal/sync_mark.h"
 
 namespace mainstay::wal {
 
 inline constexpr uint64_t kRecordBytesMax = 512 << 20;
 
-struct Metadata {
-  MemberId member;
-  ClusterId cluster;
-  friend bool operator==(const Metadata&, const Metadata&) = default;
-};
-
 struct Options {
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
+  // The newest so many segments stay although they are released; 0: all stay.
+  uint64_t segments_kept = 1;
+  // Where the sync marks lie; empty for a log without them, such as one of etcd.
+  std::string marks_dir{};
   Histogram* sync_seconds = nullptr;
   Histogram* write_seconds = nullptr;
   Gauge* bytes_written = nullptr;
+};
+
+struct Segment {
+  uint64_t sequence;
+  Index first;
+  std::string name;
+};
+
+// What a log holds.
+struct Contents {
+  Metadata metadata;
+  raft::HardState hard_state;
+  raft::SnapshotMeta snapshot;  // newest snapshot record that the commit index covers; zero if none
+  raft::EntryId before;         // the entry before the first of `entries`; its term is 0 if unknown
+  std::vector<raft::Entry> entries;  // contiguous
 };
 
 class Writer {
@@ -59,6 +75,9 @@ class Writer {
                                                   std::string dir,
                                                   Metadata metadata,
                                                   Options options);
+  // Replaces whatever `dir` holds by a log of `contents`, whose entries follow its snapshot. The
+  // old segments are kept as *.damaged. A crash leaves the old log or the new one.
+  static Status Rebuild(FileSystem& fs, std::string dir, const Contents& contents, Options options);
   ~Writer();
 
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
@@ -67,6 +86,8 @@ class Writer {
   // The log starts anew behind `meta`: nothing from before is found again, whatever its index. The
   // store must hold everything up to `meta` durably. Syncs; a crash leaves the old log or the new.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
+  // Writes what was appended without a sync: it then survives the process, but not a power cut.
+  Status Write();
   // Writes and syncs everything since the last call; starts a new segment when this one is full, or
   // when it was not zeroed and the next one is.
   Status Sync();
@@ -78,7 +99,7 @@ class Writer {
   // Makes the next segment, zeroed to size, so that later syncs change no metadata. Failing is
   // harmless: the next cut makes the file itself and says why if it cannot.
   void PrepareNext();
-  // Removes segments that hold only entries below `index`.
+  // Removes segments that hold only entries below `index`, but for Options::segments_kept.
   Status Release(Index index);
   // Entries of [from, to), at most `bytes_max` of them but at least one. NotFound if `from` is not
   // in the log (any more). Costs what it reads, wherever that stands. REQUIRES: they were synced.
@@ -87,14 +108,13 @@ class Writer {
 
  private:
   friend class Recovery;
-  struct Segment {
-    uint64_t sequence;
-    Index first;
-    std::string name;
-  };
   Writer(FileSystem& fs, std::string dir, Metadata metadata, Options options);
   void Frame(int64_t type, std::string_view data, bool with_data);
   void FrameHead();
+  void FrameState();
+  SyncMark Mark() const;
+  Status OpenMarks();
+  Status RemoveOldest(size_t count);
   Status Start(uint64_t sequence, Index first);
   Status Cut();
   bool BetterFileWaits() const;
@@ -109,11 +129,13 @@ class Writer {
 
   std::vector<Segment> segments_;  // oldest first; the last one is written
   std::unique_ptr<File> file_;
-  bool zeroed_ = false;        // the segment that is written came from PrepareNext()
-  uint64_t offset_ = 0;        // end of what is in the file
-  uint64_t synced_bytes_ = 0;  // since this writer was made
-  uint64_t sync_bytes_ = 0;    // by one sync, on average of the last hundred or so
-  std::string pending_;        // framed, not written yet
+  std::unique_ptr<File> mark_file_;  // null without Options::marks_dir
+  bool zeroed_ = false;              // the segment that is written came from PrepareNext()
+  uint64_t offset_ = 0;              // end of what is in the file
+  uint64_t synced_to_ = 0;           // end of what is durable in it
+  uint64_t synced_bytes_ = 0;        // since this writer was made
+  uint64_t sync_bytes_ = 0;          // by one sync, on average of the last hundred or so
+  std::string pending_;              // framed, not written yet
   std::string scratch_;
   uint32_t crc_ = 0;
   Index last_;
@@ -122,23 +144,29 @@ class Writer {
   std::unique_ptr<Places> places_;
 
   mutable Mutex mu_;
-  bool preparing_ ABSL_GUARDED_BY(mu_) = false;
+  // The spare file, next.tmp. Only kNone lets PrepareNext() touch it; a new segment ends kBlocked.
+  enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
+  Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
   std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
 };
 
-struct Recovered {
-  Metadata metadata;
-  raft::HardState hard_state;
-  raft::SnapshotMeta snapshot;  // newest snapshot record that the commit index covers; zero if none
-  raft::EntryId before;         // the entry before the first of `entries`; its term is 0 if unknown
-  std::vector<raft::Entry>
-      entries;  // contiguous, from after `after` or, if the log begins later, from its start
+struct Recovered : Contents {
   std::unique_ptr<Writer> writer;
 };
 
-// True if `dir` holds at least one segment.
-bool Exists(FileSystem& fs, const std::string& dir);
-// Reads the log; entries up to `after` are checked but not kept. Leaves it ready to be written on.
+struct Salvaged : Contents {
+  std::string damage;              // the first flaw, with file and offset; empty if there is none
+  std::optional<SyncMark> synced;  // how far the log is known to have gone
+};
+
+// The segments in `dir`, oldest first. A folder that does not exist has none; one that cannot be
+// listed is an error.
+StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
+// Reads the entries behind `after` (all of them if the log begins later) and leaves the log ready
+// to be written on. Segments that end before `after` are not read.
 StatusOr<Recovered> Recover(FileSystem& fs, const std::string& dir, Index after, Options options);
+// Reads the same entries as far as they are intact, and changes nothing. Damage among the entries
+// up to `after` is reported and skipped.
+StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, Options options);
 
 }  // namespace mainstay::wal

@@ -1,5 +1,6 @@
 #include <algorithm>
 #include <chrono>
+#include <utility>
 
 #include "fmt/format.h"
 
@@ -13,9 +14,6 @@
 namespace mainstay::wal {
 namespace {
 
-// The page cache keeps what one call wrote in one piece (a large folio) and walks all of it for
-// each small write and sync: pieces of 1 MB cost 20 us more each time (tests/bench/micro, LogSync).
-constexpr size_t kZeroChunk = 32 << 10;
 constexpr std::chrono::milliseconds kSlowSync{1000};
 // Where a sync writes more than this, a zeroed segment saves it less than it costs to write
 // everything twice.
@@ -25,24 +23,13 @@ std::string TempName(const std::string& dir, uint64_t sequence) {
   return fmt::format("{}/{}.tmp", dir, sequence % 2);
 }
 
-// Writes zeros, not only allocates: blocks that were allocated but never written change metadata at
-// their first sync.
-Status Zero(File& file, uint64_t from, uint64_t to) {
-  const std::string zeros(kZeroChunk, '\0');
-  for (uint64_t at = from; at < to; at += kZeroChunk) {
-    MS_RETURN_IF_ERROR(file.WriteAt(
-        at, std::string_view(zeros).substr(0, std::min<uint64_t>(kZeroChunk, to - at))));
-  }
-  return absl::OkStatus();
-}
-
 }  // namespace
 
 Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, Options options)
     : fs_(fs),
       dir_(std::move(dir)),
       metadata_(metadata),
-      options_(options),
+      options_(std::move(options)),
       places_(std::make_unique<Places>()) {}
 
 Writer::~Writer() = default;
@@ -51,7 +38,8 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
                                                  std::string dir,
                                                  Metadata metadata,
                                                  Options options) {
-  if (Exists(fs, dir)) {
+  MS_ASSIGN_OR_RETURN(const std::vector<Segment> found, ListSegments(fs, dir));
+  if (!found.empty()) {
     return FailedPrecondition("wal: " + dir + " holds a log already");
   }
   std::unique_ptr<Writer> out(new Writer(fs, std::move(dir), metadata, options));
@@ -60,6 +48,27 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   out->Frame(kSnapshot, EncodeSnapshot({}), true);
   MS_RETURN_IF_ERROR(out->Start(0, Index(0)));
   return out;
+}
+
+// Recovery begins at the newest segment that reaches back far enough, so the new one hides all
+// others from the moment it has its name.
+Status Writer::Rebuild(FileSystem& fs, std::string dir, const Contents& contents, Options options) {
+  MS_RETURN_IF_ERROR(fs.MakeDirs(dir));
+  MS_ASSIGN_OR_RETURN(const std::vector<Segment> old, ListSegments(fs, dir));
+  const std::optional<SyncMark> mark = ReadSyncMark(fs, options.marks_dir);
+  const uint64_t sequence =
+      1 + std::max(old.empty() ? 0 : old.back().sequence, mark ? mark->sequence : 0);
+  Writer writer(fs, dir, contents.metadata, std::move(options));
+  writer.places_->BeginSegment(sequence, {});
+  writer.FrameHead();
+  MS_RETURN_IF_ERROR(writer.SaveSnapshot(contents.snapshot));
+  MS_RETURN_IF_ERROR(writer.Append(contents.entries, contents.hard_state));
+  MS_RETURN_IF_ERROR(writer.Start(sequence, contents.snapshot.index));
+  for (const Segment& segment : old) {
+    const std::string path = dir + "/" + segment.name;
+    MS_RETURN_IF_ERROR(fs.Rename(path, path + ".damaged"));
+  }
+  return fs.SyncDir(dir);
 }
 
 Status Writer::Fail(Status status) {
@@ -79,11 +88,38 @@ void Writer::FrameHead() {
   Frame(kMetadata, EncodeMetadata(metadata_), true);
 }
 
+void Writer::FrameState() {
+  scratch_.clear();
+  raft::AppendHardState(&scratch_, state_);
+  Frame(kState, scratch_, true);
+}
+
+SyncMark Writer::Mark() const {
+  MS_CHECK(pending_.empty() && synced_to_ == offset_);  // I5
+  const Segment& newest = segments_.back();
+  return {metadata_, newest.sequence, newest.first, offset_, crc_, last_, state_.term};
+}
+
+Status Writer::OpenMarks() {
+  if (options_.marks_dir.empty()) {
+    return absl::OkStatus();
+  }
+  const std::string mark = EncodeSyncMark(Mark());
+  MS_RETURN_IF_ERROR(WriteFileAtomically(fs_, options_.marks_dir + kNewestMarkFile, mark));
+  if (mark_file_ == nullptr) {
+    const std::string path = options_.marks_dir + kSyncedMarkFile;
+    MS_RETURN_IF_ERROR(WriteFileAtomically(fs_, path, mark));
+    MS_ASSIGN_OR_RETURN(mark_file_, fs_.Open(path, OpenMode::kReadWrite));
+  }
+  return absl::OkStatus();
+}
+
 StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
   {
     MutexLock lock(mu_);
-    zeroed_ = prepared_ != nullptr;
+    zeroed_ = spare_ == Spare::kReady;
     if (zeroed_) {
+      spare_ = Spare::kBlocked;  // until it has its new name
       return std::move(prepared_);
     }
   }
@@ -100,6 +136,10 @@ Status Writer::Start(uint64_t sequence, Index first) {
   MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
+  if (fs_.Exists(dir_ + "/" + name)) {
+    return FailedPrecondition(
+        fmt::format("wal: {}/{} exists already; does another member use this folder?", dir_, name));
+  }
   MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
   if (!MS_PLANTED(kSkipDirSync)) {
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
@@ -109,9 +149,15 @@ Status Writer::Start(uint64_t sequence, Index first) {
   MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
   segments_.push_back({sequence, first, name});
   places_->BeginSegment(sequence, name);
-  offset_ = pending_.size();
+  synced_to_ = offset_ = pending_.size();
   pending_.clear();
-  return absl::OkStatus();
+  {
+    MutexLock lock(mu_);
+    if (spare_ == Spare::kBlocked) {
+      spare_ = Spare::kNone;
+    }
+  }
+  return OpenMarks();
 }
 
 Status Writer::Append(std::span<const raft::Entry> entries,
@@ -127,9 +173,7 @@ Status Writer::Append(std::span<const raft::Entry> entries,
   }
   if (state) {
     state_ = *state;
-    scratch_.clear();
-    raft::AppendHardState(&scratch_, state_);
-    Frame(kState, scratch_, true);
+    FrameState();
   }
   return absl::OkStatus();
 }
@@ -148,9 +192,7 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   FrameHead();
   // Entries beyond the snapshot may be committed, but they are not written yet.
   state_ = {state.term, state.vote, meta.index};
-  scratch_.clear();
-  raft::AppendHardState(&scratch_, state_);
-  Frame(kState, scratch_, true);
+  FrameState();
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
   places_->Clear();
@@ -159,17 +201,11 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
-  while (segments_.size() > 1) {
-    if (Status s = fs_.Remove(dir_ + "/" + segments_.front().name); !s.ok()) {
-      return Fail(std::move(s));
-    }
-    segments_.erase(segments_.begin());
-  }
-  const Status synced = fs_.SyncDir(dir_);
-  return synced.ok() ? synced : Fail(synced);
+  const Status removed = RemoveOldest(segments_.size() - 1);
+  return removed.ok() ? removed : Fail(removed);
 }
 
-Status Writer::Sync() {
+Status Writer::Write() {
   MS_RETURN_IF_ERROR(failed_);
   if (pending_.empty()) {
     return absl::OkStatus();
@@ -178,31 +214,43 @@ Status Writer::Sync() {
   if (Status s = file_->WriteAt(offset_, pending_); !s.ok()) {
     return Fail(std::move(s));
   }
-  const auto written = std::chrono::steady_clock::now();
+  if (options_.write_seconds != nullptr) {
+    options_.write_seconds->Observe(Seconds(std::chrono::steady_clock::now() - began));
+  }
+  if (options_.bytes_written != nullptr) {
+    options_.bytes_written->Add(static_cast<double>(pending_.size()));
+  }
+  offset_ += pending_.size();
+  pending_.clear();
+  return absl::OkStatus();
+}
+
+Status Writer::Sync() {
+  MS_RETURN_IF_ERROR(Write());
+  if (synced_to_ == offset_) {
+    return absl::OkStatus();
+  }
+  const auto began = std::chrono::steady_clock::now();
   if (!options_.unsafe_no_fsync && !MS_PLANTED(kSkipSync)) {
     if (Status s = file_->DataSync(); !s.ok()) {
       return Fail(std::move(s));
     }
   }
-  const auto synced = std::chrono::steady_clock::now();
-  if (options_.write_seconds != nullptr) {
-    options_.write_seconds->Observe(Seconds(written - began));
-  }
+  const auto took = std::chrono::steady_clock::now() - began;
   if (options_.sync_seconds != nullptr) {
-    options_.sync_seconds->Observe(Seconds(synced - written));
+    options_.sync_seconds->Observe(Seconds(took));
   }
-  if (options_.bytes_written != nullptr) {
-    options_.bytes_written->Add(static_cast<double>(pending_.size()));
+  if (took > kSlowSync) {
+    MS_LOG(kWarn, "slow fdatasync").Duration("took", took).Duration("expected-duration", kSlowSync);
   }
-  if (synced - written > kSlowSync) {
-    MS_LOG(kWarn, "slow fdatasync")
-        .Duration("took", synced - written)
-        .Duration("expected-duration", kSlowSync);
+  const uint64_t bytes = offset_ - std::exchange(synced_to_, offset_);
+  synced_bytes_ += bytes;
+  sync_bytes_ = (sync_bytes_ * 63 + bytes) / 64;
+  if (mark_file_ != nullptr && !options_.unsafe_no_fsync) {
+    if (Status s = mark_file_->WriteAt(0, EncodeSyncMark(Mark())); !s.ok()) {
+      return Fail(std::move(s));
+    }
   }
-  offset_ += pending_.size();
-  synced_bytes_ += pending_.size();
-  sync_bytes_ = (sync_bytes_ * 63 + pending_.size()) / 64;
-  pending_.clear();
   if (offset_ >= options_.segment_bytes) {
     return Cut();
   }
@@ -215,7 +263,7 @@ bool Writer::BetterFileWaits() const {
     return false;
   }
   MutexLock lock(mu_);
-  return prepared_ != nullptr;
+  return spare_ == Spare::kReady;
 }
 
 // Goes on in the next segment, and gives back what this one has not used.
@@ -232,9 +280,7 @@ Status Writer::Leave() {
 Status Writer::Cut() {
   const uint64_t sequence = segments_.back().sequence + 1;
   FrameHead();
-  scratch_.clear();
-  raft::AppendHardState(&scratch_, state_);
-  Frame(kState, scratch_, true);
+  FrameState();
   if (Status s = Start(sequence, last_.Next()); !s.ok()) {
     return Fail(std::move(s));
   }
@@ -248,16 +294,16 @@ bool Writer::wants_next() const {
     return false;
   }
   MutexLock lock(mu_);
-  return !preparing_ && prepared_ == nullptr;
+  return spare_ == Spare::kNone;
 }
 
 void Writer::PrepareNext() {
   {
     MutexLock lock(mu_);
-    if (preparing_ || prepared_ != nullptr) {
+    if (spare_ != Spare::kNone) {
       return;
     }
-    preparing_ = true;
+    spare_ = Spare::kPreparing;
   }
   const std::string path = dir_ + "/next.tmp";
   const auto prepare = [&]() -> StatusOr<std::unique_ptr<File>> {
@@ -269,10 +315,14 @@ void Writer::PrepareNext() {
   };
   StatusOr<std::unique_ptr<File>> file = prepare();
   if (!file.ok()) {
-    MS_LOG(kWarn, "failed to prepare the next log segment").Error(file.status().ToString());
+    // On a full disk the part that was written is space that the store needs.
+    const bool removed = fs_.Remove(path).ok();
+    MS_LOG(kWarn, "failed to prepare the next log segment")
+        .Bool("removed", removed)
+        .Error(file.status().ToString());
   }
   MutexLock lock(mu_);
-  preparing_ = false;
+  spare_ = file.ok() ? Spare::kReady : Spare::kBlocked;
   if (file.ok()) {
     prepared_ = *std::move(file);
   }
@@ -280,16 +330,31 @@ void Writer::PrepareNext() {
 
 Status Writer::Release(Index index) {
   MS_RETURN_IF_ERROR(failed_);
-  bool removed = false;
   // A segment may go when the next one begins at or below the index: the next then holds everything
   // from there on.
-  while (segments_.size() > 1 && segments_[1].first <= index) {
-    MS_RETURN_IF_ERROR(fs_.Remove(dir_ + "/" + segments_[0].name));
-    segments_.erase(segments_.begin());
-    removed = true;
+  size_t count = 0;
+  while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
+    ++count;
   }
-  places_->Release(segments_.front().sequence);
-  return removed ? fs_.SyncDir(dir_) : absl::OkStatus();
+  places_->Release(segments_[count].sequence);
+  return RemoveOldest(count);
+}
+
+Status Writer::RemoveOldest(size_t count) {
+  const uint64_t kept = options_.segments_kept;
+  if (count == 0 || kept == 0 || segments_.size() <= kept) {
+    return absl::OkStatus();
+  }
+  for (; count > 0 && segments_.size() > kept; --count) {
+    const std::string path = dir_ + "/" + segments_.front().name;
+    // An operator may have archived it.
+    if (Status s = fs_.Remove(path); !s.ok() && !absl::IsNotFound(s)) {
+      return s;
+    }
+    MS_LOG(kInfo, "purged").Str("path", path);
+    segments_.erase(segments_.begin());
+  }
+  return fs_.SyncDir(dir_);
 }
 
 }  // namespace mainstay::wal

@@ -17,7 +17,7 @@ endif()
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
-mainstay_test(sim_cluster_test SRCS cluster_test.cc DEPS sim)
+mainstay_test(sim_cluster_test SRCS cluster_test.cc recovery_test.cc DEPS sim TIMEOUT 900)
 
 # The swarm: ten minutes of a core with fixed seeds; tools/soak runs fresh ones. A sanitizer makes it twenty times as slow.
 function(swarm name seeds)

@@ -22,6 +22,16 @@ Status Missing(const std::string& path) {
   return NotFound(path + ": no such file or directory");
 }
 
+template <class Map>
+void MoveTree(Map* paths, const std::string& from, const std::string& to) {
+  Map moved;
+  for (auto& [path, value] : *paths) {
+    const bool inside = path == from || path.starts_with(from + "/");
+    moved[inside ? to + path.substr(from.size()) : path] = std::move(value);
+  }
+  *paths = std::move(moved);
+}
+
 }  // namespace
 
 struct Disk::Inode {
@@ -33,6 +43,7 @@ struct Disk::Inode {
   std::string current;
   std::vector<Write> pending;   // since the last sync
   std::vector<uint64_t> sizes;  // that the file had since the last sync
+  bool unreadable = false;
 
   void Put(uint64_t offset, std::string_view bytes) {
     if (bytes.empty()) {
@@ -105,7 +116,7 @@ struct Disk::Inode {
 };
 
 // One change of a directory that is not durable yet. `from` is empty for a creation, `to` for a
-// removal.
+// removal; `inode` is null where a directory is renamed.
 struct Disk::DirChange {
   std::string dir;
   std::string from;
@@ -113,6 +124,9 @@ struct Disk::DirChange {
   std::shared_ptr<Inode> inode;
 
   void Apply(std::map<std::string, std::shared_ptr<Inode>>* names) const {
+    if (inode == nullptr) {
+      return MoveTree(names, from, to);
+    }
     if (!from.empty()) {
       names->erase(from);
     }
@@ -256,6 +270,9 @@ StatusOr<std::unique_ptr<File>> Disk::Open(const std::string& path, OpenMode mod
   MS_RETURN_IF_ERROR(Alive(epoch_));
   const auto it = names_.find(path);
   if (it != names_.end()) {
+    if (it->second->unreadable) {
+      return Internal("open " + path + ": input/output error");
+    }
     if (mode == OpenMode::kCreate) {
       return FailedPrecondition(path + ": file exists");
     }
@@ -278,12 +295,16 @@ Status Disk::Rename(const std::string& from, const std::string& to) {
   MutexLock lock(mu_);
   MS_RETURN_IF_ERROR(Alive(epoch_));
   const auto it = names_.find(from);
-  if (it == names_.end()) {
+  const bool is_dir = dirs_.contains(from);
+  if (it == names_.end() && !is_dir) {
     return Missing(from);
   }
   const Status status = Step();
   if (status.ok() || off_) {
-    Change(Parent(to), from, to, it->second);
+    Change(Parent(to), from, to, is_dir ? nullptr : it->second);
+    if (is_dir) {
+      MoveTree(&dirs_, from, to);
+    }
   }
   return status;
 }
@@ -420,6 +441,11 @@ void Disk::PowerOn(Survival survival, Random& random) {
   for (uint64_t i = 0; i < kept; ++i) {
     changes_[i].Apply(&durable_names_);
   }
+  for (uint64_t i = changes_.size(); i-- > kept;) {
+    if (changes_[i].inode == nullptr) {
+      MoveTree(&dirs_, changes_[i].to, changes_[i].from);
+    }
+  }
   changes_.clear();
   names_ = durable_names_;
   for (const auto& [path, inode] : names_) {
@@ -446,6 +472,56 @@ uint64_t Disk::refusals() const {
 void Disk::SetCapacity(uint64_t bytes) {
   MutexLock lock(mu_);
   capacity_ = bytes;
+}
+
+void Disk::Damage(const std::string& path, Harm harm, Random& random) {
+  MutexLock lock(mu_);
+  const std::shared_ptr<Inode> inode = names_.at(path);
+  std::string& bytes = inode->current;
+  const size_t used = bytes.find_last_not_of('\0') + 1;
+  const size_t at = random.Below(std::max<size_t>(used, 1));
+  const size_t sector = at / kSectorBytes * kSectorBytes;
+  const auto overwrite = [&](size_t from, const std::string& with) {
+    std::copy_n(with.begin(), std::min(with.size(), bytes.size() - from), bytes.data() + from);
+  };
+  switch (harm) {
+    case Harm::kFlipped:
+      overwrite(at, std::string(1, static_cast<char>(bytes[at] ^ (1 << random.Below(8)))));
+      break;
+    case Harm::kZeroed:
+      overwrite(sector, std::string((1 + random.Below(8)) * kSectorBytes, '\0'));
+      break;
+    case Harm::kStale:
+      if (sector == 0 || random.Below(2) == 0) {
+        overwrite(at / 8 * 8, std::string(sector + kSectorBytes - at / 8 * 8, '\0'));
+      } else {
+        overwrite(sector,
+                  bytes.substr(random.Below(sector) / kSectorBytes * kSectorBytes, kSectorBytes));
+      }
+      break;
+    case Harm::kCut:
+      bytes.resize(at);
+      break;
+    case Harm::kRemoved:
+      names_.erase(path);
+      durable_names_.erase(path);
+      break;
+    case Harm::kUnreadable:
+      inode->unreadable = true;
+      break;
+  }
+  inode->durable = bytes;
+}
+
+std::vector<std::string> Disk::FilesBelow(const std::string& dir) const {
+  MutexLock lock(mu_);
+  std::vector<std::string> out;
+  for (const auto& [path, inode] : names_) {
+    if (path.starts_with(dir + "/")) {
+      out.push_back(path);
+    }
+  }
+  return out;
 }
 
 void Disk::FlipBit(const std::string& path, uint64_t byte, int bit) {

@@ -2,16 +2,13 @@
 // synced stays.
 //
 // Role        Stands in env's FileSystem. A test runs production code on it, cuts the power at a
-// chosen operation,
-//             calls PowerOn(), and runs recovery on what is left.
+//             chosen operation, calls PowerOn(), and runs recovery on what is left.
 // Model       Sectors of kSectorBytes are written whole or not at all, in any order. Data is
-// durable after
-//             DataSync() of its file. A creation, a rename or a removal is durable after SyncDir()
-//             of its directory; before that a crash keeps a prefix of them, as a journal does. A
-//             rename is atomic.
-// Faults      PowerOffAt(), FailAt(), FlipBit(), SetCapacity(). Operations that change something
-// are numbered from 1
-//             in the order in which they come: steps().
+//             durable after DataSync() of its file. A creation, a rename or a removal is durable
+//             after SyncDir() of its directory; before that a crash keeps a prefix of them, as a
+//             journal does. A rename is atomic.
+// Faults      PowerOffAt(), FailAt(), SetCapacity(), Damage(). Operations that change something are
+//             numbered from 1 in the order in which they come: steps().
 // Threads     Any: one lock. Runs are repeatable if the caller's order of calls is.
 // Errors      After the power went every call returns Unavailable("power is off").
 #pragma once
@@ -37,6 +34,17 @@ enum class Survival : uint8_t {
   kEverything,  // all that was written, as a killed process leaves it
   kRandom,      // each sector in one of the states it had since the last sync
 };
+
+// What can happen to a file that was synced.
+enum class Harm : uint8_t {
+  kFlipped,  // one bit
+  kZeroed,   // up to eight sectors in a row
+  kStale,    // a sector is as before its last write, or holds what belongs elsewhere
+  kCut,      // at any byte
+  kRemoved,
+  kUnreadable,  // it cannot be opened any more
+};
+inline constexpr uint64_t kHarmCount = 6;
 
 class Disk : public FileSystem {
  public:
@@ -70,6 +78,10 @@ class Disk : public FileSystem {
   // on device".
   void SetCapacity(uint64_t bytes);
 
+  // Hits the part of the file that is in use. REQUIRES: the file exists and has no unsynced change.
+  void Damage(const std::string& path, Harm harm, Random& random);
+  // The paths of all files below `dir`.
+  std::vector<std::string> FilesBelow(const std::string& dir) const;
   // Rot: changes durable and current content alike. REQUIRES: the byte exists.
   void FlipBit(const std::string& path, uint64_t byte, int bit);
   // The content as a reader sees it now. REQUIRES: the file exists.

@@ -4,8 +4,8 @@
 #include <utility>
 #include <vector>
 
-#include "fmt/format.h"
-
+#include "common/check.h"
+#include "storage/data_dir.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {
@@ -35,78 +35,64 @@ void Faults::FillDisk(Span length) {
 }
 
 bool Faults::DataIsMissing() {
-  if (damaged_ != nullptr && damaged_->ready() && !damaged_->server().GetHealth().store_faulty) {
+  if (damaged_ != nullptr && damaged_->ready() && !damaged_->server().GetHealth().store_faulty &&
+      !damaged_->server().GetHealth().log_incomplete) {
     damaged_ = nullptr;
   }
   return replaced_ != nullptr || damaged_ != nullptr;
 }
 
-// A bit of the log turns while the member is down. It may start if nothing that counts was hit;
-// else it has to say so, and its place is given to another.
-void Faults::DamageLog(Span) {
+// Ends a member whose files are to be damaged. It has to come back by itself, and to break no
+// promise on the way. Null: not now.
+Node* Faults::StopVictim(Span length) {
   Node& node = Any();
-  if (!node.running() || DataIsMissing()) {
-    return;
+  // For a second after a change it has not noted yet whom to ask.
+  membership::Cluster noted(membership::Cluster::Options{});
+  if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
+      !server::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||
+      noted.view()->Voters().size() != cluster_.nodes.size()) {
+    return nullptr;
   }
-  const std::string dir = fmt::format("/m{}/member/wal", node.number());
-  node.Stop();
-  const StatusOr<std::vector<std::string>> names = node.disk().List(dir);
-  std::vector<std::string> segments;
-  for (const std::string& name : names.ok() ? *names : std::vector<std::string>()) {
-    if (name.ends_with(".wal")) {
-      segments.push_back(dir + "/" + name);
-    }
-  }
-  if (!segments.empty()) {
-    const std::string& path = segments[world_.random().Below(segments.size())];
-    const std::string content = node.disk().Content(path);
-    const size_t used = content.find_last_not_of('\0');
-    if (used != std::string::npos) {
-      node.disk().FlipBit(path, world_.random().Below(used + 1),
-                          static_cast<int>(world_.random().Below(8)));
-    }
-  }
-  replaced_ = &node;
-  node.absent = true;
-  StartDamaged(node.id());
-}
-
-void Faults::StartDamaged(MemberId id) {
-  const Status status = replaced_->Start();
-  if (DiskFailed(*replaced_, status)) {
-    world_.After(std::chrono::seconds(1), [this, id] { StartDamaged(id); });
-  } else if (status.ok()) {
-    std::exchange(replaced_, nullptr)->absent = false;
-  } else {
-    if (!absl::IsDataLoss(status)) {
-      world_.Violation(fmt::format("member {} with a damaged log says: {}", replaced_->number(),
-                                   std::string(Message(status))));
-    }
-    as_learner_ = world_.Chance(50);
-    RemoveMember(id);
-  }
-}
-
-// A bit of the store turns while the member is down. It starts all the same, says nothing that it
-// does not know, and gets another store from a member that has one.
-void Faults::DamageStore(Span length) {
-  Node& node = Any();
-  // In its first second it has not noted yet whom to ask.
-  const std::string note = fmt::format("/m{}/member/members.copy", node.number());
-  if (!node.running() || DataIsMissing() || !node.disk().Exists(note)) {
-    return;
-  }
-  damaged_ = &node;
-  node.Stop();
-  const StatusOr<std::vector<std::string>> names = node.disk().List(node.store_dir());
-  for (const std::string& name : names.ok() ? *names : std::vector<std::string>()) {
-    const std::string path = node.store_dir() + "/" + name;
-    if (const size_t size = node.disk().Content(path).size(); size > 0) {
-      node.disk().FlipBit(path, world_.random().Below(size),
-                          static_cast<int>(world_.random().Below(8)));
-    }
-  }
+  world_.Chance(50) ? node.Stop() : node.Kill();
+  node.disk().PowerOn(Survival::kEverything, world_.random());
   StartLater(node, length);
+  return damaged_ = &node;
+}
+
+void Faults::DamageOneFile(Node& node, const std::string& dir) {
+  Random& random = world_.random();
+  if (const std::vector<std::string> paths = node.disk().FilesBelow(dir); !paths.empty()) {
+    const std::string& path = paths[random.Below(paths.size())];
+    node.disk().Damage(path, static_cast<Harm>(random.Below(kHarmCount)), random);
+  }
+}
+
+void Faults::DamageLog(Span length) {
+  if (Node* node = StopVictim(length)) {
+    if (const std::string dir = node->member_dir() + "/wal"; world_.Chance(20)) {
+      MS_CHECK(node->disk().RemoveTree(dir).ok() && node->disk().SyncDir(dir).ok());
+    } else {
+      DamageOneFile(*node, dir);
+    }
+  }
+}
+
+// The store, or any file.
+void Faults::DamageStore(Span length) {
+  if (Node* node = StopVictim(length)) {
+    DamageOneFile(*node, world_.Chance(60) ? node->store_dir() : node->member_dir());
+  }
+}
+
+// The operator empties the directory and starts the member under its old id.
+void Faults::EmptyDirectory(Span length) {
+  if (Node* node = StopVictim(length)) {
+    server::JoinedCluster cluster{node->cluster_id(), node->id(), {}, /*served_before=*/true};
+    for (const std::unique_ptr<Node>& member : cluster_.nodes) {
+      cluster.members.push_back({member->id(), {}});
+    }
+    node->Replace(std::move(cluster));
+  }
 }
 
 }  // namespace mainstay::sim

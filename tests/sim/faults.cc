@@ -29,6 +29,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"full", &Faults::FillDisk},
       {"damage", &Faults::DamageLog},
       {"rot", &Faults::DamageStore},
+      {"empty", &Faults::EmptyDirectory},
       {"replace", &Faults::Replace},
       {"siege", &Faults::Siege},
   };

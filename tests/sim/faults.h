@@ -59,7 +59,9 @@ class Faults {
   void FailDisk(Span length);
   void FillDisk(Span length);
   void DamageLog(Span length);
-  void StartDamaged(MemberId id);
+  void EmptyDirectory(Span length);
+  Node* StopVictim(Span length);
+  void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
   // Some member's data is gone for good and not back yet: what it acknowledged may lie with one
   // other only, which must keep its own.
@@ -104,7 +106,7 @@ class Faults {
   const Quality quality_;
   uint64_t count_ = 0;
   Node* replaced_ = nullptr;  // its place is being given to another
-  Node* damaged_ = nullptr;   // its store is
+  Node* damaged_ = nullptr;   // it has lost data
   bool as_learner_ = false;   // who has to be promoted
   std::optional<Trap> trap_;
   MonoTime siege_until_{0};

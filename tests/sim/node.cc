@@ -44,6 +44,7 @@ Status Node::Start() {
   }
   life_->server = *std::move(opened);
   id_ = life_->server->Header().member_id;
+  cluster_id_ = life_->server->Header().cluster_id;
   life_->server->OnFatal([this, life = lives_](const Status& status) {
     if (life == lives_ && running()) {
       OnFatal(status);

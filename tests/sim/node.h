@@ -54,6 +54,10 @@ class Node {
   const server::Server& server() const { return *life_->server; }
   // Of the member that runs, or ran last.
   MemberId id() const { return id_; }
+  ClusterId cluster_id() const { return cluster_id_; }
+  // Of the next start.
+  server::Options& options() { return p_.options; }
+  std::string member_dir() const { return p_.options.data_dir + "/member"; }
   bool ready() const { return running() && life_->server->ready(); }
   Disk& disk() { return disk_; }
   MachineClock& clock() { return clock_; }
@@ -84,6 +88,7 @@ class Node {
   std::unique_ptr<Life> life_;
   uint64_t lives_ = 0;
   MemberId id_;
+  ClusterId cluster_id_;
   std::string store_dir_;
   uint64_t refusals_ = 0;  // of the disk, when this life began
   absl::AnyInvocable<void(bool reset)> on_end_;

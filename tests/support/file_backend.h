@@ -81,6 +81,9 @@ class FileBackend : public backend::Backend {
       return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(bytes.status());
+    if (bytes->size() <= sizeof(uint64_t)) {
+      return DataLoss(path_ + ": too short");
+    }
     const size_t crc_at = bytes->size() - sizeof(uint64_t);
     const uint64_t crc = LoadBE64(bytes->data() + crc_at);
     bytes->resize(crc_at);

@@ -195,7 +195,7 @@ class MemoryNetwork {
     }
     const std::vector<MemberId>& removed = ends_.at(message.to)->members_.removed;
     if (std::find(removed.begin(), removed.end(), message.from) != removed.end()) {
-      return ends_.at(message.from)->host_->OnRemoved();
+      return ends_.at(message.from)->host_->OnRemoved(message.to);
     }
     ends_.at(message.to)->host_->OnMessage(std::move(message));
   }

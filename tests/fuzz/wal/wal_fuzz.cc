@@ -17,7 +17,7 @@ namespace {
 
 constexpr char kDir[] = "/wal";
 constexpr char kPath[] = "/wal/0000000000000000-0000000000000000.wal";
-constexpr Options kOptions{.segment_bytes = 4096};
+const Options kOptions{.segment_bytes = 4096, .marks_dir = "/member"};
 
 std::string Framed(std::string_view bytes) {
   std::string out;
@@ -40,6 +40,7 @@ void Fuzz(std::string segment) {
   StatusOr<Recovered> found = Recover(disk, kDir, Index(0), kOptions);
   if (!found.ok()) {
     MS_CHECK(!found.status().message().empty());
+    MS_CHECK(Salvage(disk, kDir, Index(3), kOptions).ok());
     return;
   }
   const size_t entries = found->entries.size();

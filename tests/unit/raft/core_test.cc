@@ -484,10 +484,61 @@ TEST(CoreConfChangeTest, ASmallerQuorumCommitsAndConfirmsWhatWaited) {
   EXPECT_EQ(leader.reads[0].outcome, ReadOutcome::kOk);
 }
 
-TEST(CoreDeathTest, TwoLeadersInOneTermAbort) {
+TEST(CoreConflictTest, TwoLeadersInOneTermAreReported) {
   Harness leader(Leading());
   leader.Lead();
-  EXPECT_DEATH(leader.core().Step(Harness::Append(2, 1, Id(0, 0), {1}, 0)), "two leaders");
+  leader.core().Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
+  EXPECT_EQ(leader.core().TakeOutput().conflict, Conflict::kTwoLeaders);
+}
+
+TEST(CoreConflictTest, M36ACommitIndexBeyondTheLogIsReported) {
+  Harness member({.log = {1, 1}, .term = 1});
+  member.core().Step(
+      {.type = MessageType::kHeartbeat, .from = MemberId(2), .term = Term(1), .commit = Index(7)});
+  EXPECT_EQ(member.core().TakeOutput().conflict, Conflict::kLogIsOlder);
+}
+
+TEST(CoreConflictTest, M38ALeaderWithoutCommittedEntriesIsReported) {
+  for (const uint64_t compacted : {0u, 4u}) {
+    Harness member({.log = {1, 2, 2, 2}, .term = 2, .commit = 4, .applied = 4});
+    member.core().CompactLog(Index(compacted));
+    member.core().Step(Harness::Append(2, 3, Id(1, 1), {2}, 0));
+    EXPECT_EQ(member.core().TakeOutput().conflict, std::nullopt);
+    member.core().Step(Harness::Append(2, 3, Id(2, 2), {3}, 0));
+    EXPECT_EQ(member.core().TakeOutput().conflict, Conflict::kHistoryDiffers);
+  }
+}
+
+TEST(CoreConflictTest, ATermThatWouldOverflowIsDropped) {
+  Harness member({.term = 1});
+  member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(~uint64_t{0})));
+  EXPECT_EQ(member.core().term(), Term(1));
+}
+
+TEST(CoreRecoveryTest, ItFollowsOnlyALeaderThatWasElectedWithoutIt) {
+  Harness member({.log = {1}, .term = 1, .commit = 1});
+  member.core().BeginRecovery();
+  member.Tick(100);
+  member.Step(Harness::AskVote(3, 4, Id(1, 1)));
+  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));  // it may be a deposed leader
+  EXPECT_TRUE(member.messages.empty());
+
+  member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(4)));
+  ASSERT_EQ(member.messages.size(), 1u) << "an answer to the heartbeat would confirm the leader";
+  Message answer = Harness::Reply(MessageType::kReadIndexResp, 2, Term(4));
+  answer.entries = {{.data = Buffer::Static("asked before the loss")}};
+  member.Step(answer);
+  EXPECT_EQ(member.core().term(), Term(1));
+  answer.entries = member.Sent(MessageType::kReadIndex).at(0).entries;
+  member.Step(answer);
+  EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).term, Term(5));
+
+  member.Step(Harness::AskVote(2, 6, Id(4, 2)));
+  EXPECT_TRUE(member.Sent(MessageType::kVoteResp).at(0).reject);
+  member.Step(Harness::Append(2, 6, Id(1, 1), {4}, 3));
+  EXPECT_TRUE(member.core().recovering());
+  member.Step(Harness::Append(2, 6, Id(4, 2), {6}, 3));
+  EXPECT_FALSE(member.core().recovering());
 }
 
 }  // namespace

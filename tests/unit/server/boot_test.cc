@@ -161,6 +161,22 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   EXPECT_EQ(Get("b"), "3");
 }
 
+TEST_F(BootTest, M37ForcedEntriesStandInATermOfTheirOwn) {
+  Start();
+  Stop();
+  AppendConf(raft::ConfChangeType::kAddNode, 2, MemberJson(2));
+  CommitAll();
+  Start();
+  Stop();
+  const Term before = disk_.written.state.term;
+  options_.force_new_cluster = true;
+  server_ = Open().value();
+  server_->Start();  // no task runs, so nothing is applied
+  EXPECT_GT(disk_.synced.entries.back().term, before);
+  EXPECT_EQ(links_.known.members.size(), 1u);
+  EXPECT_EQ(links_.known.removed, std::vector{MemberId(2)});
+}
+
 TEST_F(BootTest, ForcedLearnerBecomesTheVoter) {
   options_.initial_cluster.clear();
   options_.join = JoinedCluster{ClusterId(0xC1), MemberId(4), {}};

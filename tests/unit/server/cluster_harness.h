@@ -124,8 +124,7 @@ class ClusterTest : public ::testing::Test {
           }
           RecoveredLog out;
           out.log = std::make_unique<MemoryLog>(node.disk);
-          out.member = node.disk.written.identity->member;
-          out.cluster = node.disk.written.identity->cluster;
+          out.identity = *node.disk.written.identity;
           out.hard_state = node.disk.written.state;
           out.compacted = node.disk.written.compacted;
           out.entries = node.disk.written.entries;

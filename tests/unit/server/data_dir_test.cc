@@ -89,19 +89,45 @@ TEST_F(DataDirTest, TheStoreOfASnapshotTakesOverAndTheOthersGo) {
   EXPECT_EQ(dir->installed, (raft::EntryId{Term(3), Index(0x50)}));
   EXPECT_TRUE(dir->has_store);
   EXPECT_EQ(*files_.List(member), (std::vector<std::string>{"spool", "store-0000000000000050-1",
-                                                            "store.current", "store.lock", "wal"}));
+                                                            "store.current", "store.lock"}));
   EXPECT_TRUE(files_.List(dir->spool)->empty());
 }
 
-TEST_F(DataDirTest, ADamagedNameOfTheStoreIsRefusedAndNothingIsRemoved) {
+TEST_F(DataDirTest, ADamagedNameOfTheStoreIsAFaultAndNothingIsRemoved) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store/CURRENT");
   for (const char* content : {"", "store-1", "store-1 5", "store-1 5 3", "../store-1 5 3\n",
                               "store-1 x 3\n", "store-1 5 3\nmore"}) {
     ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.current", content).ok());
-    EXPECT_NE(RefusalText().find("does not name a store"), std::string::npos) << content;
+    EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("does not name a store"))
+        << content;
     EXPECT_TRUE(files_.Exists(member + "/store/CURRENT"));
   }
+}
+
+TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store-50-1/CURRENT");
+  ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
+  EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("is missing"));
+  EXPECT_TRUE(files_.Exists(member + "/store-50-1/CURRENT"));
+}
+
+TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/wal/0.wal");
+  for (const std::string& content : {std::string(20, '\0'), std::string("wal x")}) {
+    ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.faulty", content).ok());
+    ASSERT_TRUE(MarkStoreFaulty(files_, member, member + "/store", "rotten").ok());
+    EXPECT_TRUE(files_.Exists(member + "/wal/0.wal"));
+  }
+}
+
+TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
+  const std::string path = options_.data_dir + "/member/member.id";
+  Touch(path);
+  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 3 and what else it holds").ok());
+  EXPECT_NE(RefusalText().find("says format 3"), std::string::npos) << RefusalText();
 }
 
 TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {

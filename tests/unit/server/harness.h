@@ -80,8 +80,7 @@ class MemberTest : public ::testing::Test {
           }
           RecoveredLog out;
           out.log = std::make_unique<MemoryLog>(disk_);
-          out.member = disk_.written.identity->member;
-          out.cluster = disk_.written.identity->cluster;
+          out.identity = *disk_.written.identity;
           out.hard_state = disk_.written.state;
           out.compacted = disk_.written.compacted;
           out.entries = disk_.written.entries;

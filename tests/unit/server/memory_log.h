@@ -43,6 +43,7 @@ class MemoryLog : public DurableLog {
     }
     return absl::OkStatus();
   }
+  Status Write() override { return absl::OkStatus(); }
   Status Sync() override {
     if (disk_.fail_sync) {
       return Internal("sync /data/wal/0.wal: Input/output error");

@@ -11,6 +11,9 @@
 #include "membership/member.h"
 #include "server/server.h"
 #include "snapshot/bolt_writer.h"
+#include "storage/data_dir.h"
+#include "tests/sim/disk.h"
+#include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 
@@ -137,10 +140,54 @@ TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   Stop();
 }
 
+TEST_F(RestoreTest, M35TheRootOfANewVolumeIsEmpty) {
+  options_.member.wal_dir = root_ + "/wal";
+  ASSERT_TRUE(files_.MakeDirs(root_ + "/m1/lost+found").ok());
+  ASSERT_TRUE(files_.MakeDirs(root_ + "/wal/lost+found").ok());
+  options_.skip_hash_check = false;
+  EXPECT_THAT(Refusal(), HasSubstr("missing hash"));
+  EXPECT_THAT(*files_.List(root_ + "/m1"), ::testing::ElementsAre("lost+found"));
+  options_.skip_hash_check = true;
+  EXPECT_EQ(Refusal(), "");
+}
+
+TEST_F(RestoreTest, M34AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
+  const std::string image = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
+  options_.member.wal_segment_bytes = 4096;
+  for (uint64_t step = 1, done = 0; done < 2; ++step) {
+    SCOPED_TRACE(step);
+    options_.member.wal_dir = step % 2 == 0 ? "/wal" : "";
+    sim::Disk disk;
+    disk.SetContent(options_.snapshot, image);
+    const auto open = [&](const std::string& dir) { return testing::FileBackend::Open(disk, dir); };
+    disk.PowerOffAt((step + 1) / 2);
+    done += RestoreMember(disk, open, options_).ok() ? 1 : 0;
+    disk.PowerOn(sim::Survival::kRandom, random_);
+    if (const Status start = OpenDataDir(disk, options_.member).status(); !start.ok()) {
+      ASSERT_THAT(start.ToString(), HasSubstr("restore that was interrupted"));
+      ASSERT_EQ(RestoreMember(disk, open, options_), Status());
+    }
+    MetricRegistry metrics;
+    const auto server = Server::Open(
+        options_.member, {clock_, disk, random_, executor_, pool_, pool_, metrics, open});
+    ASSERT_TRUE(server.ok()) << server.status();
+    EXPECT_EQ((*server)->View().revision(), 4);
+  }
+}
+
+TEST_F(RestoreTest, M34ARestoredMemberWithAnEmptiedStoreIsRefused) {
+  ASSERT_EQ(Refusal(), "");
+  const std::string store = root_ + "/m1/member/store";
+  ASSERT_TRUE(files_.RemoveTree(store).ok() && files_.MakeDirs(store).ok());
+  const auto server = Server::Open(
+      options_.member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore});
+  EXPECT_THAT(server.status().ToString(), HasSubstr("is at index 0, but has been at 1"));
+}
+
 TEST_F(RestoreTest, WhatIsInTheWayIsNamedAndStays) {
   options_.skip_hash_check = false;
   EXPECT_EQ(Refusal(), "snapshot missing hash but --skip-hash-check=false");
-  EXPECT_TRUE(files_.List(root_ + "/m1")->empty()) << "nothing half-made stays behind";
+  EXPECT_FALSE(files_.Exists(root_ + "/m1")) << "nothing half-made stays behind";
   options_.skip_hash_check = true;
   options_.member.name = "x";
   EXPECT_EQ(Refusal(), "couldn't find local name \"x\" in the initial cluster configuration");

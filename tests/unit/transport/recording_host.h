@@ -45,7 +45,7 @@ class RecordingHost : public Host {
   void OnUnreachable(MemberId peer) override { Event(peer, "unreachable"); }
   void OnConnected(MemberId peer) override { Event(peer, "connected"); }
   void OnDisconnected(MemberId peer) override { Event(peer, "disconnected"); }
-  void OnRemoved() override { Event({}, "removed"); }
+  void OnRemoved(MemberId) override { Event({}, "removed"); }
   void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) override {
     Event(from, call.method + " " + call.path + " " + call.body);
     if (answer) {

@@ -20,7 +20,7 @@ using sim::Disk;
 using sim::Survival;
 
 constexpr char kDir[] = "/wal";
-constexpr Options kOptions{.segment_bytes = 6 << 10};
+const Options kOptions{.segment_bytes = 6 << 10, .marks_dir = "/member"};
 
 // What a log says: its entries and the hard state.
 struct State {
@@ -202,7 +202,7 @@ void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival su
     }
   }
   StatusOr<Recovered> found = Recover(disk, kDir, Index(0), kOptions);
-  if (!history.created() && absl::IsNotFound(found.status())) {
+  if (!history.created() && ListSegments(disk, kDir)->empty()) {
     return;
   }
   ASSERT_TRUE(found.ok()) << found.status().ToString();

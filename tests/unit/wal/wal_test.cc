@@ -322,6 +322,61 @@ TEST_F(WalTest, AMissingSegmentIsRefused) {
   EXPECT_TRUE(absl::IsDataLoss(Again().status()));
 }
 
+TEST_F(WalTest, M30AHoleIsDamageBeforeTheMarkAndATornTailBehindIt) {
+  auto writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
+  WriteOne(*writer, 1000);
+  const std::string mark_path = dir_ + kSyncedMarkFile;
+  const std::string early_mark = ReadWholeFile(fs_, mark_path, 512).value();
+  for (int i = 0; i < 20; ++i) {
+    WriteOne(*writer, 1000);
+  }
+  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::fill_n(bytes.begin() + 4096, 4096, '\0');
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  EXPECT_THAT(Again().status().ToString(),
+              AllOf(HasSubstr(Only() + " at offset 3"), HasSubstr("entries 4 to 21 may be lost")));
+  EXPECT_EQ(ReadWholeFile(fs_, Only(), 1 << 20).value(), bytes);
+  EXPECT_EQ(Salvage(fs_, dir_, Index(0), options_)->entries.size(), 3u);
+  EXPECT_EQ(Salvage(fs_, dir_, Index(12), options_)->entries.size(), 9u)
+      << "the store has the hole";
+
+  ASSERT_TRUE(WriteFileAtomically(fs_, mark_path, early_mark).ok());
+  EXPECT_EQ(Again().value().entries.size(), 3u);
+}
+
+TEST_F(WalTest, M31TheNewestSegmentIsMissedAlsoAfterAPowerCut) {
+  auto writer = Make({.segment_bytes = 4 << 10, .marks_dir = dir_});
+  WriteOne(*writer, 5000);
+  WriteOne(*writer, 10);
+  const std::string newest = ListSegments(fs_, dir_)->back().name;
+  ASSERT_TRUE(fs_.Remove(dir_ + "/" + newest).ok());
+  ASSERT_TRUE(fs_.Remove(dir_ + kSyncedMarkFile).ok());
+  EXPECT_THAT(Again().status().ToString(), HasSubstr(newest + " is missing"));
+}
+
+TEST_F(WalTest, M33NoSegmentIsRenamedOverAnother) {
+  auto writer = Make({.segment_bytes = 4 << 10});
+  const std::string next = dir_ + "/" + SegmentName(1, Index(2));
+  ASSERT_TRUE(WriteFileAtomically(fs_, next, "of another process").ok());
+  const raft::Entry entry = MakeEntry(1, 1, std::string(5000, 'x'));
+  ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+  EXPECT_THAT(writer->Sync().ToString(), HasSubstr("exists already"));
+  EXPECT_EQ(ReadWholeFile(fs_, next, 100).value(), "of another process");
+}
+
+TEST_F(WalTest, M58ReleasedSegmentsStayAsAskedForAndAreNotRead) {
+  auto writer = Make({.segment_bytes = 4 << 10, .segments_kept = 0});
+  for (int i = 0; i < 10; ++i) {
+    WriteOne(*writer, 5000);
+  }
+  ASSERT_TRUE(writer->Release(last_).ok());
+  EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), "rotten").ok());
+  options_.segments_kept = 5;
+  ASSERT_TRUE(Again(last_).value().writer->Release(last_).ok());
+  EXPECT_EQ(ListSegments(fs_, dir_)->size(), 5u);
+}
+
 TEST_F(WalTest, SnapshotRecordsCount) {
   {
     auto writer = Make();

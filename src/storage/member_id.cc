@@ -1,0 +1,53 @@
+#include "storage/member_id.h"
+
+#include <sstream>
+
+#include "fmt/format.h"
+
+#include "common/crc32c.h"
+#include "common/log.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr uint64_t kMemberIdBytesMax = 4096;
+
+std::string MemberIdText(const LogIdentity& identity) {
+  const std::string text = fmt::format("format {} {}", kDataDirFormat, identity.ToString());
+  return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
+}
+
+}  // namespace
+
+StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
+  const std::string path = dir + kMemberIdFile;
+  const StatusOr<std::string> text = ReadWholeFile(files, path, kMemberIdBytesMax);
+  if (absl::IsNotFound(text.status())) {
+    return std::nullopt;
+  }
+  std::istringstream words(text.value_or(""));
+  std::string label;
+  unsigned format = 0;
+  if (words >> label >> format && label == "format" && format > kDataDirFormat) {
+    return FailedPrecondition(
+        fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
+                    "the newer version that wrote it",
+                    path, format, kDataDirFormat));
+  }
+  uint64_t cluster = 0, member = 0, instance = 0;
+  words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
+  const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
+  if (text.ok() && *text == MemberIdText(identity)) {
+    return identity;
+  }
+  MS_LOG(kWarn, "ignoring a damaged copy of the member's identity")
+      .Str("path", path)
+      .Error(text.ok() ? "checksum mismatch" : Message(text.status()));
+  return std::nullopt;
+}
+
+Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {
+  return WriteFileAtomically(files, dir + kMemberIdFile, MemberIdText(identity));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,29 @@
+// The file member.id: the format of a data directory, and whose it is. One copy lies in member/ and
+// one in each store that was put to use; the log has the same identity in every segment.
+//
+// Threads  The caller's; touches the disk.
+// Errors   FailedPrecondition for a newer format. A copy that cannot be read or fails its checksum
+//          is logged and counts as absent, since there are others.
+// Sources  docs/on-disk-format.md, "Identity and format".
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "common/status.h"
+#include "env/file_system.h"
+#include "wal/sync_mark.h"
+
+namespace mainstay::server {
+
+inline constexpr char kMemberIdFile[] = "/member.id";
+// Format 1 had no member.id and no sync marks.
+inline constexpr unsigned kDataDirFormat = 2;
+
+using LogIdentity = wal::Metadata;
+
+StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
+// Durable when it returns.
+Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
+
+}  // namespace mainstay::server

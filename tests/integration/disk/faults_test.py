@@ -1,0 +1,181 @@
+"""faults_test.py BIN_DIR [TEST...]: operators' mistakes and damaged directories, tried on the real programs."""
+import pathlib
+import shutil
+import sys
+import tarfile
+import unittest
+
+from members import Cluster, until
+
+BIN_DIR = sys.argv.pop(1)
+
+
+def pairs(prefix, count, size=100):
+    return {f'{prefix}{i}': 'v' * size for i in range(count)}
+
+
+def zero_a_block(path):
+    with open(path, 'r+b') as file:
+        file.seek(8192)
+        file.write(bytes(4096))
+
+
+class DiskFaultTest(unittest.TestCase):
+    def cluster(self, size, *flags):
+        cluster = Cluster(BIN_DIR, size, *flags)
+        self.addCleanup(cluster.close)
+        return cluster
+
+    def killed_member(self):
+        member, = self.cluster(1).start()
+        written = member.put(pairs('k', 150))
+        member.kill()
+        return member, written
+
+    def test_M30_a_hole_is_refused_until_it_is_repaired(self):
+        member, written = self.killed_member()
+        segment = member.segments()[-1]
+        zero_a_block(segment)
+        self.assertRegex(member.repair_log('--dry-run'), r'Lost: +entries \d+ to \d+')
+        self.assertRegex(member.refusal(), f'{segment} at offset .* may be lost.*mainstayutl log repair')
+        member.repair_log()
+        self.assertTrue(segment.with_suffix('.wal.damaged').exists())
+        member.start()
+        kept = member.contents()
+        self.assertTrue(10 < len(kept) < len(written))
+        self.assertEqual(kept, pairs('k', len(kept)))
+
+    def test_M30_a_hole_is_filled_by_the_cluster(self):
+        leader, follower, _ = self.cluster(3).start()
+        written = follower.put(pairs('k', 150))
+        follower.kill()
+        zero_a_block(follower.segments()[-1])
+        follower.start()
+        self.assertTrue(follower.says('the log is whole again'))
+        leader.kill()
+        self.assertEqual(follower.contents(), written)
+
+    def test_M31_a_log_folder_from_an_older_copy_is_refused(self):
+        member, _ = self.killed_member()
+        older = shutil.copytree(member.wal, member.cluster.work / 'older')
+        member.start()
+        member.put(pairs('later', 1))
+        member.kill()
+        self.assertIn('may be lost', member.refusal('--wal-dir', older))
+
+    def test_M32_a_log_folder_that_is_not_mounted_is_refused(self):
+        member, written = self.killed_member()
+        elsewhere = member.wal.rename(member.cluster.work / 'elsewhere')
+        self.assertIn('holds data, but there is no log', member.refusal())
+        member.start('--wal-dir', elsewhere)
+        self.assertEqual(member.contents(), written)
+
+    def test_M32_log_and_store_of_a_twin_with_equal_flags_are_foreign(self):
+        member, _ = self.killed_member()
+        twin = member.dir.rename(member.cluster.work / 'twin') / 'member'
+        self.assertIn('of the backend is missing', member.refusal('--wal-dir', twin / 'wal'))
+        member.start()
+        member.kill()
+        self.assertIn('foreign', member.refusal('--wal-dir', twin / 'wal'))
+        shutil.rmtree(member.dir / 'member' / 'store')
+        (twin / 'store').rename(member.dir / 'member' / 'store')
+        self.assertIn('foreign', member.refusal())
+
+    def test_M33_a_folder_that_cannot_be_listed_is_not_empty(self):
+        member, written = self.killed_member()
+        for folder in member.wal, member.dir / 'member' / 'store', member.dir / 'member', member.dir:
+            for mode in 0o300, 0o000:
+                folder.chmod(mode)
+                refusal = member.refusal()
+                folder.chmod(0o700)
+                self.assertRegex(refusal, f'{folder}.*Permission denied')
+        member.start()
+        self.assertEqual(member.contents(), written)
+
+    def test_M36_a_directory_from_an_older_copy_is_named(self):
+        # No election may come between: a new leader does not know what was acknowledged to the old one.
+        leader, follower, third = self.cluster(3, '--election-timeout', '10000').start()
+        follower.stop()
+        older = shutil.copytree(follower.dir, follower.cluster.work / 'older')
+        follower.start()
+        written = follower.put(pairs('k', 5))
+        follower.kill()
+        shutil.rmtree(follower.dir)
+        older.rename(follower.dir)
+        self.assertRegex(follower.refusal(), 'older than what the member has acknowledged.*member remove')
+        follower.start()
+        self.assertEqual(follower.contents(), written)
+
+    def test_M37_a_forced_member_and_the_healthy_ones_leave_each_other_alone(self):
+        leader, forced, third = self.cluster(3).start()
+        before = forced.put(pairs('a', 10))
+        forced.put({'a9': before['a9']})  # its sync takes the commit index of the others along
+        forced.kill()
+        after = leader.put(pairs('b', 3))
+        forced.start('--force-new-cluster')
+        self.assertEqual(forced.contents(), before)
+        leader.kill()
+        third.kill()
+        for member in leader, third:
+            member.launch()
+            self.assertTrue(member.says('says that this one was removed'))
+        for member in leader, third:
+            self.assertTrue(member.serves())
+            self.assertEqual(member.contents(), before | after)
+            self.assertNotIn('it ends in a moment', member.log())
+
+    def empty_the_second_copy(self, *flags):
+        m1, m2, m3 = self.cluster(3).start()
+        m3.contents()
+        m3.stop()
+        written = m1.put(pairs('k', 10))
+        m2.kill()
+        m1.stop()
+        shutil.rmtree(m2.dir)
+        m3.launch()
+        self.assertTrue(m3.says('added remote peer'))
+        m2.launch('--initial-cluster-state', 'existing', *flags)
+        return m1, m2, written
+
+    def test_M38_an_emptied_member_does_not_vote(self):
+        m1, m2, written = self.empty_the_second_copy()
+        self.assertTrue(m2.says('does not vote until it has caught up'), m2.log())
+        m1.start()
+        self.assertTrue(m2.serves())
+        self.assertEqual(m2.contents(), written)
+
+    def test_M38_a_member_that_is_ahead_keeps_its_writes(self):
+        m1, m2, written = self.empty_the_second_copy('--force-vote')
+        self.assertTrue(m2.serves(), m2.log())
+        self.assertIn('holds committed writes that the leader lacks', m1.refusal())
+        m1.start('--force-new-cluster')
+        self.assertEqual(m1.contents(), written)
+
+    def test_M58_max_wals_keeps_segments(self):
+        member, = self.cluster(1, '--snapshot-count', '1', '--snapshot-catchup-entries', '1', '--max-wals', '2').start()
+        for _ in range(2):  # each start soon goes on in a new segment
+            member.kill()
+            member.start()
+            newest = member.segments()[-1]
+            until(lambda: member.put(pairs('k', 1, 10000)) and member.segments()[-1] != newest, member.log)
+        member.put(pairs('k', 1100, 1))  # a start that replays so many flushes the store
+        member.kill()
+        member.start()
+        self.assertTrue(member.says('purged'))
+        member.stop()
+        self.assertEqual(len(member.segments()), 2)
+
+    def test_a_directory_of_each_format_opens(self):
+        """Each holds stored0..2 in its store and, after kill -9, logged0..2 in its log alone."""
+        for number in 1, 2:
+            member, = self.cluster(1).members
+            with tarfile.open(pathlib.Path(__file__).with_name(f'format{number}.tar.gz')) as archive:
+                archive.extractall(member.dir)
+            for _ in range(2):
+                member.start()
+                self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
+                member.kill()
+            self.assertTrue((member.dir / 'member' / 'member.id').read_text().startswith('format 2 '))
+
+
+unittest.main()

@@ -1,0 +1,257 @@
+// Goal: whatever happens to its files, a member serves all that it acknowledged or refuses by name,
+//       and a cluster repairs itself while a majority is whole.
+// Method: production members on simulated disks; each seed is one damage, or twenty power cuts.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "common/coding.h"
+#include "common/log.h"
+#include "storage/log_salvage.h"
+#include "tests/sim/cluster.h"
+#include "tests/support/file_backend.h"
+
+namespace mainstay::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+
+// A build without optimisation, or with a sanitizer, runs a twentieth of the seeds.
+#if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+constexpr uint64_t kSeedStep = 1;
+#else
+constexpr uint64_t kSeedStep = 20;
+#endif
+
+class Rig {
+ public:
+  Rig(uint64_t seed, int members) : cluster(seed, Settings(members)) {}
+
+  Node& node(uint64_t i) { return *cluster.nodes[i]; }
+  Random& random() { return cluster.world.random(); }
+  void Run(Span span) { cluster.world.RunFor(span); }
+  void Put(uint64_t through) {
+    std::string put;
+    AppendBytesField(&put, 1, std::to_string(random().Below(50)));
+    AppendBytesField(&put, 2,
+                     std::string(random().Below(2000), random().Below(4) == 0 ? '\0' : 'v'));
+    cluster.gate.Write(static_cast<int>(through), server::RequestKind::kPut, put, seconds(5),
+                       [this](const Answer& answer) {
+                         acknowledged = std::max(acknowledged, answer.ok() ? answer.revision : 0);
+                       });
+  }
+  void Write(uint64_t count, uint64_t through = 0) {
+    for (uint64_t i = 0; i < count; ++i) {
+      Put(through);
+      Run(milliseconds(20));
+    }
+  }
+  // Starts all members. History checks that a revision is the same wherever it turns up.
+  bool AllServeEverything() {
+    cluster.StartAll();
+    const auto whole = [this](const std::unique_ptr<Node>& one) {
+      return one->ready() && !one->server().GetHealth().log_incomplete;
+    };
+    for (int i = 0; i < 600 && !std::all_of(cluster.nodes.begin(), cluster.nodes.end(), whole);
+         ++i) {
+      Run(milliseconds(100));
+    }
+    Run(milliseconds(200));
+    EXPECT_THAT(cluster.world.violations(), IsEmpty());
+    return std::all_of(cluster.nodes.begin(), cluster.nodes.end(), [&](const auto& one) {
+      return whole(one) && one->server().View().revision() >= acknowledged;
+    });
+  }
+  Disk& Kill(uint64_t i) {
+    node(i).Kill();
+    node(i).disk().PowerOn(Survival::kEverything, random());
+    return node(i).disk();
+  }
+  // Leaves writes in the store and in several segments, then kills member 0 and harms one file.
+  std::string WriteAndDamage() {
+    EXPECT_TRUE(AllServeEverything());
+    Write(random().Below(40));
+    node(0).Stop();
+    EXPECT_TRUE(AllServeEverything());
+    Write(1 + random().Below(40));
+    Disk& disk = Kill(0);
+    const std::vector<std::string> paths = disk.FilesBelow("/m0");
+    const std::string& path = paths[random().Below(paths.size())];
+    disk.Damage(path, static_cast<Harm>(random().Below(kHarmCount)), random());
+    return path;
+  }
+
+  int64_t acknowledged = 0;  // the newest revision
+  Cluster cluster;
+
+ private:
+  static ClusterOptions Settings(int members) {
+    SetLogLevel(LogLevel::kFatal);
+    ClusterOptions out;
+    out.members = members;
+    out.server.wal_segment_bytes = 16 << 10;
+    out.server.snapshot_count = 20;
+    out.server.snapshot_catchup_entries = 5;
+    return out;
+  }
+};
+
+Status RepairLog(Node& node) {
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(node.disk(), node.options()));
+  MS_ASSIGN_OR_RETURN(const auto store, testing::FileBackend::Open(node.disk(), dir.store));
+  MS_ASSIGN_OR_RETURN(const auto plan, server::PlanLogSalvage(node.disk(), dir, *store));
+  return plan.damage.empty() ? Status() : server::RebuildLog(node.disk(), node.options(), plan);
+}
+
+TEST(RecoveryTest, M30AloneItServesEverythingOrRefusesByName) {
+  int refused = 0;
+  for (uint64_t seed = 1; seed <= 2000; seed += kSeedStep) {
+    Rig rig(seed, 1);
+    SCOPED_TRACE(std::to_string(seed) + " " + rig.WriteAndDamage());
+    const Status status = rig.node(0).Start();
+    if (status.ok()) {
+      ASSERT_TRUE(rig.AllServeEverything());
+      continue;
+    }
+    ++refused;
+    ASSERT_THAT(status.ToString(),
+                AllOf(HasSubstr("/m0/member/"), HasSubstr("restore a snapshot")));
+    if (status.ToString().find("log repair") != std::string::npos) {
+      // A repair that loses power is run again.
+      Disk& disk = rig.node(0).disk();
+      disk.PowerOffAt(disk.steps() + 1 + rig.random().Below(30));
+      ASSERT_TRUE(RepairLog(rig.node(0)).ok() || !disk.powered());
+      disk.PowerOn(Survival::kRandom, rig.random());
+      ASSERT_EQ(RepairLog(rig.node(0)), Status());
+      ASSERT_EQ(rig.node(0).Start(), Status());
+    }
+  }
+  EXPECT_GT(refused, 0);
+}
+
+TEST(RecoveryTest, M30InAClusterItFetchesWhatItLacks) {
+  for (uint64_t seed = 1; seed <= 1000; seed += kSeedStep) {
+    Rig rig(seed, 3);
+    SCOPED_TRACE(std::to_string(seed) + " " + rig.WriteAndDamage());
+    ASSERT_TRUE(rig.AllServeEverything());
+  }
+}
+
+// Writes are on members 0 and 1 alone; then 1 loses them, and is started beside 2.
+void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
+  ASSERT_TRUE(rig.AllServeEverything());
+  rig.Kill(2);
+  rig.Run(seconds(5));
+  rig.Write(10);
+  ASSERT_EQ(rig.acknowledged, 11);
+  rig.Kill(0);
+  ASSERT_TRUE(rig.Kill(1).RemoveTree(lost).ok());
+  ASSERT_EQ(rig.node(1).Start(), Status());
+  ASSERT_EQ(rig.node(2).Start(), Status());
+  rig.Run(seconds(30));
+}
+
+TEST(RecoveryTest, M38AMemberThatLostItsLogDoesNotVote) {
+  for (const char* lost : {"/m1/member/wal", "/m1"}) {
+    SCOPED_TRACE(lost);
+    Rig rig(1, 3);
+    LoseTheSecondCopy(rig, lost);
+    EXPECT_EQ(rig.cluster.Leader(), -1);
+    ASSERT_TRUE(rig.AllServeEverything());
+    rig.Kill(0);
+    rig.Run(seconds(5));
+    EXPECT_NE(rig.cluster.Leader(), -1) << "it votes again";
+  }
+}
+
+TEST(RecoveryTest, AFounderThatStartsLateVotes) {
+  Rig rig(1, 3);
+  ASSERT_TRUE(rig.node(0).Start().ok() && rig.node(1).Start().ok());
+  rig.Run(seconds(5));
+  rig.Kill(0);
+  rig.Run(seconds(5));
+  ASSERT_TRUE(rig.node(2).Start().ok());
+  rig.Run(seconds(10));
+  EXPECT_TRUE(rig.node(2).ready());
+}
+
+TEST(RecoveryTest, M32AMistakeOnAllMembersCanBeTakenBack) {
+  Rig rig(1, 3);
+  ASSERT_TRUE(rig.AllServeEverything());
+  rig.Write(10);
+  for (const char* wal_dir : {"/not-mounted", ""}) {
+    for (uint64_t i = 0; i < 3; ++i) {
+      EXPECT_THAT(rig.Kill(i).FilesBelow("/not-mounted"), IsEmpty());
+      rig.node(i).options().wal_dir = wal_dir;
+    }
+    EXPECT_EQ(rig.AllServeEverything(), *wal_dir == '\0');
+  }
+}
+
+TEST(RecoveryTest, M34AFirstStartMayLosePowerAtEveryStep) {
+  for (uint64_t seed = 0; seed < 8 * 80; seed += std::min<uint64_t>(kSeedStep, 7)) {
+    SCOPED_TRACE(seed);
+    Rig rig(seed, 1);
+    rig.node(0).disk().PowerOffAt(1 + seed / 8);
+    if (rig.node(0).Start().ok()) {
+      rig.Write(20);
+    }
+    if (rig.node(0).running()) {
+      rig.node(0).Kill();
+    }
+    rig.node(0).disk().PowerOn(Survival::kRandom, rig.random());
+    ASSERT_TRUE(rig.AllServeEverything());
+  }
+}
+
+TEST(RecoveryTest, M39TheSpareSegmentGoesBeforeAnythingIsWritten) {
+  Rig rig(1, 1);
+  ASSERT_TRUE(rig.AllServeEverything());
+  rig.Write(3);
+  Disk& disk = rig.Kill(0);
+  disk.SetContent("/m0/member/wal/next.tmp", std::string(8 << 10, '\0'));
+  uint64_t used = 0;
+  for (const std::string& path : disk.FilesBelow("/m0")) {
+    used += disk.Content(path).size();
+  }
+  disk.SetCapacity(used);
+  // The engine, which is opened next, writes when it opens.
+  ASSERT_TRUE(server::OpenDataDir(disk, rig.node(0).options()).ok());
+  EXPECT_FALSE(disk.Exists("/m0/member/wal/next.tmp"));
+  EXPECT_TRUE(rig.AllServeEverything());
+}
+
+TEST(RecoveryTest, ThreeMembersGoOnAfterEachOfTenThousandPowerCuts) {
+  for (uint64_t seed = 1; seed <= 500; seed += kSeedStep * kSeedStep) {
+    SCOPED_TRACE(seed);
+    Rig rig(seed, 3);
+    ASSERT_TRUE(rig.AllServeEverything());
+    for (int cut = 0; cut < 20; ++cut) {
+      // Each disk stops in the middle of one of its next operations.
+      for (uint64_t i = 0; i < 3; ++i) {
+        rig.node(i).disk().PowerOffAt(rig.node(i).disk().steps() + 1 + rig.random().Below(12));
+      }
+      for (uint64_t i = 0; i < 12; ++i) {
+        rig.Put(i % 3);
+        rig.Run(milliseconds(rig.random().Below(4)));
+      }
+      for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
+        if (node->running()) {
+          node->LosePower(Survival::kRandom);
+        }
+        node->disk().PowerOn(Survival::kRandom, rig.random());
+      }
+      for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
+        ASSERT_EQ(node->Start(), Status());
+        ASSERT_FALSE(node->server().GetHealth().log_incomplete) << "a torn tail is no damage";
+      }
+      ASSERT_TRUE(rig.AllServeEverything());
+    }
+    EXPECT_GT(rig.acknowledged, 1);
+  }
+}
+
+}  // namespace
+}  // namespace mainstay::sim
