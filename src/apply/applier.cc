@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "common/check.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "request/proposal.h"
 #include "request/quota.h"
 #include "storage/conf_state_json.h"
@@ -26,7 +26,7 @@ Applier::Applier(Params params)
     : p_(std::move(params)),
       lease_lookup_(p_.lessor),
       metrics_(p_.metrics),
-      backend_(p_.keeper.backend()),
+      backend_(p_.stores.backend()),
       last_(p_.applied),
       written_(p_.applied),
       hash_(backend_->applied()),
@@ -108,7 +108,7 @@ void Applier::HandleItem(ApplyItem&& item) {
 }
 
 void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
-  if (reads->index <= last_.index || MS_PLANTED(kReadBeforeApply)) {
+  if (reads->index <= last_.index || MS_FAULT(kReadBeforeApply)) {
     std::move(reads->reads.begin(), reads->reads.end(), std::back_inserter(reads_ready_));
   } else {
     reads_waiting_.emplace(reads->index.value(), std::move(reads->reads));
@@ -298,7 +298,7 @@ void Applier::Publish() {
 
 void Applier::Announce() {
   p_.shared.store_used_bytes.store(p_.store.published_logical_bytes());
-  p_.shared.revision.store(p_.store.revision() + (MS_PLANTED(kEarlyRevision) ? 1 : 0),
+  p_.shared.revision.store(p_.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
@@ -384,7 +384,7 @@ Applier::Pinned Applier::Pin() const {
   while (true) {
     {
       MutexLock lock(pin_mu_);
-      const std::shared_ptr<backend::Backend> backend = p_.keeper.backend();
+      const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
       Pinned out{p_.store.View(),   pinned_applied_, pinned_conf_,
                  p_.cluster.view(), backend,         backend->NewSnapshot()};
       // A batch that is in the engine but not published yet would show in the rows alone.

@@ -44,7 +44,7 @@
 #include "request/queues.h"
 #include "request/replier.h"
 #include "request/shared_state.h"
-#include "storage/store_keeper.h"
+#include "storage/store_registry.h"
 #include "watch/hub.h"
 
 namespace mainstay::server {
@@ -58,7 +58,7 @@ class Applier : public Task {
     SharedState& shared;
     ApplyQueue& inbox;
     RaftDriver& driver;
-    StoreKeeper& keeper;
+    StoreRegistry& stores;
     mvcc::Store& store;
     lease::Lessor& lessor;
     membership::Cluster& cluster;

@@ -31,7 +31,7 @@ void Applier::BeginConf(ApplyItem&& item) {
     wait.change.context = change->context.view();
     wait.refusal = p_.cluster.Validate(wait.change);
     if (wait.refusal != Error::kOk) {
-      effect->changes.front().node_id = raft::kNobody;
+      effect->changes.front().node_id = raft::kNoMember;
     }
   }
   wait.effect = *effect;

@@ -82,7 +82,7 @@ void Applier::Install(PreparedStore& prepared) {
     std::unique_ptr<mvcc::Store> old = p_.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
-    p_.keeper.Replace(prepared.dir, backend_, std::move(old));
+    p_.stores.Replace(prepared.dir, backend_, std::move(old));
     p_.lessor.Adopt(*prepared.lessor);
     p_.cluster.Adopt(*prepared.cluster->view());
     pinned_applied_ = meta.id();

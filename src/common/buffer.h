@@ -3,8 +3,8 @@
 // response body are all these (docs/architecture.md, "Bytes").
 //
 // Threads     Buffers that share an owner may be copied and dropped on different threads; one
-// Buffer object is not
-//             itself thread-safe. The bytes never change once a Buffer shows them.
+//             Buffer object is not itself thread-safe. The bytes never change once a Buffer shows
+//             them.
 // Limits      One owner holds at most 4 GiB - 1.
 #pragma once
 
@@ -46,7 +46,7 @@ class BufferOwner {
 class Buffer {
  public:
   Buffer() = default;
-  // Bytes that live for ever (literals).
+  // Bytes with static storage duration (literals).
   static Buffer Static(std::string_view bytes) {
     return Buffer(nullptr, bytes.data(), bytes.size());
   }

@@ -96,7 +96,7 @@ enum class Error : uint8_t {
   kInternal,     // Internal, the text goes with it in the log
   kOverloaded,   // ResourceExhausted: a memory or queue budget is used up
   kUnknownEnum,  // InvalidArgument: an enum value that no version defines
-  kStoreFault,   // Unavailable: this member is getting its store anew from the leader
+  kStoreFault,   // Unavailable: this member is fetching a new store from the leader
   kCount,
 };
 

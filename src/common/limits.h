@@ -15,7 +15,7 @@ inline constexpr size_t kProposalsPendingMax = 65536;
 inline constexpr uint64_t kApplyLagMax = 5000;
 // Read requests that wait for one read barrier; beyond it Error::kTooManyRequests.
 inline constexpr size_t kReadsPendingMax = 262144;
-// A change of the membership waits for so long for its turn and its commit; etcd's waits for ever.
+// How long a membership change waits for its turn and its commit; etcd has no limit.
 inline constexpr std::chrono::nanoseconds kMemberChangeTimeMax = std::chrono::minutes(1);
 // etcd adds this to --max-request-bytes for gRPC's receive limit.
 inline constexpr size_t kGrpcOverheadBytes = 512 << 10;

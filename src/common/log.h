@@ -6,7 +6,7 @@
 // Message texts that tools wait for stay exactly etcd's (docs/operations.md lists them).
 //
 // Threads  Any. A line is handed to the sink whole. The production sink queues and never blocks the
-// caller.
+//          caller.
 #pragma once
 
 #include <chrono>

@@ -1,12 +1,11 @@
 // Metric façade: counters, gauges and histograms with relaxed atomics, and Prometheus' text format.
 //
 // Role     Each member has one registry, made by main (or the simulator) and handed down; modules
-// keep references to
-//          the instruments that they made at construction.
+//          keep references to the instruments that they made at construction.
 // Threads  Instruments: any. Add...() and RenderText(): any.
 // Errors   The same name with another type or help is a bug and stops the process. The same name
-// with other labels
-//          joins its family; the same name and labels give back the instrument that exists.
+//          with other labels joins its family; the same name and labels give back the instrument
+//          that exists.
 #pragma once
 
 #include <atomic>

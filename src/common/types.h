@@ -38,7 +38,7 @@ class Counter64 : public Tagged<Tag, uint64_t> {
 using Term = Counter64<struct TermTag>;    // Raft election epoch
 using Index = Counter64<struct IndexTag>;  // place in the Raft log, from 1; 0 is "before the first"
 
-using MemberId = Tagged<struct MemberIdTag, uint64_t>;  // a member of the cluster; 0 is nobody
+using MemberId = Tagged<struct MemberIdTag, uint64_t>;  // a member of the cluster; 0 is none
 using ClusterId = Tagged<struct ClusterIdTag, uint64_t>;
 using LeaseId = Tagged<struct LeaseIdTag, int64_t>;  // 0 is "no lease"; may be negative
 

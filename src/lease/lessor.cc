@@ -8,8 +8,8 @@
 #include "backend/backend.h"
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "lease/state.h"
 #include "proto/leasepb/lease.pb.h"
 #include "wire/parse.h"
@@ -91,7 +91,7 @@ void Lessor::LoadAttachment(std::string_view key, LeaseId id) {
   {
     MutexLock lock(state_->mu);
     if (Lease* lease = state_->Find(id); lease != nullptr) {
-      if (!MS_PLANTED(kForgetAttachment)) {
+      if (!MS_FAULT(kForgetAttachment)) {
         lease->keys.emplace(key);
       }
       known = true;
@@ -145,7 +145,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     while (!lease->keys.empty()) {
       keys.push_back(std::move(lease->keys.extract(lease->keys.begin()).value()));
     }
-    if (MS_PLANTED(kLeaveLastKey) && !keys.empty()) {
+    if (MS_FAULT(kLeaveLastKey) && !keys.empty()) {
       keys.pop_back();
     }
     state_->leases.erase(id.value());

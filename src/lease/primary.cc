@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "common/check.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 #include "lease/lessor.h"
 #include "lease/state.h"
 
@@ -69,7 +69,7 @@ void Lessor::Promote(Term term, Time extend, Time now) {
                             : lease.ttl_seconds;
     lease.checkpoint_queued = false;
     deadlines.emplace_back(
-        MS_PLANTED(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
+        MS_FAULT(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
@@ -184,7 +184,7 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   if (lease == nullptr) {
     return {Outcome::kNotFound, 0};
   }
-  if (lease->deadline <= now && !MS_PLANTED(kRenewExpired)) {
+  if (lease->deadline <= now && !MS_FAULT(kRenewExpired)) {
     return {Outcome::kExpiredWaiting, 0};
   }
   // Never shorter than it was: a promotion may have extended it.

@@ -2,8 +2,8 @@
 // revision rows between the old and the new watermark and go in small steps. Work in proportion to
 // what changed, not to the store.
 #include "common/check.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -54,8 +54,8 @@ void Store::Impl::CompactKey(std::string_view key,
       kept.push_back(v);
       continue;
     }
-    const bool keep = !boundary_passed && !MS_PLANTED(kLoseBoundary) &&
-                      (!v->tombstone || (v->mod == at && !MS_PLANTED(kLoseTombstone)));
+    const bool keep = !boundary_passed && !MS_FAULT(kLoseBoundary) &&
+                      (!v->tombstone || (v->mod == at && !MS_FAULT(kLoseTombstone)));
     boundary_passed = true;
     (keep ? kept : dropped).push_back(v);
   }

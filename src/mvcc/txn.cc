@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "common/check.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 #include "mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -76,7 +76,7 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
 bool Store::Impl::Holds(const Compare& compare) {
   const std::vector<const KeyRecord*> records = LiveRecords({compare.key, compare.range_end});
   if (records.empty()) {
-    if (MS_PLANTED(kGuardSeesDeleted)) {
+    if (MS_FAULT(kGuardSeesDeleted)) {
       return HoldsFor(compare, FindKey(tree.root(), compare.key));
     }
     return HoldsFor(compare, nullptr);

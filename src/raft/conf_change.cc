@@ -31,7 +31,7 @@ void MakeLearner(Config* config, MemberId id) {
 
 Status ApplyChanges(Config* config, const std::vector<ConfChangeSingle>& changes) {
   for (const ConfChangeSingle& change : changes) {
-    if (change.node_id == kNobody) {
+    if (change.node_id == kNoMember) {
       continue;
     }
     switch (change.type) {
@@ -138,7 +138,7 @@ Status CheckConfig(const Config& config) {
     return FailedPrecondition("a plain config carries joint state");
   }
   for (const Voters* list : {&config.voters.incoming, &config.voters.outgoing, &config.learners}) {
-    if (HasMember(*list, kNobody)) {
+    if (HasMember(*list, kNoMember)) {
       return FailedPrecondition("member id 0 in a config");
     }
   }

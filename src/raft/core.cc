@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "common/check.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 
 namespace mainstay::raft {
 namespace {
@@ -41,8 +41,8 @@ Core::Core(const Options& options, InitialState initial)
       term_(initial.hard_state.term),
       vote_(initial.hard_state.vote),
       reads_(jitter_.Next64()),
-      saved_(initial.hard_state) {
-  MS_CHECK(options_.id != kNobody);
+      prev_hard_state_(initial.hard_state) {
+  MS_CHECK(options_.id != kNoMember);
   MS_CHECK(options_.heartbeat_ticks > 0 && options_.heartbeat_ticks < options_.election_ticks);
   MS_CHECK(options_.inflight_count_max > 0 && options_.message_bytes_max > 0);
   StatusOr<Config> config = FromConfState(initial.conf_state);
@@ -52,9 +52,9 @@ Core::Core(const Options& options, InitialState initial)
   // (Options::apply_before_persisted).
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
-    vote_ = kNobody;
+    vote_ = kNoMember;
   }
-  told_ = {.role = role_, .leader = leader_, .term = term_};
+  prev_soft_state_ = {.role = role_, .leader = leader_, .term = term_};
   ResetTimers();
 }
 
@@ -64,7 +64,7 @@ void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    vote_ = recovering() ? options_.id : kNobody;  // it may have voted in this term before
+    vote_ = recovering() ? options_.id : kNoMember;  // it may have voted in this term before
   }
 }
 
@@ -80,7 +80,7 @@ void Core::SetLeader(MemberId leader) {
   if (leader_ == leader) {
     return;
   }
-  if (leader_ != kNobody) {
+  if (leader_ != kNoMember) {
     FailReads(ReadOutcome::kLeaderChanged);
   }
   leader_ = leader;
@@ -93,12 +93,12 @@ void Core::BecomeFollower(Term term, MemberId leader) {
   ResetTimers();
   votes_.clear();
   progress_.clear();
-  transferee_ = kNobody;
+  transferee_ = kNoMember;
   pending_conf_index_ = Index(0);
 }
 
 bool Core::InLease() const {
-  return options_.check_quorum && leader_ != kNobody && !leader_lost_ &&
+  return options_.check_quorum && leader_ != kNoMember && !leader_lost_ &&
          election_elapsed_ < options_.election_ticks;
 }
 
@@ -119,13 +119,13 @@ void Core::Tick() {
 
 void Core::StepDown() {
   if (role_ == Role::kLeader) {
-    BecomeFollower(term_, kNobody);
+    BecomeFollower(term_, kNoMember);
   }
 }
 
-void Core::StandAside(bool aside) {
-  aside_ = aside;
-  if (aside) {
+void Core::SetMayLead(bool may_lead) {
+  may_lead_ = may_lead;
+  if (!may_lead) {
     StepDown();
   }
 }
@@ -133,7 +133,7 @@ void Core::StandAside(bool aside) {
 // ---- messages ---------------------------------------------------------------------------------
 
 void Core::Step(Message message) {
-  if (message.from == options_.id || message.from == kNobody || IsAbsurd(message)) {
+  if (message.from == options_.id || message.from == kNoMember || IsAbsurd(message)) {
     return;
   }
   if (recovery_ == Recovery::kFindingLeader) {
@@ -157,14 +157,14 @@ bool Core::StepNewerTerm(const Message& message) {
   if (IsVoteRequest(message.type) && InLease() && message.context.view() != kCampaignTransfer) {
     return false;
   }
-  // A pre-vote asks about a term that nobody has entered; only its refusal can carry a real one
+  // A pre-vote asks about a term that no member has entered; only its refusal can carry a real one
   // (thesis 9.6).
   const bool pre_vote_grant = message.type == MessageType::kPreVoteResp && !message.reject;
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
   const bool led = role_ == Role::kLeader;
-  BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNobody);
+  BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNoMember);
   // A recovering member needs a new term, not a new leader: there is no timeout to wait for.
   if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
     StartCampaign(/*transfer=*/true);
@@ -174,9 +174,8 @@ bool Core::StepNewerTerm(const Message& message) {
 }
 
 void Core::StepOlderTerm(const Message& message) {
-  // The sender is behind. With pre-vote or check-quorum on, this member's higher term may reach a
-  // leader in no other way: nobody answers its vote requests, and it would ignore the leader's
-  // messages for ever. So it tells.
+  // The sender is behind. With pre-vote or check-quorum on, only this answer brings the higher term
+  // to a leader: the others ignore this member's vote requests, and it ignores the leader.
   const bool tells = options_.check_quorum || options_.pre_vote || recovering();
   if (tells && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Message answer = Make(MessageType::kAppResp, message.from);
@@ -223,7 +222,7 @@ void Core::StepAsFollower(Message&& message) {
   if (ComesFromLeader(message.type)) {
     election_elapsed_ = 0;
     if (leader_lost_ || election_timeout_ < options_.election_ticks) {
-      ResetTimers();  // the haste was for want of a leader
+      ResetTimers();  // the timeout was shortened only because there was no leader
     }
     SetLeader(message.from);
   }
@@ -247,7 +246,7 @@ void Core::StepAsFollower(Message&& message) {
     case MessageType::kReadIndex:
     case MessageType::kTransferLeader:
       // Passed on, but not back to where it came from.
-      if (leader_ != kNobody && message.from != leader_) {
+      if (leader_ != kNoMember && message.from != leader_) {
         message.to = leader_;
         Send(std::move(message));
       }
@@ -300,8 +299,8 @@ Message Core::Make(MessageType type, MemberId to) const {
 }
 
 void Core::SendAfterPersist(Message message) {
-  if ((MS_PLANTED(kAckBeforeDurable) && message.type == MessageType::kAppResp) ||
-      (MS_PLANTED(kVoteBeforeDurable) && message.type == MessageType::kVoteResp &&
+  if ((MS_FAULT(kAckBeforeDurable) && message.type == MessageType::kAppResp) ||
+      (MS_FAULT(kVoteBeforeDurable) && message.type == MessageType::kVoteResp &&
        message.to != options_.id)) {
     return Send(std::move(message));
   }
@@ -406,8 +405,8 @@ Output Core::TakeOutput() {
   out.log_requests = std::exchange(log_requests_, {});
   out.snapshot_requests = std::exchange(snapshot_requests_, {});
   const SoftState now{.role = role_, .leader = leader_, .term = term_};
-  if (now != told_) {
-    out.soft_state = told_ = now;
+  if (now != prev_soft_state_) {
+    out.soft_state = prev_soft_state_ = now;
   }
   return out;
 }
@@ -416,10 +415,10 @@ void Core::CollectPersist(Output* out) {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
   out->entries = log_.TakeUnstaged();
   out->snapshot = std::exchange(snapshot_, std::nullopt);
-  out->must_sync =
-      !out->entries.empty() || out->snapshot || now.term != saved_.term || now.vote != saved_.vote;
-  if (now != saved_) {
-    out->hard_state = saved_ = now;
+  out->must_sync = !out->entries.empty() || out->snapshot || now.term != prev_hard_state_.term ||
+                   now.vote != prev_hard_state_.vote;
+  if (now != prev_hard_state_) {
+    out->hard_state = prev_hard_state_ = now;
   }
   if (out->must_sync || out->hard_state) {
     out->persist_seq = next_seq_++;
@@ -447,13 +446,13 @@ bool Core::HasOutput() const {
   const bool reads_to_start =
       reads_.waiting() && !reads_.round() && (role_ != Role::kLeader || CommittedInOwnTerm());
   const bool wishes = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
-    return peer.second.wish != SendWish::kNone;
+    return peer.second.pending_send != PendingSend::kNone;
   });
   return conflict_ || !messages_.empty() || !after_persist_.empty() || log_.has_unstaged() ||
-         snapshot_ || now != saved_ || !loaded_.empty() || log_.has_committed() ||
+         snapshot_ || now != prev_hard_state_ || !loaded_.empty() || log_.has_committed() ||
          (!apply_log_requested_ && log_.NeededForApply(options_.id)) || !read_results_.empty() ||
          reads_to_start || wishes || !log_requests_.empty() || !snapshot_requests_.empty() ||
-         SoftState{.role = role_, .leader = leader_, .term = term_} != told_;
+         SoftState{.role = role_, .leader = leader_, .term = term_} != prev_soft_state_;
 }
 
 CoreStatus Core::GetStatus() const {
@@ -489,18 +488,18 @@ CoreStatus Core::GetStatus() const {
 void Core::CheckInvariants() const {
   log_.CheckInvariants();
   MS_CHECK(CheckConfig(config_).ok());
-  // A leader points at itself, and nobody else does.
+  // A member names itself as leader exactly when it leads.
   MS_CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   MS_CHECK(role_ != Role::kCandidate || vote_ == options_.id);
-  MS_CHECK(role_ == Role::kFollower || role_ == Role::kLeader || leader_ == kNobody);
+  MS_CHECK(role_ == Role::kFollower || role_ == Role::kLeader || leader_ == kNoMember);
   MS_CHECK(!recovering() || role_ == Role::kFollower);
   // No entry is from a term that this member has not entered.
   MS_CHECK_LE(log_.last_id().term, term_);
-  MS_CHECK(saved_.term <= term_ && saved_.commit <= log_.committed());
+  MS_CHECK(prev_hard_state_.term <= term_ && prev_hard_state_.commit <= log_.committed());
   MS_CHECK(persisted_seq_ < next_seq_ && last_sync_seq_ < next_seq_);
   MS_CHECK(syncs_.empty() == (last_sync_seq_ <= persisted_seq_));
   MS_CHECK(held_.empty() || held_.front().seq > persisted_seq_);
-  MS_CHECK(role_ == Role::kLeader || (progress_.empty() && transferee_ == kNobody));
+  MS_CHECK(role_ == Role::kLeader || (progress_.empty() && transferee_ == kNoMember));
   for (const auto& [id, progress] : progress_) {
     progress.CheckInvariants();
     MS_CHECK(config_.Contains(id));
@@ -509,7 +508,7 @@ void Core::CheckInvariants() const {
   if (role_ == Role::kLeader) {
     MS_CHECK(config_.IsVoter(options_.id));
     MS_CHECK_EQ(FindMatch(options_.id), log_.persisted());
-    MS_CHECK(transferee_ == kNobody || config_.IsVoter(transferee_));
+    MS_CHECK(transferee_ == kNoMember || config_.IsVoter(transferee_));
     // What the acknowledgements commit in this term is committed.
     const Index quorum =
         config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });

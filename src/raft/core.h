@@ -41,7 +41,7 @@ namespace mainstay::raft {
 
 class Core {
  public:
-  // REQUIRES: options.id is not kNobody, 0 < heartbeat_ticks < election_ticks, `initial` is
+  // REQUIRES: options.id is not kNoMember, 0 < heartbeat_ticks < election_ticks, `initial` is
   // consistent. The core starts as a follower. A member with an empty configuration waits to be
   // contacted.
   Core(const Options& options, InitialState initial);
@@ -62,17 +62,16 @@ class Core {
   void ReadIndex(uint64_t token);
   // Starts an election now (with a pre-vote first where that is on), if this member may lead.
   void Campaign();
-  // Nobody leads as far as this member knows, and a majority can be reached: it campaigns early,
-  // the n-th voter by id after 3 + 2n ticks. A leader that lives is heard before that.
-  void HastenElection();
+  // No leader is known and a majority can be reached: this member campaigns early, the n-th voter
+  // by id after 3 + 2n ticks. A live leader's heartbeat arrives before that.
+  void ShortenElectionTimeout();
   // Hands leadership to `to` once it has the whole log (thesis 3.10); given up after an election
   // timeout. Followers forward the wish. GetStatus().transferee shows it.
   void TransferLeader(MemberId to);
   // Gives up leadership without a successor: the driver knows a reason (its disk, a fence).
   void StepDown();
-  // While aside this member keeps the log and votes as ever, but does not lead: what it has applied
-  // is not to be relied on.
-  void StandAside(bool aside);
+  // A member that may not lead still keeps the log and votes; its applied state is not trusted.
+  void SetMayLead(bool may_lead);
   // This member may have lost entries that it acknowledged and votes that it gave. It neither votes
   // nor campaigns until recovering() is false again; recovery.cc has the steps.
   void BeginRecovery();
@@ -86,8 +85,8 @@ class Core {
   // The store has applied everything up to `index`. REQUIRES: handed out by TakeOutput. Smaller
   // than before: ignored.
   void AppliedTo(Index index);
-  // To be called when apply has come to the conf-change entry at `index`, before AppliedTo of it.
-  // Changes of kNobody are skipped, so a refused change is passed as ConfChangeV2 with one of
+  // To be called when apply has reached the conf-change entry at `index`, before AppliedTo of it.
+  // Changes of kNoMember are skipped, so a refused change is passed as ConfChangeV2 with one of
   // those. Returns the new configuration. FailedPrecondition, with nothing changed, if it does not
   // fit the present one: every member then sees the same. A change below a snapshot that arrived
   // meanwhile is skipped, since the snapshot holds it: the store, which is not there yet, keeps its
@@ -134,7 +133,7 @@ class Core {
   Role role() const { return role_; }
   MemberId leader() const { return leader_; }
   bool disk_stalled() const { return DiskStalled(); }
-  // To whom this leader is handing over; kNobody when it is not, or has given it up.
+  // The target of a leader transfer; kNoMember if none is under way.
   MemberId transferee() const { return transferee_; }
   Term term() const { return term_; }
   Index commit_index() const { return log_.committed(); }
@@ -162,7 +161,7 @@ class Core {
   void EnterTerm(Term term);
   void ResetTimers();
   void SetLeader(MemberId leader);
-  // The lease: a live leader was heard of within an election timeout.
+  // The lease: a message of the leader arrived within the last election timeout.
   bool InLease() const;
   bool StepNewerTerm(const Message& message);  // false if the message ends here
   void StepOlderTerm(const Message& message);
@@ -200,7 +199,7 @@ class Core {
   void HandleRefusal(const Message& message, Progress* progress);
   void HandleHeartbeatResponse(const Message& message);
   void MaybeCommit();
-  void WishAll(SendWish wish);
+  void ScheduleSends(PendingSend wish);
   void FlushAppends();
   void FlushPeer(MemberId id, Progress* progress);
   bool SendAppend(MemberId id, Progress* progress, bool even_empty);
@@ -254,7 +253,7 @@ class Core {
   MemberId vote_;
   MemberId leader_;
   bool leader_lost_ = false;  // the network said that the leader is gone; it has not spoken since
-  bool aside_ = false;
+  bool may_lead_ = true;
   Recovery recovery_ = Recovery::kNone;
   Buffer recovery_nonce_;
   int election_elapsed_ = 0;
@@ -279,7 +278,7 @@ class Core {
   std::deque<SyncInFlight> syncs_;  // those of them that are not yet
   uint64_t snapshot_seq_ = 0;       // the write that holds a received snapshot; 0 = none in flight
   std::optional<Snapshot> snapshot_;    // received, not yet handed out
-  HardState saved_;                     // as last handed out
+  HardState prev_hard_state_;           // as last handed out
   std::vector<Message> after_persist_;  // since the last Output
   std::deque<HeldMessage> held_;
 
@@ -291,7 +290,7 @@ class Core {
   std::vector<LogRequest> log_requests_;
   std::vector<MemberId> snapshot_requests_;
   std::optional<Conflict> conflict_;
-  SoftState told_;
+  SoftState prev_soft_state_;
 };
 
 }  // namespace mainstay::raft

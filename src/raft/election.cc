@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "common/check.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 #include "raft/core.h"
 
 namespace mainstay::raft {
@@ -19,7 +19,7 @@ void Core::TickFollower() {
 
 bool Core::Promotable() const {
   const bool snapshot_on_its_way = snapshot_ || snapshot_seq_ != 0;
-  return config_.IsVoter(options_.id) && !snapshot_on_its_way && !DiskStalled() && !aside_ &&
+  return config_.IsVoter(options_.id) && !snapshot_on_its_way && !DiskStalled() && may_lead_ &&
          !recovering();
 }
 
@@ -46,10 +46,10 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     vote_ = options_.id;
   }
   const bool early = pre_vote && leader_lost_;
-  SetLeader(kNobody);
+  SetLeader(kNoMember);
   ResetTimers();
   if (early) {
-    // Others may hear of the leader's loss a little later, and refuse until then.
+    // The others may notice the loss of the leader a little later, and refuse until then.
     const auto soon = static_cast<int>(2 * config_.voters.All().size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -66,7 +66,7 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     if (transfer) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
-    // Nobody is asked for a vote before this term and the vote for itself are on disk: otherwise a
+    // Vote requests leave only when this term and the vote for itself are on disk. Otherwise a
     // crash could make this member forget that it led this term, and lead it again with other
     // entries.
     pre_vote ? Send(std::move(request)) : SendAfterPersist(std::move(request));
@@ -81,12 +81,12 @@ void Core::StartElection(bool pre_vote, bool transfer) {
 
 void Core::HandleVoteRequest(const Message& message) {
   const bool pre_vote = message.type == MessageType::kPreVote;
-  const bool free_to_vote = vote_ == message.from || (vote_ == kNobody && leader_ == kNobody) ||
+  const bool free_to_vote = vote_ == message.from || (vote_ == kNoMember && leader_ == kNoMember) ||
                             (pre_vote && message.term > term_);
   Message answer =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
   const bool up_to_date =
-      log_.IsUpToDate({message.log_term, message.index}) || MS_PLANTED(kIgnoreUpToDate);
+      log_.IsUpToDate({message.log_term, message.index}) || MS_FAULT(kIgnoreUpToDate);
   if (!free_to_vote || !up_to_date || recovering()) {
     answer.reject = true;
     Send(std::move(answer));
@@ -131,7 +131,7 @@ void Core::TallyVotes() {
     case VoteResult::kPending:
       break;
     case VoteResult::kLost:
-      BecomeFollower(term_, kNobody);
+      BecomeFollower(term_, kNoMember);
       break;
     case VoteResult::kWon:
       if (role_ == Role::kPreCandidate) {
@@ -159,7 +159,7 @@ void Core::BecomeLeader() {
   // An entry of its own term, without which it can commit nothing of earlier terms (Raft
   // paper 5.4.2, 8).
   AppendOwn(std::vector<Entry>(1));
-  WishAll(SendWish::kAlways);
+  ScheduleSends(PendingSend::kAlways);
 }
 
 void Core::ReportDisconnected(MemberId peer) {
@@ -173,8 +173,8 @@ void Core::ReportDisconnected(MemberId peer) {
   CampaignWithin(1, others);
 }
 
-void Core::HastenElection() {
-  if (role_ == Role::kFollower && leader_ == kNobody) {
+void Core::ShortenElectionTimeout() {
+  if (role_ == Role::kFollower && leader_ == kNoMember) {
     CampaignWithin(3, config_.voters.All());
   }
 }

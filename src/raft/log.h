@@ -18,8 +18,7 @@
 // Threads     The core's.
 // Errors      CHECK-fails if asked to overwrite a committed entry: some member broke the protocol.
 // Limits      Memory beyond I3: Options::tail_bytes_max, and apply_bytes_max of what is not
-// applied.
-//             Term runs: one per term in the log.
+//             applied. Term runs: one per term in the log.
 // Sources     Raft paper 5.3, 5.4; thesis 10.2.1.
 #pragma once
 
@@ -117,11 +116,10 @@ class Log {
   const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
-  // Drops from memory what disk has, once that is too much. Half of the bound stays: whoever reads
-  // the log back from disk (a follower that was away, a store that is behind) has to reach its
-  // beginning in memory while new entries come. If that moved on with each of them, reading would
-  // never end, and always be a whole tail behind. What the store has not got yet stays longer, up
-  // to apply_bytes_max.
+  // Drops persisted entries from memory when they exceed the bound, down to half of it. A reader
+  // that catches up from disk must reach the first entry in memory while new entries arrive, so
+  // that entry must not move with each of them. Entries that are not applied yet stay longer, up to
+  // apply_bytes_max.
   void Trim();
   void TrimTo(size_t bytes, Index may_go);
   // How far apply may go now.

@@ -20,7 +20,7 @@ void Core::SetConfig(Config config) {
   }
   if (!config_.IsVoter(options_.id)) {
     // Removed or demoted by a change that is committed: its work is done (Raft paper 6).
-    BecomeFollower(term_, kNobody);
+    BecomeFollower(term_, kNoMember);
     return;
   }
   std::erase_if(progress_, [this](const auto& peer) { return !config_.Contains(peer.first); });
@@ -30,19 +30,18 @@ void Core::SetConfig(Config config) {
     const auto [at, is_new] = progress_.try_emplace(
         id, log_.last_index().Next(), options_.inflight_count_max, options_.inflight_bytes_max);
     if (is_new) {
-      // Counts as active until it had its chance, lest check-quorum ends this leadership because of
-      // it.
+      // A new member counts as active for one round, so that it does not fail check-quorum.
       at->second.recent_active = true;
-      at->second.wish = SendWish::kAlways;
+      at->second.pending_send = PendingSend::kAlways;
     }
     if (is_new && id == options_.id) {
       at->second.BecomeReplicate();
       at->second.MaybeUpdate(log_.persisted());
-      at->second.wish = SendWish::kNone;
+      at->second.pending_send = PendingSend::kNone;
     }
   }
-  if (transferee_ != kNobody && !config_.IsVoter(transferee_)) {
-    transferee_ = kNobody;
+  if (transferee_ != kNoMember && !config_.IsVoter(transferee_)) {
+    transferee_ = kNoMember;
   }
   // A smaller quorum may be complete already.
   MaybeCommit();

@@ -1,5 +1,5 @@
-// What goes into and comes out of the Raft core. Core calls nobody: it returns effects, and the
-// driver carries them out.
+// What goes into and comes out of the Raft core. Core never calls out: it returns effects, and
+// the driver carries them out.
 //
 // How a driver carries out one Output (core.h has the loop):
 //   1. messages         Hand to the transport at once. All of them: what must wait for the disk
@@ -13,7 +13,7 @@
 //                       later Output, then Core::AppliedTo(snapshot index). The store must have it
 //                       on disk before the log does: the log then starts behind it.
 //   4. committed        Hand to apply, in order. Core::ApplyConfChange for conf-change entries when
-//                       apply has come to them; then Core::AppliedTo, as often as convenient.
+//                       apply has reached them; then Core::AppliedTo, as often as convenient.
 //   5. the rest         Answer reads, log_requests and snapshot_requests.
 #pragma once
 
@@ -70,7 +70,7 @@ struct LogRequest {
 
 struct SoftState {
   Role role = Role::kFollower;
-  MemberId leader{};  // kNobody when unknown
+  MemberId leader{};  // kNoMember when unknown
   Term term{};
   friend bool operator==(const SoftState&, const SoftState&) = default;
 };
@@ -152,12 +152,12 @@ struct Options {
   size_t apply_bytes_max = 64 << 20;
   // False: apply sees an entry when it is committed and on this member's own disk, so after a crash
   // the log always reaches the store's applied index. True: committed is enough; then recovery may
-  // find the store ahead of the log. That is safe, since what was applied is committed for ever and
+  // find the store ahead of the log. That is safe, since what was applied stays committed and
   // the store stands for it as a snapshot does: recovery gives compacted = the store's applied
   // entry and no entries. The log writer must then restart behind that entry.
   bool apply_before_persisted = false;
-  // A leader (of more than itself) steps down, and nobody campaigns, while a sync handed out has
-  // not come back for this many ticks (docs/architecture.md, Raft). 0 = never.
+  // While a sync has been outstanding for this many ticks, a leader of several members steps down
+  // and this member does not campaign. 0 = never.
   int disk_stall_ticks = 0;
 };
 

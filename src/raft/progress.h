@@ -57,7 +57,7 @@ enum class ProgressState : uint8_t { kProbe, kReplicate, kSnapshot };
 const char* ProgressStateName(ProgressState state);
 
 // What the next flush owes a follower.
-enum class SendWish : uint8_t { kNone, kIfNews, kAlways };
+enum class PendingSend : uint8_t { kNone, kIfNews, kAlways };
 
 class Progress {
  public:
@@ -95,10 +95,10 @@ class Progress {
   void CheckInvariants() const;
 
   // Plain facts that the core keeps here.
-  bool recent_active = false;       // heard of since the last check-quorum round
+  bool recent_active = false;       // it answered since the last check-quorum round
   bool log_requested = false;       // a LogRequest for it is open
   bool snapshot_requested = false;  // a snapshot for it was asked of the driver
-  SendWish wish = SendWish::kNone;
+  PendingSend pending_send = PendingSend::kNone;
 
  private:
   void Enter(ProgressState state);

@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/planted.h"
+#include "common/fault_injection.h"
 #include "raft/core.h"
 
 namespace mainstay::raft {
@@ -17,7 +17,7 @@ void Core::FlushReads() {
   }
   if (role_ == Role::kLeader) {
     StartLeaderRound();
-  } else if (leader_ != kNobody) {
+  } else if (leader_ != kNoMember) {
     AskLeader();
   } else {
     FailReads(ReadOutcome::kNoLeader);
@@ -27,11 +27,11 @@ void Core::FlushReads() {
 void Core::StartLeaderRound() {
   // Until an entry of its own term is committed, its commit index may be behind what an earlier
   // leader acknowledged.
-  if (!CommittedInOwnTerm() && !MS_PLANTED(kReadOldTerm)) {
+  if (!CommittedInOwnTerm() && !MS_FAULT(kReadOldTerm)) {
     return;
   }
   reads_.Start(log_.committed());
-  if (config_.voters.IsSole(options_.id) || MS_PLANTED(kReadWithoutQuorum)) {
+  if (config_.voters.IsSole(options_.id) || MS_FAULT(kReadWithoutQuorum)) {
     FinishRound();
   } else {
     BroadcastHeartbeat();
@@ -76,9 +76,9 @@ void Core::AskLeader() {
 void Core::TickReads() {
   reads_.Tick();
   // The question or its answer may be lost.
-  const int patience = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
-  const bool asked = role_ == Role::kFollower && leader_ != kNobody && reads_.round();
-  if (asked && reads_.round()->age_ticks >= patience) {
+  const int retry_ticks = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
+  const bool asked = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
+  if (asked && reads_.round()->age_ticks >= retry_ticks) {
     AskLeader();
   }
 }

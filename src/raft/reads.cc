@@ -4,7 +4,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 
 namespace mainstay::raft {
 
@@ -19,7 +19,7 @@ bool ReadRounds::AddRemote(RemoteRead read, size_t count_max) {
 const ReadRound& ReadRounds::Start(Index index) {
   MS_CHECK(!round_);
   round_.emplace();
-  round_->id = MS_PLANTED(kReuseReadId) ? 1 : next_id_++;
+  round_->id = MS_FAULT(kReuseReadId) ? 1 : next_id_++;
   round_->index = index;
   round_->tokens = std::exchange(tokens_, {});
   round_->remotes = std::exchange(remotes_, {});

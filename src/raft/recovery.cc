@@ -18,7 +18,7 @@
 namespace mainstay::raft {
 
 void Core::BeginRecovery() {
-  BecomeFollower(term_, kNobody);
+  BecomeFollower(term_, kNoMember);
   recovery_ = Recovery::kFindingLeader;
   recovery_nonce_ = ReadRounds::ContextOf(jitter_.Next64());
 }
@@ -31,7 +31,7 @@ void Core::StepWhileFindingLeader(const Message& message) {
   } else if (message.type == MessageType::kReadIndexResp && !message.entries.empty() &&
              message.entries[0].data == recovery_nonce_) {
     recovery_ = Recovery::kCatchingUp;
-    BecomeFollower(std::max(term_, message.term).Next(), kNobody);
+    BecomeFollower(std::max(term_, message.term).Next(), kNoMember);
     StepOlderTerm({.type = MessageType::kHeartbeat, .from = message.from});
   }
 }

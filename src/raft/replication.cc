@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "common/check.h"
-#include "common/planted.h"
+#include "common/fault_injection.h"
 #include "raft/codec.h"
 #include "raft/core.h"
 
@@ -31,7 +31,7 @@ bool AreInOrder(const Message& append) {
   return before.term <= append.term;
 }
 
-void Raise(SendWish* wish, SendWish to) {
+void Raise(PendingSend* wish, PendingSend to) {
   *wish = std::max(*wish, to);
 }
 
@@ -45,16 +45,16 @@ void Core::TickLeader() {
     election_elapsed_ = 0;
     // A leader that a majority no longer answers may have a successor (thesis 6.2).
     if (options_.check_quorum && !QuorumActive()) {
-      BecomeFollower(term_, kNobody);
+      BecomeFollower(term_, kNoMember);
       return;
     }
     for (auto& [id, progress] : progress_) {
       progress.recent_active = false;
     }
-    transferee_ = kNobody;
+    transferee_ = kNoMember;
   }
   if (DiskStalled() && !config_.voters.IsSole(options_.id)) {
-    BecomeFollower(term_, kNobody);
+    BecomeFollower(term_, kNoMember);
     return;
   }
   if (heartbeat_elapsed_ >= options_.heartbeat_ticks) {
@@ -93,7 +93,7 @@ ProposeResult Core::Propose(std::vector<Proposal> proposals) {
   if (role_ == Role::kLeader) {
     return AppendProposals(std::move(proposals));
   }
-  if (leader_ == kNobody) {
+  if (leader_ == kNoMember) {
     return {.outcome = ProposeOutcome::kNoLeader};
   }
   Message forward = Make(MessageType::kProp, leader_);
@@ -105,7 +105,7 @@ ProposeResult Core::Propose(std::vector<Proposal> proposals) {
 }
 
 ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
-  if (transferee_ != kNobody) {
+  if (transferee_ != kNoMember) {
     return {.outcome = ProposeOutcome::kTransferring};
   }
   std::vector<Entry> entries;
@@ -150,18 +150,18 @@ void Core::AppendOwn(std::vector<Entry>&& entries) {
     entry.term = term_;
   }
   log_.Append(std::move(entries));
-  if (MS_PLANTED(kCountOwnEarly) && FindProgress(options_.id)->MaybeUpdate(log_.last_index())) {
+  if (MS_FAULT(kCountOwnEarly) && FindProgress(options_.id)->MaybeUpdate(log_.last_index())) {
     MaybeCommit();
   }
-  WishAll(SendWish::kIfNews);
+  ScheduleSends(PendingSend::kIfNews);
 }
 
 // ---- sending ----------------------------------------------------------------------------------
 
-void Core::WishAll(SendWish wish) {
+void Core::ScheduleSends(PendingSend wish) {
   for (auto& [id, progress] : progress_) {
     if (id != options_.id) {
-      Raise(&progress.wish, wish);
+      Raise(&progress.pending_send, wish);
     }
   }
 }
@@ -173,11 +173,11 @@ void Core::FlushAppends() {
 }
 
 void Core::FlushPeer(MemberId id, Progress* progress) {
-  const SendWish wish = std::exchange(progress->wish, SendWish::kNone);
-  if (wish == SendWish::kNone) {
+  const PendingSend wish = std::exchange(progress->pending_send, PendingSend::kNone);
+  if (wish == PendingSend::kNone) {
     return;
   }
-  bool even_empty = wish == SendWish::kAlways;
+  bool even_empty = wish == PendingSend::kAlways;
   while (SendAppend(id, progress, even_empty)) {
     even_empty = false;
   }
@@ -246,7 +246,7 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   if (progress == nullptr || !std::exchange(progress->log_requested, false)) {
     return;
   }
-  Raise(&progress->wish, SendWish::kIfNews);
+  Raise(&progress->pending_send, PendingSend::kIfNews);
   const bool wanted = progress->state() == ProgressState::kReplicate &&
                       progress->next() == request.first && !progress->paused();
   if (!wanted) {
@@ -313,7 +313,7 @@ void Core::HandleAppendResponse(const Message& message) {
     // Caught up with the log, by this snapshot or otherwise.
     progress->BecomeReplicate();
   }
-  Raise(&progress->wish, SendWish::kIfNews);
+  Raise(&progress->pending_send, PendingSend::kIfNews);
   MaybeCommit();
   MaybeFinishTransfer(message.from, *progress);
 }
@@ -331,7 +331,7 @@ void Core::HandleRefusal(const Message& message, Progress* progress) {
   if (progress->state() == ProgressState::kReplicate) {
     progress->BecomeProbe();
   }
-  Raise(&progress->wish, SendWish::kAlways);
+  Raise(&progress->pending_send, PendingSend::kAlways);
 }
 
 void Core::HandleHeartbeatResponse(const Message& message) {
@@ -343,7 +343,7 @@ void Core::HandleHeartbeatResponse(const Message& message) {
   progress->Resume();
   if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {
     // Appends may have been lost; the answer to one more will tell.
-    Raise(&progress->wish, SendWish::kAlways);
+    Raise(&progress->pending_send, PendingSend::kAlways);
   }
   if (reads_.Ack(message.from, message.context)) {
     MaybeFinishRound();
@@ -354,9 +354,9 @@ void Core::MaybeCommit() {
   const Index quorum = config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
   // Counting copies commits only entries of our own term; older ones ride along (Raft paper 5.4.2,
   // figure 8).
-  if (quorum > log_.committed() && (log_.TermAt(quorum) == term_ || MS_PLANTED(kCommitOldTerm))) {
+  if (quorum > log_.committed() && (log_.TermAt(quorum) == term_ || MS_FAULT(kCommitOldTerm))) {
     log_.CommitTo(quorum);
-    WishAll(SendWish::kIfNews);
+    ScheduleSends(PendingSend::kIfNews);
   }
 }
 
@@ -365,7 +365,7 @@ void Core::MaybeCommit() {
 void Core::TransferLeader(MemberId to) {
   if (role_ == Role::kLeader) {
     HandleTransfer(to);
-  } else if (leader_ != kNobody) {
+  } else if (leader_ != kNoMember) {
     Message wish = Make(MessageType::kTransferLeader, leader_);
     wish.from = to;  // as etcd's: the sender field names the successor
     Send(std::move(wish));
@@ -377,13 +377,13 @@ void Core::HandleTransfer(MemberId to) {
   if (progress == nullptr || !config_.IsVoter(to) || to == transferee_) {
     return;
   }
-  transferee_ = kNobody;
+  transferee_ = kNoMember;
   if (to == options_.id) {
     return;
   }
   election_elapsed_ = 0;  // it has one election timeout
   transferee_ = to;
-  Raise(&progress->wish, SendWish::kIfNews);
+  Raise(&progress->pending_send, PendingSend::kIfNews);
   MaybeFinishTransfer(to, *progress);
 }
 
@@ -434,7 +434,7 @@ void Core::ReportConnected(MemberId peer) {
   Progress* progress = FindProgress(peer);
   if (progress != nullptr && progress->state() == ProgressState::kProbe) {
     progress->Resume();
-    Raise(&progress->wish, SendWish::kAlways);
+    Raise(&progress->pending_send, PendingSend::kAlways);
   }
 }
 

@@ -17,7 +17,7 @@
 
 namespace mainstay::raft {
 
-inline constexpr MemberId kNobody{0};
+inline constexpr MemberId kNoMember{0};
 
 // Names one entry of the log: no two different entries ever share it (Raft paper 5.3, Log
 // Matching).
@@ -142,12 +142,13 @@ enum class MessageType : uint8_t {
 // What one member tells another. Which fields count depends on the type:
 //   kApp           index, log_term = the entry before `entries`; commit
 //   kAppResp       index = last entry held; or reject with index = the refused kApp's index,
-//   reject_hint and log_term =
-//                  where the sender's log may agree
+//                  reject_hint and log_term = where the sender's log may agree
 //   kVote/kPreVote index, log_term = the candidate's last entry; context "CampaignTransfer" beats a
-//   leader's lease kHeartbeat     commit; context comes back in kHeartbeatResp kSnap snapshot kProp
-//   entries without term and index kReadIndex     entries[0].data = the asker's id of the round,
-//   echoed in kReadIndexResp with index
+//                  leader's lease
+//   kHeartbeat     commit; context comes back in kHeartbeatResp
+//   kSnap          snapshot
+//   kProp          entries without term and index
+//   kReadIndex     entries[0].data = the asker's id of the round; kReadIndexResp echoes it
 struct Message {
   MessageType type = MessageType::kHup;
   MemberId to{};

@@ -1,8 +1,7 @@
 // One question to several members at once.
 //
 // Threads  AskMembers(): any. `then` once, with all answers by member, on the thread of the last
-// one;
-//          at once if there is nobody to ask.
+//          one; at once if `members` is empty.
 // Errors   A member that does not answer comes with its error.
 #pragma once
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <utility>
 
+#include "common/fault_injection.h"
 #include "common/http_status.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "membership/json.h"
 #include "repair/ask_members.h"
 
@@ -112,7 +112,7 @@ void CorruptionMonitor::AskPeers(int64_t revision, absl::AnyInvocable<void(Answe
   call.path = kPath;
   call.content_type = "application/json";
   call.body =
-      "{\"revision\":" + std::to_string(revision - (MS_PLANTED(kHashOtherRevision) ? 1 : 0)) + "}";
+      "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
   AskMembers(
       *p_.peers, others, call, kAskTimeout,
       [then = std::move(then)](std::vector<MemberAnswer> answers) mutable {

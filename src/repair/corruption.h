@@ -2,21 +2,22 @@
 //
 //   at start     gate InitialCorruptCheck: a member that was there before compares itself with its
 //                peers and is not ready until it has. If a quorum of them agrees on another
-//                history, it gets theirs (store_guard.h); any other mismatch ends it.
+//                history, it gets theirs (store_repair.h); any other mismatch ends it.
 //   periodic     --corrupt-check-time: the leader compares every peer with itself.
 //   compaction   gate CompactHashCheck: the leader compares what each member hashed to at the same
 //                compactions; the majority says who is wrong.
 //
 // Role        Decides by clock on "timer"; hashes on the pool; asks peers for GET /members/hashkv;
 //             raises CORRUPT alarms through the log.
-// Invariants  I1 one round of a kind at a time.  I2 only hashes at the same revision over the same
-//             compacted revision are held against each other: members compact at their own pace.
+// Invariants  I1 one round of a kind at a time.
+//             I2 only hashes at the same revision over the same compacted revision are held against
+//                each other: members compact at their own pace.
 // Threads     Tick(): "timer". Answers come on any thread and are taken one at a time.
 // Errors      A peer that does not answer, is behind, or has compacted further is left out and
-// named
-//             in the log; it is no mismatch.
+//             named in the log; it is no mismatch.
 // Limits      One question to each peer at a time, `kAskTimeout` each.
-// Sources     operations.md 8.7 for what is compared and the log lines that operators look for.
+// Sources     etcd: server/etcdserver/corrupt.go for what is compared and the log lines that
+//             operators look for.
 #pragma once
 
 #include <atomic>
@@ -64,7 +65,7 @@ class CorruptionMonitor {
     Clock& clock;
     SharedState& shared;
     const membership::Cluster& cluster;
-    transport::Peers* peers;  // null: there is nobody to compare with
+    transport::Peers* peers;  // null: this member is alone
     MemberId self;
     bool was_initialised = false;  // the member had a log when it started
     // This member's hash at a revision (0 = newest); the continuation comes once, on any thread.

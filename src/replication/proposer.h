@@ -3,8 +3,7 @@
 //
 // Threads  Any.
 // Errors   kStopped, kTooManyRequests (apply lags behind, or the inbox is full), kNoSpace,
-// kRequestTooLarge: refused,
-//          no reply follows.
+//          kRequestTooLarge: refused, no reply follows.
 #pragma once
 
 #include <span>

@@ -16,8 +16,8 @@ namespace {
 // Proposals given to the core at once: enough to fill a sync, not so many that one round takes
 // long.
 constexpr size_t kProposeBatchMax = 8192;
-// Late by more ticks than this, the driver does not make up for them: after a pause of the whole
-// process a burst of ticks would end leases of leadership that nobody had a chance to renew.
+// If the driver is late by more ticks than this, it skips them: after a pause of the whole process,
+// a burst of ticks would end leader leases that could not be renewed.
 constexpr int kRaftTicksLateMax = 1;
 // So many requests and messages take some microseconds.
 constexpr size_t kShortMax = 8;
@@ -161,25 +161,25 @@ bool RaftDriver::RunOnce() {
   if (shared_.fatal.raised()) {
     return false;
   }
-  core_.StandAside(!shared_.repair.may_lead_and_apply());
+  core_.SetMayLead(shared_.repair.may_lead_and_apply());
   if (shared_.repair.log() == LogPhase::kMissing && !core_.recovering()) {
     core_.BeginRecovery();
   }
   bool any = Tick(clock_.Now());
-  any = TakeFromDisk() || any;
+  any = PollPersisted() || any;
   any = FinishSwitch() || any;
-  any = TakeFromApply() || any;
-  any = TakeReports() || any;
-  any = TakeMessages() || any;
-  any = TakeIncoming() || any;
-  any = TakeOutgoing() || any;
-  any = TakeLogReads() || any;
-  any = TakeTransfers() || any;
-  any = TakeLearnerChecks() || any;
-  any = TakeProposals() || any;
-  any = TakeReads() || any;
+  any = PollApplied() || any;
+  any = DrainReports() || any;
+  any = DrainMessages() || any;
+  any = DrainIncoming() || any;
+  any = DrainOutgoing() || any;
+  any = DrainLogReads() || any;
+  any = DrainTransfers() || any;
+  any = DrainLearnerChecks() || any;
+  any = DrainProposals() || any;
+  any = DrainReads() || any;
   while (core_.HasOutput()) {
-    Carry(core_.TakeOutput());
+    HandleOutput(core_.TakeOutput());
     any = true;
   }
   FlushToApply();
@@ -198,7 +198,7 @@ bool RaftDriver::Tick(MonoTime now) {
   const auto late = (now - next_tick_) / tick_;
   if (late > kRaftTicksLateMax) {
     next_tick_ = now;
-    shared_.doubt_until_ns.store((now + options_.deposed_leader_max()).count());
+    shared_.leadership_unconfirmed_until_ns.store((now + options_.deposed_leader_max()).count());
   }
   next_tick_ += tick_;
   shared_.last_tick_ns.store(now.count());
@@ -221,8 +221,8 @@ bool RaftDriver::SoleVoter() const {
          conf_state_.voters_outgoing.empty();
 }
 
-// A sole voter waits for nobody: no reason to let an election timeout pass (etcd forwards its ticks
-// instead). For members of several see MaybeHastenElection().
+// A sole voter need not wait for an election timeout (etcd forwards its ticks instead). For
+// clusters see MaybeShortenElectionTimeout().
 void RaftDriver::CampaignIfAlone() {
   if (options_.initial_election_tick_advance && SoleVoter() &&
       core_.role() == raft::Role::kFollower) {
@@ -230,7 +230,7 @@ void RaftDriver::CampaignIfAlone() {
   }
 }
 
-bool RaftDriver::TakeFromDisk() {
+bool RaftDriver::PollPersisted() {
   const uint64_t seq = shared_.persisted_seq.load(std::memory_order_acquire);
   if (seq == last_persisted_seq_) {
     return false;
@@ -245,7 +245,7 @@ bool RaftDriver::TakeFromDisk() {
   return true;
 }
 
-bool RaftDriver::TakeFromApply() {
+bool RaftDriver::PollApplied() {
   bool any = false;
   std::vector<ConfRequest> requests;
   if (conf_requests_.PopAll(&requests)) {
@@ -271,7 +271,7 @@ bool RaftDriver::TakeFromApply() {
     // Possible now, if a configuration change was all that stood in the way (the first start of a
     // member).
     CampaignIfAlone();
-    MaybeHastenElection();
+    MaybeShortenElectionTimeout();
     any = true;
   }
   const uint64_t compact = compact_to_.load(std::memory_order_acquire);
@@ -283,7 +283,7 @@ bool RaftDriver::TakeFromApply() {
   return any;
 }
 
-bool RaftDriver::TakeMessages() {
+bool RaftDriver::DrainMessages() {
   std::vector<raft::Message> messages;
   if (!messages_.PopAll(&messages)) {
     return false;
@@ -294,7 +294,7 @@ bool RaftDriver::TakeMessages() {
   return true;
 }
 
-bool RaftDriver::TakeReports() {
+bool RaftDriver::DrainReports() {
   std::vector<PeerReport> reports;
   if (!reports_.PopAll(&reports)) {
     return false;
@@ -307,7 +307,7 @@ bool RaftDriver::TakeReports() {
         break;
       case kConnected:
         core_.ReportConnected(report.peer);
-        MaybeHastenElection();
+        MaybeShortenElectionTimeout();
         break;
       case kDisconnected:
         core_.ReportDisconnected(report.peer);
@@ -323,7 +323,7 @@ bool RaftDriver::TakeReports() {
 
 // ---- proposals
 
-bool RaftDriver::TakeProposals() {
+bool RaftDriver::DrainProposals() {
   bool any = false;
   // While the core takes nothing, proposals stay in the inbox: it is what bounds them.
   if (held_.empty()) {
@@ -377,21 +377,19 @@ void RaftDriver::TryPropose() {
   held_.erase(held_.begin(), held_.begin() + static_cast<std::ptrdiff_t>(done));
 }
 
-// A member that was cut off cannot help its clients, and others can: they are told once it has
-// found no leader for an election timeout, which a cluster that can elect one does not need. Not at
-// the first start, when everybody waits.
+// A member without a leader for an election timeout is probably cut off, and fails requests so that
+// clients try another one. Before the first leader is seen, all requests wait.
 std::chrono::nanoseconds RaftDriver::LeaderlessFor(MonoTime now) const {
-  return seen_leader_ && soft_.leader == raft::kNobody
+  return seen_leader_ && soft_.leader == raft::kNoMember
              ? now - MonoTime{shared_.leaderless_since_ns.load()}
              : std::chrono::nanoseconds(0);
 }
 
-// What was sent to a leader that is gone may be lost on the way, and nobody would say so. In the
-// log such a request stands before the first entry of the new leader's term: an election timeout
-// after that was committed it is not to be waited for any more. It may still come, so it has timed
-// out.
+// A proposal that was forwarded to the old leader may be lost without notice. If it is in the log,
+// it stands before the first entry of the new term. An election timeout after that entry is
+// committed, the proposal fails as timed out, since it may still arrive.
 void RaftDriver::SettleLeaderChange(MonoTime now) {
-  if (!leader_changed_ || soft_.leader == raft::kNobody || last_committed_term_ != soft_.term ||
+  if (!leader_changed_ || soft_.leader == raft::kNoMember || last_committed_term_ != soft_.term ||
       now - leader_since_ < options_.election_timeout) {
     return;
   }
@@ -435,7 +433,7 @@ void RaftDriver::Expire(MonoTime now) {
   ExpireReads(now);
 }
 
-// etcd's order of questions (grpc-api 7.2).
+// The checks are in etcd's order (server/etcdserver/server.go, parseProposeCtxErr).
 Error RaftDriver::TimeoutError(const Waiter& waiter) const {
   const MonoTime lost_from = led_since_ - 2 * options_.election_timeout;
   if (led_since_ != MonoTime{0} && waiter.started > lost_from && waiter.started < led_since_) {
@@ -464,29 +462,29 @@ bool RaftDriver::QuorumConnectedSince(MonoTime since) const {
 
 // ---- carrying out
 
-void RaftDriver::Carry(raft::Output output) {
+void RaftDriver::HandleOutput(raft::Output output) {
   if (output.conflict) {
     shared_.fatal.Raise(on_conflict_(*output.conflict));
   }
   if (shared_.fatal.raised()) {
     return;
   }
-  // Before anybody hears of it. On others' copies alone an entry can be committed, and answered by
-  // them, long before this member's own disk lets it be applied here.
+  // This comes before any message leaves. Other members can commit and answer an entry long before
+  // this member's own disk lets it be applied here.
   shared_.commit_index.store(core_.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
-    CarrySoftState(*output.soft_state);
+    HandleSoftState(*output.soft_state);
   }
   if (!output.messages.empty() && peers_ != nullptr) {
-    CarryMessages(std::move(output.messages));
+    HandleMessages(std::move(output.messages));
   }
   if (output.persist_seq != 0) {
-    CarryPersist(output);
+    HandlePersist(output);
   }
   if (!output.committed.empty()) {
-    CarryCommitted(output.committed);
+    HandleCommitted(output.committed);
   }
-  CarryReads(output.reads);
+  HandleReads(output.reads);
   for (const raft::LogRequest& request : output.log_requests) {
     ReadLog(request);
   }
@@ -514,7 +512,7 @@ void RaftDriver::FlushToApply() {
   }
 }
 
-void RaftDriver::CarryMessages(std::vector<raft::Message> messages) {
+void RaftDriver::HandleMessages(std::vector<raft::Message> messages) {
   if (!images_.empty()) {
     std::erase_if(messages, [this](raft::Message& message) {
       if (message.type != raft::MessageType::kSnap) {
@@ -535,7 +533,7 @@ void RaftDriver::CarryMessages(std::vector<raft::Message> messages) {
   }
 }
 
-void RaftDriver::CarryPersist(raft::Output& output) {
+void RaftDriver::HandlePersist(raft::Output& output) {
   if (output.hard_state) {
     committed_total_.Set(static_cast<double>(output.hard_state->commit.value()));
   }
@@ -561,7 +559,7 @@ void RaftDriver::CarryPersist(raft::Output& output) {
   }
 }
 
-void RaftDriver::CarryCommitted(std::vector<raft::Entry>& committed) {
+void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
   const bool inline_reads = soft_.role == raft::Role::kLeader && SoleVoter();
   for (raft::Entry& entry : committed) {
     if (inline_reads && entry.term == soft_.term && shared_.inline_reads_from.load() == 0) {
@@ -587,9 +585,9 @@ void RaftDriver::CarryCommitted(std::vector<raft::Entry>& committed) {
   retry_held_ = !held_.empty();
 }
 
-void RaftDriver::CarrySoftState(const raft::SoftState& state) {
+void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   const bool leads = state.role == raft::Role::kLeader;
-  const bool new_leader = state.leader != raft::kNobody && state.leader != soft_.leader;
+  const bool new_leader = state.leader != raft::kNoMember && state.leader != soft_.leader;
   seen_leader_ = seen_leader_ || new_leader;
   if (new_leader) {
     leader_changed_ = true;
@@ -600,7 +598,7 @@ void RaftDriver::CarrySoftState(const raft::SoftState& state) {
   }
   if (state.leader != soft_.leader) {
     MS_LOG(kInfo,
-           state.leader == raft::kNobody ? "raft.node: lost leader" : "raft.node: elected leader")
+           state.leader == raft::kNoMember ? "raft.node: lost leader" : "raft.node: elected leader")
         .Hex("local-member-id", self_.value())
         .Hex("leader", state.leader.value())
         .Unsigned("term", state.term.value());
@@ -612,7 +610,7 @@ void RaftDriver::CarrySoftState(const raft::SoftState& state) {
   }
   shared_.inline_reads_from.store(0);
   shared_.term.store(state.term.value());
-  if (state.leader == raft::kNobody && shared_.leader.load() != 0) {
+  if (state.leader == raft::kNoMember && shared_.leader.load() != 0) {
     shared_.leaderless_since_ns.store(clock_.Now().count());
   }
   shared_.leader.store(state.leader.value());
@@ -631,7 +629,7 @@ void RaftDriver::CarrySoftState(const raft::SoftState& state) {
 }
 
 void RaftDriver::UpdateGauges() {
-  has_leader_.Set(soft_.leader == raft::kNobody ? 0 : 1);
+  has_leader_.Set(soft_.leader == raft::kNoMember ? 0 : 1);
   is_leader_.Set(soft_.role == raft::Role::kLeader ? 1 : 0);
   shared_.disk_stalled.store(core_.disk_stalled());
   pending_total_.Set(static_cast<double>(waiters_.size() + held_.size()));
@@ -651,7 +649,7 @@ void RaftDriver::FailAll(Error error) {
   }
   held_.clear();
   conf_outstanding_.clear();
-  TakeLearnerChecks();
+  DrainLearnerChecks();
   std::vector<PendingTransfer> transfers;
   transfers_.PopAll(&transfers);
   std::move(transferring_.begin(), transferring_.end(), std::back_inserter(transfers));
@@ -659,7 +657,7 @@ void RaftDriver::FailAll(Error error) {
   for (const PendingTransfer& transfer : transfers) {
     replies_.Fail(transfer.reply_to, error);
   }
-  TakeReads();
+  DrainReads();
   for (auto& [token, group] : read_groups_) {
     FailReads(group, error);
   }

@@ -2,16 +2,13 @@
 // entry, and read rounds.
 //
 // Role        Fed by Server (proposals, reads, transfers), WalTask (persisted), Applier (applied,
-// conf changes) and, once there
-//             are peers, the transport. Feeds WalTask and Applier.
+//             conf changes) and the transport. Feeds WalTask and Applier.
 // Invariants  I1 nothing here waits for a disk, a lock held over a disk call, or another thread.
 //             I2 a waiter is answered once: here when it fails or times out, else by the Applier,
-//             which gets it with
-//                its entry.
+//                which gets it with its entry.
 // Threads     RunOnce(), NextWake(): "raft". Propose(), Read(), Transfer(), Configure(): any.
-// Errors      kContextDeadlineExceeded: never proposed for want of a leader. kTimeout and its kin:
-// proposed, not
-//             applied in time; it may still be.
+// Errors      kContextDeadlineExceeded: never proposed because there was no leader. kTimeout*:
+//             proposed, not applied in time; it may still be.
 // Limits      kProposalsPendingMax proposals not yet taken by the core, kReadsPendingMax reads.
 #pragma once
 
@@ -53,7 +50,7 @@ struct PeerReport {
 
 // A wish to move leadership: from this member to another, or to this member.
 struct PendingTransfer {
-  MemberId to;  // kNobody: the voter that holds most of the log, of equals the longest connected
+  MemberId to;  // kNoMember: the voter that holds most of the log, of equals the longest connected
   ReplyTo reply_to;
   MonoTime deadline{0};
   MemberId from = {};  // who led when it began
@@ -92,10 +89,10 @@ class RaftDriver : public Task {
   // How many of `proposals`, from the front, were taken.
   size_t Propose(std::span<PendingProposal> proposals);
   bool Read(PendingRead read);
-  // Answers with kOk once the successor leads. kNotLeader: this member does not lead, and is not
-  // the successor, or nobody leads. kBadLeaderTransferee: `to` has no vote. kUnhealthy: there is no
-  // voter to hand over to, or none is connected. kLeaderTransferTimeout: it did not take over
-  // within an election timeout, or by the deadline. False: kTransfersPendingMax wait already.
+  // Answers with kOk once the successor leads. kNotLeader: this member is neither leader nor
+  // successor, or there is no leader. kBadLeaderTransferee: `to` has no vote. kUnhealthy: no other
+  // voter is connected. kLeaderTransferTimeout: it did not take over within an election timeout, or
+  // by the deadline. False: kTransfersPendingMax wait already.
   bool Transfer(PendingTransfer transfer);
   // May it vote? kOk, kNotLeader (only the leader knows), kMemberNotFound, kLearnerNotReady. False:
   // kTransfersPendingMax wait already.
@@ -129,26 +126,26 @@ class RaftDriver : public Task {
   };
 
   bool Tick(MonoTime now);
-  bool TakeFromDisk();
-  bool TakeFromApply();
-  bool TakeMessages();
+  bool PollPersisted();
+  bool PollApplied();
+  bool DrainMessages();
   void StepOrPark(raft::Message message);
-  bool TakeTransfers();
+  bool DrainTransfers();
   void BeginTransfer(PendingTransfer transfer);
   bool SettleTransfers(MonoTime now);
   MemberId FittestSuccessor() const;
-  void MaybeHastenElection();
+  void MaybeShortenElectionTimeout();
   // raft_driver_membership.cc
-  bool TakeLearnerChecks();
+  bool DrainLearnerChecks();
   Error LearnerReadiness(MemberId learner) const;
   void NoteConfProposed(const PendingProposal& proposal);
   void NoteCommitted(const raft::Entry& entry);
   void ForgetConf(uint64_t id);
   void RetryConf();
-  bool TakeReports();
-  bool TakeOutgoing();
+  bool DrainReports();
+  bool DrainOutgoing();
   void Offer(const OutgoingSnapshot& snapshot);
-  bool TakeIncoming();
+  bool DrainIncoming();
   void Install(IncomingSnapshot& incoming);
   bool SwitchStore(IncomingSnapshot& incoming);
   bool FinishSwitch();
@@ -157,10 +154,10 @@ class RaftDriver : public Task {
   void SendBesideLog(const OutgoingSnapshot& snapshot);
   bool ConnectedSince(MonoTime since) const;
   bool QuorumConnectedSince(MonoTime since) const;
-  bool TakeLogReads();
+  bool DrainLogReads();
   void ReadLog(const raft::LogRequest& request);
-  bool TakeProposals();
-  bool TakeReads();
+  bool DrainProposals();
+  bool DrainReads();
   void CampaignIfAlone();
   void TryPropose();
   void RefuseFenced();
@@ -171,14 +168,14 @@ class RaftDriver : public Task {
   Error TimeoutError(const Waiter& waiter) const;
   void AskReads();
 
-  void Carry(raft::Output output);
-  void CarryMessages(std::vector<raft::Message> messages);
-  void CarryPersist(raft::Output& output);
+  void HandleOutput(raft::Output output);
+  void HandleMessages(std::vector<raft::Message> messages);
+  void HandlePersist(raft::Output& output);
   void FlushToApply();
   void NoteWaiting(size_t at_least);
-  void CarryCommitted(std::vector<raft::Entry>& committed);
-  void CarryReads(const std::vector<raft::ReadResult>& reads);
-  void CarrySoftState(const raft::SoftState& state);
+  void HandleCommitted(std::vector<raft::Entry>& committed);
+  void HandleReads(const std::vector<raft::ReadResult>& reads);
+  void HandleSoftState(const raft::SoftState& state);
   void FailReads(ReadGroup& group, Error error);
   bool SoleVoter() const;
   void UpdateGauges();
@@ -227,7 +224,7 @@ class RaftDriver : public Task {
   bool wal_is_behind_ = false;  // "wal" was not woken for what needs no sync
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
-  bool announced_leading_ = false;     // what the applier was told last
+  bool announced_leading_ = false;     // as last sent to the applier
   std::vector<PendingProposal> held_;  // not taken by the core yet, in order of arrival
   bool retry_held_ = false;
   std::vector<PendingTransfer> transferring_;      // all to the core's transferee
@@ -246,7 +243,7 @@ class RaftDriver : public Task {
   std::vector<PendingProposal> popped_proposals_;
   std::vector<PendingRead> popped_reads_;
   std::vector<ApplyItem> to_apply_;
-  std::vector<OutgoingSnapshot> outgoing_early_;  // of an index that the core has not heard of yet
+  std::vector<OutgoingSnapshot> outgoing_early_;             // ahead of the core's applied index
   std::map<MemberId, std::shared_ptr<SpooledFile>> images_;  // for kSnaps on their way out of core_
   std::set<MemberId> unreadable_for_;  // peers that need a snapshot although the log reaches back
   std::shared_ptr<PreparedStore> offered_;  // goes with the snapshot of the next Output, if any

@@ -18,7 +18,7 @@ bool RaftDriver::CheckLearner(PendingLearnerCheck check) {
   return result != kFull;
 }
 
-bool RaftDriver::TakeLearnerChecks() {
+bool RaftDriver::DrainLearnerChecks() {
   std::vector<PendingLearnerCheck> checks;
   if (!learner_checks_.PopAll(&checks)) {
     return false;
@@ -55,8 +55,8 @@ Error RaftDriver::LearnerReadiness(MemberId learner) const {
 // ---- changes that came too early
 
 // A leader lets one change into the log at a time: a second one, before the first is applied,
-// becomes an empty entry. With etcd its client then waits for ever. Here the member that proposed
-// it sees the empty entry go by and proposes again.
+// becomes an empty entry. etcd never answers that client. Here the proposing member sees the empty
+// entry and proposes again.
 void RaftDriver::NoteConfProposed(const PendingProposal& proposal) {
   if (proposal.type == raft::EntryType::kConfChange && proposal.waiter.id != 0) {
     conf_outstanding_.push_back(proposal);

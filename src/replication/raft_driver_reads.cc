@@ -5,7 +5,7 @@
 
 namespace mainstay::server {
 
-bool RaftDriver::TakeReads() {
+bool RaftDriver::DrainReads() {
   if (!reads_.PopAll(&popped_reads_)) {
     return false;
   }
@@ -17,7 +17,7 @@ bool RaftDriver::TakeReads() {
 
 // Groups that the core does not have yet, once there is a leader to ask.
 void RaftDriver::AskReads() {
-  if (core_.leader() == raft::kNobody) {
+  if (core_.leader() == raft::kNoMember) {
     return;
   }
   for (auto& [token, group] : read_groups_) {
@@ -54,7 +54,7 @@ void RaftDriver::ExpireReads(MonoTime now) {
   }
 }
 
-void RaftDriver::CarryReads(const std::vector<raft::ReadResult>& reads) {
+void RaftDriver::HandleReads(const std::vector<raft::ReadResult>& reads) {
   for (const raft::ReadResult& result : reads) {
     const auto it = read_groups_.find(result.token);
     if (it == read_groups_.end()) {

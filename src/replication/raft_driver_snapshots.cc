@@ -9,7 +9,7 @@
 
 namespace mainstay::server {
 
-bool RaftDriver::TakeOutgoing() {
+bool RaftDriver::DrainOutgoing() {
   std::vector<OutgoingSnapshot> ready;
   outgoing_.PopAll(&ready);
   std::move(outgoing_early_.begin(), outgoing_early_.end(), std::back_inserter(ready));
@@ -26,14 +26,14 @@ bool RaftDriver::TakeOutgoing() {
   return any;
 }
 
-// To a member that lost its store alone (store_guard.h): for the protocol it lacks nothing. Good
+// To a member that lost its store alone (store_repair.h): for the protocol it lacks nothing. Good
 // also if another one leads by now.
 void RaftDriver::SendBesideLog(const OutgoingSnapshot& snapshot) {
   for (const MemberId peer : snapshot.peers) {
     raft::Message message;
     message.type = raft::MessageType::kSnap;
     message.to = peer;
-    message.from = self_;  // without a term: whoever sends a store need not lead
+    message.from = self_;  // without a term: the sender need not be the leader
     message.snapshot = raft::Snapshot{.meta = snapshot.meta};
     MS_LOG(kInfo, "sending a store to a member that lost its own")
         .Hex("to", peer.value())
@@ -64,7 +64,7 @@ void RaftDriver::Offer(const OutgoingSnapshot& snapshot) {
   }
 }
 
-bool RaftDriver::TakeIncoming() {
+bool RaftDriver::DrainIncoming() {
   std::vector<IncomingSnapshot> arrived;
   if (!incoming_.PopAll(&arrived)) {
     return false;
@@ -78,19 +78,19 @@ bool RaftDriver::TakeIncoming() {
 void RaftDriver::Install(IncomingSnapshot& incoming) {
   // What came before must not go out together with the snapshot.
   while (core_.HasOutput()) {
-    Carry(core_.TakeOutput());
+    HandleOutput(core_.TakeOutput());
   }
   raft::Message& message = incoming.message;
   // Loading took a while, and the sender may have been replaced. What it sent is committed all the
   // same: it is taken as if the present leader had sent it.
-  if (message.term < core_.term() && core_.leader() != raft::kNobody && core_.leader() != self_) {
+  if (message.term < core_.term() && core_.leader() != raft::kNoMember && core_.leader() != self_) {
     message.term = core_.term();
     message.from = core_.leader();
   }
   offered_ = std::move(incoming.prepared);
   core_.Step(std::move(message));
   while (core_.HasOutput()) {
-    Carry(core_.TakeOutput());
+    HandleOutput(core_.TakeOutput());
   }
   incoming.prepared = std::exchange(offered_, nullptr);
   if (!SwitchStore(incoming)) {
@@ -149,7 +149,7 @@ void RaftDriver::ReadLog(const raft::LogRequest& request) {
   }
 }
 
-bool RaftDriver::TakeLogReads() {
+bool RaftDriver::DrainLogReads() {
   std::vector<LogRead> reads;
   if (!log_reads_.PopAll(&reads)) {
     return false;

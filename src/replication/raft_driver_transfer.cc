@@ -28,7 +28,8 @@ bool RaftDriver::Transfer(PendingTransfer transfer) {
 // lost, and the client of the member that sent it would wait for its timeout. It joins those that
 // wait here for a leader instead.
 void RaftDriver::StepOrPark(raft::Message message) {
-  const bool nowhere_to_go = core_.leader() == raft::kNobody || core_.transferee() != raft::kNobody;
+  const bool nowhere_to_go =
+      core_.leader() == raft::kNoMember || core_.transferee() != raft::kNoMember;
   if (message.type != raft::MessageType::kProp || !nowhere_to_go) {
     core_.Step(std::move(message));
     return;
@@ -45,7 +46,7 @@ void RaftDriver::StepOrPark(raft::Message message) {
   }
 }
 
-bool RaftDriver::TakeTransfers() {
+bool RaftDriver::DrainTransfers() {
   std::vector<PendingTransfer> wishes;
   const bool any = transfers_.PopAll(&wishes);
   for (PendingTransfer& wish : wishes) {
@@ -58,13 +59,13 @@ void RaftDriver::BeginTransfer(PendingTransfer transfer) {
   const MemberId wanted = transfer.to;
   // A follower may only ask for itself.
   if (core_.role() != raft::Role::kLeader &&
-      (transfer.to != self_ || core_.leader() == raft::kNobody)) {
+      (transfer.to != self_ || core_.leader() == raft::kNoMember)) {
     return replies_.Fail(transfer.reply_to, Error::kNotLeader);
   }
-  if (transfer.to == raft::kNobody) {
+  if (transfer.to == raft::kNoMember) {
     transfer.to = FittestSuccessor();
   }
-  if (transfer.to == raft::kNobody) {
+  if (transfer.to == raft::kNoMember) {
     return replies_.Fail(transfer.reply_to, Error::kUnhealthy);
   }
   if (transfer.to == core_.leader()) {
@@ -79,19 +80,19 @@ void RaftDriver::BeginTransfer(PendingTransfer transfer) {
       .Hex("local-member-id", self_.value())
       .Hex("current-leader-member-id", core_.leader().value())
       .Hex("transferee-member-id", transfer.to.value())
-      .Bool("chosen-here", wanted == raft::kNobody);
+      .Bool("chosen-here", wanted == raft::kNoMember);
   transfer.from = core_.leader();
   transferring_.push_back(std::move(transfer));
 }
 
 // etcd waits for the caller's deadline even when Raft has given the transfer up; here the caller
-// hears of it then.
+// gets the error at once.
 bool RaftDriver::SettleTransfers(MonoTime now) {
   const size_t settled = std::erase_if(transferring_, [&](const PendingTransfer& transfer) {
-    // What others are told already: whoever hears of the end must find the new leader here.
+    // Uses the published leader, so that a status request after the answer shows the new one.
     const bool done = soft_.leader == transfer.to;
     const bool given_up = core_.role() == raft::Role::kLeader && core_.transferee() != transfer.to;
-    const bool other = soft_.leader != raft::kNobody && soft_.leader != transfer.from;
+    const bool other = soft_.leader != raft::kNoMember && soft_.leader != transfer.from;
     if (!done && !given_up && !other && now < transfer.deadline) {
       return false;
     }
@@ -106,18 +107,18 @@ bool RaftDriver::SettleTransfers(MonoTime now) {
   return settled > 0;
 }
 
-// At the first start of a cluster all members wait for a leader that nobody is. Once a majority is
-// in reach there is no reason to let a whole election timeout pass; a live leader speaks up before.
-void RaftDriver::MaybeHastenElection() {
+// A cluster that starts has no leader. Once a majority is connected there is no reason to wait for
+// a whole election timeout; a live leader's heartbeat would arrive first.
+void RaftDriver::MaybeShortenElectionTimeout() {
   if (options_.initial_election_tick_advance && !seen_leader_ &&
       QuorumConnectedSince(clock_.Now())) {
-    core_.HastenElection();
+    core_.ShortenElectionTimeout();
   }
 }
 
 // The one that needs least before it can lead; of equals the longest connected.
 MemberId RaftDriver::FittestSuccessor() const {
-  MemberId best = raft::kNobody;
+  MemberId best = raft::kNoMember;
   std::tuple<uint64_t, MonoTime> best_rank{};
   const raft::CoreStatus status = core_.GetStatus();
   for (const raft::PeerStatus& peer : status.peers) {
@@ -129,7 +130,7 @@ MemberId RaftDriver::FittestSuccessor() const {
       continue;
     }
     const std::tuple rank{status.last.index.value() - peer.match.value(), since};
-    if (best == raft::kNobody || rank < best_rank) {
+    if (best == raft::kNoMember || rank < best_rank) {
       best = peer.id;
       best_rank = rank;
     }

@@ -60,7 +60,7 @@ void SnapshotReceiver::Load(Arrival arrival) {
   incoming.decided = [this, done = std::move(arrival.done)](
                          std::shared_ptr<PreparedStore> unwanted) mutable {
     if (unwanted != nullptr) {
-      p_.keeper.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store)});
+      p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store)});
     }
     busy_.store(false);
     done(absl::OkStatus());

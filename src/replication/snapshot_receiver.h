@@ -2,7 +2,7 @@
 // driver decide whether it takes its place.
 //
 // Threads  Receive(), NewSpool(): "peer"; the work is done on the pool.
-// Errors   `done` hears of them; the leader then sends another one.
+// Errors   `done` gets them; the leader then sends another one.
 // Limits   One image at a time: while one is loaded or waits for its decision, others are refused
 //          (Unavailable).
 #pragma once
@@ -20,7 +20,7 @@
 #include "replication/raft_driver.h"
 #include "replication/snapshot_image.h"
 #include "request/shared_state.h"
-#include "storage/store_keeper.h"
+#include "storage/store_registry.h"
 
 namespace mainstay::server {
 
@@ -32,7 +32,7 @@ class SnapshotReceiver {
     WorkPool& pool;
     SharedState& shared;
     RaftDriver& driver;
-    StoreKeeper& keeper;
+    StoreRegistry& stores;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
 

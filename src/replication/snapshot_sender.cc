@@ -12,8 +12,7 @@ namespace {
 // Once may be the link's fault.
 constexpr int kFailuresMax = 2;
 
-// Whether a member can install a snapshot: it ignores one that does not name it, since it would be
-// in nobody's count of votes (as etcd's members do).
+// A member ignores a snapshot whose configuration does not contain it, as etcd's members do.
 bool Names(const raft::ConfState& conf, MemberId peer) {
   const auto in = [peer](const std::vector<MemberId>& ids) {
     return std::find(ids.begin(), ids.end(), peer) != ids.end();

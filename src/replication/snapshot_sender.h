@@ -1,10 +1,10 @@
 // server::SnapshotSender: makes the images that followers need whose log entries are gone, and
-// keeps the log behind an image while somebody installs it.
+// keeps the log behind an image while a follower installs it.
 //
 // Role        Asked by RaftDriver; pins the state, writes it to a spool file on the pool, hands it
 //             back to RaftDriver, which sends it by the links.
 // Invariants  I1 at most one image is made at a time; all who ask meanwhile share it, and so do
-//             those who ask while the log behind the last one is still kept; but nobody gets one
+//             those who ask while the log behind the last one is still kept; but none gets one
 //             that does not name it, of before it became a member. I2 each Request() ends in
 //             RaftDriver::SendSnapshot() or in a report of failure. I3 a follower that could not be
 //             helped is tried again after a while that doubles; an image that failed twice is not
@@ -64,7 +64,7 @@ class SnapshotSender {
   void RequestStore(MemberId peer, Index at);
   // The fate of what RaftDriver sent to `peer`.
   void Sent(MemberId peer, bool ok);
-  // The log must be kept from here on; nullopt: nobody needs it.
+  // The log must be kept from here on; nullopt if no follower needs it.
   std::optional<Index> HoldFrom();
 
  private:

@@ -43,7 +43,7 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
   return p_.log.Restart(install.meta, state);
 }
 
-// For a write that is alone, whoever has it also waits for the disk.
+// With one write in flight, syncing on the calling thread saves a wake-up.
 Cost WalTask::cost() const {
   return p_.inbox.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1 ? Cost::kMayBlock
                                                                                  : Cost::kUnbounded;

@@ -4,10 +4,10 @@
 // Role        Fed by RaftDriver; tells it what is durable.
 // Invariants  I1 a number is reported as persisted only after the sync behind it returned OK.
 //             I2 items are written in the order in which they came.
-//             I3 the log starts anew behind a snapshot only once its store is the one in use.
+//             I3 the log restarts behind a snapshot only once its store is the one in use.
 // Threads     RunOnce(): "wal".
 // Errors      A failed write or sync is fatal and never tried again: what the disk has then is
-// unknown.
+//             unknown.
 #pragma once
 
 #include <string>

@@ -1,19 +1,19 @@
 // server::RepairState: how far a member has come with replacing a faulty store or a lost log. All
 // tasks take part, so it lies here beside their queues; repair/ drives it.
 //
-//   store       event             by          then
-//   kServing    kStoreDiverged,   StoreGuard  no client is answered; a leader hands over
+//   store       event             by           then
+//   kServing    kStoreDiverged,   StoreRepair  no client is answered; a leader hands over
 //               kStoreUnreadable
-//   kFenced     kLeadershipEnded  StoreGuard  the core does not lead; apply is to stop
-//   kParking    kApplyStopped     "apply"     another member's store is fetched and loaded
-//   kParked     kStoreLoaded      "raft"      the new store is made the current one on disk
-//   kSwitching  kStoreSwitched    "wal"       core and apply go on behind it
-//   kSwitched   kStoreInstalled   "apply"     kServing; a leader's snapshot gets there sooner
+//   kFenced     kLeadershipEnded  StoreRepair  the core does not lead; apply is to stop
+//   kParking    kApplyStopped     "apply"      another member's store is fetched and loaded
+//   kParked     kStoreLoaded      "raft"       the new store is made the current one on disk
+//   kSwitching  kStoreSwitched    "wal"        core and apply go on behind it
+//   kSwitched   kStoreInstalled   "apply"      kServing; a leader's snapshot gets there sooner
 //
 //   log
-//   kWhole      kLogLost          LogRepair   the member does not vote (raft/recovery.cc)
-//   kMissing    kLogCaughtUp      "raft"      it votes again; the mark on disk is to go
-//   kCaughtUp   kLogUnmarked      LogRepair   kWhole
+//   kWhole      kLogLost          LogRepair    the member does not vote (raft/recovery.cc)
+//   kMissing    kLogCaughtUp      "raft"       it votes again; the mark on disk is to go
+//   kCaughtUp   kLogUnmarked      LogRepair    kWhole
 //
 // Invariants  Each event leads to the next row. Advance() checks that it comes in its state.
 // Threads     Any. Reading is one atomic load.

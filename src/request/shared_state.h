@@ -97,7 +97,7 @@ struct SharedState {
   std::atomic<uint64_t> proposals_waiting{0};  // taken, and not committed yet
   std::atomic<int64_t> last_tick_ns{0};
   // This member was stopped for a while: until then its leadership may be a thing of the past.
-  std::atomic<int64_t> doubt_until_ns{0};
+  std::atomic<int64_t> leadership_unconfirmed_until_ns{0};
   std::atomic<uint64_t> installs{0};      // leader's snapshots that became the store; by "apply"
   std::atomic<bool> disk_stalled{false};  // a sync has not come back for an election timeout
   // ---- written by "wal"

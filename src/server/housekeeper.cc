@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "common/utf8.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 #include "request/removal.h"
@@ -71,38 +71,38 @@ Housekeeper::Housekeeper(Params params)
 
 void Housekeeper::Deliver(uint64_t a, uint64_t b, Reply&& reply) {
   // Bounded by what is outstanding, which this task bounds itself.
-  answers_.Push({static_cast<Errand>(a), b, reply.error});
+  answers_.Push({static_cast<Duty>(a), b, reply.error});
 }
 
-bool Housekeeper::TakeAnswers(MonoTime now) {
+bool Housekeeper::DrainAnswers(MonoTime now) {
   if (!answers_.PopAll(&popped_)) {
     return false;
   }
   for (const Answer& answer : popped_) {
-    Settle(answer, now);
+    OnDutyDone(answer, now);
   }
   return true;
 }
 
-void Housekeeper::Settle(const Answer& answer, MonoTime now) {
-  const auto slot = static_cast<size_t>(answer.errand);
-  if (answer.errand == Errand::kRevoke) {
+void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
+  const auto slot = static_cast<size_t>(answer.duty);
+  if (answer.duty == Duty::kRevoke) {
     // The lessor gives a lease again after a while if it is still there.
     return;
   }
-  if (answer.errand == Errand::kPublish && answer.error != Error::kOk) {
+  if (answer.duty == Duty::kPublish && answer.error != Error::kOk) {
     publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
   outstanding_[slot] = false;
   retry_at_[slot] = answer.error == Error::kOk ? MonoTime{0} : now + kRetry;
-  if (answer.errand == Errand::kCompact) {
+  if (answer.duty == Duty::kCompact) {
     compactor_.Done(static_cast<int64_t>(answer.b),
                     answer.error == Error::kOk || answer.error == Error::kCompacted, now);
     MS_LOG(kInfo, "completed auto compaction")
         .Unsigned("revision", answer.b)
         .Bool("success", answer.error == Error::kOk);
   }
-  if (answer.errand == Errand::kPublish && answer.error == Error::kOk && !ready()) {
+  if (answer.duty == Duty::kPublish && answer.error == Error::kOk && !ready()) {
     MS_LOG(kInfo, "published local member to cluster through raft")
         .Hex("local-member-id", p_.self.value())
         .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
@@ -133,10 +133,10 @@ void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
   then();
 }
 
-bool Housekeeper::Go(
-    Errand errand, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term) {
-  const auto slot = static_cast<size_t>(errand);
-  if (errand != Errand::kRevoke && errand != Errand::kPublish) {
+bool Housekeeper::ProposeDuty(
+    Duty duty, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term) {
+  const auto slot = static_cast<size_t>(duty);
+  if (duty != Duty::kRevoke && duty != Duty::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
       return false;
     }
@@ -145,8 +145,8 @@ bool Housekeeper::Go(
   Proposal proposal;
   proposal.kind = kind;
   proposal.request = std::move(request);
-  proposal.reply_to = {this, static_cast<uint64_t>(errand), b};
-  if (MS_PLANTED(kRevokeUnfenced)) {
+  proposal.reply_to = {this, static_cast<uint64_t>(duty), b};
+  if (MS_FAULT(kRevokeUnfenced)) {
     only_term = Term(0);
   }
   if (p_.proposer.ProposeOwn(std::move(proposal), only_term) != Error::kOk) {
@@ -182,7 +182,7 @@ bool Housekeeper::RunOnce() {
     p_.shared.fatal.Raise(RemovedFromCluster());
     return false;
   }
-  bool any = TakeAnswers(now);
+  bool any = DrainAnswers(now);
   any = p_.leader_calls.Run(now) || any;
   Publish(now);
   if (p_.shared.leader.load() != 0) {
@@ -240,8 +240,8 @@ void Housekeeper::Publish(MonoTime now) {
   if (now < publish_.repeat_at) {
     return;
   }
-  const bool taken = Go(Errand::kPublish, RequestKind::kClusterMemberAttrSet,
-                        AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+  const bool taken = ProposeDuty(Duty::kPublish, RequestKind::kClusterMemberAttrSet,
+                                 AttributesRequest(p_.self, p_.options), 0, now, Term(0));
   publish_.pause =
       std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
   publish_.repeat_at = taken && p_.shared.is_leader.load() ? kNever : now + publish_.pause;
@@ -249,7 +249,7 @@ void Housekeeper::Publish(MonoTime now) {
 
 void Housekeeper::DecideVersion(MonoTime now) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
-  if (!p_.shared.is_leader.load() || Outstanding(Errand::kVersion) ||
+  if (!p_.shared.is_leader.load() || Outstanding(Duty::kVersion) ||
       cluster->Find(p_.self) == nullptr) {
     return;
   }
@@ -259,8 +259,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
-  if (Go(Errand::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
-         Term(p_.shared.term.load()))) {
+  if (ProposeDuty(Duty::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
+                  Term(p_.shared.term.load()))) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
                       : "updating cluster version using v3 API")
@@ -271,14 +271,15 @@ void Housekeeper::DecideVersion(MonoTime now) {
 
 void Housekeeper::EndLeases(MonoTime now) {
   const std::optional<Term> term = p_.lessor.primary_term();
-  if (!term || !(LeadsFor(now) || MS_PLANTED(kRevokeUnfenced))) {
+  if (!term || !(LeadsFor(now) || MS_FAULT(kRevokeUnfenced))) {
     return;
   }
   const std::vector<LeaseId> expired = p_.lessor.ExpiredLeases(now, p_.lessor.expired_batch_max());
   for (const LeaseId id : expired) {
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id.value());
-    if (Go(Errand::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term)) {
+    if (ProposeDuty(Duty::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now,
+                    *term)) {
       leases_expired_.Add();
     }
   }
@@ -286,7 +287,7 @@ void Housekeeper::EndLeases(MonoTime now) {
 
 void Housekeeper::CheckpointLeases(MonoTime now) {
   const std::optional<Term> term = p_.lessor.primary_term();
-  if (!term || !LeadsFor(now) || Outstanding(Errand::kCheckpoint)) {
+  if (!term || !LeadsFor(now) || Outstanding(Duty::kCheckpoint)) {
     return;
   }
   const std::vector<lease::Checkpoint> due = p_.lessor.DueCheckpoints(now, kCheckpointsMax);
@@ -299,7 +300,8 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     to->set_id(checkpoint.id.value());
     to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }
-  Go(Errand::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now, *term);
+  ProposeDuty(Duty::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now,
+              *term);
   p_.lessor.OnCheckpointsProposed();
 }
 
@@ -312,8 +314,8 @@ void Housekeeper::Compact(MonoTime now) {
   MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
   etcdserverpb::CompactionRequest request;
   request.set_revision(*target);
-  if (!Go(Errand::kCompact, RequestKind::kCompaction, wire::Serialize(request),
-          static_cast<uint64_t>(*target), now, Term(0))) {
+  if (!ProposeDuty(Duty::kCompact, RequestKind::kCompaction, wire::Serialize(request),
+                   static_cast<uint64_t>(*target), now, Term(0))) {
     compactor_.Done(*target, false, now);
   }
 }
@@ -334,8 +336,8 @@ void Housekeeper::WatchSpace(MonoTime now) {
   if (now - low_since_ < kLowFor) {
     return;
   }
-  if (Go(Errand::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false), 0,
-         now, Term(0))) {
+  if (ProposeDuty(Duty::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
+                  0, now, Term(0))) {
     MS_LOG(kInfo, "alarm taken back: the store is well below its quota")
         .Num("quota-size-bytes", quota)
         .Num("store-used-bytes", used);

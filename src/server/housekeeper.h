@@ -4,8 +4,8 @@
 //
 // Role        Decides by clock and proposes; nothing here changes state but through the log.
 // Threads     RunOnce(), NextWake(): "timer". Deliver(), Flush(): the tasks that answer. ready(),
-// OnReady(): any. Limits      One proposal of a kind outstanding; lease revocations as many as a
-// round may take
+//             OnReady(): any.
+// Limits      One proposal of a kind outstanding; lease revocations as many as a round may take
 //             (lease::Lessor::expired_batch_max()).
 #pragma once
 
@@ -61,10 +61,10 @@ class Housekeeper : public Task, public ReplySink {
 
  private:
   // Which proposal an answer belongs to: ReplyTo::a.
-  enum class Errand : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
+  enum class Duty : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
   static constexpr size_t kErrandCount = 6;
   struct Answer {
-    Errand errand;
+    Duty duty;
     uint64_t b;
     Error error;
   };
@@ -76,8 +76,8 @@ class Housekeeper : public Task, public ReplySink {
     std::chrono::nanoseconds pause{0};
   };
 
-  bool TakeAnswers(MonoTime now);
-  void Settle(const Answer& answer, MonoTime now);
+  bool DrainAnswers(MonoTime now);
+  void OnDutyDone(const Answer& answer, MonoTime now);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
@@ -85,10 +85,10 @@ class Housekeeper : public Task, public ReplySink {
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
   void WatchSpace(MonoTime now);
-  // True if taken; then Settle() follows. Only kRevoke and kPublish may be outstanding twice.
-  bool Go(
-      Errand errand, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term);
-  bool Outstanding(Errand errand) const { return outstanding_[static_cast<size_t>(errand)]; }
+  // True if taken; then OnDutyDone() follows. Only kRevoke and kPublish may be outstanding twice.
+  bool ProposeDuty(
+      Duty duty, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term);
+  bool Outstanding(Duty duty) const { return outstanding_[static_cast<size_t>(duty)]; }
   bool LeadsFor(MonoTime now) const;
 
   Params p_;

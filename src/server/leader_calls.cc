@@ -32,7 +32,7 @@ bool LeaderCalls::Ask(Question question) {
     Open& open = open_[due.id];
     open.question = std::make_shared<Question>(std::move(question));
     open.deadline = now + p_.options.request_timeout();
-    if (leader != raft::kNobody && leader != p_.self) {
+    if (leader != raft::kNoMember && leader != p_.self) {
       due = Take(due.id, open, leader, now);
     }
   }
@@ -103,8 +103,8 @@ bool LeaderCalls::Run(MonoTime now) {
         at = open_.erase(at);
         continue;
       }
-      if (leader == raft::kNobody) {
-        open.asked = raft::kNobody;  // the next one is asked at once, also if it is the same
+      if (leader == raft::kNoMember) {
+        open.asked = raft::kNoMember;  // the next one is asked at once, also if it is the same
       } else if (open.asked != leader || open.again_at <= now) {
         to_send.push_back(Take(at->first, open, leader, now));
       }
@@ -118,7 +118,7 @@ bool LeaderCalls::Run(MonoTime now) {
     question->here();
   }
   for (const std::shared_ptr<Question>& question : late) {
-    AnswerError(question->reply_to, leader == raft::kNobody ? Error::kNoLeader : Error::kTimeout);
+    AnswerError(question->reply_to, leader == raft::kNoMember ? Error::kNoLeader : Error::kTimeout);
   }
   return !to_send.empty() || !own.empty() || !late.empty();
 }

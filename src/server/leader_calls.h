@@ -2,13 +2,13 @@
 // they reach another member: keep-alives, times to live, promotions.
 //
 // Role        Fed by Member. A question goes to the leader at once, to its successor as soon as
-// that is
-//             known, and again after a moment where no answer came; the first usable answer counts.
-//             So all of them may be carried out twice.
+//             that is known, and again after a moment where no answer came; the first usable answer
+//             counts. So all of them may be carried out twice.
 // Invariants  Each question that was taken is answered once.
 // Threads     Ask(): any. Run(), NextWake(): "timer". FailAll(): the owner, after the links
-// stopped. Errors      At its deadline: kNoLeader where none is known, else kTimeout. Limits
-// kQuestionsMax at a time, each for Options::request_timeout() at most.
+//             stopped.
+// Errors      At its deadline: kNoLeader where none is known, else kTimeout.
+// Limits      kQuestionsMax at a time, each for Options::request_timeout() at most.
 #pragma once
 
 #include <cstdint>

@@ -40,7 +40,7 @@ watch::HubOptions HubOptionsOf(const Options& options) {
 Member::Member(Options options, Environment env, BootResult boot)
     : options_(std::move(options)),
       env_(std::move(env)),
-      keeper_(env_.files, {boot.dir.store, std::move(boot.backend), nullptr}),
+      stores_(env_.files, {boot.dir.store, std::move(boot.backend), nullptr}),
       boot_(std::move(boot)),
       cluster_id_(boot_.cluster->view()->cluster_id),
       wal_queue_(kWalItemsMax),
@@ -93,15 +93,14 @@ Member::Member(Options options, Environment env, BootResult boot)
                   .cluster = *boot_.cluster,
                   .removed = [this] { OnOwnRemoval(); }}),
       corruption_(CorruptionParams()),
-      guard_(GuardParams()),
+      store_repair_(StoreRepairParams()),
       marked_(boot_.initial.compacted.index),
       replay_end_(boot_.initial.entries.empty() ? boot_.applied.index
                                                 : boot_.initial.entries.back().index),
       flush_asked_(boot_.applied.index),
       flush_at_(env_.clock.Now()),
       metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
-  // What the log may still hold is what it was told at open; a new mark is due once the store has
-  // moved on.
+  // The driver has its own copy of the entries.
   boot_.initial.entries.clear();
 }
 
@@ -168,7 +167,7 @@ SnapshotReceiver::Params Member::ReceiverParams() {
           .pool = upkeep_pool_,
           .shared = shared_,
           .driver = driver_,
-          .keeper = keeper_};
+          .stores = stores_};
 }
 
 Applier::Params Member::ApplierParams() {
@@ -178,7 +177,7 @@ Applier::Params Member::ApplierParams() {
           .shared = shared_,
           .inbox = apply_queue_,
           .driver = driver_,
-          .keeper = keeper_,
+          .stores = stores_,
           .store = *boot_.store,
           .lessor = *boot_.lessor,
           .cluster = *boot_.cluster,
@@ -199,7 +198,7 @@ Applier::Params Member::ApplierParams() {
                 }
               },
           .removed = [this] { OnOwnRemoval(); },
-          .store_failed = [this](const Status& status) { guard_.MustEnd(status); },
+          .store_failed = [this](const Status& status) { store_repair_.MustEnd(status); },
           .faulty_store_replaced = [this] { compaction_hashes_.Clear(); }};
 }
 
@@ -268,7 +267,7 @@ void Member::Start() {
   shared_.raft.Open(*raft_handle_);
   timer_handle_ = env_.executor.Start("timer", housekeeper_);
   shared_.timer.Open(*timer_handle_);
-  // Whoever wanted to wake another before its handle was there did so in vain.
+  // Wake-ups from before a task had its handle were lost.
   shared_.apply.Wake();
   shared_.wal.Wake();
   shared_.raft.Wake();
@@ -306,7 +305,7 @@ void Member::Stop() {
   if (shared_.fatal.raised()) {
     return;  // what is in memory is no better than what replay will give
   }
-  const Status flushed = keeper_.backend()->Flush();
+  const Status flushed = stores_.backend()->Flush();
   if (!flushed.ok()) {
     MS_LOG(kError, "the store could not be flushed; the next start replays the log")
         .Error(Message(flushed));
@@ -315,13 +314,13 @@ void Member::Stop() {
     MS_LOG(kError, "the log could not be closed").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    SaveIndex();  // last: a supervisor that loses its patience costs nothing else
+    SaveIndex();  // last, so that a supervisor's SIGKILL costs only this
   }
 }
 
 void Member::SaveIndex() {
   const MonoTime end = env_.clock.Now() + kSavingIndexMax;
-  const Status saved = boot_.store->SaveIndex({&env_.files, keeper_.dir() + kSavedIndexFile},
+  const Status saved = boot_.store->SaveIndex({&env_.files, stores_.dir() + kSavedIndexFile},
                                               [&] { return env_.clock.Now() < end; });
   if (!saved.ok()) {
     MS_LOG(kInfo, "the next start reads all records: the key index was not saved")
@@ -333,8 +332,8 @@ void Member::SaveIndex() {
 
 void Member::Maintain() {
   const MonoTime now = env_.clock.Now();
-  keeper_.Reap(upkeep_pool_);
-  guard_.Tick(now);
+  stores_.Reap(upkeep_pool_);
+  store_repair_.Tick(now);
   log_repair_.Tick(now);
   NoteHealth();
   if (!store_ok()) {
@@ -361,7 +360,7 @@ void Member::NoteHealth() {
 
 void Member::MaybeFlush(MonoTime now) {
   const Index applied(shared_.applied_index.load());
-  const std::shared_ptr<backend::Backend> backend = keeper_.backend();
+  const std::shared_ptr<backend::Backend> backend = stores_.backend();
   const Index flushed = backend->flushed_applied_index();
   if (applied <= flushed) {
     flush_at_ = now;
@@ -381,7 +380,7 @@ void Member::MaybeFlush(MonoTime now) {
 }
 
 void Member::MaybeTuneStore() {
-  std::shared_ptr<backend::Backend> backend = keeper_.backend();
+  std::shared_ptr<backend::Backend> backend = stores_.backend();
   if (backend->WantsTuning() &&
       !upkeep_pool_.TrySubmit([backend = std::move(backend)] { backend->Tune(); })) {
     MS_LOG(kWarn, "the store is not tuned now: the pool is full");
@@ -391,7 +390,7 @@ void Member::MaybeTuneStore() {
 // The store holds the log up to the flushed index: mark it, then let go of what no follower would
 // ask for.
 void Member::MaybeReleaseLog() {
-  const Index flushed = keeper_.backend()->flushed_applied_index();
+  const Index flushed = stores_.backend()->flushed_applied_index();
   if (flushed < marked_ + options_.snapshot_count) {
     return;
   }
@@ -430,7 +429,7 @@ HeaderInfo Member::Header() const {
 
 // Never less than what is in use: the engine keeps part of it in memory, compressed on disk.
 int64_t Member::DbSize() const {
-  return std::max(static_cast<int64_t>(keeper_.backend()->FilesBytes()), DbSizeInUse());
+  return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());
 }
 
 // Approximates what the rows take in an etcd database file. The quota counts the keys' rows only.

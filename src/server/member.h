@@ -7,7 +7,7 @@
 
 #include "apply/applier.h"
 #include "repair/corruption.h"
-#include "repair/store_guard.h"
+#include "repair/store_repair.h"
 #include "replication/proposer.h"
 #include "replication/raft_driver.h"
 #include "replication/snapshot_receiver.h"
@@ -25,7 +25,7 @@
 #include "server/peer_host.h"
 #include "server/server.h"
 #include "storage/boot.h"
-#include "storage/store_keeper.h"
+#include "storage/store_registry.h"
 #include "watch/store_history.h"
 
 namespace mainstay::server {
@@ -119,7 +119,7 @@ class Member : public Server, private watch::HeaderSource {
   // member_maintenance.cc
   CorruptionMonitor::Params CorruptionParams();
   LogRepair::Params LogRepairParams();
-  StoreGuard::Params GuardParams();
+  StoreRepair::Params StoreRepairParams();
   void RaiseCorruptAlarm(MemberId member);
   void HashForCheck(int64_t revision, CorruptionMonitor::HashThen then);
   void SaveIndex();
@@ -174,7 +174,7 @@ class Member : public Server, private watch::HeaderSource {
   // ---- constant after construction
   const Options options_;
   Environment env_;
-  StoreKeeper keeper_;  // outlives the store in boot_
+  StoreRegistry stores_;  // outlives the store in boot_
   BootResult boot_;
   const ClusterId cluster_id_;
 
@@ -205,7 +205,7 @@ class Member : public Server, private watch::HeaderSource {
   LogRepair log_repair_;
   PeerHost peer_host_;
   CorruptionMonitor corruption_;
-  StoreGuard guard_;
+  StoreRepair store_repair_;
 
   // ---- the owner's
   bool started_ = false;

@@ -1,5 +1,5 @@
-// Changes of the membership: which are let into the log, and how they get there (grpc-api 5.1,
-// operations.md 2.9).
+// Membership changes: which are let into the log, and how they get there (etcd:
+// server/etcdserver/server.go).
 #include <algorithm>
 #include <utility>
 
@@ -14,7 +14,6 @@ namespace {
 
 // A member counts as healthy once it has been connected for so long without a break.
 constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
-
 
 size_t Quorum(size_t voters) {
   return voters / 2 + 1;
@@ -183,7 +182,7 @@ std::optional<Reply> Member::MoveThenRemove(MemberChange change, ReplyTo reply_t
       Answer(reply_to, *std::move(refused));
     }
   });
-  const MemberId to = change.id == boot_.self ? raft::kNobody : boot_.self;
+  const MemberId to = change.id == boot_.self ? raft::kNoMember : boot_.self;
   const MonoTime deadline = env_.clock.Now() + 2 * options_.election_timeout;
   if (moved.sink == nullptr || !driver_.Transfer({to, moved, deadline})) {
     deferred_.Forget(moved);

@@ -68,8 +68,8 @@ bool Member::ApplyLags() const {
 bool Member::MustConfirmLeadership() const {
   const int64_t now = env_.clock.Now().count();
   const std::chrono::nanoseconds tick_age(now - shared_.last_tick_ns.load());
-  const bool doubt =
-      now < shared_.doubt_until_ns.load() || tick_age > kLeaderTicksLateMax * options_.heartbeat;
+  const bool doubt = now < shared_.leadership_unconfirmed_until_ns.load() ||
+                     tick_age > kLeaderTicksLateMax * options_.heartbeat;
   return doubt && !ReadBarrierInline();
 }
 
@@ -108,8 +108,7 @@ std::optional<Reply> Member::TryRenew(RenewAsk ask) {
   if (leads && !ask.waited && MustConfirmLeadership()) {
     return RenewAfterBarrier(ask);
   }
-  // Taken first: a success then never carries a revision at or behind the lease's end
-  // (grpc-api 4.3).
+  // Taken first: a success then never carries a revision at or behind the lease's end.
   Reply reply = NewReply();
   const lease::RenewResult result =
       boot_.lessor->Renew(ask.id, env_.clock.Now(), ask.cleared_round);

@@ -16,10 +16,10 @@ Error Member::Defragment(ReplyTo reply_to) {
         const MonoTime start = env_.clock.Now();
         defragmenting_.fetch_add(1);
         metrics_.defrag_inflight.Set(1);
-        const std::string dir = keeper_.dir();
+        const std::string dir = stores_.dir();
         MS_LOG(kInfo, "defragmenting").Str("path", dir);
         // A snapshot may replace the store meanwhile: this one then stays until it is done.
-        const Status status = keeper_.backend()->CompactAll(&stops_);
+        const Status status = stores_.backend()->CompactAll(&stops_);
         if (defragmenting_.fetch_sub(1) == 1) {
           metrics_.defrag_inflight.Set(0);
         }
@@ -152,7 +152,7 @@ CorruptionMonitor::Params Member::CorruptionParams() {
             }
           },
       .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); },
-      .diverged = [this](const std::string& reason) { guard_.Diverged(reason); }};
+      .diverged = [this](const std::string& reason) { store_repair_.Diverged(reason); }};
 }
 
 void Member::RaiseCorruptAlarm(MemberId member) {
@@ -182,14 +182,14 @@ LogRepair::Params Member::LogRepairParams() {
           .force_vote = options_.force_vote};
 }
 
-StoreGuard::Params Member::GuardParams() {
+StoreRepair::Params Member::StoreRepairParams() {
   return {.clock = env_.clock,
           .metrics = env_.metrics,
           .files = env_.files,
           .pool = pool_,
           .shared = shared_,
           .cluster = *boot_.cluster,
-          .keeper = keeper_,
+          .stores = stores_,
           .peers = env_.peers,
           .self = boot_.self,
           .member_dir = boot_.dir.member,
@@ -246,7 +246,7 @@ void Member::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
     (*shared_done)(handed_over);
   });
   const MonoTime deadline = env_.clock.Now() + 2 * options_.election_timeout;
-  if (reply_to.sink == nullptr || !driver_.Transfer({raft::kNobody, reply_to, deadline})) {
+  if (reply_to.sink == nullptr || !driver_.Transfer({raft::kNoMember, reply_to, deadline})) {
     deferred_.Forget(reply_to);
     (*shared_done)(false);
   }

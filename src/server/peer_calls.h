@@ -10,7 +10,7 @@
 //   GET  /version                 of server, cluster and store
 //   GET  /downgrade/enabled       whether a downgrade runs
 //
-// And two that only Mainstay's members know (store_guard.h):
+// And two that only Mainstay's members know (store_repair.h):
 //
 //   GET  /mainstay/state-hash     how this member's state hash has grown
 //   POST /mainstay/store          the asker lost its store and wants this member's

@@ -1,28 +1,27 @@
 // server::Server: one member. Joins the Raft core, the log, the store, leases, membership and
 // watches, and is all that rpc and http see of them.
 //
-// Role        Above it rpc, http and main; below it every folder of levels 0-3. A write goes
-//             Propose() -> RaftDriver ("raft") -> WalTask ("wal") -> Applier ("apply") ->
-//             ReplySink.
+// Role        Above it rpc, http and main; below it every other folder. A write goes Propose() ->
+//             RaftDriver ("raft") -> WalTask ("wal") -> Applier ("apply") -> ReplySink.
 // Invariants  I1 an acknowledged write is in the synced log of a majority and in the published
-// view.
+//                view.
 //             I2 views only move forward; View() taken after a Deliver() shows what that answer
-//             reports. I3 every request that was taken is answered exactly once, at the latest
-//             after request_timeout()
-//                (but for those that ask for no deadline), or by Stop() with kStopped.
+//                reports.
+//             I3 every request that was taken is answered exactly once, at the latest after
+//                request_timeout() (but for those that ask for no deadline), or by Stop() with
+//                kStopped.
 //             I4 what apply does depends on the entry and the state before it only: times, ids and
-//             random numbers
-//                were chosen by the proposer.
+//                random numbers were chosen by the proposer.
 // Threads     Open(), Start(), Stop(): the owner's. Everything else: any, without blocking and
-// without touching the
-//             disk. Tasks: "raft", "wal", "apply", "timer", on Environment::executor.
+//             without touching the disk. Tasks: "raft", "wal", "apply", "timer", on
+//             Environment::executor.
 // Ownership   Owns the store, the log, the hub, the lessor and the cluster record. Borrows the
-// Environment. Errors      Error values for what a client is told. Fatal conditions of the machine
-// (failed sync, broken file) end
-//             in fatal(): the member has stopped acknowledging; main prints the status and exits.
+//             Environment.
+// Errors      Error values for clients. Fatal conditions of the machine (failed sync, broken file)
+//             end in fatal(): the member has stopped acknowledging; main prints the status and
+//             exits.
 // Limits      kProposalsPendingMax, kReadsPendingMax, kApplyLagMax (common/limits.h),
-// Options::max_request_bytes,
-//             Options::quota_backend_bytes.
+//             Options::max_request_bytes, Options::quota_backend_bytes.
 #pragma once
 
 #include <cstdint>
@@ -55,7 +54,7 @@
 
 namespace mainstay::server {
 
-// One change of the membership (grpc-api 5.1).
+// One change of the membership.
 struct MemberChange {
   enum class Kind : uint8_t { kAdd, kRemove, kUpdate, kPromote };
   Kind kind = Kind::kAdd;
@@ -101,8 +100,8 @@ struct HealthInfo {
   bool disk_stalled = false;    // the log's disk has not answered for an election timeout
   bool store_faulty = false;    // see Server::store_ok()
   bool log_incomplete = false;  // it lost entries and is fetching them; it does not vote
-  // False: clients do better with another member. The disk hangs, or nobody has led for three
-  // election timeouts: one without a leader is nothing that moving would help against.
+  // False: clients should use another member, because the disk hangs or there has been no leader
+  // for three election timeouts. An ordinary election is no reason to move.
   bool serving = true;
   std::vector<AlarmMember> alarms;
 };
@@ -110,10 +109,9 @@ struct HealthInfo {
 class Server {
  public:
   // Recovers (or makes, on first boot) the member in `options.data_dir`: opens the store, reads the
-  // log, replays nothing yet. Touches the disk; may take seconds. Errors  FailedPrecondition with a
-  // clear text for a foreign or half-made data directory, a wrong member id, a
-  //         newer format; Unavailable if another process holds it; DataLoss for a damaged log or
-  //         store.
+  // log, replays nothing yet. Touches the disk; may take seconds.
+  // Errors  FailedPrecondition and DataLoss, with a text for the operator, for a directory that
+  //         cannot be used or is damaged. Unavailable: another process holds it.
   static StatusOr<std::unique_ptr<Server>> Open(Options options, Environment env);
   virtual ~Server() = default;
 

@@ -4,7 +4,7 @@
 // Role        Housekeeper asks it on the leader and proposes what it says.
 // Threads     Next(): "timer". Answers of other members come on the links' thread.
 // Limits      One round of questions at a time, one question for each member.
-// Sources     operations.md 2.5.
+// Sources     etcd: server/etcdserver/version/monitor.go.
 #pragma once
 
 #include <map>

@@ -58,7 +58,7 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
       .Unsigned("snapshot-index", out.applied.index.value())
       .Unsigned("snapshot-term", out.applied.term.value());
   if (log.hard_state.term < out.applied.term) {
-    log.hard_state = {out.applied.term, raft::kNobody, Index(0)};
+    log.hard_state = {out.applied.term, raft::kNoMember, Index(0)};
   }
   log.hard_state.commit = out.applied.index;
   log.entries.clear();
@@ -210,7 +210,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Whether this member may vote, and whom it links up with until its store knows the members.
+// Decides whether this member may vote, and which peers it dials until its store knows them.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
@@ -229,8 +229,7 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Leaves the log as it is but keeps only what nobody knows to be committed in memory: all else is
-// in the store that is to come.
+// Keeps only the entries behind the commit index in memory; the next store holds the others.
 StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& open_log) {
   Index commit;
   {
@@ -291,7 +290,7 @@ Status BootWithoutStore(const BootContext& boot, bool permanent, BootResult& out
   MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
   AdoptLog(std::move(log), out);
-  MS_LOG(kError, "the store is faulty: this member answers nobody until it has another one")
+  MS_LOG(kError, "the store is faulty: this member refuses clients until it has another one")
       .Hex("local-member-id", out.self.value())
       .Str("path", out.dir.store)
       .Error(out.store_fault);

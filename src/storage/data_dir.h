@@ -81,8 +81,7 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& store_dir,
                        std::string_view fault);
 
-// The membership beside the store: without it a member whose store is damaged would know nobody to
-// ask for another one.
+// Keeps the membership beside the store, so that a member with a damaged store can ask its peers.
 Status WriteMembersCopy(FileSystem& files,
                         const std::string& member_dir,
                         const membership::View& members);

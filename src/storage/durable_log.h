@@ -30,8 +30,7 @@ class DurableLog {
   virtual Status Sync() = 0;
   // The store holds everything up to `meta.index`, durably: replay may begin behind it.
   virtual Status MarkSnapshot(const raft::SnapshotMeta& meta) = 0;
-  // The log starts anew behind `meta`, which the store holds durably; all from before is gone.
-  // Syncs.
+  // Restarts the log behind `meta`, which the store holds durably; older entries are void. Syncs.
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
   // Files wholly below `index` may go.
   virtual Status Release(Index index) = 0;

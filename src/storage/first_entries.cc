@@ -115,7 +115,7 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders) 
 }
 
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
-  log.hard_state = {Term(1), raft::kNobody, entries.back().index};
+  log.hard_state = {Term(1), raft::kNoMember, entries.back().index};
   MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
   MS_RETURN_IF_ERROR(log.log->Sync());
   log.entries = std::move(entries);

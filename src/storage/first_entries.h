@@ -29,8 +29,8 @@ StatusOr<NewMember> NewMemberFrom(const Options& options);
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders);
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Drops what nobody knows to be committed, then writes committed entries that leave this member as
-// the only member, a voter. `members` is what the store holds, up to `applied`.
+// Drops entries that are not known to be committed, then writes committed entries that leave this
+// member as the only one, a voter. `members` is what the store holds, up to `applied`.
 Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,

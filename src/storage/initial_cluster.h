@@ -3,7 +3,7 @@
 //
 // Threads  Any; names are looked up, which may take half a minute.
 // Errors   InvalidArgument in etcd's words.
-// Sources  operations.md 2.2; etcd-io/etcd:server/config/config.go for the texts.
+// Sources  etcd-io/etcd:server/config/config.go for the texts.
 #pragma once
 
 #include <map>
@@ -29,7 +29,7 @@ Status CheckNewCluster(const std::string& name,
                        const std::vector<std::string>& advertised,
                        const UrlsByName& cluster,
                        NameService& names);
-// Of a running cluster as a new member was told it.
+// Checks the flags with which a new member joins a running cluster.
 Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 
 // OK if both lists lead to the same addresses; else how they differ.

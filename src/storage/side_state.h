@@ -31,7 +31,7 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
 // The keys of bucket `alarm`, for Alarms::Load().
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend);
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
-// Of nobody if the store is at index 0.
+// The configuration is empty if the store is at index 0.
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
 
 }  // namespace mainstay::server

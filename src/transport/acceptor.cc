@@ -260,7 +260,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   if (name != "message" && name != "msgapp") {
     return refuse(404, "invalid path");
   }
-  if (from == raft::kNobody) {
+  if (from == raft::kNoMember) {
     return refuse(404, "invalid from");
   }
   if (links_->IsRemoved(from)) {

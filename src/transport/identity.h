@@ -35,7 +35,7 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
 // False: a server of this version cannot serve streams to us (`headers` of its answer).
 bool ServesStreams(const net::Headers& headers, const Identity& identity);
 
-// An id as unpadded hex; kNobody for anything else.
+// An id as unpadded hex; kNoMember for anything else.
 MemberId ParseMemberId(std::string_view text);
 // X-Server-From and X-PeerURLs; empty where they are missing or of no use.
 MemberId SenderOf(const net::Headers& headers);

@@ -57,7 +57,7 @@ Link* Links::FindMember(MemberId id) {
 }
 
 void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
-  if (id == raft::kNobody || id == context_.identity.self || urls.empty() || IsRemoved(id) ||
+  if (id == raft::kNoMember || id == context_.identity.self || urls.empty() || IsRemoved(id) ||
       links_.contains(id)) {
     return;
   }

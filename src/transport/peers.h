@@ -70,7 +70,7 @@ class Host {
   virtual void OnDisconnected(MemberId peer) = 0;
   // A member of the cluster says that this one was removed from it.
   virtual void OnRemoved(MemberId by) = 0;
-  // A call of another member (`from` = kNobody: it did not say who it is). `done` once, any thread.
+  // A call of another member (`from` = kNoMember: it did not say who it is). `done` once, any thread.
   virtual void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) = 0;
 };
 

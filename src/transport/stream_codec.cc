@@ -24,8 +24,8 @@ constexpr char kAppEntries = 1;
 constexpr char kApp = 2;
 
 bool IsLinkHeartbeat(const raft::Message& message) {
-  return message.type == raft::MessageType::kHeartbeat && message.from == raft::kNobody &&
-         message.to == raft::kNobody;
+  return message.type == raft::MessageType::kHeartbeat && message.from == raft::kNoMember &&
+         message.to == raft::kNoMember;
 }
 
 class MessageEncoder : public StreamEncoder {

@@ -12,8 +12,12 @@
 namespace mainstay::wal {
 namespace {
 
-// Our addition to etcdserverpb.Metadata; etcd skips it.
-constexpr uint32_t kInstanceField = 20000;
+// walpb.Record
+constexpr uint32_t kRecordTypeField = 1, kRecordCrcField = 2, kRecordDataField = 3;
+// etcdserverpb.Metadata. The instance is our addition; etcd skips it.
+constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
+// walpb.Snapshot
+constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
 // The page cache keeps what one call wrote in one piece (a large folio) and walks all of it for
 // each small write and sync: pieces of 1 MB cost 20 us more each time (tests/bench/micro, LogSync).
@@ -114,11 +118,11 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   out->end = begin + length + padding;
   WireReader r(segment.substr(begin, length));
   while (r.Next()) {
-    if (r.field() == 1) {
+    if (r.field() == kRecordTypeField) {
       out->type = r.i64();
-    } else if (r.field() == 2) {
+    } else if (r.field() == kRecordCrcField) {
       out->crc = static_cast<uint32_t>(r.varint());
-    } else if (r.field() == 3) {
+    } else if (r.field() == kRecordDataField) {
       out->data = r.bytes();
     }
   }
@@ -145,10 +149,10 @@ void AppendFrame(
   char head[8];
   StoreLE(head, word);
   out->append(head, 8);
-  AppendProto2(out, 1, static_cast<uint64_t>(type));
-  AppendProto2(out, 2, crc);
+  AppendProto2(out, kRecordTypeField, static_cast<uint64_t>(type));
+  AppendProto2(out, kRecordCrcField, crc);
   if (with_data) {
-    AppendBytesField(out, 3, data);
+    AppendBytesField(out, kRecordDataField, data);
   }
   out->append(padding, '\0');
 }
@@ -164,8 +168,8 @@ Status Zero(File& file, uint64_t from, uint64_t to) {
 
 std::string EncodeMetadata(const Metadata& metadata) {
   std::string out;
-  AppendProto2(&out, 1, metadata.member.value());
-  AppendProto2(&out, 2, metadata.cluster.value());
+  AppendProto2(&out, kMemberField, metadata.member.value());
+  AppendProto2(&out, kClusterField, metadata.cluster.value());
   AppendVarintField(&out, kInstanceField, metadata.instance);
   return out;
 }
@@ -174,9 +178,9 @@ std::optional<Metadata> DecodeMetadata(std::string_view bytes) {
   Metadata out;
   WireReader r(bytes);
   while (r.Next()) {
-    if (r.field() == 1) {
+    if (r.field() == kMemberField) {
       out.member = MemberId(r.varint());
-    } else if (r.field() == 2) {
+    } else if (r.field() == kClusterField) {
       out.cluster = ClusterId(r.varint());
     } else if (r.field() == kInstanceField) {
       out.instance = r.varint();
@@ -187,12 +191,12 @@ std::optional<Metadata> DecodeMetadata(std::string_view bytes) {
 
 std::string EncodeSnapshot(const raft::SnapshotMeta& meta) {
   std::string out;
-  AppendProto2(&out, 1, meta.index.value());
-  AppendProto2(&out, 2, meta.term.value());
+  AppendProto2(&out, kIndexField, meta.index.value());
+  AppendProto2(&out, kTermField, meta.term.value());
   if (!meta.conf_state.voters.empty()) {
     std::string conf_state;
     raft::AppendConfState(&conf_state, meta.conf_state);
-    AppendBytesField(&out, 3, conf_state);
+    AppendBytesField(&out, kConfStateField, conf_state);
   }
   return out;
 }
@@ -201,11 +205,11 @@ StatusOr<raft::SnapshotMeta> DecodeSnapshotRecord(std::string_view bytes) {
   raft::SnapshotMeta out;
   WireReader r(bytes);
   while (r.Next()) {
-    if (r.field() == 1) {
+    if (r.field() == kIndexField) {
       out.index = Index(r.varint());
-    } else if (r.field() == 2) {
+    } else if (r.field() == kTermField) {
       out.term = Term(r.varint());
-    } else if (r.field() == 3) {
+    } else if (r.field() == kConfStateField) {
       MS_ASSIGN_OR_RETURN(out.conf_state, raft::DecodeConfState(r.bytes()));
     }
   }

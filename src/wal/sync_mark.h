@@ -38,7 +38,7 @@ struct SyncMark {
   uint64_t sequence = 0;  // of the segment
   Index first;            // in the segment's name
   uint64_t offset = 0;    // everything before it is durable
-  // What a reader of the log knows when it has come to `offset`.
+  // The state of a reader that has reached `offset`.
   uint32_t crc = 0;
   Index last;
   Term term;

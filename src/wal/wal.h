@@ -9,7 +9,7 @@
 //                replaces it and all behind; but for I4.
 //             I3 the running checksum goes through all segments.
 //             I4 a segment named by index S that begins with a snapshot record of S starts the log
-//                anew behind S; so does a snapshot record beyond the log's end.
+//                again behind S; so does a snapshot record beyond the log's end.
 //             I5 the sync marks (sync_mark.h) never name a place beyond what is durable.
 // Threads     Writer: one, but for PrepareNext() and Read(), which may run elsewhere at the same
 //             time.
@@ -83,8 +83,8 @@ class Writer {
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Says that the store holds everything up to `meta`.
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
-  // The log starts anew behind `meta`: nothing from before is found again, whatever its index. The
-  // store must hold everything up to `meta` durably. Syncs; a crash leaves the old log or the new.
+  // Restarts the log behind `meta`: recovery finds no older entry, whatever its index. The store
+  // must hold everything up to `meta` durably. Syncs; a crash leaves the old log or the new.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
   // Writes what was appended without a sync: it then survives the process, but not a power cut.
   Status Write();
@@ -102,7 +102,7 @@ class Writer {
   // Removes segments that hold only entries below `index`, but for Options::segments_kept.
   Status Release(Index index);
   // Entries of [from, to), at most `bytes_max` of them but at least one. NotFound if `from` is not
-  // in the log (any more). Costs what it reads, wherever that stands. REQUIRES: they were synced.
+  // in the log (any more). The cost is linear in the bytes returned. REQUIRES: they were synced.
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const;
   const std::string& dir() const { return dir_; }
 

@@ -6,8 +6,8 @@
 
 #include "common/check.h"
 #include "common/crc32c.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "raft/codec.h"
 #include "wal/record.h"
 
@@ -141,7 +141,7 @@ Status Writer::Start(uint64_t sequence, Index first) {
         fmt::format("wal: {}/{} exists already; does another member use this folder?", dir_, name));
   }
   MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
-  if (!MS_PLANTED(kSkipDirSync)) {
+  if (!MS_FAULT(kSkipDirSync)) {
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
   }
   // The name has changed under the open file; opening it again lets errors say the name that is
@@ -231,7 +231,7 @@ Status Writer::Sync() {
     return absl::OkStatus();
   }
   const auto began = std::chrono::steady_clock::now();
-  if (!options_.unsafe_no_fsync && !MS_PLANTED(kSkipSync)) {
+  if (!options_.unsafe_no_fsync && !MS_FAULT(kSkipSync)) {
     if (Status s = file_->DataSync(); !s.ok()) {
       return Fail(std::move(s));
     }

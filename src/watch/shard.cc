@@ -4,8 +4,8 @@
 #include <algorithm>
 
 #include "common/check.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 
 namespace mainstay::watch {
 namespace {
@@ -610,7 +610,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
     watcher.lacks_prev = true;
     return;
   }
-  if (MS_PLANTED(kSplitRevision) && !watcher.pending.empty()) {
+  if (MS_FAULT(kSplitRevision) && !watcher.pending.empty()) {
     FlushWatcher(watcher);
   }
   if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {

@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "common/check.h"
+#include "common/fault_injection.h"
 #include "common/log.h"
-#include "common/planted.h"
 #include "watch/shard.h"
 
 namespace mainstay::watch {
@@ -75,7 +75,7 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
   SetRunnable(watcher, false);
   watcher.cursor = cursor;
-  if (MS_PLANTED(kJoinLate) && cursor == seen_ + 1) {
+  if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
     ++watcher.cursor;
   }
   if (cursor > seen_) {
@@ -264,7 +264,7 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   const int64_t held = std::exchange(watcher.held, 0);
   const bool lacks_prev = std::exchange(watcher.lacks_prev, false);
   watcher.log_lacks_prev_at = lacks_prev ? held : 0;
-  Advance(watcher, held != 0 ? held : chunk_->last + (MS_PLANTED(kJoinEarly) ? 0 : 1));
+  Advance(watcher, held != 0 ? held : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->blocked) {
     // A compaction at `held` removed the previous value after this watcher was created. A client
     // that resumes at the compacted revision gets the event, without prev_kv.
@@ -284,7 +284,7 @@ std::optional<int64_t> Shard::Bookmark(const Stream& stream) const {
   }
   int64_t covered = seen_;
   for (const int64_t id : stream.unsynced) {
-    if (!MS_PLANTED(kProgressAhead)) {
+    if (!MS_FAULT(kProgressAhead)) {
       covered = std::min(covered, stream.watchers.at(id)->cursor - 1);
     }
   }

@@ -9,9 +9,9 @@
 
 #include "fmt/format.h"
 
+#include "common/fault_injection.h"
 #include "common/log.h"
 #include "common/metrics.h"
-#include "common/planted.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/run.h"
 

@@ -232,7 +232,8 @@ bool Scenario::RunDiskCommand(const Command& command) {
   if (name == "start") {
     for (auto& [id, seat] : seats_) {
       seat.member->Start(seed_ * 1000 + id);
-      seat.told = {.role = Role::kFollower, .leader = kNobody, .term = seat.member->core().term()};
+      seat.told = {
+          .role = Role::kFollower, .leader = kNoMember, .term = seat.member->core().term()};
     }
     return true;
   }
@@ -452,7 +453,7 @@ void Scenario::Report(uint64_t id, Seat* seat) {
   for (const SoftState& soft : std::exchange(member.soft_states, {})) {
     const std::string leader =
         soft.role == Role::kFollower
-            ? (soft.leader == kNobody ? " of nobody" : fmt::format(" of {}", soft.leader.value()))
+            ? (soft.leader == kNoMember ? " of nobody" : fmt::format(" of {}", soft.leader.value()))
             : "";
     Say(fmt::format("{} is {}{}, term {}", id, RoleName(soft.role), leader, soft.term.value()));
   }

@@ -9,7 +9,7 @@ namespace {
 using grpc::StatusCode;
 
 const Outcome kDenied{StatusCode::PERMISSION_DENIED, "etcdserver: permission denied"};
-const Outcome kNobody{StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty"};
+const Outcome kNoMember{StatusCode::INVALID_ARGUMENT, "etcdserver: user name is empty"};
 const Outcome kWrongToken{StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token"};
 
 class AuthTest : public RpcTest {
@@ -97,13 +97,13 @@ TEST_F(AuthTest, RolesDecideWhoReadsAndWritesWhatC32) {
   EXPECT_EQ(Write(user_token_, "a"), kFine);
   EXPECT_EQ(Write(user_token_, "c"), kDenied);
   EXPECT_EQ(Write(root_token_, "c"), kFine);
-  EXPECT_EQ(Write("", "a"), kNobody);
+  EXPECT_EQ(Write("", "a"), kNoMember);
   EXPECT_EQ(Write("abcdefghijklmnop.1", "a"), kWrongToken);
   EXPECT_EQ(Read(user_token_, "a", "c"), kFine);
   EXPECT_EQ(Read(user_token_, "a", "d"), kDenied);
   EXPECT_EQ(Read(user_token_, "a", std::string(1, '\0')), kDenied);
   EXPECT_EQ(Read(root_token_, "a", std::string(1, '\0')), kFine);
-  EXPECT_EQ(Read("", "a"), kNobody);
+  EXPECT_EQ(Read("", "a"), kNoMember);
 }
 
 TEST_F(AuthTest, TheBranchNotTakenCountsTooC33) {
@@ -120,7 +120,7 @@ TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
   member_.Stop();
   member_.Start();
   Reconnect();
-  EXPECT_EQ(Read("", "a"), kNobody);
+  EXPECT_EQ(Read("", "a"), kNoMember);
   EXPECT_EQ(Read(user_token_, "a"), kWrongToken);
   EXPECT_EQ(Read(LogIn("u"), "a"), kFine);
 }

@@ -117,14 +117,14 @@ TEST(CoreRecoveryTest, AStoreAheadOfTheLogStandsForIt) {
   core.CheckInvariants();
   const CoreStatus status = core.GetStatus();
   EXPECT_EQ(status.term, Term(4));
-  EXPECT_EQ(status.vote, kNobody);
+  EXPECT_EQ(status.vote, kNoMember);
   EXPECT_EQ(status.commit, Index(9));
   EXPECT_EQ(status.last, Id(4, 9));
 }
 
 TEST(CoreRecoveryTest, EntriesAlreadyAppliedMayBeLeftOut) {
   InitialState state;
-  state.hard_state = {Term(3), kNobody, Index(5)};
+  state.hard_state = {Term(3), kNoMember, Index(5)};
   state.conf_state.voters = {MemberId(1)};
   state.term_starts = {Id(1, 1), Id(2, 3)};
   state.entries = {{.term = Term(3), .index = Index(5)}};
@@ -367,7 +367,7 @@ TEST(CoreSnapshotTest, OneThatDoesNotNameThisMemberIsIgnored) {
 
 TEST(CoreStoreTest, AsideItTakesEntriesAndVotesButDoesNotLead) {
   CoreHarness member({.log = {1}, .term = 1, .commit = 1, .applied = 1});
-  member.core().StandAside(true);
+  member.core().SetMayLead(false);
   member.Tick(50);
   EXPECT_EQ(member.core().role(), Role::kFollower);
   EXPECT_TRUE(member.Sent(MessageType::kPreVote).empty());
@@ -379,9 +379,9 @@ TEST(CoreStoreTest, AsideItTakesEntriesAndVotesButDoesNotLead) {
   EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u);
   member.Step(CoreHarness::Reply(MessageType::kTimeoutNow, 2, Term(2)));
   EXPECT_EQ(member.core().role(), Role::kFollower);
-  member.core().StandAside(false);
+  member.core().SetMayLead(true);
   member.Lead();
-  member.core().StandAside(true);
+  member.core().SetMayLead(false);
   EXPECT_EQ(member.core().role(), Role::kFollower);
 }
 

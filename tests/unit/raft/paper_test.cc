@@ -31,7 +31,7 @@ TEST(RaftPaper51Test, MessagesOfOldTermsDoNothing) {
   setup.term = 5;
   Harness member(setup);
   member.Step(Harness::Append(2, 4, Id(0, 0), {4}, 1));
-  EXPECT_EQ(member.core().leader(), kNobody);
+  EXPECT_EQ(member.core().leader(), kNoMember);
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
   // It tells the old leader, which hears of the term in no other way.
   const std::vector<Message> answers = member.Sent(MessageType::kAppResp);
@@ -408,7 +408,7 @@ TEST(RaftThesis96Test, APreVoteChangesNobodysTerm) {
   EXPECT_FALSE(answers[0].reject);
   EXPECT_EQ(answers[0].term, Term(8));
   EXPECT_EQ(member.core().term(), Term(0));
-  EXPECT_EQ(member.core().GetStatus().vote, kNobody);
+  EXPECT_EQ(member.core().GetStatus().vote, kNoMember);
 }
 
 TEST(RaftThesis96Test, APreCandidateWithoutAMajorityKeepsItsTerm) {

@@ -84,7 +84,7 @@ class ClusterTest : public ::testing::Test {
     const LogDisk::Content& other = nodes_.begin()->second->disk.written;
     node.disk.written.identity = LogIdentity{id, other.identity->cluster};
     node.disk.written.entries = {other.entries.front()};
-    node.disk.written.state = {Term(1), raft::kNobody, Index(1)};
+    node.disk.written.state = {Term(1), raft::kNoMember, Index(1)};
     node.disk.synced = node.disk.written;
     ASSERT_TRUE(PosixFileSystem().MakeDirs(node.options.data_dir + "/member/wal").ok());
     ASSERT_TRUE(PosixFileSystem().MakeDirs(node.options.data_dir + "/member/store").ok());

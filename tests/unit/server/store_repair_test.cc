@@ -5,7 +5,7 @@
 // Method: three members on simulated disks, stepped by hand (install_harness.h). Rows are taken out
 // of
 //         a store while its member is down, which it cannot see itself.
-#include "repair/store_guard.h"
+#include "repair/store_repair.h"
 
 #include "mvcc/rows.h"
 #include "tests/unit/server/install_harness.h"
@@ -15,7 +15,7 @@ namespace {
 
 using std::chrono::seconds;
 
-class StoreGuardTest : public ClusterTest {
+class StoreRepairTest : public ClusterTest {
  protected:
   void StartAllAnswering() {
     StartAll();
@@ -92,7 +92,7 @@ class StoreGuardTest : public ClusterTest {
   }
 };
 
-TEST_F(StoreGuardTest, EqualMembersAgreeAndThenKeepQuiet) {
+TEST_F(StoreRepairTest, EqualMembersAgreeAndThenKeepQuiet) {
   StartAllAnswering();
   for (int i = 0; i < 200; ++i) {
     Put(static_cast<size_t>(i) % 3, "k" + std::to_string(i % 9), std::to_string(i));
@@ -111,7 +111,7 @@ TEST_F(StoreGuardTest, EqualMembersAgreeAndThenKeepQuiet) {
   ExpectHealthy();
 }
 
-TEST_F(StoreGuardTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
+TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
   StartAllAnswering();
   const size_t bad = Follower();
   Put(bad, "a", "1");
@@ -162,7 +162,7 @@ TEST_F(StoreGuardTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
 }
 
 // No entry touches what is gone, but a compaction looks at everything.
-TEST_F(StoreGuardTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
+TEST_F(StoreRepairTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
   StartAllAnswering();
   const size_t bad = Follower();
   Put(bad, "a", "1");
@@ -181,7 +181,7 @@ TEST_F(StoreGuardTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
 }
 
 // What a diverged member told its watchers may never have been: their clients have to read anew.
-TEST_F(StoreGuardTest, WatchersOfADivergedMemberReadAnew) {
+TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
   StartAllAnswering();
   const size_t bad = Follower();
   Put(bad, "a", "1");
@@ -205,7 +205,7 @@ TEST_F(StoreGuardTest, WatchersOfADivergedMemberReadAnew) {
   Run();
 }
 
-TEST_F(StoreGuardTest, ADivergedLeaderHandsOverFirst) {
+TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {
   StartAllAnswering();
   const size_t bad = *Leader();
   Put(bad, "a", "1");
@@ -227,7 +227,7 @@ TEST_F(StoreGuardTest, ADivergedLeaderHandsOverFirst) {
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
 }
 
-TEST_F(StoreGuardTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
+TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
   StartAllAnswering();
   const size_t bad = Follower(1);
   const size_t away = Follower(2);
@@ -254,7 +254,7 @@ TEST_F(StoreGuardTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
 }
 
 // An operator who disarms the alarm has decided; the same difference does not raise it again.
-TEST_F(StoreGuardTest, ADisarmedAlarmDoesNotComeBack) {
+TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
   StartAllAnswering();
   const size_t bad = Follower(1);
   const size_t away = Follower(2);
@@ -273,7 +273,7 @@ TEST_F(StoreGuardTest, ADisarmedAlarmDoesNotComeBack) {
 }
 
 // A stock etcd and an older version say nothing of their state: they are no reason for anything.
-TEST_F(StoreGuardTest, WhoDoesNotAnswerCountsForNothing) {
+TEST_F(StoreRepairTest, WhoDoesNotAnswerCountsForNothing) {
   StartAllAnswering();
   const size_t bad = Follower(1);
   net_.answering = {Id(*Leader())};
@@ -288,7 +288,7 @@ TEST_F(StoreGuardTest, WhoDoesNotAnswerCountsForNothing) {
   ExpectHealthy();
 }
 
-TEST_F(StoreGuardTest, ADamagedStoreIsReplacedAtTheStart) {
+TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   StartAllAnswering();
   const size_t bad = Follower();
   for (int i = 0; i < 50; ++i) {
@@ -333,7 +333,7 @@ TEST_F(StoreGuardTest, ADamagedStoreIsReplacedAtTheStart) {
 }
 
 // Found by the simulator: the second one came while the first waited for a thread that was late.
-TEST_F(StoreGuardTest, OfTwoStoresThatComeTogetherOneIsTaken) {
+TEST_F(StoreRepairTest, OfTwoStoresThatComeTogetherOneIsTaken) {
   StartAllAnswering();
   const size_t bad = Follower();
   Put(bad, "a", "1");
@@ -350,7 +350,7 @@ TEST_F(StoreGuardTest, OfTwoStoresThatComeTogetherOneIsTaken) {
 }
 
 // As where a stock etcd leads: it knows no such wish.
-TEST_F(StoreGuardTest, AnotherMemberHelpsWhereTheLeaderCannot) {
+TEST_F(StoreRepairTest, AnotherMemberHelpsWhereTheLeaderCannot) {
   StartAllAnswering();
   const size_t bad = Follower(1);
   const size_t leader = *Leader();
@@ -365,7 +365,7 @@ TEST_F(StoreGuardTest, AnotherMemberHelpsWhereTheLeaderCannot) {
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
 }
 
-TEST_F(StoreGuardTest, PowerLossAtEveryStepOfAReplacement) {
+TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
   uint64_t steps = 1;
   for (uint64_t step = 1; step <= steps; ++step) {
     SCOPED_TRACE(::testing::Message() << "step " << step << " of " << steps);
@@ -410,7 +410,7 @@ TEST_F(StoreGuardTest, PowerLossAtEveryStepOfAReplacement) {
   }
 }
 
-TEST_F(StoreGuardTest, AMemberThatIsAloneSaysWhatToDo) {
+TEST_F(StoreRepairTest, AMemberThatIsAloneSaysWhatToDo) {
   options_.initial_cluster.resize(1);
   nodes_.resize(1);
   StartAll();

@@ -1,8 +1,8 @@
 // Faults that are planted on purpose, each a known way for such a system to go wrong: the simulator
-// has to find every one of them (docs/testing.md, "Mutation tests"). In every other build MS_PLANTED() is
+// has to find every one of them (docs/testing.md, "Mutation tests"). In every other build MS_FAULT() is
 // `false`, and nothing of this is left.
 //
-//   if (!MS_PLANTED(kSkipSync)) { ...sync... }
+//   if (!MS_FAULT(kSkipSync)) { ...sync... }
 #pragma once
 
 #ifdef MAINSTAY_PLANTED_FAULTS
@@ -51,7 +51,7 @@ inline Planted planted = Planted::kNone;
 
 }  // namespace mainstay
 
-#define MS_PLANTED(fault) (::mainstay::planted == ::mainstay::Planted::fault)
+#define MS_FAULT(fault) (::mainstay::planted == ::mainstay::Planted::fault)
 #else
-#define MS_PLANTED(fault) false
+#define MS_FAULT(fault) false
 #endif

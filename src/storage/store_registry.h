@@ -1,4 +1,4 @@
-// server::StoreKeeper: the engine of the store in use, and the stores that nobody needs any more:
+// server::StoreRegistry: the engine of the store in use, and the stores that are no longer needed:
 // replaced by a leader's snapshot, or made from one that was not wanted.
 //
 // Invariants  A replaced store stays open and on disk while a view, a snapshot or a job uses it.
@@ -19,16 +19,16 @@
 
 namespace mainstay::server {
 
-class StoreKeeper {
+class StoreRegistry {
  public:
   struct Engine {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
     std::unique_ptr<mvcc::Store> store;  // null for the one in use: it stands in mvcc::Store
   };
-  StoreKeeper(FileSystem& files, Engine current) : files_(files), current_(std::move(current)) {}
+  StoreRegistry(FileSystem& files, Engine current) : files_(files), current_(std::move(current)) {}
 
-  // Whoever keeps it, keeps the store open.
+  // The store stays open while the pointer is held.
   std::shared_ptr<backend::Backend> backend() const;
   std::string dir() const;
   // The engine in use is `next` from now on; what views still read of the old one is `old`.
@@ -38,7 +38,7 @@ class StoreKeeper {
   void Retire(Engine engine);
   // The store in `dir` is not removed when it is closed. Of the last such call.
   void Keep(std::string dir);
-  // Closes and removes, on `pool`, what nobody uses any more. To be called now and then.
+  // Closes and removes unused stores on `pool`. Call it periodically.
   void Reap(WorkPool& pool);
 
  private:

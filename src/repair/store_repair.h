@@ -1,26 +1,22 @@
-// server::StoreGuard: is this member's store fit to answer from? If not, nobody is answered from
-// it, and another one takes its place.
+// server::StoreRepair: finds out whether this member's store is faulty, and has it replaced. It
+// drives the store's half of RepairState (request/repair_state.h).
 //
-//   compares   Once a second, if anything was applied, this member holds its state hash
-//              (state_hash.h), and what it hashed to at the newest compactions, against the
-//              others'. Each judges for itself: whoever differs from a quorum of voters that agree
-//              with each other is wrong.
-//   fences     A faulty store serves neither reads nor writes; its member does not lead, and a
-//   leader
-//              hands over first. Its log is whole: it goes on to take entries and to vote.
-//   replaces   The leader, or another member if that cannot, is asked for its store, which comes as
-//   a
-//              snapshot does and takes the place of the faulty one (RaftDriver::SwitchStore()).
+//   compares   Once a second, if anything was applied, it compares the state hash (state_hash.h)
+//              and the hashes at the newest compactions with those of the others. A member that
+//              differs from a quorum of voters that agree is wrong, and finds that out by itself.
+//   fences     A faulty store serves neither reads nor writes. Its member hands over if it leads,
+//              and does not lead again. Its log is whole: it keeps taking entries and voting.
+//   replaces   It asks the leader, or else another member, for a store. That arrives as a snapshot
+//              does and replaces the faulty one (RaftDriver::SwitchStore()).
 //
 // Role        Fed by the housekeeper's clock, by the engine's errors and by other members' answers.
-// Invariants  I1 nobody is fenced without a quorum against it: then the alarm CORRUPT is raised,
-//                which stops writes until the operator has decided.
+// Invariants  I1 no member is fenced without a quorum against it: instead the alarm CORRUPT is
+//                raised, which stops writes until the operator has decided.
 //             I2 a fault outlasts a restart: the store is marked on disk (data_dir.h).
 // Threads     Tick(): "timer". Diverged(), MustEnd(): any; the latter touches the disk.
 // Errors      A member that is alone cannot be helped and ends, saying what to do.
 // Limits      One comparison at a time. Stores that go bad again within an hour are replaced at
-// ever
-//             longer intervals, up to an hour.
+//             ever longer intervals, up to an hour.
 #pragma once
 
 #include <atomic>
@@ -43,7 +39,7 @@
 #include "membership/cluster.h"
 #include "repair/ask_members.h"
 #include "request/shared_state.h"
-#include "storage/store_keeper.h"
+#include "storage/store_registry.h"
 
 namespace mainstay::server {
 
@@ -58,7 +54,7 @@ struct StoreRequest {
 std::string EncodeStoreRequest(const StoreRequest& request);
 std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes);
 
-class StoreGuard {
+class StoreRepair {
  public:
   struct Params {
     Clock& clock;
@@ -67,7 +63,7 @@ class StoreGuard {
     WorkPool& pool;
     SharedState& shared;
     const membership::Cluster& cluster;
-    StoreKeeper& keeper;
+    StoreRegistry& stores;
     transport::Peers* peers;  // null: this member is alone
     MemberId self;
     std::string member_dir;
@@ -76,14 +72,13 @@ class StoreGuard {
     std::function<StateFacts()> facts;
     std::function<bool()> receiving;  // a store has come and is being loaded
     std::function<void(absl::AnyInvocable<void(bool)> done)> hand_over;
-    std::function<bool()> alarm_raised;         // CORRUPT, by anybody
+    std::function<bool()> alarm_raised;         // CORRUPT, for any member
     std::function<void(MemberId)> raise_alarm;  // CORRUPT; 0: it is not known who
   };
-  explicit StoreGuard(Params params);
+  explicit StoreRepair(Params params);
 
   void Tick(MonoTime now);
-  // A quorum of the others holds another state than this member, as somebody else found. Any
-  // thread.
+  // Another check found that a quorum holds a different state than this member. Any thread.
   void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
   // The store cannot be written any more, and this member is about to end. If others can help, the
   // next start gets another store from them.
@@ -102,8 +97,8 @@ class StoreGuard {
   void Judge(const std::vector<MemberAnswer>& answers);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
   void Fence(RepairEvent fault, const std::string& reason);
-  void StepBack();
-  void StandAside();
+  void HandOverLeadership();
+  void StopLeading();
   void MarkOnDisk();
   void CopyMembers(MonoTime now);
   void AskForStore(MonoTime now);

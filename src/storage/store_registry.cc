@@ -1,4 +1,4 @@
-#include "storage/store_keeper.h"
+#include "storage/store_registry.h"
 
 #include <algorithm>
 #include <utility>
@@ -8,18 +8,17 @@
 namespace mainstay::server {
 namespace {
 
-// Nobody can get hold of a retired store anew, so counts only fall.
-bool IsUnused(const StoreKeeper::Engine& engine) {
+// A retired store gets no new references, so the counts only fall.
+bool IsUnused(const StoreRegistry::Engine& engine) {
   return engine.backend.use_count() == 1 &&
          (engine.store == nullptr || engine.store->open_views() == 1);
 }
 
-void CloseAndRemove(FileSystem& files, StoreKeeper::Engine engine, bool keep) {
+void CloseAndRemove(FileSystem& files, StoreRegistry::Engine engine, bool keep) {
   engine.store.reset();
   engine.backend.reset();
   if (keep) {
-    MS_LOG(kInfo, "keeping a faulty store for whoever wants to look into it")
-        .Str("path", engine.dir);
+    MS_LOG(kInfo, "keeping a faulty store for inspection").Str("path", engine.dir);
     return;
   }
   MS_LOG(kInfo, "removing a store that is not in use any more").Str("path", engine.dir);
@@ -32,35 +31,35 @@ void CloseAndRemove(FileSystem& files, StoreKeeper::Engine engine, bool keep) {
 
 }  // namespace
 
-std::shared_ptr<backend::Backend> StoreKeeper::backend() const {
+std::shared_ptr<backend::Backend> StoreRegistry::backend() const {
   MutexLock lock(mu_);
   return current_.backend;
 }
 
-std::string StoreKeeper::dir() const {
+std::string StoreRegistry::dir() const {
   MutexLock lock(mu_);
   return current_.dir;
 }
 
-void StoreKeeper::Replace(std::string dir,
-                          std::shared_ptr<backend::Backend> next,
-                          std::unique_ptr<mvcc::Store> old) {
+void StoreRegistry::Replace(std::string dir,
+                            std::shared_ptr<backend::Backend> next,
+                            std::unique_ptr<mvcc::Store> old) {
   MutexLock lock(mu_);
   current_.store = std::move(old);
   retired_.push_back(std::exchange(current_, Engine{std::move(dir), std::move(next), nullptr}));
 }
 
-void StoreKeeper::Retire(Engine engine) {
+void StoreRegistry::Retire(Engine engine) {
   MutexLock lock(mu_);
   retired_.push_back(std::move(engine));
 }
 
-void StoreKeeper::Keep(std::string dir) {
+void StoreRegistry::Keep(std::string dir) {
   MutexLock lock(mu_);
   kept_ = std::move(dir);
 }
 
-void StoreKeeper::Reap(WorkPool& pool) {
+void StoreRegistry::Reap(WorkPool& pool) {
   std::vector<Engine> unused;
   std::string kept;
   {

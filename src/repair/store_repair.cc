@@ -1,4 +1,4 @@
-#include "repair/store_guard.h"
+#include "repair/store_repair.h"
 
 #include <algorithm>
 #include <utility>
@@ -21,13 +21,14 @@ constexpr nanoseconds kCopyAgain = seconds(10);
 constexpr nanoseconds kWarnAgain = minutes(1);
 constexpr nanoseconds kPauseMin = minutes(1);
 constexpr nanoseconds kPauseMax = hours(1);
+constexpr uint32_t kStoreMemberField = 1, kStoreIndexField = 2;
 
 }  // namespace
 
 std::string EncodeStoreRequest(const StoreRequest& request) {
   std::string out;
-  AppendVarintField(&out, 1, request.member.value());
-  AppendVarintField(&out, 2, request.at.value());
+  AppendVarintField(&out, kStoreMemberField, request.member.value());
+  AppendVarintField(&out, kStoreIndexField, request.at.value());
   return out;
 }
 
@@ -35,19 +36,19 @@ std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes) {
   StoreRequest out;
   WireReader r(bytes);
   while (r.Next()) {
-    if (r.field() == 1) {
+    if (r.field() == kStoreMemberField) {
       out.member = MemberId(r.varint());
-    } else if (r.field() == 2) {
+    } else if (r.field() == kStoreIndexField) {
       out.at = Index(r.varint());
     }
   }
   return r.ok() && out.member != MemberId(0) ? std::optional(out) : std::nullopt;
 }
 
-StoreGuard::StoreGuard(Params params)
+StoreRepair::StoreRepair(Params params)
     : p_(std::move(params)),
       faulty_(p_.metrics.AddGauge("mainstay_store_faulty",
-                                  "1 while this member answers nobody because its store is faulty "
+                                  "1 while this member refuses clients because its store is faulty "
                                   "and being replaced.")),
       replaced_(p_.metrics.AddCounter("mainstay_store_replaced_total",
                                       "Faulty stores that were replaced by another member's.")),
@@ -59,13 +60,13 @@ StoreGuard::StoreGuard(Params params)
   MutexLock lock(mu_);
   reason_ = p_.fault;
   if (!reason_.empty()) {
-    p_.keeper.Keep(p_.keeper.dir());
+    p_.stores.Keep(p_.stores.dir());
     p_.shared.repair.Advance(RepairEvent::kStoreUnreadable);
     p_.shared.repair.Advance(RepairEvent::kLeadershipEnded);
   }
 }
 
-std::vector<MemberId> StoreGuard::Others() const {
+std::vector<MemberId> StoreRepair::Others() const {
   std::vector<MemberId> out;
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   for (const auto& [id, member] : view->members) {
@@ -76,7 +77,7 @@ std::vector<MemberId> StoreGuard::Others() const {
   return out;
 }
 
-void StoreGuard::Tick(MonoTime now) {
+void StoreRepair::Tick(MonoTime now) {
   if (p_.peers == nullptr) {
     return;
   }
@@ -90,19 +91,19 @@ void StoreGuard::Tick(MonoTime now) {
   }
   faulty_.Set(faulty ? 1 : 0);
   if (faulty) {
-    StepBack();
+    HandOverLeadership();
     return AskForStore(now);
   }
   CopyMembers(now);
-  if (const Status status = p_.keeper.backend()->failure(); absl::IsDataLoss(status)) {
+  if (const Status status = p_.stores.backend()->failure(); absl::IsDataLoss(status)) {
     return Fence(RepairEvent::kStoreUnreadable, std::string(Message(status)));
   }
   Compare();
 }
 
-// An older copy must not take the place of a newer one: hence one after the other, and none of what
-// a start has replayed so far.
-void StoreGuard::CopyMembers(MonoTime now) {
+// An older copy must not replace a newer one, so copies are written one at a time, and not while a
+// start replays the log.
+void StoreRepair::CopyMembers(MonoTime now) {
   if (!p_.ready() || copying_.load() || (copy_failed_.load() && now < next_copy_)) {
     return;
   }
@@ -129,7 +130,7 @@ void StoreGuard::CopyMembers(MonoTime now) {
 
 // ---- comparing
 
-void StoreGuard::Compare() {
+void StoreRepair::Compare() {
   const std::vector<MemberId> others = Others();
   if (p_.shared.applied_index.load() == agreed_at_.load() || others.empty() ||
       comparing_.exchange(true)) {
@@ -142,7 +143,7 @@ void StoreGuard::Compare() {
              });
 }
 
-void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
+void StoreRepair::Judge(const std::vector<MemberAnswer>& answers) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   std::vector<HashReport> reports;
   const auto add = [&](MemberId id, StateFacts facts) {
@@ -189,7 +190,7 @@ void StoreGuard::Judge(const std::vector<MemberAnswer>& answers) {
   Decide(verdict, *cluster);
 }
 
-void StoreGuard::Decide(const HashVerdict& verdict, const membership::View& cluster) {
+void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& cluster) {
   const std::string where = "entries behind index " + std::to_string(verdict.after.value()) +
                             " up to " + std::to_string(verdict.to.value());
   if (verdict.kind == HashVerdict::Kind::kFound) {
@@ -216,7 +217,7 @@ void StoreGuard::Decide(const HashVerdict& verdict, const membership::View& clus
 
 // ---- fencing
 
-void StoreGuard::Fence(RepairEvent fault, const std::string& reason) {
+void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
   if (Others().empty()) {
     p_.shared.fatal.Raise(DataLoss(reason +
                                    "; no other member has the data: restore a snapshot into "
@@ -231,48 +232,48 @@ void StoreGuard::Fence(RepairEvent fault, const std::string& reason) {
     return;
   }
   marked_.store(false);
-  MS_LOG(kError, "the store is faulty: this member answers nobody until it has another one")
+  MS_LOG(kError, "the store is faulty: this member refuses clients until it has another one")
       .Hex("local-member-id", p_.self.value())
-      .Str("path", p_.keeper.dir())
+      .Str("path", p_.stores.dir())
       .Error(reason);
   hand_overs_.store(0);
   MarkOnDisk();
-  StepBack();
+  HandOverLeadership();
 }
 
-// A leader goes on to lead until somebody takes over, unless it cannot even read its store.
-void StoreGuard::StepBack() {
+// A leader keeps leading until a successor takes over, unless it cannot read its store.
+void StoreRepair::HandOverLeadership() {
   if (p_.shared.repair.store() != StorePhase::kFenced || handing_over_.load()) {
     return;
   }
   const bool may_go_on =
       p_.shared.repair.store_diverged() && hand_overs_.fetch_add(1) < kHandOversMax;
   if (!p_.shared.is_leader.load() || !may_go_on) {
-    return StandAside();
+    return StopLeading();
   }
   handing_over_.store(true);
   p_.hand_over([this](bool handed_over) {
     handing_over_.store(false);
     if (handed_over) {
-      StandAside();
+      StopLeading();
     }
   });
 }
 
-void StoreGuard::StandAside() {
+void StoreRepair::StopLeading() {
   p_.shared.repair.Advance(RepairEvent::kLeadershipEnded);
   p_.shared.raft.Wake();
   p_.shared.apply.Wake();
 }
 
-void StoreGuard::MarkOnDisk() {
-  const std::string dir = p_.keeper.dir();
+void StoreRepair::MarkOnDisk() {
+  const std::string dir = p_.stores.dir();
   std::string reason;
   {
     MutexLock lock(mu_);
     reason = reason_;
   }
-  p_.keeper.Keep(dir);
+  p_.stores.Keep(dir);
   const bool taken = p_.pool.TrySubmit([this, dir, reason] {
     const Status status = MarkStoreFaulty(p_.files, p_.member_dir, dir, reason);
     if (!status.ok()) {
@@ -285,12 +286,12 @@ void StoreGuard::MarkOnDisk() {
   }
 }
 
-void StoreGuard::MustEnd(const Status& status) {
+void StoreRepair::MustEnd(const Status& status) {
   if (p_.peers == nullptr || !absl::IsDataLoss(status) || Others().empty()) {
     return;
   }
   if (const Status marked =
-          MarkStoreFaulty(p_.files, p_.member_dir, p_.keeper.dir(), Message(status));
+          MarkStoreFaulty(p_.files, p_.member_dir, p_.stores.dir(), Message(status));
       !marked.ok()) {
     MS_LOG(kWarn, "failed to mark the faulty store").Error(Message(marked));
   }
@@ -298,7 +299,7 @@ void StoreGuard::MustEnd(const Status& status) {
 
 // ---- replacing
 
-void StoreGuard::AskForStore(MonoTime now) {
+void StoreRepair::AskForStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
@@ -320,10 +321,9 @@ void StoreGuard::AskForStore(MonoTime now) {
   if (p_.shared.leader.load() == 0 || helpers.empty()) {
     if (now >= next_warning_) {
       next_warning_ = now + kWarnAgain;
-      MS_LOG(
-          kWarn,
-          "nobody leads who could give this member a store; if all of them are faulty, restore a "
-          "snapshot");
+      MS_LOG(kWarn,
+             "there is no leader to give this member a store; if all of them are faulty, restore a "
+             "snapshot");
     }
     return;  // the next tick may know one
   }
@@ -340,7 +340,7 @@ void StoreGuard::AskForStore(MonoTime now) {
                 });
 }
 
-void StoreGuard::OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer) {
+void StoreRepair::OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer) {
   if (answer.ok() && answer->status == kHttpAccepted) {
     return;
   }
