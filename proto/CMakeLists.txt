@@ -1,4 +1,4 @@
-# Two libraries: ms_proto holds the messages; ms_proto_grpc the client stubs, for the CLI, the client library and tests.
+# ms_proto holds the messages; ms_proto_grpc the client stubs, for the CLI, the client library and tests.
 # Generated headers are included as "proto/<folder>/<name>.pb.h".
 set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
@@ -45,5 +45,9 @@ foreach(file ${service_files})
   list(APPEND service_sources ${out}/proto/${stem}.grpc.pb.cc)
 endforeach()
 find_package(gRPC CONFIG REQUIRED)
-add_library(ms_proto_grpc STATIC ${service_sources})
+list(POP_FRONT service_sources etcd_stubs)
+add_library(ms_proto_grpc STATIC ${etcd_stubs})
 target_link_libraries(ms_proto_grpc PUBLIC ms_proto gRPC::grpc++)
+# Only tests call health, election and lock through stubs.
+add_library(ms_proto_grpc_extra STATIC ${service_sources})
+target_link_libraries(ms_proto_grpc_extra PUBLIC ms_proto_grpc)
