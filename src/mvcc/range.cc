@@ -180,11 +180,44 @@ class LiveWalk {
   const VersionInfo* live_ = nullptr;  // of the key at the cursor
 };
 
+// A range's part of Options::sort_bytes_max, given back when it is destroyed.
+class SortCharge {
+ public:
+  explicit SortCharge(const Shared& shared) : shared_(shared) {}
+  SortCharge(const SortCharge&) = delete;
+  SortCharge& operator=(const SortCharge&) = delete;
+  ~SortCharge() {
+    if (charged_ > 0) {
+      shared_.sort_bytes -= charged_;
+    }
+  }
+  Status Add(size_t bytes) {
+    held_ += bytes;
+    if (held_ <= kFreeBytes) {
+      return absl::OkStatus();
+    }
+    const size_t total = shared_.sort_bytes += held_ - std::exchange(charged_, held_);
+    return total <= shared_.sort_bytes_max
+               ? absl::OkStatus()
+               : ResourceExhausted("mainstay: the memory budget for sorted ranges is used up");
+  }
+
+ private:
+  // Point reads and the lookups of locks are always served, and write no shared counter.
+  static constexpr size_t kFreeBytes = 1 << 10;
+  const Shared& shared_;
+  size_t held_ = 0;
+  size_t charged_ = 0;
+};
+
 }  // namespace
 
 struct RangeCursor::State {
   State(std::shared_ptr<const PublishedState> seen, const RangeRequest& asked)
-      : version(std::move(seen)), request(asked), source(*version->shared) {
+      : version(std::move(seen)),
+        request(asked),
+        source(*version->shared),
+        charge(*version->shared) {
     // What these point at may be gone.
     request.key = {};
     request.range_end = {};
@@ -204,9 +237,12 @@ struct RangeCursor::State {
     }
     return i < items.size();
   }
+  // Moves no more items than were read, so that a long selection is read in linear time.
   void Forget() {
-    items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
-    at = 0;
+    if (2 * at >= items.size()) {
+      items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
+      at = 0;
+    }
   }
   // The next record. `end` says how many of those after it are read next, before anything else.
   StatusOr<Buffer> Take(size_t end) {
@@ -226,6 +262,7 @@ struct RangeCursor::State {
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
+  SortCharge charge;  // for `items`, where they are selected all at once
 };
 
 RangeCursor::RangeCursor() = default;
@@ -244,8 +281,8 @@ bool RangeCursor::done() const {
 
 StatusOr<Buffer> RangeCursor::ReadOne() {
   state_->Forget();
-  MS_CHECK(state_->Has(0));
-  return state_->Take(1);
+  MS_CHECK(state_->Has(state_->at));
+  return state_->Take(state_->at + 1);
 }
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
@@ -255,7 +292,7 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
   size_t bytes = 0;
   size_t block_bytes = 0;
   s.Forget();
-  size_t end = 0;
+  size_t end = s.at;
   for (; (bytes == 0 || bytes < bytes_max) && s.Has(end); ++end) {
     const size_t size = s.SizeOf(s.items[end]);
     const size_t head = 1 + VarintSize(size);
@@ -313,13 +350,18 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
       request.sort_target == SortTarget::kKey) {
     cursor.Measure(range, request);
   } else {
-    const RecordReader read = [this](std::string_view key, const VersionInfo& v) {
+    SortCharge values(*version_->shared);  // held only while they are sorted
+    const RecordReader read = [this, &values](std::string_view key,
+                                              const VersionInfo& v) -> StatusOr<Buffer> {
+      MS_RETURN_IF_ERROR(values.Add(v.bytes));
       return FetchRecord(*version_->shared, key, v);
     };
     MS_ASSIGN_OR_RETURN(Selection selection, Select(*version_, request, read));
     cursor.count_ = selection.count;
     cursor.more_ = selection.more;
     state.items = std::move(selection.items);
+    state.items.shrink_to_fit();
+    MS_RETURN_IF_ERROR(state.charge.Add(state.items.size() * sizeof(Item)));
     for (const Item& item : state.items) {
       cursor.encoded_bytes_ += state.EncodedBytes(item);
     }

@@ -86,7 +86,8 @@ class ReadView {
   // True if the answer can be given from memory in a few microseconds: a loop may call Range()
   // itself.
   bool AnswersWithoutDisk(const RangeRequest& request) const;
-  // REQUIRES: CheckRange(request) == kOk. Status: the store is broken.
+  // REQUIRES: CheckRange(request) == kOk. ResourceExhausted: Options::sort_bytes_max is used up.
+  // Any other Status: the store is broken.
   StatusOr<ErrorOr<RangeResult>> Range(const RangeRequest& request) const;
   StatusOr<ErrorOr<RangeCursor>> OpenRange(const RangeRequest& request) const;
   // Live keys in the range at the newest revision. O(log n).
@@ -198,6 +199,8 @@ class Store {
     // What apply reads itself of a txn's ranges: keys of one range, and record bytes of them all.
     int64_t txn_read_keys_max = 64;
     uint64_t txn_read_bytes_max = 1 << 20;
+    // What all sorted or filtered ranges under way may hold together.
+    size_t sort_bytes_max = 512 << 20;
     IndexFile saved_index{};
   };
   // Loads the index, from the backend's rows or from where SaveIndex() left it, which is removed.

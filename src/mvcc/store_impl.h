@@ -44,7 +44,7 @@ struct Store::Impl {
   Impl(backend::Backend& b, Options o)
       : backend(b),
         options(o),
-        shared(std::make_shared<Shared>(b, o.record_cache_bytes)),
+        shared(std::make_shared<Shared>(b, o.record_cache_bytes, o.sort_bytes_max)),
         tree(nullptr) {}
 
   // ---- one write transaction: changes share a main revision, taken at the first change

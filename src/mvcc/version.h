@@ -17,10 +17,13 @@ namespace mainstay::mvcc {
 
 // What every version of one store shares.
 struct Shared {
-  explicit Shared(backend::Backend& b, size_t cache_bytes) : backend(b), cache(cache_bytes) {}
+  Shared(backend::Backend& b, size_t cache_bytes, size_t sort_max)
+      : backend(b), cache(cache_bytes), sort_bytes_max(sort_max) {}
   backend::Backend& backend;
   mutable RecordCache cache;
   mutable std::atomic<uint64_t> looks = 0;  // of lists into the cache
+  const size_t sort_bytes_max;
+  mutable std::atomic<size_t> sort_bytes = 0;
 };
 
 struct PublishedState {

@@ -25,6 +25,9 @@ void FinishMalformed(const CallPtr& call) {
 }
 
 void FinishBroken(const CallPtr& call, const Status& status) {
+  if (absl::IsResourceExhausted(status)) {
+    return call->Finish({Code::kResourceExhausted, std::string(Message(status))});
+  }
   MS_LOG(kError, "a request failed for an internal reason")
       .Str("method", call->method().path)
       .Error(Message(status));

@@ -35,7 +35,8 @@ inline void FinishError(const CallPtr& call, Error error) {
 }
 // Ends a call whose request does not decode. That is our bug: Call::Incoming() has checked it.
 void FinishMalformed(const CallPtr& call);
-// The store or a file failed in a way that no client caused; the log says what.
+// The store or a file failed in a way that no client caused; the log says what. Only a used-up
+// budget (ResourceExhausted) reaches the client with its own text.
 void FinishBroken(const CallPtr& call, const Status& status);
 
 // As the client sent it.

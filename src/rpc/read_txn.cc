@@ -66,7 +66,7 @@ bool ReadTxn::AnswersWithoutDisk() const {
 }
 
 bool ReadTxn::Holds(const mvcc::Compare& compare) {
-  StatusOr<ErrorOr<mvcc::RangeResult>> found = view.Range(CompareRange(compare));
+  StatusOr<ErrorOr<mvcc::RangeCursor>> found = view.OpenRange(CompareRange(compare));
   if (!found.ok()) {
     status = found.status();
     return false;
@@ -75,16 +75,17 @@ bool ReadTxn::Holds(const mvcc::Compare& compare) {
     error = found->error();
     return false;
   }
-  const std::vector<Buffer>& kvs = (**found).kvs;
-  if (kvs.empty()) {
+  mvcc::RangeCursor& kvs = **found;
+  if (kvs.done()) {
     // A value compare of a missing key fails whatever the operator; all else compares with zero.
     return compare.target != mvcc::CompareTarget::kValue &&
            Matches(compare.result, Order(compare, {}));
   }
-  for (const Buffer& kv : kvs) {
+  while (!kvs.done()) {  // one at a time: the interval may hold the whole store
+    const StatusOr<Buffer> kv = kvs.ReadOne();
     mvcc::Record record;
-    if (!mvcc::DecodeRecord(kv.view(), &record)) {
-      status = DataLoss("a stored record does not decode");
+    if (!kv.ok() || !mvcc::DecodeRecord(kv->view(), &record)) {
+      status = kv.ok() ? DataLoss("a stored record does not decode") : kv.status();
       return false;
     }
     if (!Matches(compare.result, Order(compare, record))) {

@@ -33,14 +33,16 @@ class ManyKeysTest : public testing::Test {
     backend_ = nullptr;
     std::filesystem::remove_all(dir_);
   }
+  size_t sort_bytes_max_ = Store::Options().sort_bytes_max;
   void Open() {
     store_ = nullptr;
     backend_ = nullptr;
     auto backend = backend::OpenRocks(dir_, {.memtable_bytes = 1 << 20, .on_error = nullptr});
     ASSERT_TRUE(backend.ok()) << backend.status();
     backend_ = *std::move(backend);
-    auto store =
-        Store::Open(*backend_, {.record_cache_bytes = 4 << 20, .saved_index = saved_index_});
+    auto store = Store::Open(*backend_, {.record_cache_bytes = 4 << 20,
+                                         .sort_bytes_max = sort_bytes_max_,
+                                         .saved_index = saved_index_});
     ASSERT_TRUE(store.ok()) << store.status();
     store_ = *std::move(store);
   }
@@ -131,6 +133,27 @@ class ManyKeysTest : public testing::Test {
   uint64_t applied_ = 0;
   uint64_t puts_ = 0;
 };
+
+TEST_F(ManyKeysTest, M20SortedRangesShareABudget) {
+  sort_bytes_max_ = 24'000;  // 1,500 selected keys
+  Open();
+  Fill(1000);
+  RangeRequest range{.key = "/", .range_end = "0"};
+  range.sort_order = SortOrder::kDescend;
+  {
+    const auto unread = store_->View().OpenRange(range);
+    ASSERT_TRUE(unread.ok());
+    EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(range).status()));
+    RangeRequest last_key = range;
+    last_key.limit = 1;
+    EXPECT_TRUE(store_->View().OpenRange(last_key).ok());
+    ExpectAll(1000);
+  }
+  range.sort_target = SortTarget::kValue;
+  EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(range).status()));
+  range.sort_target = SortTarget::kMod;
+  EXPECT_TRUE(store_->View().OpenRange(range).ok()) << "all of it was given back";
+}
 
 TEST_F(ManyKeysTest, SeveralThreadsLoadWhatOneWrote) {
   Fill(30'000);
