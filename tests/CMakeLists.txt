@@ -1,4 +1,5 @@
 add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
+add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)
 foreach(folder unit golden property integration conformance sim fuzz bench regress)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)
     add_subdirectory(${folder})

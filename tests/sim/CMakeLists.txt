@@ -25,7 +25,7 @@ function(swarm name seeds)
     set(seeds 6)
   endif()
   add_test(NAME ${name} COMMAND mainstay_sim --seeds ${seeds} ${ARGN})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 1800)
+  set_tests_properties(${name} PROPERTIES TIMEOUT 1800 COST 1000)  # the longest tests start first
   mainstay_sanitized(${name})
 endfunction()
 swarm(sim_swarm 2500)
