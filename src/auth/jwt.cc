@@ -162,9 +162,9 @@ JsonValue DecodeValue(std::string_view bytes) {
   JsonValue out;
   WireReader r(bytes);
   while (r.Next()) {
-    if (r.field() == 2) {
+    if (r.field() == google::protobuf::Value::kNumberValueFieldNumber) {
       out.number = std::bit_cast<double>(r.varint());
-    } else if (r.field() == 3) {
+    } else if (r.field() == google::protobuf::Value::kStringValueFieldNumber) {
       out.text = r.bytes();
     }
   }
@@ -180,6 +180,7 @@ std::optional<JsonObject> ParseObject(std::string_view text) {
     return std::nullopt;
   }
   const std::string bytes = parsed.SerializeAsString();
+  constexpr uint32_t kMapKeyField = 1;
   JsonObject out;
   WireReader fields(bytes);
   while (fields.Next()) {
@@ -187,7 +188,7 @@ std::optional<JsonObject> ParseObject(std::string_view text) {
     std::string_view value;
     WireReader entry(fields.bytes());
     while (entry.Next()) {
-      (entry.field() == 1 ? name : value) = entry.bytes();
+      (entry.field() == kMapKeyField ? name : value) = entry.bytes();
     }
     out.emplace(name, DecodeValue(value));
   }

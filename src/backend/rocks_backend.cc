@@ -291,6 +291,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);
+    return LoadAppliedMark();
+  }
+
+  Status LoadAppliedMark() {
     std::string mark;
     const rocksdb::Status read = db_->Get(rocksdb::ReadOptions(), ToSlice(kMarkKey), &mark);
     if (read.ok()) {

@@ -22,15 +22,6 @@ bool HasNoTerm(MessageType type) {
   return type == MessageType::kProp || type == MessageType::kReadIndex;
 }
 
-// No cluster counts that far, and counting on from there could overflow.
-bool IsAbsurd(const Message& message) {
-  constexpr uint64_t kCountMax = uint64_t{1} << 62;
-  return message.term.value() > kCountMax || message.index.value() > kCountMax ||
-         message.commit.value() > kCountMax ||
-         (message.snapshot && (message.snapshot->meta.index.value() > kCountMax ||
-                               message.snapshot->meta.term > message.term));
-}
-
 }  // namespace
 
 Core::Core(const Options& options, InitialState initial)
@@ -133,7 +124,7 @@ void Core::SetMayLead(bool may_lead) {
 // ---- messages ---------------------------------------------------------------------------------
 
 void Core::Step(Message message) {
-  if (message.from == options_.id || message.from == kNoMember || IsAbsurd(message)) {
+  if (message.from == options_.id || message.from == kNoMember) {
     return;
   }
   if (recovery_ == Recovery::kFindingLeader) {

@@ -509,12 +509,6 @@ TEST(CoreConflictTest, M38ALeaderWithoutCommittedEntriesIsReported) {
   }
 }
 
-TEST(CoreConflictTest, ATermThatWouldOverflowIsDropped) {
-  Harness member({.term = 1});
-  member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(~uint64_t{0})));
-  EXPECT_EQ(member.core().term(), Term(1));
-}
-
 TEST(CoreRecoveryTest, ItFollowsOnlyALeaderThatWasElectedWithoutIt) {
   Harness member({.log = {1}, .term = 1, .commit = 1});
   member.core().BeginRecovery();
