@@ -545,8 +545,7 @@ std::string Disk::Content(const std::string& path) const {
 void Disk::SetContent(const std::string& path, std::string bytes) {
   MutexLock lock(mu_);
   auto inode = std::make_shared<Inode>();
-  inode->current = std::move(bytes);
-  inode->Sync();
+  inode->durable = inode->current = std::move(bytes);
   names_[path] = inode;
   durable_names_[path] = inode;
   dirs_[Parent(path)] = true;
