@@ -68,8 +68,7 @@ void LogRepair::Tick(MonoTime now) {
 bool LogRepair::Admit(const raft::Message& message) {
   using enum raft::MessageType;
   if ((message.type != kVote && message.type != kPreVote) || message.log_term <= kFoundingTerm ||
-      !looks_new() || p_.force_vote || !p_.fault.empty() ||
-      message.from.value() == vouching_candidate_.load()) {
+      !looks_new() || p_.force_vote || !p_.fault.empty() || vouching_.contains(message.from)) {
     return true;
   }
   if (!asking_.exchange(true)) {
@@ -91,7 +90,7 @@ void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallAnsw
   if (std::none_of(members->begin(), members->end(), [this](const membership::Member& member) {
         return member.id == p_.self && !member.client_urls.empty();
       })) {
-    vouching_candidate_.store(candidate.value());
+    vouching_.insert(candidate);
     return asking_.store(false);
   }
   // There are no further questions once this job is taken.

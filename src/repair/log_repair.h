@@ -9,6 +9,7 @@
 #pragma once
 
 #include <atomic>
+#include <set>
 #include <string>
 
 #include "common/metrics.h"
@@ -57,7 +58,7 @@ class LogRepair {
 
   const Params p_;
   std::atomic<bool> asking_{false};
-  std::atomic<uint64_t> vouching_candidate_{0};
+  std::set<MemberId> vouching_;  // candidates that have answered; "peer"; bounded by the links
   std::atomic<bool> unmarking_{false};
   MonoTime next_warning_{0};  // "timer"
   Gauge& incomplete_;
