@@ -12,6 +12,7 @@
 
 #include "cli/commands.h"
 #include "cli/fetch.h"
+#include "cli/progress_bar.h"
 #include "cli/session.h"
 #include "common/go_text.h"
 #include "common/mutex.h"
@@ -69,6 +70,7 @@ class Pace {
     }
     return SteadyClock::now() < end_;
   }
+  int64_t handed_out() const { return next_.load(std::memory_order_relaxed); }
 
  private:
   const SteadyClock::time_point start_;
@@ -250,13 +252,18 @@ int RunPerf(Invocation& in) {
   Results results;
   const auto start = SteadyClock::now();
   Pace pace(load->writes_per_s, start + kDuration, std::numeric_limits<int64_t>::max());
+  std::chrono::duration<double> seconds{};
   {
+    const ProgressBar bar(kDuration.count(), [start] {
+      return std::chrono::round<std::chrono::seconds>(SteadyClock::now() - start).count();
+    });
     std::vector<std::jthread> writers;
     for (auto& client : clients) {
       writers.emplace_back([&] { Write(*client, prefix, 256, 1024, pace, results); });
     }
+    writers.clear();
+    seconds = SteadyClock::now() - start;
   }
-  const std::chrono::duration<double> seconds = SteadyClock::now() - start;
   if (const int code = CleanUp(in, session, *clients[0], prefix); code != kExitOk) {
     return code;
   }
@@ -325,6 +332,7 @@ int RunDatascale(Invocation& in) {
   Results results;
   Pace pace(0, SteadyClock::time_point::max(), load->keys);
   {
+    const ProgressBar bar(load->keys, [&pace] { return pace.handed_out(); });
     std::vector<std::jthread> writers;
     for (auto& client : clients) {
       writers.emplace_back([&] { Write(*client, prefix, 512, 512, pace, results); });

@@ -29,6 +29,7 @@ Command RoleCommand();
 Command LockCommand();
 Command ElectCommand();
 Command CheckCommand();
+Command MakeMirrorCommand();
 Command VersionCommand();
 Command OptionsCommand();
 Command CompletionCommand();

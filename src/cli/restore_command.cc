@@ -31,6 +31,11 @@ StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
 }
 
 Status Restore(const Invocation& in) {
+  if (in.flags.Changed("initial-memory-map-size")) {
+    MS_LOG(kWarn, "this flag has no effect in Mainstay")
+        .Str("flag", "initial-memory-map-size")
+        .Str("reason", "the store is not bbolt");
+  }
   server::RestoreOptions options;
   options.snapshot = in.args[0];
   options.skip_hash_check = in.flags.Bool("skip-hash-check");

@@ -76,16 +76,17 @@ Command CompletionCommand() {
 }
 
 Command ControlRoot() {
-  return {
-      .name = "mainstayctl",
-      .summary = "Command line client of Mainstay and etcd",
-      .inherited_flags = GlobalFlags(),
-      .subcommands = {GetCommand(),        PutCommand(),       DeleteCommand(),  TxnCommand(),
-                      CompactionCommand(), AlarmCommand(),     DefragCommand(),  EndpointCommand(),
-                      MoveLeaderCommand(), WatchCommand(),     VersionCommand(), LeaseCommand(),
-                      MemberCommand(),     SnapshotCommand(),  LockCommand(),    ElectCommand(),
-                      AuthCommand(),       UserCommand(),      RoleCommand(),    CheckCommand(),
-                      CompletionCommand(), DowngradeCommand(), OptionsCommand(), HelpCommand()}};
+  return {.name = "mainstayctl",
+          .summary = "Command line client of Mainstay and etcd",
+          .inherited_flags = GlobalFlags(),
+          .subcommands = {
+              GetCommand(),        PutCommand(),       DeleteCommand(),     TxnCommand(),
+              CompactionCommand(), AlarmCommand(),     DefragCommand(),     EndpointCommand(),
+              MoveLeaderCommand(), WatchCommand(),     VersionCommand(),    LeaseCommand(),
+              MemberCommand(),     SnapshotCommand(),  LockCommand(),       ElectCommand(),
+              AuthCommand(),       UserCommand(),      RoleCommand(),       CheckCommand(),
+              CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), OptionsCommand(),
+              HelpCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -86,6 +86,15 @@ class ConnectionLog {
   std::string tls_error_ ABSL_GUARDED_BY(mu_);
 };
 
+int CheckKeyPairFlags(const client::TlsOptions& tls) {
+  if (tls.cert_file.empty() != tls.key_file.empty()) {
+    return Fail(kExitBadArguments,
+                fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]",
+                            tls.key_file, tls.cert_file));
+  }
+  return kExitOk;
+}
+
 const char* Environment(const std::string& name) {
   return std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread starts
 }
@@ -187,33 +196,20 @@ int Session::ReadTls(const FlagSet& flags) {
   tls.enabled = !tls.cert_file.empty() || !tls.key_file.empty() || !tls.ca_file.empty() ||
                 by_domain || !flags.Bool("insecure-transport");
   tls.skip_verify = flags.Bool("insecure-skip-tls-verify");
-  if (tls.cert_file.empty() != tls.key_file.empty()) {
-    return Fail(kExitBadArguments,
-                fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]",
-                            tls.key_file, tls.cert_file));
-  }
-  return kExitOk;
+  return CheckKeyPairFlags(tls);
 }
 
-int Session::ReadUser(const FlagSet& flags) {
-  options_.token = flags.String("auth-jwt-token");
-  const std::string& user = flags.String("user");
-  if (!options_.token.empty() || user.empty()) {
-    return kExitOk;
-  }
+void Session::SetUser(const std::string& user,
+                      const std::string& password,
+                      std::string_view prompt) {
   options_.user = user;
-  options_.password = flags.String("password");
-  if (!options_.password.empty()) {
-    return kExitOk;
+  options_.password = password;
+  if (user.empty() || !password.empty()) {
+    return;
   }
   const size_t colon = user.find(':');
-  if (colon == std::string::npos) {
-    options_.password = AskPassword("Password: ");
-  } else {
-    options_.user = user.substr(0, colon);
-    options_.password = user.substr(colon + 1);
-  }
-  return kExitOk;
+  options_.user = user.substr(0, colon);
+  options_.password = colon == std::string::npos ? AskPassword(prompt) : user.substr(colon + 1);
 }
 
 int Session::Open(Invocation& invocation) {
@@ -261,8 +257,9 @@ int Session::Open(Invocation& invocation) {
   if (const int code = ReadTls(flags); code != kExitOk) {
     return code;
   }
-  if (const int code = ReadUser(flags); code != kExitOk) {
-    return code;
+  options_.token = flags.String("auth-jwt-token");
+  if (options_.token.empty()) {
+    SetUser(flags.String("user"), flags.String("password"), "Password: ");
   }
   const std::optional<Format> format = ParseFormat(flags.String("write-out"));
   if (!format.has_value()) {
@@ -291,6 +288,25 @@ int Session::Connect(const std::string& endpoint, std::unique_ptr<client::Client
   Session one = *this;
   one.options_.endpoints = {endpoint};
   return one.Connect(into);
+}
+
+int Session::ConnectDestination(const FlagSet& flags,
+                                const std::string& endpoint,
+                                std::unique_ptr<client::Client>& into) const {
+  Session other = *this;
+  client::TlsOptions& tls = other.options_.tls;
+  tls = {};
+  tls.cert_file = flags.String("dest-cert");
+  tls.key_file = flags.String("dest-key");
+  tls.ca_file = flags.String("dest-cacert");
+  tls.enabled =
+      !tls.cert_file.empty() || !tls.ca_file.empty() || !flags.Bool("dest-insecure-transport");
+  if (const int code = CheckKeyPairFlags(tls); code != kExitOk) {
+    return code;
+  }
+  other.options_.token.clear();
+  other.SetUser(flags.String("dest-user"), flags.String("dest-password"), "Destination Password: ");
+  return other.Connect(endpoint, into);
 }
 
 int Session::ExitCode(int code, bool missing) const {

@@ -42,6 +42,10 @@ class Session {
   // A client of all endpoints, or of one.
   int Connect(std::unique_ptr<client::Client>& into) const;
   int Connect(const std::string& endpoint, std::unique_ptr<client::Client>& into) const;
+  // Connects to another cluster with the --dest-* flags. It gets none of this session's credentials.
+  int ConnectDestination(const FlagSet& flags,
+                         const std::string& endpoint,
+                         std::unique_ptr<client::Client>& into) const;
 
   const Printer& printer() const { return *printer_; }
   const std::vector<std::string>& endpoints() const { return options_.endpoints; }
@@ -55,7 +59,7 @@ class Session {
 
  private:
   int ReadTls(const FlagSet& flags);
-  int ReadUser(const FlagSet& flags);
+  void SetUser(const std::string& user, const std::string& password, std::string_view prompt);
 
   client::Options options_;
   std::chrono::nanoseconds dial_timeout_{};
