@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
+#include <csignal>
 #include <deque>
 #include <filesystem>
 #include <system_error>
@@ -179,7 +180,13 @@ class PosixFile : public File {
     return ::ftruncate(fd_, static_cast<off_t>(size)) == 0 ? absl::OkStatus() : Fail("truncate");
   }
   Status Preallocate(uint64_t size) override {
+    // tmpfs undoes the whole allocation at a signal, and a CPU profile sends one every 10 ms.
+    sigset_t profiling, before;
+    sigemptyset(&profiling);
+    sigaddset(&profiling, SIGPROF);
+    ::pthread_sigmask(SIG_BLOCK, &profiling, &before);
     const int error = ::posix_fallocate(fd_, 0, static_cast<off_t>(size));
+    ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return error == 0 ? absl::OkStatus() : ErrnoStatus("allocate " + path_, error);
   }
   StatusOr<uint64_t> Size() const override {

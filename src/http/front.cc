@@ -9,6 +9,7 @@
 #include "common/log.h"
 #include "http/gateway.h"
 #include "http/gateway_socket.h"
+#include "http/profiles.h"
 #include "http/websocket.h"
 #include "net/http_text.h"
 #include "rpc/grpc_handler.h"
@@ -173,6 +174,9 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
       return std::make_unique<EndpointSink>(exchange);
     }
     std::string path = stream.head().path;
+    if (options_.profiles && StartsWith(path, kProfilesPath)) {
+      return ServeProfile(loop, exchange);
+    }
     if (StartsWith(path, kOldPrefix)) {
       path = std::string(kGatewayPrefix) + path.substr(kOldPrefix.size());
     }
