@@ -48,6 +48,7 @@ struct Config {
   bool socket_reuse_port = false;
   Ns raft_read_timeout = std::chrono::seconds(5), raft_write_timeout = std::chrono::seconds(5);
   bool memory_mlock = false;
+  uint32_t bootstrap_defrag_threshold_mib = 0;
   bool enable_grpc_gateway = true;
   std::map<std::string, bool> feature_gates;
 
@@ -77,6 +78,7 @@ struct Config {
   std::string auth_token = "simple";
   uint64_t bcrypt_cost = 10;
   uint64_t auth_token_ttl_s = 300;
+  bool enable_pprof = false;
   std::string metrics = "basic";
   std::string logger = "zap";
   std::vector<std::string> log_outputs{"default"};

@@ -2,9 +2,12 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <span>
 #include <type_traits>
 #include <utility>
+
+#include "absl/strings/str_join.h"
 
 #include "common/go_text.h"
 
@@ -42,14 +45,33 @@ std::string ParseFlagValue(std::string_view text, T& into) {
 }
 
 template <class T>
+std::string FlagText(const T& value) {
+  if constexpr (std::is_same_v<T, bool>) {
+    return value ? "true" : "false";
+  } else if constexpr (std::is_integral_v<T>) {
+    return std::to_string(value);
+  } else if constexpr (std::is_same_v<T, Config::Ns>) {
+    return GoDuration(value);
+  } else if constexpr (std::is_same_v<T, std::string>) {
+    return value;
+  } else {
+    return absl::StrJoin(value, ",");
+  }
+}
+
+template <class T>
 FlagValue Into(T Config::*field) {
   return {kFlagTypeOf<T>,
-          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*field); }};
+          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*field); },
+          [=](const Config& c) { return FlagText(c.*field); },
+          std::is_same_v<T, std::vector<std::string>>};
 }
 template <class Part, class T>
 FlagValue Into(Part Config::*part, T Part::*field) {
   return {kFlagTypeOf<T>,
-          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*part.*field); }};
+          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*part.*field); },
+          [=](const Config& c) { return FlagText(c.*part.*field); },
+          std::is_same_v<T, std::vector<std::string>>};
 }
 template <class T>
 FlagValue Into(T server::Options::*field) {
@@ -57,26 +79,36 @@ FlagValue Into(T server::Options::*field) {
 }
 // Checks the value and drops it.
 template <class T>
-FlagValue Discard() {
-  return {kFlagTypeOf<T>, [](Config&, std::string_view v) {
+FlagValue Discard(T initial = {}) {
+  return {kFlagTypeOf<T>,
+          [](Config&, std::string_view v) {
             T unused{};
             return ParseFlagValue(v, unused);
-          }};
+          },
+          [=](const Config&) { return FlagText(initial); }};
+}
+FlagValue ReadWith(FlagValue value, decltype(FlagValue::set) set) {
+  value.set = std::move(set);
+  return value;
+}
+FlagValue ShowWith(FlagValue value, decltype(FlagValue::get) get) {
+  value.get = std::move(get);
+  return value;
 }
 FlagValue Urls(std::vector<std::string> Config::*field) {
-  return {FlagValue::Type::kText, [=](Config& c, std::string_view v) {
-            (c.*field).clear();
-            return v.empty() ? std::string() : ParseUrls(v, &(c.*field));
-          }};
+  return ReadWith(Into(field), [=](Config& c, std::string_view v) {
+    (c.*field).clear();
+    return v.empty() ? std::string() : ParseUrls(v, &(c.*field));
+  });
 }
 FlagValue OneOf(std::string Config::*field, std::vector<std::string> allowed, std::string reason) {
-  return {FlagValue::Type::kText, [=](Config& c, std::string_view v) -> std::string {
-            if (std::find(allowed.begin(), allowed.end(), v) == allowed.end()) {
-              return reason.empty() ? "invalid value \"" + std::string(v) + "\"" : reason;
-            }
-            c.*field = v;
-            return {};
-          }};
+  return ReadWith(Into(field), [=](Config& c, std::string_view v) -> std::string {
+    if (std::find(allowed.begin(), allowed.end(), v) == allowed.end()) {
+      return reason.empty() ? "invalid value \"" + std::string(v) + "\"" : reason;
+    }
+    c.*field = v;
+    return {};
+  });
 }
 std::string SetStreams(Config& c, std::string_view v) {
   const Parsed<uint64_t> parsed = GoParseUint(v, 0);
@@ -91,6 +123,20 @@ std::string SetCors(Config& c, std::string_view v) {
 }
 std::string SetGates(Config& c, std::string_view v) {
   return ParseFeatureGates(v, &c.feature_gates);
+}
+std::string ShowGates(const Config& c) {
+  std::vector<std::string> gates;
+  for (const FeatureGate& gate : KnownFeatureGates()) {
+    const std::string name(gate.name);
+    gates.push_back(name + "=" + FlagText(c.gate(name)));
+  }
+  return FlagText(gates);
+}
+std::string ShowDiscoveryUser(const Config& c) {
+  return c.discovery_user.substr(0, c.discovery_user.find(':'));
+}
+std::string ShowDiscoveryPassword(const Config& c) {
+  return c.discovery_password.empty() ? "" : "(hidden)";
 }
 
 const FlagRow kMemberFlags[] = {
@@ -108,8 +154,9 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&server::Options::snapshot_catchup_entries),
      .help = "Log entries kept behind a snapshot for slow followers."},
     {.name = "max-snapshots",
-     .value = Discard<uint64_t>(),
-     .no_effect = "snapshots are not kept as files"},
+     .value = Discard<uint64_t>(5),
+     .no_effect = "snapshots are not kept as files",
+     .deprecation = "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."},
     {.name = "max-wals",
      .value = Into(&server::Options::max_wals),
      .help = "Log segments to keep (0: all)."},
@@ -138,7 +185,7 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&server::Options::quota_backend_bytes),
      .help = "Size at which writes stop with an alarm (0: 2 GiB; negative: no quota)."},
     {.name = "backend-bbolt-freelist-type",
-     .value = Discard<std::string>(),
+     .value = Discard<std::string>("map"),
      .no_effect = "the store is not bbolt"},
     {.name = "backend-batch-interval",
      .value = Discard<Config::Ns>(),
@@ -157,7 +204,7 @@ const FlagRow kMemberFlags[] = {
      .help = "Memory for the requests and unsent answers of all clients; one connection may use "
              "half. Never less than 16 of the largest requests."},
     {.name = "max-concurrent-streams",
-     .value = {FlagValue::Type::kNumber, SetStreams},
+     .value = ReadWith(Into(&Config::max_concurrent_streams), SetStreams),
      .help = "Streams that one connection may have open."},
     {.name = "grpc-keepalive-min-time",
      .value = Into(&Config::grpc_keepalive_min_time),
@@ -187,7 +234,7 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&Config::enable_grpc_gateway),
      .help = "Serve JSON under /v3/."},
     {.name = "feature-gates",
-     .value = {FlagValue::Type::kText, SetGates},
+     .value = {FlagValue::Type::kText, SetGates, ShowGates},
      .help = "Feature switches, Name=bool, comma separated."},
 };
 
@@ -214,16 +261,16 @@ const FlagRow kClusteringFlags[] = {
      .value = Into(&Config::discovery_token),
      .help = "Token of this cluster in the discovery cluster."},
     {.name = "discovery-dial-timeout",
-     .value = Discard<Config::Ns>(),
+     .value = Discard<Config::Ns>(std::chrono::seconds(2)),
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
     {.name = "discovery-request-timeout",
      .value = Into(&Config::discovery_request_timeout),
      .help = "Discovery: request timeout."},
     {.name = "discovery-keepalive-time",
-     .value = Discard<Config::Ns>(),
+     .value = Discard<Config::Ns>(std::chrono::seconds(2)),
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
     {.name = "discovery-keepalive-timeout",
-     .value = Discard<Config::Ns>(),
+     .value = Discard<Config::Ns>(std::chrono::seconds(6)),
      .no_effect = "discovery requests are bounded by --discovery-request-timeout"},
     {.name = "discovery-insecure-transport",
      .value = Into(&Config::discovery_insecure_transport),
@@ -241,10 +288,10 @@ const FlagRow kClusteringFlags[] = {
      .value = Into(&Config::discovery_cacert),
      .help = "Discovery: certificate authorities."},
     {.name = "discovery-user",
-     .value = Into(&Config::discovery_user),
+     .value = ShowWith(Into(&Config::discovery_user), ShowDiscoveryUser),
      .help = "Discovery: user[:password]."},
     {.name = "discovery-password",
-     .value = Into(&Config::discovery_password),
+     .value = ShowWith(Into(&Config::discovery_password), ShowDiscoveryPassword),
      .help = "Discovery: password."},
     {.name = "discovery-srv",
      .value = Into(&Config::discovery_srv),
@@ -272,7 +319,9 @@ const FlagRow kClusteringFlags[] = {
      .value = OneOf(&Config::v2_deprecation,
                     {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
                     ""),
-     .no_effect = "there is no v2 store"},
+     .no_effect = "there is no v2 store",
+     .deprecation = "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default "
+                    "value is enforced, ignoring user input."},
 };
 
 const FlagRow kSecurityFlags[] = {
@@ -349,7 +398,7 @@ const FlagRow kSecurityFlags[] = {
      .value = Into(&Config::tls_max_version),
      .help = "TLS1.2 or TLS1.3 (empty: newest)."},
     {.name = "cors",
-     .value = {FlagValue::Type::kText, SetCors},
+     .value = ReadWith(Into(&Config::cors), SetCors),
      .help = "Origins allowed to use the JSON API from a browser."},
     {.name = "host-whitelist",
      .value = Into(&Config::host_whitelist),
@@ -369,7 +418,9 @@ const FlagRow kAuthFlags[] = {
 };
 
 const FlagRow kMonitoringFlags[] = {
-    {.name = "enable-pprof", .value = Discard<bool>(), .no_effect = "there are no Go profiles"},
+    {.name = "enable-pprof",
+     .value = Into(&Config::enable_pprof),
+     .help = "Serve CPU and heap profiles under /debug/pprof/ (also on with --log-level debug)."},
     {.name = "metrics",
      .value = Into(&Config::metrics),
      .help = "'basic', or 'extensive' for request histograms."},
@@ -400,10 +451,10 @@ const FlagRow kTracingFlags[] = {
      .value = Discard<bool>(),
      .no_effect = "tracing is not supported"},
     {.name = "distributed-tracing-address",
-     .value = Discard<std::string>(),
+     .value = Discard<std::string>("localhost:4317"),
      .no_effect = "tracing is not supported"},
     {.name = "distributed-tracing-service-name",
-     .value = Discard<std::string>(),
+     .value = Discard<std::string>("etcd"),
      .no_effect = "tracing is not supported"},
     {.name = "distributed-tracing-instance-id",
      .value = Discard<std::string>(),
@@ -430,11 +481,11 @@ const FlagRow kFeatureFlags[] = {
      .value = Into(&server::Options::watch_progress_interval),
      .help = "Period of progress notifications (0: 10m)."},
     {.name = "downgrade-check-time",
-     .value = Discard<Config::Ns>(),
+     .value = Discard<Config::Ns>(std::chrono::seconds(5)),
      .no_effect = "versions are checked at a fixed interval"},
     {.name = "bootstrap-defrag-threshold-megabytes",
-     .value = Discard<uint64_t>(),
-     .no_effect = "the store frees space by itself"},
+     .value = Into(&Config::bootstrap_defrag_threshold_mib),
+     .help = "Defragment after the start if that frees at least so much (0: never)."},
     {.name = "max-learners",
      .value = Into(&server::Options::learners_max),
      .help = "Learners allowed at a time."},
@@ -489,6 +540,25 @@ const FlagRow* FindFlag(std::string_view name) {
     }
   }
   return nullptr;
+}
+
+void AddSettings(const Config& config, LogLine& line) {
+  Config effective = config;
+  effective.member.quota_backend_bytes = config.member.quota_bytes();
+  for (const FlagRow& row : FlagTable()) {
+    const std::string text = row.value.get(effective);
+    if (row.name == "heartbeat-interval" || row.name == "election-timeout") {
+      line.Duration(row.name, std::chrono::milliseconds(GoParseInt(text, 10).value));  // as in etcd
+    } else if (row.is_switch() || row.value.type == FlagValue::Type::kNumber) {
+      line.Raw(row.name, text);
+    } else if (row.value.is_list) {
+      line.Raw(row.name, text.empty()
+                             ? "[]"
+                             : "[" + absl::StrJoin(SplitComma(text), ",", AppendJsonString) + "]");
+    } else {
+      line.Str(row.name, text);
+    }
+  }
 }
 
 bool IsIgnoredFlag(std::string_view name) {

@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/log.h"
 #include "main/config.h"
 
 namespace mainstay::main {
@@ -17,6 +18,10 @@ struct FlagValue {
   Type type;
   // Stores the value. Returns nothing, or the reason as etcd prints it after "invalid value ...: ".
   std::function<std::string(Config&, std::string_view)> set;
+  // Returns the value as the command line spells it, without any password. A flag that stores
+  // nothing returns its default.
+  std::function<std::string(const Config&)> get;
+  bool is_list = false;
 };
 
 struct FlagRow {
@@ -25,13 +30,16 @@ struct FlagRow {
   std::string_view help{};
   // Instead of `help`: why this flag of etcd does nothing here. Setting it logs a warning.
   std::string_view no_effect{};
-  std::string_view section{};  // filled in by FlagTable()
+  std::string_view deprecation{};  // etcd's warning when the flag is set
+  std::string_view section{};      // filled in by FlagTable()
 
   bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
 };
 
 const std::vector<FlagRow>& FlagTable();
 const FlagRow* FindFlag(std::string_view name);
+// Adds a field for each flag, with the value that is in effect.
+void AddSettings(const Config& config, LogLine& line);
 // Accepted and without effect, as in etcd.
 bool IsIgnoredFlag(std::string_view name);
 // The flag of 3.7 that a removed --experimental-* name stands for now, with the value translated;

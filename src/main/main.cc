@@ -69,12 +69,13 @@ int Main(int argc, char** argv) {
 // jemalloc reads this before main(); MALLOC_CONF in the environment comes after it and wins. One
 // arena a processor instead of four, unused pages go back after a second instead of ten, and no
 // thread keeps big blocks: a quarter of jemalloc's resident memory under writes was unused pages.
-// The background thread returns pages on an idle server too.
+// The background thread returns pages on an idle server too. The heap sampler can only be set up
+// here; it stays idle without --enable-pprof.
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =
     "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"
-    "background_thread:true,max_background_threads:1";
+    "background_thread:true,max_background_threads:1,prof:true,prof_active:false";
 }
 
 int main(int argc, char** argv) {

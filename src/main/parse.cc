@@ -35,12 +35,13 @@ constexpr std::string_view kUsage =
 std::string AllFlags() {
   std::string out;
   std::string_view section;
+  const Config defaults;
   for (const FlagRow& row : FlagTable()) {
     if (row.section != section) {
       section = row.section;
       out += fmt::format("\n{}:\n", section);
     }
-    out += fmt::format("  --{}\n    {}\n", row.name,
+    out += fmt::format("  --{} '{}'\n    {}\n", row.name, row.value.get(defaults),
                        row.no_effect.empty() ? std::string(row.help)
                                              : fmt::format("No effect: {}.", row.no_effect));
   }
@@ -226,9 +227,10 @@ class Parser {
         return fmt::format("invalid value \"{}\" for {}: {}", value, name, reason);
       }
       out_.config.set[std::string(row.name)] = true;
-      out_.notes.push_back({false,
-                            "recognized and used environment variable",
-                            {{"variable-name", name}, {"variable-value", value}}});
+      out_.notes.push_back(
+          {false,
+           "recognized and used environment variable",
+           {{"variable-name", name}, {"variable-value", row.value.get(out_.config)}}});
     }
     return OtherVariables(known);
   }
@@ -259,6 +261,7 @@ class Parser {
         continue;
       }
       if (IsIgnoredFlag(flag)) {
+        out_.notes.push_back({true, "flag is no longer supported - ignoring", {{"flag", flag}}});
         continue;
       }
       out_.notes.push_back(

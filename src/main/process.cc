@@ -14,11 +14,13 @@
 #include <future>
 #include <memory>
 #include <thread>
+#include <utility>
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
 #include "backend/backend.h"
+#include "common/go_text.h"
 #include "common/limits.h"
 #include "common/log.h"
 #include "common/metrics.h"
@@ -27,7 +29,9 @@
 #include "env/name_service.h"
 #include "env/random.h"
 #include "http/front.h"
+#include "http/profiles.h"
 #include "main/first_boot.h"
+#include "main/flag_table.h"
 #include "main/listen.h"
 #include "main/login_tokens.h"
 #include "main/open_files.h"
@@ -36,7 +40,9 @@
 #include "membership/member.h"
 #include "net/grpc.h"
 #include "net/server.h"
+#include "profile/heap.h"
 #include "replication/snapshot_image.h"
+#include "rpc/errors.h"
 #include "rpc/grpc_handler.h"
 #include "rpc/services.h"
 #include "server/server.h"
@@ -126,6 +132,20 @@ Ask AskWith(net::ClientTlsOptions tls) {
   };
 }
 
+// Unlike etcd's, this defragmentation does not delay the start.
+void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
+  const server::MemberStatus status = server.GetStatus();
+  if (std::cmp_less(status.db_size_bytes - status.db_size_in_use_bytes, threshold_bytes)) {
+    MS_LOG(kInfo, "Skipping defragmentation")
+        .Num("current-db-size-bytes", status.db_size_bytes)
+        .Num("current-db-size-in-use-bytes", status.db_size_in_use_bytes)
+        .Unsigned("bootstrap-defrag-threshold-bytes", threshold_bytes)
+        .Str("bootstrap-defrag-threshold", HumanBytes(threshold_bytes));
+  } else if (const Error error = server.Defragment({}); error != Error::kOk) {
+    MS_LOG(kWarn, "failed to defragment").Error(rpc::ErrorText(error));
+  }
+}
+
 class Process {
  public:
   Process(const Config& config, std::vector<std::string> command_line)
@@ -155,6 +175,7 @@ class Process {
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front;
     front.gateway = config_.enable_grpc_gateway;
+    front.profiles = config_.enable_pprof;
     front.cors = config_.cors;
     front.host_whitelist = config_.host_whitelist;
     front.command_line = command_line_;
@@ -197,6 +218,9 @@ class Process {
     });
     server_->OnNotServing([this] { net_->SendAway(); });
     server_->Start();
+    if (config_.bootstrap_defrag_threshold_mib > 0) {
+      DefragmentIfWorthIt(*server_, uint64_t{config_.bootstrap_defrag_threshold_mib} << 20);
+    }
     for (const std::string& url : config_.listen_peer_urls) {
       MS_LOG(kInfo, "serving peer traffic").Str("address", url);
     }
@@ -392,6 +416,24 @@ Status LockMemory() {
   return absl::OkStatus();
 }
 
+void LogStart(const Config& config) {
+  if (!LogEnabled(LogLevel::kInfo)) {
+    return;
+  }
+  LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
+  line.Str("etcd-version", "3.7.1");
+  line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
+      .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
+  AddSettings(config, line);
+}
+
+void EnableProfiles() {
+  MS_LOG(kInfo, "pprof is enabled").Str("path", http::kProfilesPath);
+  if (const Status status = profile::StartHeapSampling(); !status.ok()) {
+    MS_LOG(kWarn, "there will be no heap profiles").Error(Message(status));
+  }
+}
+
 void NotifyInit() {
   if (::getenv("NOTIFY_SOCKET") == nullptr) {
     return;
@@ -409,12 +451,10 @@ void NotifyInit() {
 
 int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
   g_event = ::eventfd(0, EFD_CLOEXEC);
-  MS_LOG(kInfo, "starting an etcd server")
-      .Str("etcd-version", "3.7.1")
-      .Str("name", config.name)
-      .Str("data-dir", config.data_dir)
-      .Str("initial-cluster", config.initial_cluster)
-      .Num("quota-backend-bytes", config.member.quota_backend_bytes);
+  LogStart(config);
+  if (config.enable_pprof) {
+    EnableProfiles();
+  }
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
     return Fatal("failed to lock memory", locked);
   }

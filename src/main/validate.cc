@@ -325,6 +325,8 @@ void FillDefaults(Config* c, Notes* notes) {
     c->data_dir = c->name + ".etcd";
     notes->push_back({true, "'data-dir' was empty; using default", {{"data-dir", c->data_dir}}});
   }
+  c->v2_deprecation = "write-only";
+  c->enable_pprof = c->enable_pprof || c->log_level == "debug";
   if (c->log_outputs.empty()) {
     c->log_outputs = {"default"};
   }
@@ -370,6 +372,9 @@ void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
                       {{kind, std::string(name)}, {"reason", std::string(reason)}}});
   };
   for (const FlagRow& row : FlagTable()) {
+    if (!row.deprecation.empty() && c.was_set(std::string(row.name))) {
+      notes->push_back({true, std::string(row.deprecation), {}});
+    }
     if (!row.no_effect.empty() && c.was_set(std::string(row.name))) {
       warn("flag", row.name, row.no_effect);
     }

@@ -105,6 +105,24 @@ Status SetProtocol(SSL_CTX* ctx, const TlsOptions& options) {
   return absl::OkStatus();
 }
 
+// OpenSSL's "sslv3 alert bad certificate" is Go's "bad certificate".
+std::string AlertInGoWords(int alert, const std::string& text) {
+  switch (alert) {
+    case SSL_AD_UNKNOWN_CA:
+      return "unknown certificate authority";
+    case SSL_AD_CERTIFICATE_EXPIRED:
+      return "expired certificate";
+    case SSL_AD_CERTIFICATE_REVOKED:
+      return "revoked certificate";
+    case SSL_AD_PROTOCOL_VERSION:
+      return "protocol version not supported";
+    default:
+      constexpr std::string_view kWord = " alert ";
+      const size_t at = text.find(kWord);
+      return at == std::string::npos ? text : text.substr(at + kWord.size());
+  }
+}
+
 std::time_t UnixSeconds(const Clock& clock) {
   return std::chrono::floor<std::chrono::seconds>(clock.WallNow()).count();
 }
@@ -298,7 +316,7 @@ std::string TlsFailure(const SSL* ssl) {
     return refusal;
   }
   if (const int alert = reason - SSL_AD_REASON_OFFSET; alert >= 0 && alert <= UINT8_MAX) {
-    return "remote error: tls: " + text;
+    return "remote error: tls: " + AlertInGoWords(alert, text);
   }
   switch (reason) {
     case 0:

@@ -174,6 +174,21 @@ Status MakeMember(FileSystem& files,
   return files.Rename(places.part, places.member);
 }
 
+void LogFounders(const NewMember& who) {
+  for (const membership::Member& member : who.founders) {
+    std::string urls;
+    for (const std::string& url : member.peer_urls) {
+      urls += urls.empty() ? "" : ",";
+      AppendJsonString(&urls, url);
+    }
+    MS_LOG(kInfo, "added member")
+        .Hex("cluster-id", who.ids.cluster.value())
+        .Hex("added-peer-id", member.id.value())
+        .Raw("added-peer-peer-urls", "[" + urls + "]")
+        .Bool("added-peer-is-learner", member.is_learner);
+  }
+}
+
 void LogPlaces(std::string_view message, const RestoreOptions& options, const Places& places) {
   MS_LOG(kInfo, message)
       .Str("path", options.snapshot)
@@ -199,6 +214,7 @@ Status RestoreMember(FileSystem& files,
     return made;
   }
   MS_RETURN_IF_ERROR(files.SyncDir(places.data_dir));
+  LogFounders(who);
   LogPlaces("restored snapshot", options, places);
   return absl::OkStatus();
 }

@@ -280,11 +280,11 @@ peer-transport-security:
 }
 
 TEST_F(ConfigFileTest, M58ASettingWithoutEffectSaysSo) {
-  EXPECT_THAT(Parse({"--help"}).to_stdout, HasSubstr("--compaction-batch-limit\n    No effect"));
-  EXPECT_FALSE(WarnsOf(Parse({}), "enable-pprof"));
-  EXPECT_TRUE(WarnsOf(Parse({"--enable-pprof"}), "enable-pprof"));
+  EXPECT_THAT(Parse({"--help"}).to_stdout, HasSubstr("--backend-batch-limit '0'\n    No effect"));
+  EXPECT_FALSE(WarnsOf(Parse({}), "socket-reuse-address"));
+  EXPECT_TRUE(WarnsOf(Parse({"--socket-reuse-address"}), "socket-reuse-address"));
   EXPECT_TRUE(
-      WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT=1"}), "compaction-batch-limit"));
+      WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_DOWNGRADE_CHECK_TIME=1s"}), "downgrade-check-time"));
   EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=SetMemberLocalAddr=true"}), "SetMemberLocalAddr"));
   EXPECT_TRUE(WarnsOf(Load("max-snapshots: 1"), "max-snapshots"));
   EXPECT_TRUE(WarnsOf(Load("client-cert-auth: true"), "client-cert-auth"));  // belongs in a map
