@@ -1,0 +1,153 @@
+"""What operators and their tools meet: help, log texts, profiles, make-mirror, and the tool that damages a store."""
+import concurrent.futures
+import gzip
+import os
+import pathlib
+import pty
+import re
+import select
+import subprocess
+import unittest
+import unittest.mock
+
+from harness import TIMEOUT_S, OperatorTest, address, await_line, certificate, ctl, enable_auth, encode, lines, run, until
+
+
+def put_together(member, keys, value='v'):
+    member.call('kv/txn', {'success': [{'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys]})
+
+
+class Texts(OperatorTest):
+    def test_help_has_defaults_and_the_start_line_has_every_flag(self):
+        defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help').stdout, re.M))
+        self.assertEqual([defaults[name] for name in ('snapshot-count', 'pre-vote', 'warning-apply-duration', 'listen-peer-urls')],
+                         ['10000', 'true', '100ms', 'http://localhost:2380'])
+        with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2'):
+            member = self.member('--snapshot-catchup-entries=1000', '--discovery-user=me:hunter2', '--v2-deprecation=gone',
+                                 '--max-snapshots=9', '--bootstrap-defrag-threshold-megabytes=1000')
+        start, = lines(member, 'starting an etcd server')
+        self.assertLessEqual(set(defaults), set(start))
+        self.assertEqual(start['listen-peer-urls'], [member.peer_url])
+        self.assertEqual(start['quota-backend-bytes'], 2 << 30)
+        self.assertNotIn('hunter2', member.log())
+        for text in ('"snapshot-catchup-entries":1000', '"v2-deprecation":"write-only"', 'Skipping defragmentation',
+                     '--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8',
+                     '--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced'):
+            self.assertIn(text, member.log())
+
+    def test_each_flag_without_effect_warns(self):
+        flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help').stdout, re.M))
+        self.assertIn('backend-batch-limit', flags)
+        member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
+        self.assertEqual({line['flag'] for line in lines(member, 'this flag has no effect in Mainstay')}, set(flags))
+
+    def test_a_restore_names_its_members(self):
+        member = self.member()
+        work = member.cluster.work
+        ctl(member, 'snapshot', 'save', work / 'db')
+        self.assertRegex(run('mainstayutl', 'snapshot', 'restore', work / 'db', '--data-dir', work / 'new').stderr,
+                         'added member.*"added-peer-id":"8e9e05c52164694d"')
+
+    def test_a_member_learns_that_its_name_is_not_allowed(self):
+        cluster = self.cluster(2)
+        files = [certificate(cluster.work, member.name) for member in cluster.members]
+        trusted = cluster.work / 'ca.pem'
+        trusted.write_text(''.join(file.read_text().partition('-----END PRIVATE KEY-----\n')[2] for file in files))
+        for member in cluster.members:
+            member.peer_url = member.peer_url.replace('http', 'https')
+        for member, file in zip(cluster.members, files):
+            member.launch('--peer-cert-file', file, '--peer-key-file', file, '--peer-trusted-ca-file', trusted, '--peer-cert-allowed-cn=m1')
+        self.assertTrue(cluster.members[1].says('remote error: tls: bad certificate'), cluster.members[1].log())
+
+
+class Profiles(OperatorTest):
+    def profile_under_load(self, member, name):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            answer = pool.submit(self.get, member, '/debug/pprof/' + name)
+            while not answer.done():
+                self.get(member, '/metrics')
+        status, body = answer.result()
+        return gzip.decompress(body) if status == 200 else body
+
+    def test_they_are_off_by_default(self):
+        self.assertEqual(self.get(self.member(), '/debug/pprof/heap')[0], 404)
+
+    def test_cpu_profiles_name_functions_and_come_one_at_a_time(self):
+        member = self.member('--enable-pprof')
+        self.assertEqual(self.get(member, '/debug/pprof/profile?seconds=9999999999999')[0], 400)
+        rivals = [self.connect(member) for _ in range(2)]
+        for rival in rivals:
+            rival.request('GET', '/debug/pprof/profile?seconds=3000')
+        (refused,), _, _ = select.select([rival.sock for rival in rivals], [], [], TIMEOUT_S)
+        self.assertIn(b' 500 ', refused.recv(100))
+        for rival in rivals:
+            rival.close()
+        until(lambda: b'RenderText' in self.profile_under_load(member, 'profile?seconds=1'), member.log)
+
+    def test_the_heap_profile_names_who_allocated(self):
+        member = self.member('--enable-pprof')
+        if 'jemalloc' not in pathlib.Path(f'/proc/{member.process.pid}/maps').read_text():
+            self.skipTest('this build does not load jemalloc')
+        until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
+
+
+class CommandLine(OperatorTest):
+    def test_make_mirror_copies_all_pages_and_follows(self):
+        source, copy = self.member(), self.member('--max-txn-ops=2')
+        for page in range(9):
+            put_together(source, [f'o_{page}_{i}' for i in range(112)])
+        source.put({'other': 'v'})
+        self.spawn_ctl(source, 'make-mirror', '--prefix=o_', '--dest-prefix=d_', '--max-txn-ops=2', address(copy))
+        until(lambda: copy.call('kv/range', {'key': encode('d_8_99')}).get('kvs'), copy.log)
+        put_together(source, ['o_a', 'o_b', 'o_c'])
+        source.call('kv/deleterange', {'key': encode('o_0_0')})
+        source.put({'o_a': 'new'})
+        expected = {'d' + key[1:]: value for key, value in source.contents().items() if key != 'other'}
+        until(lambda: copy.contents() == expected, copy.log)
+
+    def test_make_mirror_from_a_revision_with_a_login(self):
+        source, copy = self.member(), self.member()
+        source.put({'o_2': 'v', 'o_3': 'v', 'o_4': 'v'})
+        source.call('kv/compaction', {'revision': 3})
+        enable_auth(copy, 'pw')
+        failed = run('mainstayctl', '--endpoints', address(source), 'make-mirror', '--rev=2', address(copy))
+        self.assertEqual((failed.returncode, failed.stderr), (1, 'Error: etcdserver: mvcc: required revision has been compacted\n'))
+        self.spawn_ctl(source, 'make-mirror', '--prefix=o_', '--no-dest-prefix', '--rev=4', '--dest-user=root:pw', address(copy))
+        self.assertEqual(until(lambda: ctl(copy, '--user=root:pw', 'get', '', '--prefix'), copy.log), '4\nv\n')
+
+    def test_check_perf_draws_a_bar_on_a_terminal(self):
+        screen, terminal = pty.openpty()
+        self.spawn_ctl(self.member(), 'check', 'perf', stderr=terminal, stdout=subprocess.DEVNULL)
+        os.close(terminal)
+        with open(screen, 'rb', buffering=0) as drawn:
+            until(lambda: re.search(rb'\r\d+ / 60 \[[= ]{40}\] \d+%', drawn.read(4096)), lambda: 'no bar')
+
+
+class DamageTool(OperatorTest):
+    def test_it_changes_what_was_chosen(self):
+        member = self.member()
+        member.put({'a': '1', 'b': '1', 'c': '1'})
+        healthy = member.call('maintenance/hashkv', {})['hash']
+        self.assertEqual(run('damage_store', member.dir, 'key', 'a').returncode, 1)
+        member.stop()
+        for code, *what in (0, 'key', 'a'), (0, 'revision', '4'), (1, 'key', 'd'), (1, 'page', '9999'):
+            self.assertEqual(run('damage_store', member.dir, *what).returncode, code)
+        member.start()
+        self.assertEqual(member.contents(), {'a': '2', 'b': '1', 'c': '2'})
+        self.assertNotEqual(member.call('maintenance/hashkv', {})['hash'], healthy)
+        member.stop()
+        member.cluster.run('damage_store', member.dir, 'page', '0')
+        self.assertIn('no other member has the data', member.refusal())
+
+    def test_the_initial_check_finds_a_changed_value(self):
+        member = self.cluster(3).start()[2]
+        member.put({'a': '1'})
+        for other in member.cluster.members:
+            self.assertEqual(other.contents(), {'a': '1'})
+        member.stop()
+        member.cluster.run('damage_store', member.dir, 'key', 'a')
+        member.launch('--feature-gates=InitialCorruptCheck=true')
+        await_line(member, 'found different hash values from remote peer')
+
+
+unittest.main()
