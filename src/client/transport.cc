@@ -18,7 +18,7 @@
 namespace mainstay::client {
 namespace {
 
-constexpr std::string_view kApiVersion = "3.7.1";
+constexpr std::string_view kApiVersion = "3.7.4";
 // How long one look at an endpoint lasts while none is connected.
 constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
@@ -169,7 +169,7 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetMaxReceiveMessageSize(options.receive_bytes_max);
   args.SetMaxSendMessageSize(options.send_bytes_max);
-  args.SetUserAgentPrefix("mainstay-client/3.7.1");
+  args.SetUserAgentPrefix("mainstay-client/3.7.4");
   return args;
 }
 

@@ -12,7 +12,7 @@ namespace mainstay::main {
 namespace {
 
 constexpr std::string_view kVersionText =
-    "etcd Version: 3.7.1\nGit SHA: mainstay\nGo Version: none (Mainstay, C++20)\nGo OS/Arch: "
+    "etcd Version: 3.7.4\nGit SHA: mainstay\nGo Version: none (Mainstay, C++20)\nGo OS/Arch: "
     "linux/{}\n";
 #if defined(__x86_64__)
 constexpr std::string_view kArch = "amd64";

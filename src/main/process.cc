@@ -421,7 +421,7 @@ void LogStart(const Config& config) {
     return;
   }
   LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
-  line.Str("etcd-version", "3.7.1");
+  line.Str("etcd-version", "3.7.4");
   line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
       .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
   AddSettings(config, line);

@@ -118,7 +118,7 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
   metrics
       .AddGauge("etcd_server_version",
                 "Which version is running. 1 for 'server_version' label with current version.",
-                {{"server_version", "3.7.1"}})
+                {{"server_version", "3.7.4"}})
       .Set(1);
   metrics
       .AddGauge("etcd_server_go_version",

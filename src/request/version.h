@@ -8,7 +8,7 @@
 
 namespace mainstay::server {
 
-inline constexpr char kServerVersion[] = "3.7.1";
+inline constexpr char kServerVersion[] = "3.7.4";
 // The oldest that a cluster can run, and what it runs while some member's version is unknown.
 inline constexpr char kClusterVersionMin[] = "3.0.0";
 

@@ -73,7 +73,7 @@ struct HeaderInfo {
 
 // All that Maintenance.Status and the metrics page tell.
 struct MemberStatus {
-  std::string version;  // "3.7.1"
+  std::string version;  // "3.7.4"
   int64_t db_size_bytes = 0;
   int64_t db_size_in_use_bytes = 0;
   int64_t db_size_quota_bytes = 0;

@@ -25,7 +25,7 @@ func TestMaintenance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want(t, "version", s.Version, "3.7.1")
+	want(t, "version", s.Version, "3.7.4")
 	want(t, "storage version", s.StorageVersion, "3.7.0")
 	if s.DbSize < s.DbSizeInUse || s.DbSizeInUse <= 0 || s.Leader == 0 || s.RaftTerm == 0 || s.RaftAppliedIndex == 0 {
 		t.Fatalf("status: %v", s)
@@ -223,7 +223,7 @@ func TestGateway(t *testing.T) {
 	want(t, "granted", m["grantedTTL"].(string), "60")
 	code, m = post(t, "/v3/maintenance/status", `{}`)
 	want(t, "status", code, 200)
-	want(t, "version", m["version"].(string), "3.7.1")
+	want(t, "version", m["version"].(string), "3.7.4")
 	code, m = post(t, "/v3/kv/put", `{"key":`)
 	want(t, "bad JSON", code, 400)
 	code, m = post(t, "/v3/nope", `{}`)
@@ -283,7 +283,7 @@ func TestHTTP(t *testing.T) {
 	check("/livez", 200, "ok\n")
 	check("/readyz", 200, "ok\n")
 	check("/readyz/linearizable_read", 200, "ok\n")
-	check("/version", 200, `{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}`)
+	check("/version", 200, `{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}`)
 	check("/nope", 404, "404 page not found\n")
 	_, verbose := get("/readyz?verbose")
 	for _, line := range []string{"[+]data_corruption ok\n", "[+]serializable_read ok\n", "[+]linearizable_read ok\n", "[+]non_learner ok\n"} {
@@ -299,7 +299,7 @@ func TestHTTP(t *testing.T) {
 		"etcd_server_quota_backend_bytes 2.147483648e+09\n", "# TYPE etcd_mvcc_db_total_size_in_bytes gauge\n",
 		"# TYPE etcd_debugging_mvcc_watcher_total gauge\n", "# TYPE etcd_network_client_grpc_sent_bytes_total counter\n",
 		`grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}`,
-		"process_resident_memory_bytes", `etcd_cluster_version{cluster_version="3.7"} 1`, `etcd_server_version{server_version="3.7.1"} 1`} {
+		"process_resident_memory_bytes", `etcd_cluster_version{cluster_version="3.7"} 1`, `etcd_server_version{server_version="3.7.4"} 1`} {
 		if !strings.Contains(metrics, line) {
 			t.Errorf("metrics lack %q", line)
 		}

@@ -79,7 +79,7 @@ async function leases(c) {
 
 async function maintenance(c) {
   const status = await c.maintenance.status();
-  check('status', [status.version, Number(status.raftTerm) > 0], ['3.7.1', true]);
+  check('status', [status.version, Number(status.raftTerm) > 0], ['3.7.4', true]);
   check('members', (await c.cluster.memberList({})).members.length, 1);
   check('alarms', (await c.maintenance.alarm({ action: 'Get' })).alarms, []);
   await c.maintenance.defragment();

@@ -114,7 +114,7 @@ def leases(c):
 
 def maintenance(c):
     status = c.status()
-    check("status", (status.version, status.leader is not None, status.raft_term > 0), ("3.7.1", True, True))
+    check("status", (status.version, status.leader is not None, status.raft_term > 0), ("3.7.4", True, True))
     check("members", len(list(c.members)), 1)
     check("alarms", list(c.list_alarms()), [])
     check("hash", c.hash() == c.hash(), True)

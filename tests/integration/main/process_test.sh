@@ -34,7 +34,7 @@ get() { # get PORT PATH
 }
 "$bin/mainstay" --no-such-flag >/dev/null 2>&1; check "an unknown flag ends with 2" $? 2
 ETCD_NAME=x "$bin/mainstay" --name x >/dev/null 2>&1; check "flag and variable together end with 1" $? 1
-check "--version" "$("$bin/mainstay" --version | head -1)" "etcd Version: 3.7.1"
+check "--version" "$("$bin/mainstay" --version | head -1)" "etcd Version: 3.7.4"
 start
 check "a put" "$(ctl put k v1)" OK
 check "health on the client port" "$(get "$port" /health)" '{"health":"true","reason":""}'

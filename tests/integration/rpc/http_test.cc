@@ -167,7 +167,7 @@ TEST_F(HttpTest, ANoSpaceAlarmFailsHealthButNotReadiness) {
 TEST_F(HttpTest, VersionMetricsDebugVarsAndUnknownPaths) {
   Answer answer = http_.Ask("GET", "/version");
   EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.body.find("{\"etcdserver\":\"3.7.1\",\"etcdcluster\":\""), 0u) << answer.body;
+  EXPECT_EQ(answer.body.find("{\"etcdserver\":\"3.7.4\",\"etcdcluster\":\""), 0u) << answer.body;
   answer = http_.Ask("GET", "/metrics");
   EXPECT_EQ(answer.status, 200);
   EXPECT_NE(answer.body.find("grpc_server_started_total"), std::string::npos);

@@ -24,7 +24,7 @@ TEST_F(MaintenanceTest, StatusTellsVersionSizesAndLeader) {
   pb::StatusResponse status;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Status, pb::StatusRequest(), &status),
             kFine);
-  EXPECT_EQ(status.version(), "3.7.1");
+  EXPECT_EQ(status.version(), "3.7.4");
   EXPECT_EQ(status.leader(), status.header().member_id());
   EXPECT_EQ(status.header().revision(), 2);
   EXPECT_EQ(status.dbsizequota(), int64_t{2} << 30);

@@ -135,7 +135,7 @@ class EtcdTest : public ::testing::Test {
     host_->answer = [](const Call&) {
       return CallAnswer{
           .content_type = "application/json",
-          .body = R"({"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"})"};
+          .body = R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})"};
     };
     our_url_ = fmt::format("{}://127.0.0.1:{}", scheme, network_->ports()[0]);
     etcd_url_ = fmt::format("{}://127.0.0.1:{}", scheme, FreePort());

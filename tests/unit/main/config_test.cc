@@ -337,7 +337,7 @@ TEST(UsageTest, HelpAndVersion) {
   EXPECT_THAT(help.to_stdout, HasSubstr("--listen-client-urls"));
   const ParseOutcome version = Parse({"--version"});
   EXPECT_EQ(version.exit_code, 0);
-  EXPECT_THAT(version.to_stdout, StartsWith("etcd Version: 3.7.1\nGit SHA: "));
+  EXPECT_THAT(version.to_stdout, StartsWith("etcd Version: 3.7.4\nGit SHA: "));
 }
 
 }  // namespace

@@ -34,7 +34,7 @@ class FirstBootTest : public ::testing::Test {
     config_.initial_advertise_peer_urls = {"http://10.0.0.2:2380"};
     config_.initial_cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
     Answer("http://10.0.0.1:2380/version",
-           R"({"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"})");
+           R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
     Answer("http://10.0.0.1:2380/downgrade/enabled", "false");
   }
   void Answer(const std::string& url, std::string body) { answers_[url] = std::move(body); }

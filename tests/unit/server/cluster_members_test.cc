@@ -321,7 +321,7 @@ TEST_F(PeerCallsTest, AnswersAreEtcds) {
       {{"GET", "/version"},
        200,
        json,
-       R"({"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"})"},
+       R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})"},
       {{"GET", "/members"},
        200,
        json,

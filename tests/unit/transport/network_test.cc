@@ -253,7 +253,7 @@ TEST(NetworkTest, RefusalsAreEtcds) {
   EXPECT_EQ(ask(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
             "412 incompatible version\n");
   EXPECT_EQ(ask(stream,
-                "X-Server-Version: 3.7.1\r\nX-Min-Cluster-Version: 3.0.0\r\n"
+                "X-Server-Version: 3.7.4\r\nX-Min-Cluster-Version: 3.0.0\r\n"
                 "X-Etcd-Cluster-ID: abd\r\n"),
             "412 cluster ID mismatch\n");
   EXPECT_EQ(ask(stream, good + "X-Raft-To: 7\r\n"), "412 to field mismatch\n");
@@ -361,7 +361,7 @@ TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
   const sockaddr_in address = Loopback(a.port());
   ASSERT_EQ(::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
   const std::string request =
-      "GET /raft/stream/message/2 HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.1\r\n"
+      "GET /raft/stream/message/2 HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.4\r\n"
       "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n";
   ASSERT_EQ(::send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
@@ -387,7 +387,7 @@ TEST(NetworkTest, GarbageOnAStreamEndsTheStreamOnly) {
   b.peer_urls = {fmt::format("http://127.0.0.1:{}", port)};
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
   const std::string head =
-      "HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nContent-Length: 100000\r\n\r\n";
+      "HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.4\r\nContent-Length: 100000\r\n\r\n";
   SeededRandom random(3);
   for (int i = 0; i < 40; ++i) {
     const int fd = ::accept(listener, nullptr, nullptr);

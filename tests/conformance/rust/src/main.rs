@@ -116,7 +116,7 @@ async fn leases(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
 
 async fn maintenance(c: &mut Client, t: &mut Checks) -> Result<(), Error> {
     let status = c.status().await?;
-    t.check("status", (status.version().to_string(), status.leader() != 0), ("3.7.1".to_string(), true));
+    t.check("status", (status.version().to_string(), status.leader() != 0), ("3.7.4".to_string(), true));
     t.check("members", c.member_list().await?.members().len(), 1);
     let (first, second) = (c.hash_kv(0).await?.hash(), c.hash_kv(0).await?.hash());
     t.check("hash of the history", first, second);
