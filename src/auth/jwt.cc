@@ -10,17 +10,13 @@
 #include <openssl/x509.h>
 
 #include <array>
-#include <bit>
 #include <functional>
-#include <map>
 #include <utility>
 
 #include "fmt/format.h"
-#include "google/protobuf/struct.pb.h"
-#include "google/protobuf/util/json_util.h"
 
-#include "common/coding.h"
 #include "common/go_text.h"
+#include "common/json.h"
 #include "common/log.h"
 
 namespace mainstay::auth {
@@ -151,62 +147,6 @@ std::optional<std::string> FromPair(std::string_view pair, size_t number_size) {
   return out;
 }
 
-struct JsonValue {
-  std::optional<double> number;
-  std::optional<std::string> text;
-};
-using JsonObject = std::map<std::string, JsonValue, std::less<>>;
-
-// google.protobuf.Value, whose other kinds no claim has.
-JsonValue DecodeValue(std::string_view bytes) {
-  JsonValue out;
-  WireReader r(bytes);
-  while (r.Next()) {
-    if (r.field() == google::protobuf::Value::kNumberValueFieldNumber) {
-      out.number = std::bit_cast<double>(r.varint());
-    } else if (r.field() == google::protobuf::Value::kStringValueFieldNumber) {
-      out.text = r.bytes();
-    }
-  }
-  return out;
-}
-
-// By way of google.protobuf.Struct's bytes: under TSan its maps are laid out in another way here
-// than in Debian's library.
-std::optional<JsonObject> ParseObject(std::string_view text) {
-  const std::optional<std::string> json = FromBase64(text, Base64Form::kUrlBare);
-  google::protobuf::Struct parsed;
-  if (!json.has_value() || !google::protobuf::util::JsonStringToMessage(*json, &parsed).ok()) {
-    return std::nullopt;
-  }
-  const std::string bytes = parsed.SerializeAsString();
-  constexpr uint32_t kMapKeyField = 1;
-  JsonObject out;
-  WireReader fields(bytes);
-  while (fields.Next()) {
-    std::string_view name;
-    std::string_view value;
-    WireReader entry(fields.bytes());
-    while (entry.Next()) {
-      (entry.field() == kMapKeyField ? name : value) = entry.bytes();
-    }
-    out.emplace(name, DecodeValue(value));
-  }
-  return out;
-}
-
-const JsonValue* Find(const JsonObject& object, std::string_view name) {
-  const auto it = object.find(name);
-  return it == object.end() ? nullptr : &it->second;
-}
-
-// Absent, or a number for which `holds` is true.
-template <class Holds>
-bool Allows(const JsonObject& claims, std::string_view name, Holds holds) {
-  const JsonValue* const value = Find(claims, name);
-  return value == nullptr || (value->number.has_value() && holds(*value->number));
-}
-
 class KeyedJwt : public Jwt {
  public:
   KeyedJwt(JwtOptions options, const Method& method, Key key)
@@ -244,24 +184,21 @@ class KeyedJwt : public Jwt {
     if (!signature.has_value() || !Signed(token.substr(0, second), *signature)) {
       return std::nullopt;
     }
-    const auto head = ParseObject(token.substr(0, first));
-    const JsonValue* const method = head ? Find(*head, "alg") : nullptr;
-    if (method == nullptr || method->text != method_.name) {
+    const Json head(FromBase64(token.substr(0, first), kText).value_or(""));
+    if (head["alg"].String() != method_.name) {
       return std::nullopt;
     }
-    const auto claims = ParseObject(token.substr(first + 1, second - first - 1));
+    const Json claims(FromBase64(token.substr(first + 1, second - first - 1), kText).value_or(""));
     const double seconds = std::chrono::duration<double>(now).count();
-    if (!claims || !Allows(*claims, "exp", [&](double end) { return seconds < end; }) ||
-        !Allows(*claims, "nbf", [&](double begin) { return seconds >= begin; })) {
+    const bool expired = claims["exp"].exists() && seconds >= claims["exp"].Number();
+    const bool early = claims["nbf"].exists() && seconds < claims["nbf"].Number();
+    const std::string user = claims["username"].String();
+    const double revision = claims["revision"].Number();
+    if (!claims.ok() || expired || early || !claims["username"].exists() ||
+        !claims["revision"].exists() || revision < 0 || revision > 1e18) {
       return std::nullopt;
     }
-    const JsonValue* const user = Find(*claims, "username");
-    const JsonValue* const revision = Find(*claims, "revision");
-    if (user == nullptr || !user->text.has_value() || revision == nullptr ||
-        !revision->number.has_value() || !(*revision->number >= 0 && *revision->number <= 1e18)) {
-      return std::nullopt;
-    }
-    return Claims{*user->text, static_cast<uint64_t>(*revision->number)};
+    return Claims{user, static_cast<uint64_t>(revision)};
   }
 
  private:

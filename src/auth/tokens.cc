@@ -1,7 +1,8 @@
 #include "auth/tokens.h"
 
-#include <charconv>
 #include <utility>
+
+#include "common/text.h"
 
 namespace mainstay::auth {
 
@@ -10,14 +11,9 @@ std::optional<SimpleToken> ParseToken(std::string_view token) {
   if (dot == std::string_view::npos) {
     return std::nullopt;
   }
-  SimpleToken out;
-  out.letters = token.substr(0, dot);
-  const char* const end = token.data() + token.size();
-  const auto [at, error] = std::from_chars(token.data() + dot + 1, end, out.index);
-  if (error != std::errc() || at != end) {
-    return std::nullopt;
-  }
-  return out;
+  const std::optional<uint64_t> index = ToInteger<uint64_t>(token.substr(dot + 1));
+  return index ? std::optional(SimpleToken{std::string(token.substr(0, dot)), *index})
+               : std::nullopt;
 }
 
 void Tokens::DropEnded(Time now) {

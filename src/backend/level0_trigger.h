@@ -1,5 +1,5 @@
-// Level0Trigger: from how many files of level 0 on the engine compacts them. Each such compaction
-// rewrites what it meets below, so many files at a time are cheap for writes; a list that is read
+// Level0Trigger: the number of level-0 files that starts a compaction. Each such compaction
+// rewrites the overlapping files, so many files at a time are cheap for writes; a list that is read
 // from the engine has to look into each of them. The current workload decides.
 //
 // Threads     The caller's.

@@ -1,6 +1,5 @@
-// The engine's table in memory, made for rows that are written far more often than read there: they
-// stand in the order in which they came, and are sorted on the first read. A skip list, the
-// engine's own, searches a place for each of them.
+// A RocksDB memtable for rows that are written far more often than read. It appends rows and sorts
+// them on the first read, whereas the default skip list searches on every insert.
 //
 // Threads     One writer, any readers beside it.
 // Sources     rocksdb/memtablerep.h; its contract includes the form of an entry.

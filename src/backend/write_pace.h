@@ -1,6 +1,6 @@
 // WritePace: how many bytes a second the engine may write to its files. Syncs of the log share the
-// disk, so it is to write slowly; but never more slowly than the store is written, or writes wait
-// for flushes in the end.
+// disk, so the limit should be low. It must stay above the store's write rate, or writes will
+// eventually stall on flushes.
 //
 // Threads  Any: functions of their arguments.
 #pragma once

@@ -7,6 +7,8 @@
 #include <iterator>
 #include <thread>
 
+#include "absl/strings/ascii.h"
+
 #include "common/go_text.h"
 #include "mainstay/client.h"
 
@@ -40,15 +42,8 @@ void SetRange(const FlagSet& flags, const std::vector<std::string>& args, Reques
   }
 }
 
-std::string Upper(std::string text) {
-  for (char& c : text) {
-    c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  }
-  return text;
-}
-
 int SetSort(const FlagSet& flags, pb::RangeRequest& request) {
-  const std::string order = Upper(flags.String("order"));
+  const std::string order = absl::AsciiStrToUpper(flags.String("order"));
   if (order == "ASCEND") {
     request.set_sort_order(pb::RangeRequest::ASCEND);
   } else if (order == "DESCEND") {
@@ -56,7 +51,7 @@ int SetSort(const FlagSet& flags, pb::RangeRequest& request) {
   } else if (!order.empty()) {
     return Fail(kExitBadFeature, fmt::format("bad sort order {}", flags.String("order")));
   }
-  const std::string target = Upper(flags.String("sort-by"));
+  const std::string target = absl::AsciiStrToUpper(flags.String("sort-by"));
   if (target == "CREATE") {
     request.set_sort_target(pb::RangeRequest::CREATE);
   } else if (target == "MODIFY") {

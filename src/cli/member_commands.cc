@@ -4,21 +4,10 @@
 #include "cli/kv_requests.h"
 #include "cli/session.h"
 #include "common/go_text.h"
+#include "common/text.h"
 
 namespace mainstay::cli {
 namespace {
-
-std::vector<std::string> SplitCommas(const std::string& text) {
-  std::vector<std::string> out{""};
-  for (const char c : text) {
-    if (c == ',') {
-      out.emplace_back();
-    } else {
-      out.back().push_back(c);
-    }
-  }
-  return out;
-}
 
 int RunMemberList(Invocation& in) {
   bool serializable = false;
@@ -76,7 +65,7 @@ int RunAdd(Invocation& in) {
     return code;
   }
   const auto response =
-      to.client->MemberAdd(SplitCommas(urls), in.flags.Bool("learner"), to.session.Timed());
+      to.client->MemberAdd(Split(urls, ','), in.flags.Bool("learner"), to.session.Timed());
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));
   }
@@ -142,7 +131,7 @@ int RunUpdate(Invocation& in) {
     return code;
   }
   return Answer(to.session, id, "updated in",
-                to.client->MemberUpdate(id, SplitCommas(urls), to.session.Timed()));
+                to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
 }
 
 int RunPromote(Invocation& in) {

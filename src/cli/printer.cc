@@ -5,16 +5,13 @@
 
 #include "cli/json.h"
 #include "common/go_text.h"
+#include "common/text.h"
 #include "mainstay/client.h"
 
 namespace mainstay::cli {
 namespace {
 
 constexpr std::string_view kFormatNames[] = {"simple", "fields", "json", "protobuf", "table"};
-
-std::string Join(const std::vector<std::string>& parts, std::string_view separator) {
-  return fmt::format("{}", fmt::join(parts, separator));
-}
 
 template <class Repeated>
 std::string JoinAll(const Repeated& parts, std::string_view separator) {

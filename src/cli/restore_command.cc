@@ -5,6 +5,7 @@
 #include "cli/commands.h"
 #include "common/log.h"
 #include "common/status.h"
+#include "common/text.h"
 #include "env/file_system.h"
 #include "env/name_service.h"
 #include "membership/member.h"
@@ -15,16 +16,6 @@
 
 namespace mainstay::cli {
 namespace {
-
-std::vector<std::string> Split(const std::string& text) {
-  std::vector<std::string> out;
-  for (size_t at = 0; at <= text.size();) {
-    const size_t comma = std::min(text.find(',', at), text.size());
-    out.push_back(text.substr(at, comma - at));
-    at = comma + 1;
-  }
-  return out;
-}
 
 StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
   return backend::OpenRocks(dir, {});
@@ -48,8 +39,9 @@ Status Restore(const Invocation& in) {
   }
   member.wal_dir = in.flags.String("wal-dir");
   member.initial_cluster_token = in.flags.String("initial-cluster-token");
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> advertised,
-                      membership::ParseUrls(Split(in.flags.String("initial-advertise-peer-urls"))));
+  MS_ASSIGN_OR_RETURN(
+      const std::vector<std::string> advertised,
+      membership::ParseUrls(Split(in.flags.String("initial-advertise-peer-urls"), ',')));
   MS_ASSIGN_OR_RETURN(const server::UrlsByName cluster,
                       membership::ParseInitialCluster(in.flags.String("initial-cluster")));
   MS_RETURN_IF_ERROR(server::CheckNewCluster(member.name, advertised, cluster, SystemNames()));

@@ -1,4 +1,4 @@
-// MS_CHECK: our own bugs stop the process, in every build. The world's errors are values (status.h,
+// MS_CHECK: our own bugs stop the process, in every build. External failures are values (status.h,
 // error.h).
 #pragma once
 

@@ -1,7 +1,12 @@
 #include "common/coding.h"
 
-#include <array>
 #include <vector>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+
+#include "common/status.h"
+#include "common/text.h"
 
 namespace mainstay {
 
@@ -54,53 +59,23 @@ bool WireReader::SkipGroup() {
 }
 
 std::string Hex(std::string_view bytes) {
-  static constexpr std::string_view kDigits = "0123456789abcdef";
-  std::string out;
-  out.reserve(bytes.size() * 2);
-  for (const char c : bytes) {
-    out.push_back(kDigits[static_cast<unsigned char>(c) >> 4]);
-    out.push_back(kDigits[static_cast<unsigned char>(c) & 15]);
-  }
-  return out;
+  return absl::BytesToHexString(ToAbsl(bytes));
 }
-
-namespace {
-int Nibble(char c) {
-  if (c >= '0' && c <= '9') {
-    return c - '0';
-  }
-  if (c >= 'a' && c <= 'f') {
-    return c - 'a' + 10;
-  }
-  if (c >= 'A' && c <= 'F') {
-    return c - 'A' + 10;
-  }
-  return -1;
-}
-}  // namespace
 
 std::optional<std::string> Unhex(std::string_view text) {
-  if (text.size() % 2 != 0) {
-    return std::nullopt;
-  }
   std::string out;
-  out.reserve(text.size() / 2);
-  for (size_t i = 0; i < text.size(); i += 2) {
-    const int high = Nibble(text[i]);
-    const int low = Nibble(text[i + 1]);
-    if (high < 0 || low < 0) {
+  for (; !text.empty(); text.remove_prefix(2)) {
+    const std::optional<uint8_t> byte = ToInteger<uint8_t>(text.substr(0, 2), 16);
+    if (text.size() < 2 || !byte) {
       return std::nullopt;
     }
-    out.push_back(static_cast<char>(high << 4 | low));
+    out.push_back(static_cast<char>(*byte));
   }
   return out;
 }
 
 std::string HexId(uint64_t id) {
-  std::array<char, 17> text{};
-  const int length =
-      snprintf(text.data(), text.size(), "%llx", static_cast<unsigned long long>(id));
-  return {text.data(), static_cast<size_t>(length)};
+  return absl::StrCat(absl::Hex(id));
 }
 
 }  // namespace mainstay

@@ -1,5 +1,5 @@
-// Error: every failure that an API client can be told of. Names follow etcd's (ErrGRPCxxx without
-// the prefix). The gRPC code and the exact text of each stand in one table, src/rpc/errors.cc.
+// Error: every failure that an API client can receive. Names follow etcd's (ErrGRPCxxx without
+// the prefix). The gRPC code and the exact text of each are in one table, src/rpc/errors.cc.
 #pragma once
 
 #include <cstdint>
@@ -26,7 +26,6 @@ enum class Error : uint8_t {
   kLeaseNotFound,
   kLeaseExist,
   kLeaseTtlTooLarge,
-  kWatchCanceled,
   kMemberExist,
   kPeerUrlExist,
   kMemberNotEnoughStarted,
@@ -35,7 +34,6 @@ enum class Error : uint8_t {
   kMemberNotLearner,
   kLearnerNotReady,
   kTooManyLearners,
-  kClusterIdMismatch,
   kRequestTooLarge,
   kTooManyRequests,
   kRootUserNotExist,
@@ -58,12 +56,10 @@ enum class Error : uint8_t {
   kNoLeader,
   kNotLeader,
   kLeaderChanged,
-  kNotCapable,
   kStopped,
   kTimeout,
   kTimeoutDueToLeaderFail,
   kTimeoutDueToConnectionLost,
-  kTimeoutWaitAppliedIndex,
   kUnhealthy,
   kCorrupt,
   kNotSupportedForLearner,
@@ -72,12 +68,10 @@ enum class Error : uint8_t {
   kInvalidDowngradeTargetVersion,
   kClusterVersionUnavailable,
   kDowngradeInProcess,
-  kNoInflightDowngrade,
   kCanceled,
   kDeadlineExceeded,
   // Texts that etcd sends without a declared constant.
   kContextDeadlineExceeded,  // DeadlineExceeded "context deadline exceeded"
-  kProposalDropped,          // Unknown "raft proposal dropped"
   kNotPrimaryLessor,         // Unknown "not a primary lessor"
   kLeaderTransferTimeout,  // Unknown "etcdserver: request timed out, leader transfer took too long"
   kUnknownMethod,          // Unknown "etcdserver: unknown method"

@@ -1,6 +1,6 @@
-// Faults that are planted on purpose, each a known way for such a system to go wrong: the simulator
-// has to find every one of them (docs/testing.md, "Mutation tests"). In every other build MS_FAULT() is
-// `false`, and nothing of this is left.
+// Fault injection for mutation tests. Each fault is a known bug of systems like this one, and the
+// simulator must find them all (docs/testing.md, "Mutation tests"). In all other builds MS_FAULT()
+// is the constant `false`.
 //
 //   if (!MS_FAULT(kSkipSync)) { ...sync... }
 #pragma once

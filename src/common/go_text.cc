@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <charconv>
 #include <cmath>
 #include <cstdlib>
 #include <limits>
@@ -11,6 +12,7 @@
 #include "absl/strings/escaping.h"
 
 #include "common/status.h"
+#include "common/text.h"
 #include "common/utf8.h"
 
 namespace mainstay {
@@ -35,19 +37,6 @@ bool IsPrintable(char32_t c) {
     }
   }
   return true;
-}
-
-int Digit(char c) {
-  if (c >= '0' && c <= '9') {
-    return c - '0';
-  }
-  if (c >= 'a' && c <= 'z') {
-    return c - 'a' + 10;
-  }
-  if (c >= 'A' && c <= 'Z') {
-    return c - 'A' + 10;
-  }
-  return 99;
 }
 
 std::string NumberError(std::string_view function, std::string_view text, std::string_view why) {
@@ -80,7 +69,7 @@ bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
     return true;
   }
   size_t digits = 0;
-  unsigned base = 16;
+  int base = 16;
   if (c == 'x') {
     digits = 2;
   } else if (c == 'u') {
@@ -97,19 +86,17 @@ bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
   if (i + digits > s.size()) {
     return false;
   }
-  uint64_t value = 0;
-  for (size_t end = i + digits; i < end; ++i) {
-    const auto digit = static_cast<unsigned>(Digit(s[i]));
-    if (digit >= base) {
-      return false;
-    }
-    value = value * base + digit;
+  const std::optional<uint32_t> parsed = ToInteger<uint32_t>(s.substr(i, digits), base);
+  if (!parsed) {
+    return false;
   }
+  const uint32_t value = *parsed;
+  i += digits;
   if (c == 'u' || c == 'U') {
     if (value > 0x10ffff || (value >= 0xd800 && value < 0xe000)) {
       return false;
     }
-    AppendUtf8(&out, static_cast<uint32_t>(value));
+    AppendUtf8(&out, value);
     return true;
   }
   if (value > 255) {
@@ -191,27 +178,31 @@ std::optional<std::string> GoUnquote(std::string_view quoted) {
   return out;
 }
 
-std::string JsonString(std::string_view s) {
-  std::string out = "\"";
+void AppendJsonString(std::string* out, std::string_view s, JsonEscapes escapes) {
+  const bool marshal = escapes == JsonEscapes::kMarshal;
+  constexpr std::string_view kNames = "nrt\\\"bf";
+  const std::string_view values = marshal ? "\n\r\t\\\"\b\f" : "\n\r\t\\\"";
+  constexpr std::u32string_view kUnsafeInHtml = U"<>&\u2028\u2029";
+  out->push_back('"');
   while (!s.empty()) {
     const Rune rune = DecodeRune(s);
-    static constexpr std::string_view kNames = "bfnrt\\\"";
-    static constexpr std::string_view kValues = "\b\f\n\r\t\\\"";
-    const size_t named = rune.size == 1 ? kValues.find(s[0]) : std::string_view::npos;
-    const bool html = rune.code == '<' || rune.code == '>' || rune.code == '&';
-    if (!rune.valid) {
-      out += "\\ufffd";
-    } else if (named != std::string_view::npos) {
-      out.push_back('\\');
-      out.push_back(kNames[named]);
-    } else if (rune.code < 0x20 || html || rune.code == 0x2028 || rune.code == 0x2029) {
-      out += fmt::format("\\u{:04x}", static_cast<uint32_t>(rune.code));
+    if (const size_t named = values.find(s[0]); named != values.npos) {
+      out->push_back('\\');
+      out->push_back(kNames[named]);
+    } else if (!rune.valid || rune.code < 0x20 ||
+               (marshal && kUnsafeInHtml.find(rune.code) != kUnsafeInHtml.npos)) {
+      *out += fmt::format("\\u{:04x}", static_cast<uint32_t>(rune.code));
     } else {
-      out += s.substr(0, rune.size);
+      *out += s.substr(0, rune.size);
     }
     s.remove_prefix(rune.size);
   }
-  out.push_back('"');
+  out->push_back('"');
+}
+
+std::string JsonString(std::string_view s) {
+  std::string out;
+  AppendJsonString(&out, s, JsonEscapes::kMarshal);
   return out;
 }
 
@@ -248,20 +239,13 @@ Parsed<uint64_t> GoParseUint(std::string_view text, int base) {
   if (base == 0) {
     base = StripNumberPrefix(digits);
   }
-  if (digits.empty()) {
+  uint64_t value = 0;
+  const char* const end = digits.c_str() + digits.size();
+  const auto result = std::from_chars(digits.c_str(), end, value, base);
+  if (digits.empty() || result.ptr != end) {
     return {0, NumberError(kName, text, "invalid syntax")};
   }
-  uint64_t value = 0;
-  bool overflow = false;
-  for (const char c : digits) {
-    const int digit = Digit(c);
-    if (digit >= base) {
-      return {0, NumberError(kName, text, "invalid syntax")};
-    }
-    overflow |= __builtin_mul_overflow(value, static_cast<uint64_t>(base), &value);
-    overflow |= __builtin_add_overflow(value, static_cast<uint64_t>(digit), &value);
-  }
-  if (overflow) {
+  if (result.ec != std::errc()) {
     return {0, NumberError(kName, text, "value out of range")};
   }
   return {value, {}};

@@ -25,7 +25,15 @@ Rune DecodeRune(std::string_view s);
 std::string GoQuote(std::string_view s);
 // Reverses it, for "…" and `…`; nullopt where Go says "invalid syntax".
 std::optional<std::string> GoUnquote(std::string_view quoted);
-// A JSON string with quotes, as encoding/json writes it (with <, > and & escaped).
+enum class JsonEscapes : uint8_t {
+  kMinimal,  // only what JSON requires, as in etcd's log
+  kMarshal,  // as encoding/json, which also escapes <, >, &, U+2028 and U+2029
+};
+// Appends `s` as a JSON string with quotes. Each byte that is not UTF-8 becomes U+FFFD.
+void AppendJsonString(std::string* out,
+                      std::string_view s,
+                      JsonEscapes escapes = JsonEscapes::kMinimal);
+// A JSON string with quotes, as encoding/json writes it.
 std::string JsonString(std::string_view s);
 // "\x61\x62", as --hex prints keys and values.
 std::string HexEscaped(std::string_view bytes);

@@ -1,5 +1,4 @@
-// Every limit that is no flag, in one place: what bounds it, and what happens at the bound stands
-// where it is used.
+// The limits that no flag sets. The code that uses a limit says what happens when it is reached.
 #pragma once
 
 #include <chrono>

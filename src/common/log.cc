@@ -11,7 +11,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
-#include "common/utf8.h"
+#include "common/go_text.h"
 
 namespace mainstay {
 namespace {
@@ -81,35 +81,6 @@ bool LogEnabled(LogLevel level) {
 }
 void FlushLog() {
   Sink().Flush();
-}
-
-void AppendJsonString(std::string* out, std::string_view text) {
-  out->push_back('"');
-  while (!text.empty()) {
-    const size_t length = Utf8Length(text);
-    const char c = text[0];
-    if (length == 0) {
-      out->append("\\ufffd");
-      text.remove_prefix(1);
-      continue;
-    }
-    if (c == '"' || c == '\\') {
-      out->push_back('\\');
-      out->push_back(c);
-    } else if (c == '\n') {
-      out->append("\\n");
-    } else if (c == '\r') {
-      out->append("\\r");
-    } else if (c == '\t') {
-      out->append("\\t");
-    } else if (static_cast<unsigned char>(c) < 0x20) {
-      out->append(fmt::format("\\u{:04x}", static_cast<unsigned>(c)));
-    } else {
-      out->append(text.substr(0, length));
-    }
-    text.remove_prefix(length);
-  }
-  out->push_back('"');
 }
 
 std::string GoDuration(std::chrono::nanoseconds d) {

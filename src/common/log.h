@@ -62,8 +62,6 @@ class LogLine {
   int line_;
 };
 
-// Appends `text` as a JSON string, quotes included; bytes that are no UTF-8 become U+FFFD.
-void AppendJsonString(std::string* out, std::string_view text);
 // As Go's time.Duration.String(): "0s", "1.5ms", "1h2m3s".
 std::string GoDuration(std::chrono::nanoseconds d);
 

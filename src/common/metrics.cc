@@ -1,6 +1,7 @@
 #include "common/metrics.h"
 
 #include <algorithm>
+#include <charconv>
 #include <cmath>
 #include <limits>
 
@@ -42,21 +43,10 @@ std::string Number(double v) {
   if (std::isnan(v)) {
     return "NaN";
   }
-  if (v == 0) {
-    return "0";
-  }
-  const double magnitude = std::floor(std::log10(std::fabs(v)));
-  if (magnitude >= -4 && magnitude < 6) {
-    return v == std::floor(v) ? fmt::format("{}", static_cast<int64_t>(v)) : fmt::format("{}", v);
-  }
-  // The shortest digits that read back as v, in exponent form.
-  for (int digits = 0; digits < 17; ++digits) {
-    std::string text = fmt::format("{:.{}e}", v, digits);
-    if (std::stod(text) == v) {
-      return text;
-    }
-  }
-  return fmt::format("{:.17e}", v);
+  const bool plain = v == 0 || (std::fabs(v) >= 1e-4 && std::fabs(v) < 1e6);
+  const auto format = plain ? std::chars_format::fixed : std::chars_format::scientific;
+  char text[32];
+  return {text, std::to_chars(text, text + sizeof text, v == 0 ? 0 : v, format).ptr};
 }
 
 std::string Braced(const std::string& labels, const std::string& extra = {}) {

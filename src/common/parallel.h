@@ -1,4 +1,4 @@
-// Work that a start shares out among the cores, before the member's own threads run.
+// Runs start-up work on all cores, before the member's own threads exist.
 #pragma once
 
 #include <cstddef>

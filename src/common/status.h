@@ -1,4 +1,4 @@
-// absl::Status for the world's errors (disk, network, foreign bytes), and the bridge over Debian's
+// absl::Status for external failures (disk, network, invalid input), and the bridge over Debian's
 // Abseil, whose string_view is its own type. What an API client may see is an Error (error.h), not
 // a Status.
 #pragma once

@@ -1,4 +1,4 @@
-// UTF-8 that came from outside.
+// UTF-8 validation and encoding, by utfcpp.
 #pragma once
 
 #include <cstddef>

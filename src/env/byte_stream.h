@@ -1,4 +1,4 @@
-// ByteStream: bytes of a known number that are read once, from the first to the last.
+// ByteStream: a stream of known length that is read once, in order.
 #pragma once
 
 #include <cstdint>

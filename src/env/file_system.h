@@ -3,7 +3,7 @@
 //
 // Errors   Every call says which path failed. A failed sync must not be retried: the page cache may
 //          have dropped the data (the caller stops this member).
-// Threads  FileSystem: any. One File: one thread at a time, but for ReadAt().
+// Threads  FileSystem: any. One File: one thread at a time, except for ReadAt().
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// NameService: names of the network, as a parameter. The system's reads /etc/hosts and
+// NameService: DNS lookups as a parameter. The system's service reads /etc/hosts and
 // /etc/resolv.conf.
 //
 // Threads  Any; calls block.

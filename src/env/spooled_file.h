@@ -1,4 +1,4 @@
-// SpooledFile: a file that goes with its last owner. For images on their way between members.
+// SpooledFile: a file that its last owner removes. It holds a snapshot that is sent or received.
 #pragma once
 
 #include <cstdint>

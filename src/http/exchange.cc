@@ -1,5 +1,7 @@
 #include "http/exchange.h"
 
+#include "common/http_status.h"
+
 namespace mainstay::http {
 
 net::FieldList Exchange::AllFields(const net::FieldList& own) const {
@@ -21,6 +23,18 @@ void Exchange::RespondChain(int status, const net::FieldList& fields, BufferChai
   }
   net::Stream* const stream = std::exchange(stream_, nullptr);
   stream->Respond(status, AllFields(fields), body.Flatten());
+}
+
+bool Exchange::RequireGet() {
+  if (head().method == "GET") {
+    return true;
+  }
+  Respond(kHttpMethodNotAllowed,
+          {{"allow", "GET"},
+           {"content-type", "text/plain; charset=utf-8"},
+           {"x-content-type-options", "nosniff"}},
+          "Method Not Allowed\n");
+  return false;
 }
 
 void Exchange::Start(int status, const net::FieldList& fields) {

@@ -39,6 +39,8 @@ class Exchange {
   void Reset();
   // As Go's http.Error: text, a newline, and nosniff.
   void Text(int status, std::string_view body);
+  // Returns true for a GET request, and answers any other with 405.
+  bool RequireGet();
   // The stream is gone.
   void Detach() { stream_ = nullptr; }
 

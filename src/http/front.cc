@@ -6,6 +6,8 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/go_text.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "http/gateway.h"
 #include "http/gateway_socket.h"
@@ -56,7 +58,7 @@ class EndpointSink : public net::StreamSink {
 class NotFoundSink : public EndpointSink {
  public:
   using EndpointSink::EndpointSink;
-  void OnEnd() override { exchange_->Text(404, "404 page not found"); }
+  void OnEnd() override { exchange_->Text(kHttpNotFound, "404 page not found"); }
 };
 
 void AppendField(std::string* json, std::string_view name, std::string_view raw) {
@@ -66,25 +68,6 @@ void AppendField(std::string* json, std::string_view name, std::string_view raw)
   AppendJsonString(json, name);
   *json += ':';
   *json += raw;
-}
-
-std::string Quoted(std::string_view text) {
-  std::string out;
-  AppendJsonString(&out, text);
-  return out;
-}
-
-// Only the methods that etcd allows for an endpoint that shows something.
-bool OnlyGet(Exchange& exchange) {
-  if (exchange.head().method == "GET") {
-    return true;
-  }
-  exchange.Respond(405,
-                   {{"allow", "GET"},
-                    {"content-type", "text/plain; charset=utf-8"},
-                    {"x-content-type-options", "nosniff"}},
-                   "Method Not Allowed\n");
-  return false;
 }
 
 std::string RefusedHostText(std::string_view host) {
@@ -150,7 +133,7 @@ bool HttpFront::AddCors(Exchange& exchange) const {
     exchange.AddField("access-control-allow-headers", "accept, content-type, authorization");
   }
   if (exchange.head().method == "OPTIONS") {
-    exchange.Respond(200, {}, "");
+    exchange.Respond(kHttpOk, {}, "");
     return true;
   }
   return false;
@@ -161,11 +144,11 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
   rpc::Loop& loop = rpc::NetLoop::Of(stream.loop());
   if (!options_.metrics_only) {
     if (!HostAllowed(stream)) {
-      exchange->Text(421, RefusedHostText(HostOf(stream.head().authority)));
+      exchange->Text(kHttpMisdirected, RefusedHostText(HostOf(stream.head().authority)));
       return std::make_unique<EndpointSink>(exchange);
     }
     if (NameWouldMislead(stream)) {
-      exchange->Text(400,
+      exchange->Text(kHttpBadRequest,
                      "CommonName of client sending a request against gateway will be ignored and "
                      "not used as expected");
       return std::make_unique<EndpointSink>(exchange);
@@ -206,14 +189,14 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
     return false;
   }
   if (path == "/version") {
-    if (OnlyGet(*exchange)) {
-      exchange->Respond(200, {{"content-type", kJson}}, VersionJson());
+    if (exchange->RequireGet()) {
+      exchange->Respond(kHttpOk, {{"content-type", kJson}}, VersionJson());
     }
     return true;
   }
   if (path == "/debug/vars") {
-    if (OnlyGet(*exchange)) {
-      exchange->Respond(200, {{"content-type", "application/json; charset=utf-8"}},
+    if (exchange->RequireGet()) {
+      exchange->Respond(kHttpOk, {{"content-type", "application/json; charset=utf-8"}},
                         DebugVarsJson());
     }
     return true;
@@ -235,24 +218,25 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
     if (gzip) {
       exchange->AddField("content-encoding", "gzip");
     }
-    exchange->Respond(200, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}}, *text);
+    exchange->Respond(kHttpOk, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
+                      *text);
   };
   const bool taken = scrapes_.in_flight.value() <= kScrapesMax && loop.RunInPool(render, respond);
   if (!taken) {
     scrapes_.in_flight.Add(-1);
     scrapes_.unavailable.Add();
-    exchange->Text(503, "overloaded");
+    exchange->Text(kHttpUnavailable, "overloaded");
   }
 }
 
 std::string HttpFront::VersionJson() const {
   const server::MemberStatus status = services_.server().GetStatus();
   std::string json = "{";
-  AppendField(&json, "etcdserver", Quoted(status.version));
+  AppendField(&json, "etcdserver", JsonString(status.version));
   AppendField(&json, "etcdcluster",
-              Quoted(status.cluster_version.empty() ? "not_decided" : status.cluster_version));
+              JsonString(status.cluster_version.empty() ? "not_decided" : status.cluster_version));
   AppendField(&json, "storage",
-              Quoted(status.storage_version.empty() ? "unknown" : status.storage_version));
+              JsonString(status.storage_version.empty() ? "unknown" : status.storage_version));
   return json + "}";
 }
 
@@ -263,11 +247,11 @@ std::string HttpFront::DebugVarsJson() const {
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);
   std::string raft = "{";
-  AppendField(&raft, "id", Quoted(HexId(header.member_id.value())));
+  AppendField(&raft, "id", JsonString(HexId(header.member_id.value())));
   AppendField(&raft, "term", std::to_string(status.raft_term));
   AppendField(&raft, "commit", std::to_string(status.raft_index));
-  AppendField(&raft, "lead", Quoted(HexId(status.leader.value())));
-  AppendField(&raft, "raftState", Quoted(health.is_leader ? "StateLeader" : "StateFollower"));
+  AppendField(&raft, "lead", JsonString(HexId(status.leader.value())));
+  AppendField(&raft, "raftState", JsonString(health.is_leader ? "StateLeader" : "StateFollower"));
   AppendField(&raft, "applied", std::to_string(status.raft_applied_index));
   raft += '}';
   std::string command_line = "[";

@@ -1,4 +1,4 @@
-// HttpFront: everything on the client port that is no gRPC, and all of --listen-metrics-urls.
+// HttpFront: everything on the client port that is not gRPC, and all of --listen-metrics-urls.
 //
 // Role        A net::Handler: routes to health endpoints, metrics, version, debug variables and the
 //             JSON gateway.

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "common/http_status.h"
 #include "common/limits.h"
 #include "http/json.h"
 #include "http/json_scan.h"
@@ -102,7 +103,8 @@ class GatewayCall : public rpc::Call {
                            rpc::ErrorText(Error::kOverloaded));
     }
     exchange_->Respond(
-        200, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}}, *json);
+        kHttpOk, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}},
+        *json);
   }
   void DoFinishUnread(const GrpcStatus& status) override {
     if (exchange_->alive() && exchange_->stream().unsent_bytes() > 0) {
@@ -131,7 +133,7 @@ class GatewayCall : public rpc::Call {
   void StartStream() {
     if (!std::exchange(started_, true)) {
       exchange_->Start(
-          200, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}});
+          kHttpOk, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}});
     }
   }
   void EndStream(const GrpcStatus& status) {

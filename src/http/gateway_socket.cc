@@ -3,7 +3,9 @@
 #include <string>
 #include <utility>
 
+#include "common/http_status.h"
 #include "common/limits.h"
+#include "common/text.h"
 #include "http/exchange.h"
 #include "http/gateway.h"
 #include "http/websocket.h"
@@ -14,16 +16,6 @@ namespace {
 
 constexpr std::string_view kProtocolField = "sec-websocket-protocol";
 
-std::string_view TrimSpaces(std::string_view text) {
-  while (!text.empty() && text.front() == ' ') {
-    text.remove_prefix(1);
-  }
-  while (!text.empty() && text.back() == ' ') {
-    text.remove_suffix(1);
-  }
-  return text;
-}
-
 // The value of the cookie "token"; null data without one.
 std::string_view TokenCookie(const net::Headers& headers) {
   constexpr std::string_view kName = "token=";
@@ -31,7 +23,7 @@ std::string_view TokenCookie(const net::Headers& headers) {
     auto [key, list] = headers.at(i);
     while (key == "cookie" && !list.empty()) {
       const size_t end = list.find(';');
-      const std::string_view cookie = TrimSpaces(list.substr(0, end));
+      const std::string_view cookie = Trim(list.substr(0, end));
       if (cookie.substr(0, kName.size()) == kName) {
         return cookie.substr(kName.size());
       }
@@ -64,7 +56,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     if (headers.Get(kProtocolField).substr(0, 6) == "Bearer") {
       fields.emplace_back(kProtocolField, "Bearer");
     }
-    outer_->SendHead(101, fields);
+    outer_->SendHead(kHttpSwitchingProtocols, fields);
     inner_ = StartGateway(services, loop, std::make_shared<Exchange>(*this), head_.path);
   }
 
@@ -215,7 +207,7 @@ net::RequestHead SocketRequest(const net::RequestHead& outer, std::string_view p
     head.headers.Add("authorization", "Bearer " + std::string(token));
   } else if (bearer != std::string_view::npos) {
     head.headers.Add("authorization",
-                     "Bearer " + std::string(TrimSpaces(protocol.substr(bearer + kBearer.size()))));
+                     "Bearer " + std::string(Trim(protocol.substr(bearer + kBearer.size()))));
   }
   return head;
 }
@@ -225,11 +217,12 @@ std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
                                                     net::Stream& stream,
                                                     std::string_view path) {
   if (const int status = CheckHandshake(stream.head()); status != 0) {
-    stream.Respond(status,
-                   {{"content-type", "text/plain; charset=utf-8"},
-                    {"sec-websocket-version", "13"},
-                    {"x-content-type-options", "nosniff"}},
-                   Buffer::Static(status == 405 ? "Method Not Allowed\n" : "Bad Request\n"));
+    stream.Respond(
+        status,
+        {{"content-type", "text/plain; charset=utf-8"},
+         {"sec-websocket-version", "13"},
+         {"x-content-type-options", "nosniff"}},
+        Buffer::Static(status == kHttpMethodNotAllowed ? "Method Not Allowed\n" : "Bad Request\n"));
     return std::make_unique<RefusedSink>();
   }
   const size_t message_max = 2 * (services.options().request_bytes_max + kGrpcOverheadBytes);

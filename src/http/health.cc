@@ -8,6 +8,8 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "common/go_text.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "http/query.h"
 #include "rpc/errors.h"
@@ -27,18 +29,6 @@ std::string_view HealthAlarmName(server::AlarmType type) {
       break;
   }
   return "UNKNOWN";
-}
-
-bool IsGet(Exchange& exchange) {
-  if (exchange.head().method == "GET") {
-    return true;
-  }
-  exchange.Respond(405,
-                   {{"allow", "GET"},
-                    {"content-type", "text/plain; charset=utf-8"},
-                    {"x-content-type-options", "nosniff"}},
-                   "Method Not Allowed\n");
-  return false;
 }
 
 // Empty text: a linearizable read would be served now. Else why not.
@@ -77,9 +67,9 @@ void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view 
   AppendJsonString(&body, reason);
   body += '}';
   if (!ok) {
-    return exchange.Text(503, body);
+    return exchange.Text(kHttpUnavailable, body);
   }
-  exchange.Respond(200, {{"content-type", "text/plain; charset=utf-8"}}, body);
+  exchange.Respond(kHttpOk, {{"content-type", "text/plain; charset=utf-8"}}, body);
 }
 
 void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange) {
@@ -145,10 +135,10 @@ void RespondChecks(HealthMetrics& metrics,
     lines += passed ? " ok\n" : " failed: " + check.error + "\n";
   }
   if (!ok) {
-    return exchange.Text(503, lines);
+    return exchange.Text(kHttpUnavailable, lines);
   }
   const bool verbose = exchange.alive() && Query(exchange.head().query).Has("verbose");
-  exchange.Text(200, verbose ? lines + "ok" : "ok");
+  exchange.Text(kHttpOk, verbose ? lines + "ok" : "ok");
 }
 
 void RunChecks(rpc::Loop& loop,
@@ -224,7 +214,7 @@ bool ServeHealth(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exc
                                                        kLinearizable, "non_learner"};
   const std::string path = exchange->head().path;
   if (path == "/health") {
-    if (IsGet(*exchange)) {
+    if (exchange->RequireGet()) {
       ServeHealthEndpoint(loop, metrics, exchange);
     }
     return true;
@@ -239,7 +229,7 @@ bool ServeHealth(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exc
     if (names.empty()) {
       continue;
     }
-    if (IsGet(*exchange)) {
+    if (exchange->RequireGet()) {
       RunChecks(loop, metrics, exchange, type, names);
     }
     return true;

@@ -8,7 +8,8 @@
 #include "google/protobuf/message.h"
 
 #include "common/check.h"
-#include "common/log.h"
+#include "common/go_text.h"
+#include "common/http_status.h"
 #include "http/json_message.h"
 #include "http/json_scan.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -76,36 +77,33 @@ int HttpStatus(rpc::Code code) {
   using rpc::Code;
   switch (code) {
     case Code::kOk:
-      return 200;
+      return kHttpOk;
     case Code::kCancelled:
-      return 499;
+      return kHttpClientClosedRequest;
     case Code::kInvalidArgument:
     case Code::kFailedPrecondition:
     case Code::kOutOfRange:
-      return 400;
+      return kHttpBadRequest;
     case Code::kUnauthenticated:
-      return 401;
+      return kHttpUnauthorized;
     case Code::kPermissionDenied:
-      return 403;
+      return kHttpForbidden;
     case Code::kNotFound:
-      return 404;
+      return kHttpNotFound;
     case Code::kAlreadyExists:
     case Code::kAborted:
-      return 409;
+      return kHttpConflict;
     case Code::kResourceExhausted:
-      return 429;
+      return kHttpTooManyRequests;
     case Code::kUnimplemented:
-      return 501;
+      return kHttpNotImplemented;
     case Code::kUnavailable:
-      return 503;
+      return kHttpUnavailable;
     case Code::kDeadlineExceeded:
-      return 504;
-    case Code::kUnknown:
-    case Code::kInternal:
-    case Code::kDataLoss:
-      return 500;
+      return kHttpGatewayTimeout;
+    default:
+      return kHttpInternalError;
   }
-  return 500;
 }
 
 }  // namespace mainstay::http

@@ -1,13 +1,14 @@
 #include <algorithm>
-#include <charconv>
 #include <optional>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 #include "google/protobuf/descriptor.h"
 
 #include "common/check.h"
 #include "common/go_text.h"
+#include "common/text.h"
 #include "common/utf8.h"
 #include "http/json.h"
 #include "http/json_message.h"
@@ -21,28 +22,8 @@ using pb::FieldDescriptor;
 
 // True of what ends a number.
 bool IsDelimiter(char c) {
-  return !IsDigit(c) && !(c >= 'a' && c <= 'z') && !(c >= 'A' && c <= 'Z') &&
+  return !absl::ascii_isalnum(static_cast<unsigned char>(c)) &&
          std::string_view("-+._").find(c) == std::string_view::npos;
-}
-
-// The bytes in double quotes, as Go's %q.
-std::string GoQuoted(std::string_view text) {
-  constexpr std::string_view kEscaped = "\a\b\t\n\v\f\r\"\\";
-  std::string out = "\"";
-  while (!text.empty()) {
-    const size_t length = std::max<size_t>(Utf8Length(text), 1);
-    const auto byte = static_cast<unsigned char>(text[0]);
-    if (const size_t at = kEscaped.find(text[0]); at != std::string_view::npos) {
-      out.push_back('\\');
-      out.push_back(std::string_view("abtnvfr\"\\")[at]);
-    } else if (byte < ' ' || byte == 0x7F || Utf8Length(text) == 0) {
-      out += fmt::format("\\x{:02x}", byte);
-    } else {
-      out += text.substr(0, length);
-    }
-    text.remove_prefix(length);
-  }
-  return out + "\"";
 }
 
 // A number's parts, views into its text.
@@ -113,11 +94,11 @@ std::optional<std::string> IntegerText(const Number& number) {
   int32_t exponent = 0;
   if (std::string_view text = number.exponent; !text.empty()) {
     text.remove_prefix(text[0] == '+' ? 1 : 0);
-    const char* const end = text.data() + text.size();
-    if (const auto r = std::from_chars(text.data(), end, exponent);
-        r.ec != std::errc() || r.ptr != end) {
+    const std::optional<int32_t> parsed = ToInteger<int32_t>(text);
+    if (!parsed) {
       return std::nullopt;
     }
+    exponent = *parsed;
   }
   std::string digits(number.whole);
   if (exponent >= 0) {
@@ -143,13 +124,7 @@ template <class T>
 std::optional<T> ParseInteger(std::string_view text) {
   const std::optional<Number> number = ParseNumber(text);
   const std::optional<std::string> digits = number ? IntegerText(*number) : std::nullopt;
-  if (!digits.has_value()) {
-    return std::nullopt;
-  }
-  T out = 0;
-  const char* const end = digits->data() + digits->size();
-  const auto r = std::from_chars(digits->data(), end, out);
-  return r.ec == std::errc() && r.ptr == end ? std::optional(out) : std::nullopt;
+  return digits ? ToInteger<T>(*digits) : std::nullopt;
 }
 
 // Either alphabet, but not both; padding if the length is a multiple of four and none otherwise.
@@ -309,11 +284,7 @@ bool Decoder::Escape(size_t start, size_t* at, std::string* out) {
   }
   // 0 if `text` is no \uXXXX, which is no half of a pair either.
   const auto unit = [](std::string_view text) -> uint32_t {
-    uint32_t v = 0;
-    const char* const end = text.data() + text.size();
-    return text.substr(0, 2) == "\\u" && std::from_chars(text.data() + 2, end, v, 16).ptr == end
-               ? v
-               : 0;
+    return text.starts_with("\\u") ? ToInteger<uint32_t>(text.substr(2), 16).value_or(0) : 0;
   };
   uint32_t point = unit(json_.substr(*at, kUnitBytes));
   *at += kUnitBytes;
@@ -325,7 +296,7 @@ bool Decoder::Escape(size_t start, size_t* at, std::string* out) {
     const uint32_t low = unit(second);
     if (point >= 0xDC00 || low < 0xDC00 || low >= 0xE000) {
       return Error(fmt::format("syntax error {}: invalid escape code {} in string", Position(start),
-                               GoQuoted(second)));
+                               GoQuote(second)));
     }
     point = 0x10000 + ((point - 0xD800) << 10) + (low - 0xDC00);
     *at += kUnitBytes;

@@ -5,7 +5,6 @@
 
 #include "common/check.h"
 #include "common/go_text.h"
-#include "common/log.h"
 #include "common/utf8.h"
 #include "http/json_message.h"
 

@@ -2,6 +2,9 @@
 
 #include "fmt/format.h"
 
+#include "common/go_text.h"
+#include "common/utf8.h"
+
 namespace mainstay::http {
 namespace {
 
@@ -14,26 +17,14 @@ bool IsHex(char c) {
 
 // One byte in single quotes, as Go quotes a character of Latin-1.
 std::string QuotedByte(char c) {
-  constexpr std::string_view kNamed = "\a\b\t\n\v\f\r";
-  const auto byte = static_cast<unsigned char>(c);
-  if (c == '\'' || c == '\\') {
-    return fmt::format("'\\{}'", c);
+  if (c == '\'' || c == '"') {
+    return c == '"' ? R"('"')" : R"('\'')";
   }
-  if (const size_t at = kNamed.find(c); at != std::string_view::npos) {
-    return fmt::format("'\\{}'", std::string_view("abtnvfr")[at]);
-  }
-  if (byte < ' ' || byte == 0x7F) {
-    return fmt::format("'\\x{:02x}'", byte);
-  }
-  if (byte < 0x7F) {
-    return fmt::format("'{}'", c);
-  }
-  if (byte <= 0xA0 || byte == 0xAD) {
-    return fmt::format("'\\u{:04x}'", byte);
-  }
-  const char utf8[] = {static_cast<char>(0xC0 | byte >> 6),
-                       static_cast<char>(0x80 | (byte & 0x3F))};
-  return fmt::format("'{}'", std::string_view(utf8, 2));
+  std::string character;
+  AppendUtf8(&character, static_cast<unsigned char>(c));
+  std::string quoted = GoQuote(character);
+  quoted.front() = quoted.back() = '\'';
+  return quoted;
 }
 
 }  // namespace
@@ -259,12 +250,7 @@ void DocumentSplitter::Compact() {
 }
 
 bool DocumentSplitter::pending() const {
-  for (size_t i = start_; i < text_.size(); ++i) {
-    if (!IsSpace(text_[i])) {
-      return true;
-    }
-  }
-  return false;
+  return text_.find_first_not_of(" \t\n\r", start_) != std::string::npos;
 }
 
 }  // namespace mainstay::http

@@ -1,6 +1,7 @@
 #include "http/query.h"
 
 #include "common/coding.h"
+#include "common/text.h"
 
 namespace mainstay::http {
 namespace {
@@ -27,10 +28,7 @@ std::string Unescape(std::string_view text) {
 }  // namespace
 
 Query::Query(std::string_view text) {
-  while (!text.empty()) {
-    const size_t end = std::min(text.find('&'), text.size());
-    const std::string_view pair = text.substr(0, end);
-    text.remove_prefix(std::min(end + 1, text.size()));
+  for (const std::string_view pair : Split(text, '&')) {
     if (pair.empty()) {
       continue;
     }
@@ -41,21 +39,12 @@ Query::Query(std::string_view text) {
 }
 
 bool Query::Has(std::string_view name) const {
-  for (const auto& pair : pairs_) {
-    if (pair.first == name) {
-      return true;
-    }
-  }
-  return false;
+  return !All(name).empty();
 }
 
 std::string Query::First(std::string_view name) const {
-  for (const auto& pair : pairs_) {
-    if (pair.first == name) {
-      return pair.second;
-    }
-  }
-  return {};
+  const std::vector<std::string> values = All(name);
+  return values.empty() ? "" : values.front();
 }
 
 std::vector<std::string> Query::All(std::string_view name) const {

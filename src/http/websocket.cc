@@ -12,6 +12,7 @@
 #include "absl/strings/str_split.h"
 
 #include "common/check.h"
+#include "common/http_status.h"
 #include "common/status.h"
 
 namespace mainstay::http {
@@ -54,13 +55,13 @@ bool WantsWebSocket(const net::RequestHead& head) {
 
 int CheckHandshake(const net::RequestHead& head) {
   if (head.method != "GET") {
-    return 405;
+    return kHttpMethodNotAllowed;
   }
   const std::string_view length = head.headers.Get("content-length");
   const bool body = (!length.empty() && length != "0") || head.headers.Has("transfer-encoding");
   if (body || !HasToken(head.headers, "sec-websocket-version", "13") ||
       !IsKey(head.headers.Get("sec-websocket-key"))) {
-    return 400;
+    return kHttpBadRequest;
   }
   return 0;
 }

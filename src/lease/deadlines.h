@@ -1,5 +1,5 @@
-// Deadlines: a timer wheel without an end. Leases wait in slots of a tenth of a second; a renewal
-// touches nothing here: the entry fires at the old time, is found early, and goes to the new slot.
+// Deadlines: an unbounded timer wheel with slots of a tenth of a second. A renewal does not touch
+// it: the entry fires at the old time and is then moved to the slot of its new deadline.
 //
 // Threads  One at a time (the Lessor's lock).
 #pragma once

@@ -2,15 +2,15 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/str_split.h"
 
 #include "common/go_text.h"
+#include "common/text.h"
 #include "main/config.h"
 
 namespace mainstay::main {
 
 std::vector<std::string> SplitComma(std::string_view text) {
-  std::vector<std::string> out = absl::StrSplit(ToAbsl(text), ',');
+  std::vector<std::string> out = Split(text, ',');
   for (std::string& item : out) {
     absl::StripAsciiWhitespace(&item);
   }

@@ -1,7 +1,6 @@
 #include "main/rotating_log.h"
 
 #include <sys/stat.h>
-#include <yaml-cpp/yaml.h>
 #include <zlib.h>
 
 #include <algorithm>
@@ -14,6 +13,7 @@
 #include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
+#include "common/json.h"
 #include "common/log.h"
 
 namespace mainstay::main {
@@ -50,33 +50,31 @@ Status GzipIfPresent(const std::string& path) {
 }  // namespace
 
 StatusOr<Rotation> ParseRotation(const std::string& json) {
+  const Json object(json);
+  const std::vector<std::string> names = object.FieldNames();
+  if (!object.ok()) {
+    return InvalidArgument("improperly formatted log rotation config: not a JSON object");
+  }
   Rotation out;
-  std::string key;
-  try {  // JSON is YAML. No exception leaves this function.
-    const YAML::Node map = YAML::Load(json);
-    if (!map.IsMap()) {
-      return InvalidArgument("improperly formatted log rotation config: not an object");
+  for (const std::string& name : names) {
+    const std::string key = absl::AsciiStrToLower(name);
+    const Json value = object[name];
+    if (value.is_null()) {
+      continue;
     }
-    for (const auto& pair : map) {
-      key = absl::AsciiStrToLower(pair.first.Scalar());
-      if (pair.second.IsNull()) {
-        continue;
-      }
-      if (key == "maxsize") {
-        const uint64_t mib = pair.second.as<uint32_t>();
-        out.bytes_max = mib > 0 ? mib << 20 : out.bytes_max;
-      } else if (key == "maxage" || key == "maxbackups") {
-        (key == "maxage" ? out.age_days_max : out.backups_max) = pair.second.as<int64_t>();
-      } else if (key == "localtime" || key == "compress") {
-        (key == "localtime" ? out.local_time : out.compress) = pair.second.as<bool>();
-      } else {
-        MS_LOG(kWarn, "ignoring an unknown key of the log rotation config").Str("key", key);
-      }
+    if (key == "maxsize") {
+      const uint64_t mib = std::min<uint64_t>(value.Unsigned(), UINT32_MAX);
+      out.bytes_max = mib > 0 ? mib << 20 : out.bytes_max;
+    } else if (key == "maxage" || key == "maxbackups") {
+      (key == "maxage" ? out.age_days_max : out.backups_max) = value.Signed();
+    } else if (key == "localtime" || key == "compress") {
+      (key == "localtime" ? out.local_time : out.compress) = value.Bool();
+    } else {
+      MS_LOG(kWarn, "ignoring an unknown key of the log rotation config").Str("key", key);
     }
-  } catch (const YAML::BadConversion&) {
-    return InvalidArgument("invalid log rotation config: bad value for " + key);
-  } catch (const YAML::Exception& e) {
-    return InvalidArgument(fmt::format("improperly formatted log rotation config: {}", e.what()));
+    if (!object.ok()) {
+      return InvalidArgument("invalid log rotation config: bad value for " + key);
+    }
   }
   return out;
 }

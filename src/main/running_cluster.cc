@@ -1,7 +1,6 @@
 #include "main/running_cluster.h"
 
 #include <algorithm>
-#include <charconv>
 #include <optional>
 #include <utility>
 
@@ -9,8 +8,9 @@
 #include "fmt/ranges.h"
 
 #include "common/http_status.h"
+#include "common/json.h"
 #include "common/log.h"
-#include "membership/json.h"
+#include "common/semver.h"
 
 namespace mainstay::main {
 namespace {
@@ -106,26 +106,7 @@ StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& run
   return out;
 }
 
-struct Version {
-  int major = 0, minor = 0;
-  auto operator<=>(const Version&) const = default;
-};
 constexpr Version kLowest{3, 0}, kOwn{3, 7};
-
-// "3.7.0"
-std::optional<Version> ParseVersion(std::string_view text) {
-  Version out;
-  const char* end = text.data() + text.size();
-  const auto major = std::from_chars(text.data(), end, out.major);
-  if (major.ec != std::errc() || major.ptr == end || *major.ptr != '.') {
-    return std::nullopt;
-  }
-  const auto minor = std::from_chars(major.ptr + 1, end, out.minor);
-  if (minor.ec != std::errc() || minor.ptr == end || *minor.ptr != '.') {
-    return std::nullopt;
-  }
-  return out;
-}
 
 // The answer of the first of the member's URLs that gives one.
 StatusOr<std::string> AskMember(const membership::Member& member,
@@ -154,13 +135,8 @@ std::optional<Version> ClusterVersionOf(const membership::Member& member,
   if (!json.ok()) {
     return std::nullopt;
   }
-  membership::JsonReader reader(*json);
-  std::string key, version;
-  reader.BeginObject();
-  while (reader.NextKey(&key)) {
-    key == "etcdcluster" ? reader.String(&version) : reader.Skip();
-  }
-  const std::optional<Version> parsed = reader.Finish() ? ParseVersion(version) : std::nullopt;
+  const std::string version = Json(*json)["etcdcluster"].String();
+  const std::optional<Version> parsed = ParseServerVersion(version);
   if (!parsed) {
     MS_LOG(kWarn, "failed to parse cluster version of remote member")
         .Hex("remote-member-id", member.id.value())
@@ -201,7 +177,7 @@ bool IsCompatible(const std::vector<membership::Member>& others,
                         ? "cluster version of remote member is not compatible; too low"
                         : "cluster version of remote member is not compatible; too high")
           .Hex("remote-member-id", id.value())
-          .Str("remote-member-cluster-version", fmt::format("{}.{}", version.major, version.minor));
+          .Str("remote-member-cluster-version", version.Short());
       return false;
     }
   }

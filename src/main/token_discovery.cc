@@ -1,13 +1,13 @@
 #include "main/token_discovery.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
 #include "common/http_status.h"
 #include "common/log.h"
+#include "common/text.h"
 #include "http/json.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
@@ -89,9 +89,8 @@ class Discovery {
     if (answer.kvs().empty()) {
       return FailedPrecondition("discovery: size key not found");
     }
-    const std::string& text = answer.kvs(0).value();
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), size_);
-    if (error != std::errc() || end != text.data() + text.size() || size_ == 0) {
+    size_ = ToInteger<size_t>(answer.kvs(0).value()).value_or(0);
+    if (size_ == 0) {
       return FailedPrecondition("discovery: size key is bad");
     }
     return absl::OkStatus();

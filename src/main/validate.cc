@@ -8,6 +8,7 @@
 
 #include "common/go_text.h"
 #include "common/status.h"
+#include "common/text.h"
 #include "main/config.h"
 #include "main/default_host.h"
 #include "main/flag_table.h"
@@ -75,14 +76,6 @@ std::string CheckHosts(const std::vector<std::string>& urls) {
   return {};
 }
 
-std::string Join(const std::vector<std::string>& items) {
-  std::string out;
-  for (const std::string& item : items) {
-    out += (out.empty() ? "" : ",") + item;
-  }
-  return out;
-}
-
 std::string CheckListeners(const Config& c) {
   for (const auto* urls : {&c.listen_peer_urls, &c.listen_client_urls, &c.listen_client_http_urls,
                            &c.listen_metrics_urls}) {
@@ -92,14 +85,14 @@ std::string CheckListeners(const Config& c) {
   }
   if (const std::string reason = CheckHosts(c.initial_advertise_peer_urls); !reason.empty()) {
     return fmt::format("--initial-advertise-peer-urls \"{}\" must be \"host:port\" ({})",
-                       Join(c.initial_advertise_peer_urls), reason);
+                       Join(c.initial_advertise_peer_urls, ","), reason);
   }
   if (const std::string reason = CheckHosts(c.advertise_client_urls); !reason.empty()) {
     return fmt::format(
         "--advertise-client-urls \"{}\" must be in the format \"host:port\", "
         "\"unix:/path/to/socket\" or "
         "\"unixs:/path/to/socket\" ({})",
-        Join(c.advertise_client_urls), reason);
+        Join(c.advertise_client_urls, ","), reason);
   }
   for (const std::string& http : c.listen_client_http_urls) {
     for (const std::string& client : c.listen_client_urls) {
@@ -131,7 +124,7 @@ std::string CheckTls(Config* c) {
     if (!tls.allowed_cn.empty() && !tls.allowed_hostname.empty()) {
       return fmt::format(
           "AllowedCNs and AllowedHostnames are mutually exclusive (cns={}, hostnames={})",
-          Join(tls.allowed_cn), Join(tls.allowed_hostname));
+          Join(tls.allowed_cn, ","), Join(tls.allowed_hostname, ","));
     }
     return {};
   };

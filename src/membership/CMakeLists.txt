@@ -1,6 +1,6 @@
 find_package(OpenSSL REQUIRED)
 
 mainstay_library(membership
-  SRCS cluster.cc json.cc member.cc url.cc
+  SRCS cluster.cc member.cc url.cc
   DEPS common backend
   LIBS OpenSSL::Crypto fmt::fmt)

@@ -1,51 +1,40 @@
 #include "membership/cluster.h"
 
 #include <algorithm>
-#include <charconv>
 #include <utility>
 
 #include "fmt/format.h"
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/go_text.h"
+#include "common/json.h"
 #include "common/log.h"
-#include "membership/json.h"
+#include "common/text.h"
 #include "membership/rows.h"
 
 namespace mainstay::membership {
 namespace {
 
 StatusOr<MemberId> IdFromHex(std::string_view key) {
-  uint64_t id = 0;
-  const auto [end, error] = std::from_chars(key.data(), key.data() + key.size(), id, 16);
-  if (error != std::errc() || end != key.data() + key.size() || id == 0) {
+  const uint64_t id = ToInteger<uint64_t>(key, 16).value_or(0);
+  if (id == 0) {
     return DataLoss(fmt::format("membership: no member id: \"{}\"", key));
   }
   return MemberId(id);
 }
 
 std::string DowngradeToJson(const DowngradeInfo& info) {
-  std::string out = "{\"target-version\":";
-  AppendGoJsonString(&out, info.target_version);
-  out += info.enabled ? ",\"enabled\":true}" : ",\"enabled\":false}";
-  return out;
+  return fmt::format(R"({{"target-version":{},"enabled":{}}})", JsonString(info.target_version),
+                     info.enabled);
 }
 
 StatusOr<DowngradeInfo> DowngradeFromJson(std::string_view json) {
   DowngradeInfo out;
-  JsonReader reader(json);
-  std::string key;
-  reader.BeginObject();
-  while (reader.NextKey(&key)) {
-    if (key == "target-version") {
-      reader.String(&out.target_version);
-    } else if (key == "enabled") {
-      reader.Bool(&out.enabled);
-    } else {
-      reader.Skip();
-    }
-  }
-  if (!reader.Finish()) {
+  const Json object(json);
+  out.target_version = object["target-version"].String();
+  out.enabled = object["enabled"].Bool();
+  if (!object.ok()) {
     return DataLoss("membership: malformed downgrade row");
   }
   return out;

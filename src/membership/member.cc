@@ -7,7 +7,9 @@
 
 #include "common/check.h"
 #include "common/coding.h"
-#include "membership/json.h"
+#include "common/go_text.h"
+#include "common/json.h"
+#include "common/text.h"
 
 namespace mainstay::membership {
 namespace {
@@ -20,20 +22,20 @@ uint64_t Sha1Head(std::string_view bytes) {
   return LoadBE64(reinterpret_cast<const char*>(digest));
 }
 
-void AppendMemberFields(std::string* out, const Member& member) {
-  out->append(fmt::format("\"id\":{},\"peerURLs\":", member.id.value()));
-  AppendGoJsonStrings(out, member.peer_urls);
-  if (member.is_learner) {
-    out->append(",\"isLearner\":true");
-  }
-  if (!member.name.empty()) {
-    out->append(",\"name\":");
-    AppendGoJsonString(out, member.name);
-  }
-  if (!member.client_urls.empty()) {
-    out->append(",\"clientURLs\":");
-    AppendGoJsonStrings(out, member.client_urls);
-  }
+// Go writes a nil slice as null.
+std::string JsonList(std::vector<std::string> items) {
+  std::transform(items.begin(), items.end(), items.begin(), JsonString);
+  return items.empty() ? "null" : "[" + Join(items, ",") + "]";
+}
+
+Member ReadMember(const Json& json) {
+  Member member;
+  member.id = MemberId(json["id"].Unsigned());
+  member.peer_urls = json["peerURLs"].Strings();
+  member.is_learner = json["isLearner"].Bool();
+  member.name = json["name"].String();
+  member.client_urls = json["clientURLs"].Strings();
+  return member;
 }
 
 }  // namespace
@@ -42,11 +44,7 @@ MemberId ComputeMemberId(std::vector<std::string> peer_urls,
                          std::string_view token,
                          std::optional<int64_t> unix_seconds) {
   std::sort(peer_urls.begin(), peer_urls.end());
-  std::string input;
-  for (const std::string& url : peer_urls) {
-    input += url;
-  }
-  input += token;
+  std::string input = Join(peer_urls, "").append(token);
   if (unix_seconds.has_value()) {
     input += std::to_string(*unix_seconds);
   }
@@ -63,10 +61,7 @@ ClusterId ComputeClusterId(std::vector<MemberId> ids) {
 }
 
 std::string MemberToJson(const Member& member) {
-  std::string out = "{";
-  AppendMemberFields(&out, member);
-  out += "}";
-  return out;
+  return ChangeContextToJson({.member = member, .is_promote = false});
 }
 
 StatusOr<Member> MemberFromJson(std::string_view json) {
@@ -76,55 +71,38 @@ StatusOr<Member> MemberFromJson(std::string_view json) {
 
 StatusOr<std::vector<Member>> MembersFromJson(std::string_view json) {
   std::vector<Member> out;
-  JsonReader reader(json);
-  std::string_view text;
-  reader.BeginList();
-  while (reader.NextItem(&text)) {
-    MS_ASSIGN_OR_RETURN(out.emplace_back(), MemberFromJson(text));
+  const Json list(json);
+  for (const Json& item : list.Items()) {
+    out.push_back(ReadMember(item));
   }
-  if (!reader.Finish()) {
+  if (!list.ok()) {
     return DataLoss(fmt::format("membership: no list of members: {}", json.substr(0, 200)));
   }
   return out;
 }
 
 std::string ChangeContextToJson(const ChangeContext& context) {
-  if (!context.is_promote) {
-    return MemberToJson(context.member);
+  const Member& member = context.member;
+  std::string out =
+      fmt::format("{{\"id\":{},\"peerURLs\":{}", member.id.value(), JsonList(member.peer_urls));
+  if (member.is_learner) {
+    out += ",\"isLearner\":true";
   }
-  std::string out = "{";
-  AppendMemberFields(&out, context.member);
-  out += ",\"isPromote\":true}";
-  return out;
+  if (!member.name.empty()) {
+    out += ",\"name\":" + JsonString(member.name);
+  }
+  if (!member.client_urls.empty()) {
+    out += ",\"clientURLs\":" + JsonList(member.client_urls);
+  }
+  return out + (context.is_promote ? ",\"isPromote\":true}" : "}");
 }
 
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json) {
-  ChangeContext out;
-  uint64_t id = 0;
-  JsonReader reader(json);
-  std::string key;
-  reader.BeginObject();
-  while (reader.NextKey(&key)) {
-    if (key == "id") {
-      reader.Unsigned(&id);
-    } else if (key == "peerURLs") {
-      reader.Strings(&out.member.peer_urls);
-    } else if (key == "isLearner") {
-      reader.Bool(&out.member.is_learner);
-    } else if (key == "name") {
-      reader.String(&out.member.name);
-    } else if (key == "clientURLs") {
-      reader.Strings(&out.member.client_urls);
-    } else if (key == "isPromote") {
-      reader.Bool(&out.is_promote);
-    } else {
-      reader.Skip();
-    }
-  }
-  if (!reader.Finish()) {
+  const Json object(json);
+  ChangeContext out{.member = ReadMember(object), .is_promote = object["isPromote"].Bool()};
+  if (!object.ok()) {
     return DataLoss(fmt::format("membership: no member JSON: {}", json.substr(0, 200)));
   }
-  out.member.id = MemberId(id);
   return out;
 }
 

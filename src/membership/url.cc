@@ -2,23 +2,14 @@
 #include <algorithm>
 #include <cctype>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
+#include "common/text.h"
 #include "membership/member.h"
 
 namespace mainstay::membership {
 namespace {
-
-std::string_view Trim(std::string_view s) {
-  const auto blank = [](char c) { return c == ' ' || (c >= '\t' && c <= '\r'); };
-  while (!s.empty() && blank(s.front())) {
-    s.remove_prefix(1);
-  }
-  while (!s.empty() && blank(s.back())) {
-    s.remove_suffix(1);
-  }
-  return s;
-}
 
 struct Parts {
   std::string scheme;  // lower case; empty if there is none
@@ -29,10 +20,7 @@ Parts SplitScheme(std::string_view url) {
   for (size_t i = 0; i < url.size(); ++i) {
     const auto c = static_cast<unsigned char>(url[i]);
     if (c == ':' && i > 0) {
-      Parts out{std::string(url.substr(0, i)), url.substr(i + 1)};
-      std::transform(out.scheme.begin(), out.scheme.end(), out.scheme.begin(),
-                     [](unsigned char x) { return static_cast<char>(std::tolower(x)); });
-      return out;
+      return {absl::AsciiStrToLower(ToAbsl(url.substr(0, i))), url.substr(i + 1)};
     }
     const bool first_ok = std::isalpha(c) != 0;
     const bool later_ok = i > 0 && (std::isdigit(c) != 0 || c == '+' || c == '-' || c == '.');
@@ -116,10 +104,7 @@ StatusOr<std::vector<std::string>> ParseUrls(std::vector<std::string> urls) {
 StatusOr<std::map<std::string, std::vector<std::string>>> ParseInitialCluster(
     std::string_view text) {
   std::map<std::string, std::vector<std::string>> out;
-  while (!text.empty()) {
-    const size_t comma = std::min(text.find(','), text.size());
-    const std::string_view item = text.substr(0, comma);
-    text.remove_prefix(std::min(comma + 1, text.size()));
+  for (const std::string_view item : Split(text, ',')) {
     if (item.empty()) {
       continue;
     }

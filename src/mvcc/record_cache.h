@@ -1,6 +1,6 @@
 // RecordCache: hot records in memory, bounded in bytes. A record never changes, so an entry is
-// valid. What was just written waits in a row of its own, where it costs the writer next to
-// nothing; only what is read is taken into the cache.
+// always valid. New records go into a separate queue, which is cheap for the writer. They move
+// into the cache when they are read.
 //
 // Threads     Any. Sharded by revision; each shard has its own lock, held for a lookup or an
 //             insert.

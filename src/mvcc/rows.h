@@ -1,6 +1,8 @@
 // The store's rows in the backend (docs/on-disk-format.md):
-//   'k' user key (0x00 as 0x00 0xFF, ended by 0x00 0x01) + 16 bytes ~main ~sub   -> encoded
-//   KeyValue, newest first 'r' main '_' sub ['t']  (etcd's 17 or 18 bytes) -> RevisionRow
+//   'k' + user key (0x00 as 0x00 0xFF, ended by 0x00 0x01) + 16 bytes ~main ~sub
+//       -> the encoded KeyValue; the newest version sorts first
+//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes)
+//       -> RevisionRow
 #pragma once
 
 #include <cstdint>

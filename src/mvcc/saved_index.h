@@ -1,8 +1,8 @@
-// The key index in a file, as an orderly stop leaves it: the next start takes it from there instead
+// The key index in a file. A clean shutdown writes it, and the next start loads it instead
 // of decoding every record (docs/on-disk-format.md).
 //
 // Errors   LoadIndex(): NotFound if there is none; any other says why the file is of no use. The
-//          records always are enough to make the index.
+//          index can always be rebuilt from the records.
 // Threads  The caller's, and some more while it loads. Touches the disk.
 #pragma once
 

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <array>
-#include <cstring>
 #include <map>
 #include <string_view>
 #include <utility>
@@ -13,7 +12,8 @@
 #include "fmt/format.h"
 
 #include "common/mutex.h"
-#include "net/address.h"
+#include "common/text.h"
+#include "env/address.h"
 #include "net/detached.h"
 #include "x509/names.h"
 
@@ -27,22 +27,7 @@ std::string HostOf(const std::string& address) {
 
 // Addresses of a name, or the one that the text is.
 std::vector<SocketAddress> AddressesOf(const std::string& name, int flags) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = flags;
-  addrinfo* found = nullptr;
-  std::vector<SocketAddress> out;
-  if (::getaddrinfo(name.c_str(), nullptr, &hints, &found) != 0) {
-    return out;
-  }
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    SocketAddress address;
-    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
-    address.length = at->ai_addrlen;
-    out.push_back(address);
-  }
-  ::freeaddrinfo(found);
-  return out;
+  return LookUpHost(name, "0", flags).value_or(std::vector<SocketAddress>());
 }
 
 // Blocks as long as the system's resolver does.
@@ -98,12 +83,8 @@ std::optional<std::string> AddressCheck::Check(X509* leaf, const std::string& ad
   if (names.dns.empty()) {
     return fmt::format("x509: certificate is not valid for {} ({})", host, x509::Describe(*leaf));
   }
-  std::string all;
-  for (const std::string& name : names.dns) {
-    all += fmt::format("{}\"{}\"", all.empty() ? "" : " ", name);
-  }
-  const std::string refusal = fmt::format("tls: \"{}\" does not match any of DNSNames [{}] ({})",
-                                          host, all, x509::Describe(*leaf));
+  const std::string refusal = fmt::format(R"(tls: "{}" does not match any of DNSNames ["{}"] ({}))",
+                                          host, Join(names.dns, "\" \""), x509::Describe(*leaf));
   const std::pair key(host, names.dns);
   const MonoTime now = clock_.Now();
   {

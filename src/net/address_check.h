@@ -2,8 +2,8 @@
 // of etcd's peer port.
 //
 //   no IP and no DNS names in it    any address will do
-//   an IP of it is the address      good
-//   a DNS name of it                good if the address's own name (PTR) is it, or if it leads to
+//   one of its IPs matches          good
+//   a DNS name of it                good if the address's own name (PTR) is it, or if it resolves to
 //                                   the address
 //
 // Threads  Any. Names are looked up on detached threads.

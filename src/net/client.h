@@ -1,10 +1,10 @@
 // net::Client: HTTP/1.1 requests to other servers, on a loop.
 //
 // Role        Dials (names resolved off the loop, every address in turn), speaks TLS, sends a
-//             request, hands the response on as it comes: also one that never ends.
+//             request, and streams the response, which may be endless.
 // Threads     The loop's, construction and destruction included.
-// Ownership   An Exchange is its caller's: destroying it ends the exchange and silences the sink.
-//             Exchanges are gone before their Client.
+// Ownership   An Exchange belongs to its caller. Destroying it ends all calls to the sink.
+//             Exchanges must be destroyed before their Client.
 // Errors      Ended gives the reason: a peer that refuses is gone, a silent one may be alive.
 // Limits      ClientOptions. Output that waits for a slow server is the caller's to bound:
 //             unsent_bytes().

@@ -10,6 +10,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/limits.h"
 #include "net/in_queue.h"
 #include "net/loop.h"
@@ -157,14 +158,14 @@ class Call : public StreamSink, public GrpcCall {
     const RequestHead& head = stream_->head();
     if (head.method != "POST") {
       return RefuseHttp(
-          405, GrpcCode::kInternal,
+          kHttpMethodNotAllowed, GrpcCode::kInternal,
           fmt::format("Received a HEADERS frame with :method \"{}\" which should be POST",
                       head.method));
     }
     const std::string_view type = head.headers.Get("content-type");
     if (!type.starts_with("application/grpc") ||
         (type.size() > 16 && type[16] != '+' && type[16] != ';')) {
-      return RefuseHttp(415, GrpcCode::kInternal,
+      return RefuseHttp(kHttpUnsupportedMediaType, GrpcCode::kInternal,
                         fmt::format("invalid gRPC request content-type \"{}\"", type));
     }
     const std::string_view encoding = head.headers.Get("grpc-encoding");
@@ -179,7 +180,7 @@ class Call : public StreamSink, public GrpcCall {
     if (const std::string_view text = head.headers.Get("grpc-timeout"); text.data() != nullptr) {
       const auto timeout = ParseGrpcTimeout(text);
       if (!timeout) {
-        return RefuseHttp(400, GrpcCode::kInternal,
+        return RefuseHttp(kHttpBadRequest, GrpcCode::kInternal,
                           fmt::format("malformed grpc-timeout: {}", text));
       }
       // The longest timeout a peer may write does not fit behind the present moment.
@@ -354,7 +355,7 @@ class Call : public StreamSink, public GrpcCall {
     if (head_sent_) {
       stream_->End(fields);
     } else {
-      stream_->RespondHeadOnly(200, fields);
+      stream_->RespondHeadOnly(kHttpOk, fields);
     }
     CancelTimer();
   }
@@ -418,7 +419,7 @@ class Call : public StreamSink, public GrpcCall {
     for (const auto& [key, value] : initial_) {
       fields.emplace_back(key, value);
     }
-    stream_->SendHead(200, fields);
+    stream_->SendHead(kHttpOk, fields);
   }
   void RefuseHttp(int status, GrpcCode code, const std::string& message) {
     finished_ = true;

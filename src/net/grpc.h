@@ -15,32 +15,16 @@
 #include <string>
 #include <string_view>
 
+#include "absl/status/status.h"
+
 #include "common/buffer.h"
 #include "env/clock.h"
 #include "net/http.h"
 
 namespace mainstay::net {
 
-// grpc-status numbers.
-enum class GrpcCode : uint8_t {
-  kOk = 0,
-  kCancelled = 1,
-  kUnknown = 2,
-  kInvalidArgument = 3,
-  kDeadlineExceeded = 4,
-  kNotFound = 5,
-  kAlreadyExists = 6,
-  kPermissionDenied = 7,
-  kResourceExhausted = 8,
-  kFailedPrecondition = 9,
-  kAborted = 10,
-  kOutOfRange = 11,
-  kUnimplemented = 12,
-  kInternal = 13,
-  kUnavailable = 14,
-  kDataLoss = 15,
-  kUnauthenticated = 16,
-};
+// Abseil's status codes are those of gRPC, with the same numbers.
+using GrpcCode = absl::StatusCode;
 
 class GrpcCall {
  public:

@@ -1,6 +1,7 @@
 #include "net/http1_parser.h"
 
 #include <boost/beast/http/basic_parser.hpp>
+#include <boost/beast/http/status.hpp>
 
 #include <algorithm>
 #include <string>
@@ -8,6 +9,8 @@
 #include <variant>
 
 #include "absl/strings/ascii.h"
+
+#include "common/http_status.h"
 
 namespace mainstay::net {
 namespace {
@@ -127,7 +130,7 @@ class Http1Parser::Impl {
   Event Next(std::string_view* input) {
     while (error_status_ == 0) {
       if (parsed_.done) {
-        error_status_ = 400;  // for input that comes before the next Start()
+        error_status_ = kHttpBadRequest;  // for input that comes before the next Start()
         return Event::kEnd;
       }
       if (input->empty()) {
@@ -172,11 +175,13 @@ class Http1Parser::Impl {
     const boost::asio::const_buffer buffer(bytes.data(), bytes.size());
     const size_t used = std::visit([&](auto& parser) { return parser.put(buffer, code); }, beast_);
     if (code && code != error::need_more) {
-      error_status_ = code == error::body_limit ? 413 : code == error::header_limit ? 431 : 400;
+      error_status_ = code == error::body_limit     ? kHttpTooLarge
+                      : code == error::header_limit ? kHttpHeadersTooLarge
+                                                    : kHttpBadRequest;
     }
     return used;
   }
-  void Require(bool condition, int status = 400) {
+  void Require(bool condition, int status = kHttpBadRequest) {
     if (!condition && error_status_ == 0) {
       error_status_ = status;
     }
@@ -195,7 +200,7 @@ class Http1Parser::Impl {
     input->remove_prefix(size);
     collected_ += size;
     if (end == std::string_view::npos) {
-      Require(size < room, parsed_.head_done ? 400 : 431);
+      Require(size < room, parsed_.head_done ? kHttpBadRequest : kHttpHeadersTooLarge);
       return false;
     }
     if (!lines_.ends_with(kCrLf)) {
@@ -244,24 +249,25 @@ class Http1Parser::Impl {
     }
     const std::string_view version = std::string_view(lines_).substr(lines_.rfind(' ') + 1);
     if (lines_.find(' ') == lines_.rfind(' ') || version.starts_with("HTTP/1.")) {
-      error_status_ = 400;
+      error_status_ = kHttpBadRequest;
     } else {
-      error_status_ = version.starts_with("HTTP/") ? 505 : kNotHttp;
+      error_status_ = version.starts_with("HTTP/") ? kHttpVersionNotSupported : kNotHttp;
     }
   }
 
   void OnHead() {
     Require(parsed_.framings <= 1 && !(parsed_.chunked && parsed_.http10));
-    Require(!parsed_.unknown_encoding, 501);
+    Require(!parsed_.unknown_encoding, kHttpNotImplemented);
     Expect(parsed_.chunked ? Part::kChunkSize : Part::kData);
     if (is_request()) {
       Require(parsed_.hosts == 1 || (parsed_.hosts == 0 && parsed_.http10));
       if (parsed_.head.authority.empty()) {
         parsed_.head.authority = parsed_.head.headers.Get("host");
       }
-    } else if (parsed_.status < 200) {
+    } else if (parsed_.status < kHttpOk) {
       // 101 answers an upgrade, which our client never asks for.
-      Require(parsed_.status >= 100 && parsed_.status != 101 && ++interim_ <= kInterimMax);
+      Require(parsed_.status >= 100 && parsed_.status != kHttpSwitchingProtocols &&
+              ++interim_ <= kInterimMax);
       if (error_status_ == 0) {
         Start(false);
       }
@@ -277,7 +283,7 @@ class Http1Parser::Impl {
   std::string lines_;     // collected, and not consumed by Beast
   size_t line_at_ = 0;    // where the incomplete line begins in `lines_`
   size_t collected_ = 0;  // bytes of this head, or since the last chunk
-  int error_status_ = 400;
+  int error_status_ = kHttpBadRequest;
 };
 
 Http1Parser::Http1Parser() : impl_(std::make_unique<Impl>()) {}
@@ -334,6 +340,14 @@ std::optional<uint64_t> Http1Parser::body_bytes_left() const {
 }
 std::string_view Http1Parser::body() const {
   return impl_->parsed_.body;
+}
+
+std::string_view ReasonPhrase(int status) {
+  if (status == kHttpTooLarge) {
+    return "Request Entity Too Large";  // Go keeps the text of RFC 2616.
+  }
+  const auto known = beast::http::int_to_status(static_cast<unsigned>(status));
+  return known == beast::http::status::unknown ? "Status" : beast::http::obsolete_reason(known);
 }
 
 }  // namespace mainstay::net

@@ -70,4 +70,7 @@ class Http1Parser {
   const std::unique_ptr<Impl> impl_;
 };
 
+// The text that follows `status` in a status line.
+std::string_view ReasonPhrase(int status);
+
 }  // namespace mainstay::net

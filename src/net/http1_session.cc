@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "common/check.h"
+#include "common/http_status.h"
 #include "net/http1_parser.h"
 #include "net/http_text.h"
 #include "net/in_queue.h"
@@ -24,53 +25,6 @@ constexpr size_t kPipelinedBytesMax = 64 << 10;
 constexpr uint64_t kDiscardBytesMax = 4 << 20;
 // Chunks below this size reach the sink joined together.
 constexpr size_t kSmallChunkBytes = 1024;
-
-std::string_view Reason(int status) {
-  switch (status) {
-    case 101:
-      return "Switching Protocols";
-    case 200:
-      return "OK";
-    case 204:
-      return "No Content";
-    case 400:
-      return "Bad Request";
-    case 401:
-      return "Unauthorized";
-    case 403:
-      return "Forbidden";
-    case 404:
-      return "Not Found";
-    case 405:
-      return "Method Not Allowed";
-    case 408:
-      return "Request Timeout";
-    case 409:
-      return "Conflict";
-    case 413:
-      return "Request Entity Too Large";
-    case 415:
-      return "Unsupported Media Type";
-    case 421:
-      return "Misdirected Request";
-    case 429:
-      return "Too Many Requests";
-    case 431:
-      return "Request Header Fields Too Large";
-    case 500:
-      return "Internal Server Error";
-    case 501:
-      return "Not Implemented";
-    case 503:
-      return "Service Unavailable";
-    case 504:
-      return "Gateway Timeout";
-    case 505:
-      return "HTTP Version Not Supported";
-    default:
-      return "Status";
-  }
-}
 
 class Http1Session;
 
@@ -213,7 +167,7 @@ class Http1Session : public Session {
     if (!mid_message()) {
       Abort();  // The request may have been carried out, so it must not be told otherwise.
     }
-    Fail(429, text);
+    Fail(kHttpTooManyRequests, text);
   }
 
   void Write(Buffer bytes) {
@@ -241,10 +195,10 @@ class Http1Session : public Session {
     state_ = State::kClosed;
     Shutdown();
     if (!answered) {
-      Write(
-          Buffer::Copy(fmt::format("HTTP/1.1 {0} {1}\r\nContent-Type: text/plain; charset=utf-8\r\n"
-                                   "Connection: close\r\n\r\n{0} {1}{2}{3}",
-                                   status, Reason(status), detail.empty() ? "" : ": ", detail)));
+      Write(Buffer::Copy(
+          fmt::format("HTTP/1.1 {0} {1}\r\nContent-Type: text/plain; charset=utf-8\r\n"
+                      "Connection: close\r\n\r\n{0} {1}{2}{3}",
+                      status, ReasonPhrase(status), detail.empty() ? "" : ": ", detail)));
     }
     Recount();
   }
@@ -325,7 +279,7 @@ class Http1Session : public Session {
     }
     const ListenerOptions& listener = *config_.listener;
     if (listener.http == nullptr || listener.protocols == Protocols::kGrpcOnly) {
-      return stream_->RespondHeadOnly(404, {});
+      return stream_->RespondHeadOnly(kHttpNotFound, {});
     }
     stream_->sink_ = listener.http->OnRequest(*stream_);
     if (stream_->tunnel_) {
@@ -381,7 +335,7 @@ class Http1Session : public Session {
 void Http1Stream::SendHead(int status, const FieldList& fields) {
   MS_CHECK(!head_sent_);
   head_sent_ = true;
-  std::string out = fmt::format("HTTP/1.1 {} {}\r\n", status, Reason(status));
+  std::string out = fmt::format("HTTP/1.1 {} {}\r\n", status, ReasonPhrase(status));
   bool has_length = false;
   for (const auto& [name, value] : fields) {
     has_length = has_length || name == "content-length";
@@ -399,10 +353,11 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
   }
   out += fmt::format("Date: {}\r\n", HttpDate(loop_->clock().WallNow()));
   // An error that comes before the end of a long body closes the connection, and says so.
-  if (status >= 400 && session_.parser_.body_bytes_left().value_or(UINT64_MAX) > kDiscardBytesMax) {
+  if (status >= kHttpBadRequest &&
+      session_.parser_.body_bytes_left().value_or(UINT64_MAX) > kDiscardBytesMax) {
     keep_alive_ = false;
   }
-  const bool bodyless = status == 204 || status / 100 == 1;
+  const bool bodyless = status == kHttpNoContent || status / 100 == 1;
   if (!has_length && !bodyless) {
     chunked_ = !session_.parser_.http10();
     keep_alive_ = keep_alive_ && chunked_;
@@ -410,7 +365,7 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
       out += "Transfer-Encoding: chunked\r\n";
     }
   }
-  tunnel_ = status == 101;
+  tunnel_ = status == kHttpSwitchingProtocols;
   if (tunnel_) {
     keep_alive_ = false;
   } else if (!keep_alive_ || session_.close_) {

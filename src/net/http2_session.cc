@@ -12,6 +12,7 @@
 
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "net/http_text.h"
 #include "net/loop.h"
@@ -479,7 +480,7 @@ class Http2Session : public Session {
     Handler* handler =
         stream.grpc_ || listener.protocols == Protocols::kGrpcOnly ? listener.grpc : listener.http;
     if (handler == nullptr) {
-      return stream.RespondHeadOnly(404, {});
+      return stream.RespondHeadOnly(kHttpNotFound, {});
     }
     stream.sink_ = handler->OnRequest(stream);
   }
@@ -801,9 +802,10 @@ void Http2Stream::Refuse() {
         kHttp2Cancel);  // The request may have been carried out, so it must not be told otherwise.
   } else {
     // There is no body, because the peer's window could hold it back. 8 is ResourceExhausted.
-    RespondHeadOnly(grpc_ ? 200 : 429, {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
-                                        {"grpc-status", "8"},
-                                        {"grpc-message", text}});
+    RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
+                    {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
+                     {"grpc-status", "8"},
+                     {"grpc-message", text}});
   }
   FreeHead();
 }

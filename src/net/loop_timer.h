@@ -1,4 +1,4 @@
-// LoopTimer: one deadline on a loop that goes with its owner.
+// LoopTimer: one deadline on a loop that is cancelled when the timer is destroyed.
 //
 // Threads  The loop's, construction and destruction included.
 #pragma once

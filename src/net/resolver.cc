@@ -2,35 +2,11 @@
 
 #include <netdb.h>
 
-#include <cstring>
-
 #include "fmt/format.h"
 
 #include "net/detached.h"
 
 namespace mainstay::net {
-namespace {
-
-StatusOr<std::vector<SocketAddress>> LookUp(const std::string& host, int flags) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = flags;
-  addrinfo* found = nullptr;
-  if (const int error = ::getaddrinfo(host.c_str(), nullptr, &hints, &found); error != 0) {
-    return Unavailable(fmt::format("lookup {}: {}", host, gai_strerror(error)));
-  }
-  std::vector<SocketAddress> out;
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    SocketAddress address;
-    std::memcpy(&address.storage, at->ai_addr, at->ai_addrlen);
-    address.length = at->ai_addrlen;
-    out.push_back(address);
-  }
-  ::freeaddrinfo(found);
-  return out;
-}
-
-}  // namespace
 
 Resolver::Resolver(Loop& loop) : loop_(loop), gate_(LoopGate::Open(loop)) {}
 
@@ -47,7 +23,7 @@ uint64_t Resolver::Resolve(const std::string& host, Done done) {
     });
     return ticket;
   };
-  if (StatusOr<Addresses> numeric = LookUp(host, AI_NUMERICHOST); numeric.ok()) {
+  if (StatusOr<Addresses> numeric = LookUpHost(host, "0", AI_NUMERICHOST); numeric.ok()) {
     return answer_soon(std::move(numeric));
   }
   const auto known = names_.find(host);
@@ -83,7 +59,7 @@ void Resolver::Look(const std::string& host) {
   }
   const Status started = RunDetached("lookup", [this, gate = gate_, host] {
     gate->Post(
-        [this, host, result = LookUp(host, 0)]() mutable { Found(host, std::move(result)); });
+        [this, host, result = LookUpHost(host, "0")]() mutable { Found(host, std::move(result)); });
   });
   if (!started.ok()) {
     gate_->Post([this, host, started] { Found(host, started); });

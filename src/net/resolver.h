@@ -2,7 +2,7 @@
 //
 // Threads  The loop's. Lookups run on detached threads, because the system's
 //          resolver may hang for a minute when its servers are gone.
-// Errors   Unavailable with the resolver's text. When a name was found before, the old addresses
+// Errors   Those of LookUpHost(). When a name was found before, the old addresses
 //          stand in for a lookup that fails or takes longer than kFallbackDelay.
 // Limits   kLookupsMax at a time, one for each name; kNamesMax remembered.
 #pragma once
@@ -17,7 +17,7 @@
 #include "absl/functional/any_invocable.h"
 
 #include "common/status.h"
-#include "net/address.h"
+#include "env/address.h"
 #include "net/loop.h"
 #include "net/loop_gate.h"
 #include "net/loop_timer.h"

@@ -8,6 +8,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <cctype>
@@ -24,7 +25,7 @@
 #include "common/check.h"
 #include "common/log.h"
 #include "common/mutex.h"
-#include "net/address.h"
+#include "env/address.h"
 #include "net/connection.h"
 
 namespace mainstay::net {
@@ -270,43 +271,28 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
 
 Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* port) {
   const size_t colon = listener.address.rfind(':');
-  std::string host = listener.address.substr(0, colon);
-  if (host.starts_with("[") && host.ends_with("]")) {
-    host = host.substr(1, host.size() - 2);
-  }
   // getaddrinfo() keeps the lower 16 bits of whatever number it is given.
   const std::string port_text = listener.address.substr(colon + 1);
   if (port_text.find_first_not_of("0123456789") == std::string::npos &&
       (port_text.size() > 5 || std::strtol(port_text.c_str(), nullptr, 10) > UINT16_MAX)) {
     return InvalidArgument(fmt::format("listen tcp: address {}: invalid port", port_text));
   }
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_PASSIVE;
-  addrinfo* found = nullptr;
-  const int error =
-      ::getaddrinfo(host.empty() ? nullptr : host.c_str(), port_text.c_str(), &hints, &found);
-  if (error != 0) {
-    return InvalidArgument(fmt::format("listen tcp: lookup {}: {}", host, gai_strerror(error)));
+  const auto found = LookUpHost(listener.address.substr(0, colon), port_text, AI_PASSIVE);
+  if (!found.ok()) {
+    return InvalidArgument(fmt::format("listen tcp: {}", Message(found.status())));
   }
   // "localhost" may name both families; etcd takes the first, IPv4 before IPv6.
-  const addrinfo* use = found;
-  for (const addrinfo* at = found; at != nullptr; at = at->ai_next) {
-    if (at->ai_family == AF_INET) {
-      use = at;
-      break;
-    }
-  }
-  *fd = ::socket(use->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  const auto ipv4 = std::find_if(found->begin(), found->end(), [](const SocketAddress& address) {
+    return address.storage.ss_family == AF_INET;
+  });
+  const SocketAddress& use = ipv4 != found->end() ? *ipv4 : found->front();
+  *fd = ::socket(use.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   SetOption(*fd, SOL_SOCKET, SO_REUSEADDR, 1);
   if (reuse_port) {
     SetOption(*fd, SOL_SOCKET, SO_REUSEPORT, 1);
   }
-  const int rc = *fd < 0 ? -1 : ::bind(*fd, use->ai_addr, use->ai_addrlen);
-  const int bind_errno = errno;
-  ::freeaddrinfo(found);
-  if (rc != 0) {
-    return ListenError(listener, "bind", bind_errno);
+  if (*fd < 0 || ::bind(*fd, use.get(), use.length) != 0) {
+    return ListenError(listener, "bind", errno);
   }
   sockaddr_storage local{};
   socklen_t length = sizeof local;

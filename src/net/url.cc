@@ -1,9 +1,8 @@
 #include "net/url.h"
 
-#include <charconv>
-
 #include "fmt/format.h"
 
+#include "common/text.h"
 #include "x509/names.h"
 
 namespace mainstay::net {
@@ -57,11 +56,11 @@ StatusOr<Url> ParseUrl(std::string_view text) {
   const size_t colon = rest.find(':', close == std::string_view::npos ? 0 : close);
   url.host = close == std::string_view::npos ? rest.substr(0, colon) : rest.substr(1, close - 1);
   if (colon != std::string_view::npos) {
-    const std::string_view port = rest.substr(colon + 1);
-    const auto parsed = std::from_chars(port.data(), port.data() + port.size(), url.port);
-    if (parsed.ec != std::errc() || parsed.ptr != port.data() + port.size()) {
+    const std::optional<uint16_t> port = ToInteger<uint16_t>(rest.substr(colon + 1));
+    if (!port) {
       return bad("invalid port");
     }
+    url.port = *port;
   }
   if (url.host.empty() || url.host.find_first_of(" \t\r\n@?#%\\") != std::string::npos) {
     return bad("invalid host");

@@ -1,6 +1,6 @@
 // Configurations and how a change turns one into the next. Pure functions.
 //
-// Invariants  CheckConfig(): learners are no voters of either half; learners_next are voters of the
+// Invariants  CheckConfig(): learners are not voters of either half; learners_next are voters of the
 //             outgoing half and only there; a plain configuration has no learners_next and no
 //             auto_leave.
 // Errors      FailedPrecondition, with the reason, for a change that does not fit. Every member

@@ -1,5 +1,5 @@
-// raft::Core: one member's half of the Raft protocol, as a pure machine: no clock, thread, socket,
-// disk or hidden chance.
+// raft::Core: one member's side of the Raft protocol, as a state machine: no clock, thread, socket,
+// disk or hidden randomness.
 //
 // Role        The driver feeds it messages, ticks, proposals and the disk's acknowledgements, and
 //             after each batch takes one Output and carries it out (output.h says in which order):
@@ -7,7 +7,7 @@
 //                 drain inbox { Step / Propose / ReadIndex / Tick / Persisted / AppliedTo / ... }
 //                 Output out = core.TakeOutput();      // then carry it out; repeat
 //
-//             Work is joined per TakeOutput: one append message to each peer for all proposals
+//             Work is batched per TakeOutput: one append message to each peer for all proposals
 //             since the last, one read round for all reads.
 // Invariants  CheckInvariants() lists them in code; tests run it after every step.
 // Threads     One caller at a time: thread "raft", or a test.

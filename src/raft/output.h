@@ -11,7 +11,7 @@
 //                       Several may be in flight.
 //   3. snapshot         Install it into the store before any entry of `committed` of this or a
 //                       later Output, then Core::AppliedTo(snapshot index). The store must have it
-//                       on disk before the log does: the log then starts behind it.
+//                       on disk before the log does: the log then starts after it.
 //   4. committed        Hand to apply, in order. Core::ApplyConfChange for conf-change entries when
 //                       apply has reached them; then Core::AppliedTo, as often as convenient.
 //   5. the rest         Answer reads, log_requests and snapshot_requests.

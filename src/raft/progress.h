@@ -2,7 +2,7 @@
 //
 //   probe      Where the logs agree is not known: one append at a time, the next after an answer or
 //              a heartbeat's answer.
-//   replicate  It is known: appends stream, bounded by the window.
+//   replicate  The match point is known: appends are pipelined, bounded by the window.
 //   snapshot   A snapshot is on its way: no appends.
 //
 // Invariants  match < next. The window holds something only in replicate; its items' indexes grow
@@ -67,7 +67,6 @@ class Progress {
   ProgressState state() const { return state_; }
   Index match() const { return match_; }
   Index next() const { return next_; }
-  Index pending_snapshot() const { return pending_snapshot_; }
   // The highest commit index that the follower will know once what was sent arrives.
   Index commit_sent() const { return commit_sent_; }
   const InflightWindow& window() const { return window_; }

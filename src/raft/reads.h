@@ -1,11 +1,11 @@
 // Rounds of linearizable reads: who waits, for which round, and who has confirmed it.
 //
 // A leader runs one round at a time: the commit index at its start, and a heartbeat under a fresh
-// id that a quorum has to echo. Everything that asks meanwhile goes into the next round. A follower
-// likewise has one question out to its leader.
+// id that a quorum has to echo. Reads that arrive meanwhile go into the next round. A follower
+// likewise has one request in flight to its leader.
 //
 // Invariants  A round id is used once in the life of this object, and starts from a random number,
-//             so that an answer from before a restart is not taken for one of now. A token is
+//             so that an answer from before a restart is not mistaken for a new one. A token is
 //             answered exactly once.
 // Threads     The core's.
 // Sources     Raft paper 8; thesis 6.4.
@@ -44,7 +44,6 @@ class ReadRounds {
   bool AddRemote(RemoteRead read, size_t count_max);
 
   bool waiting() const { return !tokens_.empty() || !remotes_.empty(); }
-  bool tokens_waiting() const { return !tokens_.empty(); }
   const std::optional<ReadRound>& round() const { return round_; }
   size_t pending() const {
     return tokens_.size() + remotes_.size() +

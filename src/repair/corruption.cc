@@ -7,8 +7,8 @@
 
 #include "common/fault_injection.h"
 #include "common/http_status.h"
+#include "common/json.h"
 #include "common/log.h"
-#include "membership/json.h"
 #include "repair/ask_members.h"
 
 namespace mainstay::server {
@@ -36,36 +36,17 @@ std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
     }
     return std::nullopt;
   }
-  if (answer.status != 200) {
+  if (answer.status != kHttpOk) {
     return std::nullopt;
   }
   // {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
-  //  "compact_revision":6,"hash_revision":7}, zeros left out. -1 for "never compacted" is a
-  //  negative number, which the reader of membership rows does not take.
-  const auto number = [&](std::string_view name, size_t from) -> int64_t {
-    const std::string quoted = "\"" + std::string(name) + "\":";
-    const size_t at = answer.body.find(quoted, from);
-    return at == std::string::npos
-               ? 0
-               : std::strtoll(answer.body.c_str() + at + quoted.size(), nullptr, 10);
-  };
-  membership::JsonReader json(answer.body);
-  std::string key;
-  bool has_header = false;
-  if (json.BeginObject()) {
-    while (json.NextKey(&key)) {
-      has_header = has_header || key == "header";
-      json.Skip();
-    }
-  }
-  if (!json.Finish() || !has_header) {
-    return std::nullopt;
-  }
-  out.revision = number("revision", 0);
-  out.hash.hash = static_cast<uint32_t>(number("hash", 0));
-  out.hash.compact_revision = number("compact_revision", 0);
-  out.hash.hash_revision = number("hash_revision", 0);
-  return out;
+  //  "compact_revision":6,"hash_revision":7}, zeros left out.
+  const Json json(answer.body);
+  out.revision = json["header"]["revision"].Signed();
+  out.hash.hash = static_cast<uint32_t>(json["hash"].Unsigned());
+  out.hash.compact_revision = json["compact_revision"].Signed();
+  out.hash.hash_revision = json["hash_revision"].Signed();
+  return json.ok() && json["header"].exists() ? std::optional(out) : std::nullopt;
 }
 
 CorruptionMonitor::CorruptionMonitor(Params params)

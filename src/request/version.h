@@ -1,10 +1,11 @@
 // Versions as members tell them, of which major and minor count.
 #pragma once
 
-#include <compare>
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "common/semver.h"
 
 namespace mainstay::server {
 
@@ -12,16 +13,6 @@ inline constexpr char kServerVersion[] = "3.7.4";
 // The oldest that a cluster can run, and what it runs while some member's version is unknown.
 inline constexpr char kClusterVersionMin[] = "3.0.0";
 
-struct Version {
-  int major = 0;
-  int minor = 0;
-  std::string Full() const { return std::to_string(major) + "." + std::to_string(minor) + ".0"; }
-  std::string Short() const { return std::to_string(major) + "." + std::to_string(minor); }
-  friend auto operator<=>(const Version&, const Version&) = default;
-};
-
-// "3.7.1", "3.8.0-alpha.0": major, minor and patch as numbers, then whatever semver allows.
-std::optional<Version> ParseServerVersion(std::string_view text);
 // "3.6" or "3.6.0", as clients name the target of a downgrade.
 std::optional<Version> ParseDowngradeTarget(std::string_view text);
 

@@ -54,7 +54,6 @@ class Writer {
   }
 
   char* at() { return at_; }
-  void set_at(char* at) { at_ = at; }
   void Varint(uint32_t field, uint64_t v) { at_ = PutVarintField(at_, field, v); }
   void Head(uint32_t field, size_t length) { at_ = PutBytesHead(at_, field, length); }
   void PutFullHeader(const Header& header) { at_ = PutHeader(at_, header); }

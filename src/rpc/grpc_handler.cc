@@ -44,11 +44,11 @@ class WireCall : public Call {
   void DoSendPart(BufferChain part) override { wire_->SendPart(std::move(part)); }
   void DoFinish(const GrpcStatus& status) override {
     net::GrpcCall* const wire = std::exchange(wire_, nullptr);
-    wire->Finish(static_cast<net::GrpcCode>(status.code), status.message);
+    wire->Finish(status.code, status.message);
   }
   void DoFinishUnread(const GrpcStatus& status) override {
     net::GrpcCall* const wire = std::exchange(wire_, nullptr);
-    wire->FinishUnread(static_cast<net::GrpcCode>(status.code), status.message);
+    wire->FinishUnread(status.code, status.message);
   }
 
  private:
@@ -72,7 +72,7 @@ class WireSink : public net::GrpcSink {
   }
   void OnGone(net::GrpcCode code) override {
     const std::shared_ptr<WireCall> call = call_;
-    call->Gone(static_cast<Code>(code));
+    call->Gone(code);
     call->Detach();
   }
 

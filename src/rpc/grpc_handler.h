@@ -21,7 +21,6 @@ namespace mainstay::rpc {
 class NetLoop : public LoopHost {
  public:
   NetLoop(Services& services, net::Loop& loop);
-  Loop& rpc_loop() { return rpc_loop_; }
   // Of a loop that has a NetLoop.
   static Loop& Of(net::Loop& loop) { return *static_cast<Loop*>(loop.context()); }
 

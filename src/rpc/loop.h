@@ -125,7 +125,6 @@ class Loop : public server::ReplySink {
   // Streams with `hasleader` metadata end when no leader was known at three looks in a row, one
   // each election timeout.
   void WatchLeader(const CallPtr& call);
-  size_t awaited() const { return replies_.size(); }
 
   // etcd_server_client_requests_total of one client-api-version.
   Counter& ClientRequests(std::string_view version, bool stream);

@@ -121,25 +121,6 @@ const Method* Services::FindRoute(std::string_view path) const {
   return it == by_route_.end() ? nullptr : it->second;
 }
 
-GrpcStatus Services::UnknownMethod(std::string_view path) const {
-  if (!path.empty() && path[0] == '/') {
-    path.remove_prefix(1);
-  }
-  const size_t slash = path.rfind('/');
-  if (slash == std::string_view::npos) {
-    return {Code::kUnimplemented, "malformed method name: \"/" + std::string(path) + "\""};
-  }
-  const std::string_view service = path.substr(0, slash);
-  const std::string name(path.substr(slash + 1));
-  for (const Method& method : methods_) {
-    if (method.service == service) {
-      return {Code::kUnimplemented,
-              "unknown method " + name + " for service " + std::string(service)};
-    }
-  }
-  return {Code::kUnimplemented, "unknown service " + std::string(service)};
-}
-
 Error Services::CheckGate(Call& call, bool stream) {
   if (!p_.server.store_ok() && !call.method().served_without_store) {
     return Error::kStoreFault;

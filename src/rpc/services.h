@@ -94,11 +94,10 @@ class Services {
   Services& operator=(const Services&) = delete;
   ~Services();
 
-  // By path, "/etcdserverpb.KV/Range". Null: no such method; UnknownMethod() says how to answer.
+  // By path, "/etcdserverpb.KV/Range". Null: no such method.
   const Method* Find(std::string_view path) const;
   // By the gateway's HTTP path, "/v3/kv/range".
   const Method* FindRoute(std::string_view path) const;
-  GrpcStatus UnknownMethod(std::string_view path) const;
   const std::vector<Method>& methods() const { return methods_; }
 
   // The gate, in etcd's order: learner, client-api-version, hasleader. A unary call then waits for

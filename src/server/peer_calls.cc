@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "common/http_status.h"
-#include "membership/json.h"
+#include "common/json.h"
 #include "membership/member.h"
 #include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
@@ -240,14 +240,9 @@ void PeerCalls::Promote(std::string_view text, Done done) {
 }
 
 void PeerCalls::HashKv(std::string_view body, Done done) {
-  uint64_t revision = 0;
-  std::string key;
-  membership::JsonReader json(body);
-  json.BeginObject();
-  while (json.NextKey(&key)) {
-    key == "revision" ? json.Unsigned(&revision) : json.Skip();
-  }
-  if (!json.Finish()) {
+  const Json json(body);
+  const uint64_t revision = json["revision"].Unsigned();
+  if (!json.ok()) {
     return done(Unreadable());
   }
   Await(

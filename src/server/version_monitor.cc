@@ -3,8 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/http_status.h"
+#include "common/json.h"
 #include "common/log.h"
-#include "membership/json.h"
 
 namespace mainstay::server {
 namespace {
@@ -19,14 +20,8 @@ constexpr std::chrono::nanoseconds kAnswersAgeMax = 2 * kAnswerTimeMax;
 constexpr int kUnknownRoundsMax = 5;
 
 std::optional<Version> ReadVersion(const transport::CallAnswer& answer) {
-  std::string text;
-  std::string key;
-  membership::JsonReader json(answer.body);
-  json.BeginObject();
-  while (json.NextKey(&key)) {
-    key == "etcdserver" ? json.String(&text) : json.Skip();
-  }
-  return answer.status == 200 && json.Finish() ? ParseServerVersion(text) : std::nullopt;
+  const std::string text = Json(answer.body)["etcdserver"].String();
+  return answer.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
 }
 
 }  // namespace

@@ -34,7 +34,6 @@ class VersionMonitor {
   // The cluster version to propose now, "3.7.0"; nullopt: none, or not known yet. REQUIRES: this
   // member leads.
   std::optional<std::string> Next(const membership::View& cluster, MonoTime now);
-  MonoTime next_round() const { return next_round_; }
 
  private:
   struct Round {

@@ -1,11 +1,11 @@
 // BoltReader: reads a bbolt database image, trusting nothing in it.
 //
-// Role        Under snapshot status, hashkv and restore; knows pages, not what is in them.
+// Role        Used by snapshot status, hashkv and restore; knows pages, not what is in them.
 // Invariants  Walk() visits each page at most once: a cycle or a page used twice is an error, never
 //             a loop.
 // Threads     One at a time. Borrows the file, which outlives it.
 // Errors      DataLoss naming the page, for anything that bbolt's own checker would refuse;
-//             InvalidArgument for what is no bbolt file at all.
+//             InvalidArgument for a file that is not a bbolt database.
 // Limits      Memory: the pages from the root to the present leaf, each with its overflow; a bit
 //             per page. Depth: kDepthMax. Page sizes 512 bytes to 16 MiB, as the meta page says.
 // Sources     docs/on-disk-format.md, "Snapshot file".

@@ -1,4 +1,4 @@
-// The SHA-256 that stands behind a snapshot file's image.
+// The SHA-256 that follows a snapshot file's image.
 //
 // Threads  Any.
 // Errors   As CheckDigest() lists; Status of the disk.

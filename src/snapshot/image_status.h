@@ -1,4 +1,4 @@
-// What an etcd snapshot file says of itself: the summary of `snapshot status` and the hash of
+// Inspects an etcd snapshot file: the summary of `snapshot status` and the hash of
 // `hashkv`.
 //
 // Threads     Any; each call reads the file on its own.

@@ -1,5 +1,5 @@
-// An etcd snapshot's database image into an empty store: the way back of export.h. Under `snapshot
-// restore`, and under a follower that gets its leader's snapshot.
+// Imports an etcd snapshot's database image into an empty store, the reverse of export.h. Used by
+// `snapshot restore` and by a follower that receives its leader's snapshot.
 //
 // Role        Reads through bolt_reader.h, which trusts nothing; writes the rows that mvcc and
 //             server keep (docs/on-disk-format.md).

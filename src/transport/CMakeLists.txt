@@ -3,4 +3,4 @@ mainstay_library(transport
        snapshot_receiver.cc snapshot_sender.cc stream_codec.cc
        stream_reader.cc stream_writer.cc
   DEPS common env net raft
-  LIBS absl::any_invocable fmt::fmt)
+  LIBS absl::any_invocable absl::time fmt::fmt)

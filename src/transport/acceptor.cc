@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "net/memory_budget.h"
 #include "raft/codec.h"
@@ -37,7 +38,7 @@ class Acceptor::MessageSink : public net::StreamSink {
   MessageSink(Acceptor& acceptor, net::Stream& stream) : acceptor_(acceptor), stream_(stream) {}
   void OnBody(Buffer data) override {
     if (!answered_ && body_.size() + data.size() > kFrameBytesMax) {
-      Fail(400, "error reading raft message");
+      Fail(kHttpBadRequest, "error reading raft message");
     }
     if (!answered_) {
       body_.Append(std::move(data));
@@ -52,23 +53,23 @@ class Acceptor::MessageSink : public net::StreamSink {
       return;
     }
     if (acceptor_.links_ == nullptr) {
-      return Fail(503, "stopped");
+      return Fail(kHttpUnavailable, "stopped");
     }
     const LinkContext& context = acceptor_.links_->context();
     StatusOr<raft::Message> message = raft::DecodeMessage(body_.Flatten());
     if (!message.ok()) {
       MS_LOG(kWarn, "failed to unmarshal Raft message").Str("remote-addr", stream_.peer().address);
-      return Fail(400, "error unmarshalling raft message");
+      return Fail(kHttpBadRequest, "error unmarshalling raft message");
     }
     if (const SnapshotReceiver::Refusal refusal = acceptor_.CheckMessage(*message);
         refusal.status != 0) {
       return Fail(refusal.status, refusal.text);
     }
     if (!context.host.OnMessage(*std::move(message))) {
-      return Fail(500, "error processing raft message");
+      return Fail(kHttpInternalError, "error processing raft message");
     }
     const std::string id = HexId(context.identity.cluster.value());
-    stream_.SendHead(204, {{"X-Etcd-Cluster-ID", id}});
+    stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
     stream_.End();
   }
 
@@ -103,21 +104,21 @@ class Acceptor::CallSink : public net::StreamSink {
       return;
     }
     if (call_.body.size() + data.size() > kCallBytesMax) {
-      return Fail(413, "request body too large");
+      return Fail(kHttpTooLarge, "request body too large");
     }
     call_.body.append(data.view());
   }
   size_t held_bytes() const override { return call_.body.capacity(); }
   void OnEnd() override {
     if (answered_ || acceptor_.links_ == nullptr) {
-      return answered_ ? void() : Fail(503, "stopped");
+      return answered_ ? void() : Fail(kHttpUnavailable, "stopped");
     }
     const net::RequestHead& head = stream_.head();
     call_.method = head.method;
     call_.path = head.path;
     call_.content_type = head.headers.Get("content-type");
     call_.authorization = head.headers.Get("authorization");
-    deadline_.Set(kCallTimeout, [this] { Fail(503, "request timed out"); });
+    deadline_.Set(kCallTimeout, [this] { Fail(kHttpUnavailable, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
         SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallAnswer answer) {
           gate->Post([this, answer = std::move(answer)] { Answer(answer); });
@@ -160,12 +161,12 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   const net::RequestHead& head = stream.head();
   const auto deaf = [] { return std::make_unique<DeafSink>(); };
   if (links_ == nullptr) {
-    RespondError(stream, 503, "not serving", {});
+    RespondError(stream, kHttpUnavailable, "not serving", {});
     return deaf();
   }
   const LinkContext& context = links_->context();
   if (head.path == "/raft/probing") {
-    stream.Respond(200, {{"Content-Type", "text/plain; charset=utf-8"}},
+    stream.Respond(kHttpOk, {{"Content-Type", "text/plain; charset=utf-8"}},
                    Buffer::Copy(ProbeAnswer(context.loop.clock().WallNow())));
     return deaf();
   }
@@ -174,7 +175,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   if (is_stream || is_snapshot || head.path == "/raft") {
     const std::string_view method = is_stream ? "GET" : "POST";
     if (head.method != method) {
-      stream.Respond(405, {{"Allow", method}, {"Content-Type", "text/plain; charset=utf-8"}},
+      stream.Respond(kHttpMethodNotAllowed,
+                     {{"Allow", method}, {"Content-Type", "text/plain; charset=utf-8"}},
                      Buffer::Static("Method Not Allowed\n"));
       return deaf();
     }
@@ -191,11 +193,11 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   }
   const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
-    RespondError(stream, 412, kClusterMismatch, cluster_);
+    RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return deaf();
   }
   if (calls_ >= kCallsMax) {
-    RespondError(stream, 503, "too many requests", cluster_);
+    RespondError(stream, kHttpUnavailable, "too many requests", cluster_);
     return deaf();
   }
   return std::make_unique<CallSink>(*this, stream);
@@ -205,7 +207,7 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
   if (links_->IsRemoved(message.from)) {
     MS_LOG(kWarn, "rejected Raft message from removed member")
         .Hex("removed-member-id", message.from.value());
-    return {403, "cannot process message from removed member"};
+    return {kHttpForbidden, "cannot process message from removed member"};
   }
   const MemberId self = links_->context().identity.self;
   if (message.to != self) {
@@ -213,14 +215,14 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
         .Hex("local-member-id", self.value())
         .Hex("mismatch-member-id", message.to.value());
     // Not 403, as etcd has it: the sender would believe that it was removed.
-    return {412, "cannot process message to mismatch member"};
+    return {kHttpPreconditionFailed, "cannot process message to mismatch member"};
   }
   return {};
 }
 
 std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
   if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
-    RespondError(stream, 503, "too many snapshots", cluster_);
+    RespondError(stream, kHttpUnavailable, "too many snapshots", cluster_);
     return std::make_unique<DeafSink>();
   }
   return std::make_unique<SnapshotReceiver>(
@@ -233,7 +235,7 @@ bool Acceptor::Admit(net::Stream& stream) {
   const Identity& identity = links_->context().identity;
   const net::Headers& headers = stream.head().headers;
   if (const std::string_view refusal = CheckSender(headers, identity); !refusal.empty()) {
-    RespondError(stream, 412, refusal, identity.cluster);
+    RespondError(stream, kHttpPreconditionFailed, refusal, identity.cluster);
     return false;
   }
   links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
@@ -258,20 +260,20 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
     return std::make_unique<DeafSink>();
   };
   if (name != "message" && name != "msgapp") {
-    return refuse(404, "invalid path");
+    return refuse(kHttpNotFound, "invalid path");
   }
   if (from == raft::kNoMember) {
-    return refuse(404, "invalid from");
+    return refuse(kHttpNotFound, "invalid from");
   }
   if (links_->IsRemoved(from)) {
     MS_LOG(kWarn, "rejected stream from remote peer because it was removed")
         .Hex("remote-peer-id-from", from.value());
-    return refuse(410, "removed member");
+    return refuse(kHttpGone, "removed member");
   }
   Link* const link = links_->FindMember(from);
   if (link == nullptr) {
     MS_LOG(kWarn, "failed to find remote peer in cluster").Hex("remote-peer-id-from", from.value());
-    return refuse(404, "error sender not found");
+    return refuse(kHttpNotFound, "error sender not found");
   }
   const std::string_view to = stream.head().headers.Get("x-raft-to");
   if (to != HexId(identity.self.value())) {
@@ -279,7 +281,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
         .Hex("local-member-id", identity.self.value())
         .Str("remote-peer-id-header", to)
         .Hex("remote-peer-id-from", from.value());
-    return refuse(412, "to field mismatch");
+    return refuse(kHttpPreconditionFailed, "to field mismatch");
   }
   return link->Attach(name == "message" ? StreamType::kMessage : StreamType::kMsgAppV2, stream);
 }

@@ -1,5 +1,5 @@
 // Link: everything between this member and one other: two streams each way, POSTs beside them, a
-// prober. A remote is a sender that is no member yet, as far as we know: it only gets POSTs.
+// prober. A remote is a sender that is not a known member yet: it only gets POSTs.
 //
 // Threads  The loop's.
 #pragma once

@@ -19,6 +19,7 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "common/http_status.h"
 #include "common/status.h"
 #include "common/types.h"
 #include "env/clock.h"
@@ -36,7 +37,7 @@ struct Call {
   std::string authorization{};  // a client's token, passed on; empty: no such header
 };
 struct CallAnswer {
-  int status = 200;  // HTTP's
+  int status = kHttpOk;  // HTTP's
   std::string content_type{};
   std::string body{};
 };

@@ -5,13 +5,15 @@
 
 #include "fmt/format.h"
 
+#include "common/http_status.h"
 #include "common/log.h"
 #include "raft/codec.h"
 
 namespace mainstay::transport {
 
 bool SaysRemoved(int status, std::string_view body) {
-  return (status == 403 || status == 410) && body.find("removed member") != std::string_view::npos;
+  return (status == kHttpForbidden || status == kHttpGone) &&
+         body.find("removed member") != std::string_view::npos;
 }
 
 class Pipeline::Post : public net::ResponseSink {
@@ -33,13 +35,13 @@ class Pipeline::Post : public net::ResponseSink {
   void OnBody(std::string_view bytes) override { text_.append(bytes.substr(0, 256)); }
   void OnEnd(const net::Ended& ended) override {
     std::string failure = ended.reason;
-    if (ended.ok() && status_ != 204) {
+    if (ended.ok() && status_ != kHttpNoContent) {
       if (SaysRemoved(status_, text_)) {
         pipeline_.context_.host.OnRemoved(pipeline_.remote_);
       }
       failure = fmt::format("{} ({})", text_.substr(0, text_.find('\n')), status_);
     }
-    if (status_ == 412) {
+    if (status_ == kHttpPreconditionFailed) {
       pipeline_.mismatches_.Failed(pipeline_.context_.loop.now());
     }
     if (failure.empty()) {

@@ -1,12 +1,14 @@
 #include "transport/prober.h"
 
-#include <cstdio>
-#include <ctime>
+#include <algorithm>
 #include <utility>
 
+#include "absl/time/time.h"
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/http_status.h"
+#include "common/json.h"
 #include "common/log.h"
 
 namespace mainstay::transport {
@@ -19,46 +21,19 @@ constexpr size_t kAnswerBytesMax = 1024;
 }  // namespace
 
 std::string ProbeAnswer(WallTime now) {
-  const auto seconds = std::chrono::floor<std::chrono::seconds>(now);
-  const std::time_t time = seconds.count();
-  std::tm parts{};
-  ::gmtime_r(&time, &parts);
-  return fmt::format("{{\"OK\":true,\"Now\":\"{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z\"}}\n",
-                     parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday, parts.tm_hour,
-                     parts.tm_min, parts.tm_sec, (now - seconds).count());
+  return absl::FormatTime("{\"OK\":true,\"Now\":\"%Y-%m-%dT%H:%M:%E9SZ\"}\n",
+                          absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
 }
 
 std::optional<WallTime> ParseProbeAnswer(std::string_view json) {
-  // Go's field names and time format; the zone is the other machine's.
-  const std::string text(json);
-  if (text.find("\"OK\":true") == std::string::npos) {
+  const Json answer(json);
+  absl::Time now;
+  if (!answer["OK"].Bool() ||
+      !absl::ParseTime(absl::RFC3339_full, answer["Now"].String(), &now, nullptr)) {
     return std::nullopt;
   }
-  const size_t at = text.find("\"Now\":\"");
-  std::tm parts{};
-  int read = 0;
-  if (at == std::string::npos ||
-      std::sscanf(text.c_str() + at + 7, "%4d-%2d-%2dT%2d:%2d:%2d%n", &parts.tm_year, &parts.tm_mon,
-                  &parts.tm_mday, &parts.tm_hour, &parts.tm_min, &parts.tm_sec, &read) != 6) {
-    return std::nullopt;
-  }
-  parts.tm_year -= 1900;
-  parts.tm_mon -= 1;
-  std::chrono::nanoseconds out = std::chrono::seconds(::timegm(&parts));
-  const char* rest = text.c_str() + at + 7 + read;
-  if (*rest == '.') {
-    std::chrono::nanoseconds digit = std::chrono::milliseconds(100);
-    for (++rest; *rest >= '0' && *rest <= '9'; ++rest, digit /= 10) {
-      out += (*rest - '0') * digit;
-    }
-  }
-  int hours = 0;
-  int minutes = 0;
-  if (*rest != 'Z' && std::sscanf(rest, "%3d:%2d", &hours, &minutes) == 2) {
-    const auto offset = std::chrono::hours(std::abs(hours)) + std::chrono::minutes(minutes);
-    out += *rest == '-' ? offset : -offset;
-  }
-  return out;
+  // The clamp keeps the caller's arithmetic from overflowing.
+  return WallTime(std::clamp<int64_t>(absl::ToUnixNanos(now), 0, INT64_MAX / 2));
 }
 
 Prober::Prober(const LinkContext& context, MemberId remote, UrlPicker& urls)
@@ -111,7 +86,7 @@ void Prober::OnBody(std::string_view bytes) {
 
 void Prober::OnEnd(const net::Ended& ended) {
   const std::optional<WallTime> theirs =
-      ended.ok() && status_ == 200 ? ParseProbeAnswer(body_) : std::nullopt;
+      ended.ok() && status_ == kHttpOk ? ParseProbeAnswer(body_) : std::nullopt;
   if (theirs) {
     const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - asked_at_;
     // As TCP estimates it (RFC 6298), and etcd.

@@ -1,4 +1,4 @@
-// Prober: asks a member every kProbeInterval whether it is there: round-trip time and clock.
+// Prober: probes a member every kProbeInterval, to measure round-trip time and clock difference.
 //
 // Threads  The loop's.
 #pragma once

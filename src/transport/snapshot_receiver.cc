@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "raft/codec.h"
 #include "transport/acceptor.h"
@@ -63,7 +64,7 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ == State::kLength && head_.Take(&in)) {
     const uint64_t length = head_.number();
     if (length > kSnapshotMessageMax) {
-      return Fail(400, "failed to decode raft message (error limit exceeded)");
+      return Fail(kHttpBadRequest, "failed to decode raft message (error limit exceeded)");
     }
     state_ = State::kMessage;
     head_.Want(length);
@@ -85,15 +86,16 @@ void SnapshotReceiver::OnBody(Buffer data) {
 void SnapshotReceiver::ReadMessage() {
   const LinkContext* const context = find_context_();
   if (context == nullptr) {
-    return Fail(503, "stopped");
+    return Fail(kHttpUnavailable, "stopped");
   }
   StatusOr<raft::Message> message = raft::DecodeMessage(head_.Finish());
   if (!message.ok()) {
-    return Fail(400, fmt::format("failed to decode raft message ({})", Message(message.status())));
+    return Fail(kHttpBadRequest,
+                fmt::format("failed to decode raft message ({})", Message(message.status())));
   }
   message_ = *std::move(message);
   if (message_.type != raft::MessageType::kSnap || !message_.snapshot) {
-    return Fail(400, "wrong raft message type");
+    return Fail(kHttpBadRequest, "wrong raft message type");
   }
   if (const Refusal refusal = check_(message_); refusal.status != 0) {
     return Fail(refusal.status, refusal.text);
@@ -103,7 +105,7 @@ void SnapshotReceiver::ReadMessage() {
   target_ = std::make_shared<Target>();
   target_->spool = context->host.NewSpool();
   if (target_->spool == nullptr) {
-    return Fail(500, "failed to save KV snapshot (there is no place for it)");
+    return Fail(kHttpInternalError, "failed to save KV snapshot (there is no place for it)");
   }
   MS_LOG(kInfo, "receiving database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
@@ -142,7 +144,7 @@ void SnapshotReceiver::WriteNext() {
       },
       [this] {
         if (!target_->status.ok()) {
-          return Fail(500,
+          return Fail(kHttpInternalError,
                       fmt::format("failed to save KV snapshot ({})", Message(target_->status)));
         }
         if (!complete_) {
@@ -157,14 +159,14 @@ void SnapshotReceiver::OnEnd() {
   if (state_ == State::kImage) {
     WriteNext();
   } else if (state_ != State::kOver) {
-    Fail(400, "failed to decode raft message (unexpected EOF)");
+    Fail(kHttpBadRequest, "failed to decode raft message (unexpected EOF)");
   }
 }
 
 void SnapshotReceiver::Complete() {
   const LinkContext* const context = find_context_();
   if (context == nullptr) {
-    return Fail(503, "stopped");
+    return Fail(kHttpUnavailable, "stopped");
   }
   MS_LOG(kInfo, "received and saved database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
@@ -181,13 +183,14 @@ void SnapshotReceiver::Complete() {
 
 void SnapshotReceiver::Answered(const Status& status) {
   if (!status.ok()) {
-    return Fail(500, fmt::format("failed to process raft message ({})", Message(status)));
+    return Fail(kHttpInternalError,
+                fmt::format("failed to process raft message ({})", Message(status)));
   }
   metrics_->success.Add();
   metrics_->seconds.Observe(Seconds(stream_.loop().clock().Now() - began_));
   state_ = State::kOver;
   const std::string id = HexId(cluster_.value());
-  stream_.SendHead(204, {{"X-Etcd-Cluster-ID", id}});
+  stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
   stream_.End();
 }
 

@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "transport/pipeline.h"
 #include "transport/stream_codec.h"
@@ -132,7 +133,7 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  if (ended.ok() && status_ == 204) {
+  if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
   }
   urls_.Failed(url_);

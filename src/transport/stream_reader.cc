@@ -7,6 +7,7 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/http_status.h"
 #include "common/log.h"
 #include "transport/pipeline.h"
 
@@ -80,7 +81,7 @@ void StreamReader::Watch() {
 void StreamReader::OnHead(int status, const net::Headers& headers) {
   status_ = status;
   last_received_ = context_.loop.now();
-  if (status != 200) {
+  if (status != kHttpOk) {
     return;
   }
   if (!ServesStreams(headers, context_.identity)) {
@@ -159,7 +160,7 @@ void StreamReader::Refused(const std::string& text) {
   }
   // 404 means that the member does not know us yet, which usually passes soon.
   refusals_.Failed(context_.loop.clock().Now());
-  DialAfter(std::max(refusals_.pause(), status_ == 404 ? kRedialMax : kAfterRefusal));
+  DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }
 
 void StreamReader::Lost(const std::string& reason) {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/coding.h"
+#include "common/http_status.h"
 
 namespace mainstay::transport {
 namespace {
@@ -67,9 +68,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
   stream.Exempt();  // kWindowBytes limits it, and a stranger must not be able to crowd it out.
-  stream.SendHead(200, {{"X-Server-Version", context_.identity.version},
-                        {"X-Etcd-Cluster-ID", cluster},
-                        {kHeartbeatHeader, beat}});
+  stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
+                            {"X-Etcd-Cluster-ID", cluster},
+                            {kHeartbeatHeader, beat}});
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();
   stream_ = &stream;

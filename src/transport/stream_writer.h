@@ -1,5 +1,5 @@
 // StreamWriter: one of the two streams on which messages go to a member. The member dials it, so it
-// comes and goes; while it is down messages take another way.
+// may be down at any time. Messages then use the other stream or a POST.
 //
 // Threads  The loop's.
 // Limits   kStreamQueueMax messages and LinkContext::queue_bytes_max wait; Offer() refuses more.

@@ -1,8 +1,7 @@
-// wal::Places: where entries stand in the log's files, so that a range is read without what lies
-// around it.
+// wal::Places: maps entry indexes to file offsets, so that reading a range needs no scan.
 //
-// Role        Noted by Writer and Recovery, used by Writer::Read().
-// Invariants  Runs ascend in index. A run holds its entries one behind the other in one segment,
+// Role        Filled by Writer and Recovery, used by Writer::Read().
+// Invariants  Runs ascend in index. A run holds its entries consecutively in one segment,
 //             each in its last version: an entry that replaces others begins a run.
 // Threads     Any.
 // Limits      One run for each kRunBytes of the log, each segment, and each replaced entry.

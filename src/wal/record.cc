@@ -1,12 +1,12 @@
 #include "wal/record.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "fmt/format.h"
 
 #include "common/coding.h"
 #include "common/crc32c.h"
+#include "common/text.h"
 #include "raft/codec.h"
 
 namespace mainstay::wal {
@@ -227,14 +227,9 @@ std::optional<SegmentId> ParseSegmentName(std::string_view name) {
   if (name.size() != 16 + 1 + 16 + 4 || name[16] != '-' || !name.ends_with(".wal")) {
     return std::nullopt;
   }
-  uint64_t sequence = 0;
-  uint64_t first = 0;
-  const auto a = std::from_chars(name.data(), name.data() + 16, sequence, 16);
-  const auto b = std::from_chars(name.data() + 17, name.data() + 33, first, 16);
-  if (a.ptr != name.data() + 16 || b.ptr != name.data() + 33) {
-    return std::nullopt;
-  }
-  return SegmentId{sequence, Index(first)};
+  const std::optional<uint64_t> sequence = ToInteger<uint64_t>(name.substr(0, 16), 16);
+  const std::optional<uint64_t> first = ToInteger<uint64_t>(name.substr(17, 16), 16);
+  return sequence && first ? std::optional(SegmentId{*sequence, Index(*first)}) : std::nullopt;
 }
 
 }  // namespace mainstay::wal

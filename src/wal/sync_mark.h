@@ -3,7 +3,7 @@
 //
 //   log.newest   Replaced and synced when a segment begins, and at every start.
 //   log.synced   Overwritten after each sync of the log, before anything is acknowledged, and never
-//                synced itself. It survives a kill; after a power cut it may say less.
+//                synced itself. It survives a kill; after a power cut it may be out of date.
 //
 // Threads  The log writer's.
 // Errors   A mark that cannot be read or fails its checksum is logged and counts as absent.

@@ -18,9 +18,9 @@
 
 #include "fmt/format.h"
 
+#include "env/address.h"
 #include "env/executor.h"
 #include "membership/member.h"
-#include "net/address.h"
 #include "tests/support/authority.h"
 #include "tests/unit/transport/recording_host.h"
 #include "transport/network.h"
@@ -36,7 +36,7 @@ using std::chrono::seconds;
 
 int FreePort() {
   const int fd = ::socket(AF_INET, SOCK_STREAM, 0);
-  net::SocketAddress address;
+  SocketAddress address;
   address.storage.ss_family = AF_INET;
   address.length = sizeof address.storage;
   ::bind(fd, address.get(), sizeof(sockaddr_in));

@@ -7,12 +7,65 @@
 #include "common/buffer.h"
 #include "common/coding.h"
 #include "common/crc32c.h"
+#include "common/go_text.h"
+#include "common/json.h"
 #include "common/log.h"
 #include "common/metrics.h"
 #include "common/queue.h"
+#include "common/text.h"
+#include "common/utf8.h"
 
 namespace mainstay {
 namespace {
+
+TEST(JsonTest, IntegersAreExactAndAbsentFieldsAreZero) {
+  const Json json(R"({"id":18446744073709551615,"in":{"low":-9007199254740993},"urls":null})");
+  EXPECT_EQ(json["id"].Unsigned(), UINT64_MAX);
+  EXPECT_EQ(json["in"]["low"].Signed(), -9007199254740993);
+  EXPECT_TRUE(json["urls"].Strings().empty());
+  EXPECT_EQ(json["no"]["such"].String(), "");
+  EXPECT_TRUE(json.ok());
+}
+
+TEST(JsonTest, BadSyntaxOrAWrongTypeFailsTheDocument) {
+  for (const char* text : {"", "null", "[]", "{} x", R"({"n":-1})", R"({"n":1.0})", R"({"n":"1"})",
+                           R"({"n":null})", R"({"n":18446744073709551616})"}) {
+    const Json json(text);
+    EXPECT_EQ(json["n"].Unsigned(), 0u) << text;
+    EXPECT_FALSE(json.ok()) << text;
+  }
+  EXPECT_FALSE(Json(std::string(100'000, '[') + std::string(100'000, ']')).ok());
+}
+
+TEST(TextTest, SplitKeepsEmptyPartsAndIntegersAreWhole) {
+  EXPECT_EQ(Join(Split(",a,,b", ','), "|"), "|a||b");
+  EXPECT_EQ(Split({}, ',').size(), 1u);
+  EXPECT_EQ(Trim("\t a b\n"), "a b");
+  EXPECT_EQ(ToInteger<uint8_t>("fF", 16), 255);
+  for (const char* text : {"", "256", "-1", "+1", " 1", "1 ", "0x1"}) {
+    EXPECT_FALSE(ToInteger<uint8_t>(text)) << text;
+  }
+}
+
+TEST(Utf8Test, RefusesWhatGoRefuses) {
+  EXPECT_EQ(Utf8Length("\U0010FFFFx"), 4u);
+  EXPECT_EQ(Utf8Length("\uFFFF\xff"), 3u);
+  for (const char* text : {"\x80", "\xc0\x80", "\xe2\x82", "\xed\xa0\x80", "\xf4\x90\x80\x80"}) {
+    EXPECT_EQ(Utf8Length(text), 0u);
+    EXPECT_FALSE(ValidUtf8(text));
+  }
+}
+
+TEST(MetricsTextTest, NumbersAreWrittenAsByGo) {
+  const std::pair<double, std::string> cases[] = {
+      {0.0001, "0.0001"},        {0.00005, "5e-05"}, {999999, "999999"}, {1e6, "1e+06"},
+      {1048576, "1.048576e+06"}, {-0.016, "-0.016"}, {-0.0, "0"}};
+  for (const auto& [value, text] : cases) {
+    MetricRegistry metrics;
+    metrics.AddGauge("g", "").Set(value);
+    EXPECT_TRUE(metrics.RenderText().ends_with("\ng " + text + "\n")) << metrics.RenderText();
+  }
+}
 
 TEST(Crc32cTest, KnownAnswer) {
   EXPECT_EQ(Crc32c("123456789"), 0xE3069283u);

@@ -4,8 +4,6 @@
 
 #include <gtest/gtest.h>
 
-#include "membership/json.h"
-
 namespace mainstay::membership {
 namespace {
 
