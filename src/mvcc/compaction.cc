@@ -40,38 +40,38 @@ void Store::Impl::CompactKey(std::string_view key,
                              int64_t at,
                              backend::WriteBatch& batch,
                              size_t* removed) {
-  const KeyRecord* record = tree.Find(key);
+  const Position position = tree.Find(key);
+  const KeyRecord* const record = position.record;
   if (record == nullptr) {
     return;
   }
   // Kept: everything after `at`, and the newest up to it if that is a put, or a delete at exactly
   // `at`.
-  std::vector<const VersionInfo*> kept;
-  std::vector<const VersionInfo*> dropped;
+  std::vector<VersionInfo> kept;
+  std::vector<VersionInfo> dropped;
   bool boundary_passed = false;
   for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older) {
     if (v->mod > at) {
-      kept.push_back(v);
+      kept.push_back(*v);
       continue;
     }
     const bool keep = !boundary_passed && !MS_FAULT(kLoseBoundary) &&
                       (!v->tombstone || (v->mod == at && !MS_FAULT(kLoseTombstone)));
     boundary_passed = true;
-    (keep ? kept : dropped).push_back(v);
+    (keep ? kept : dropped).push_back(*v);
   }
   if (dropped.empty()) {
     return;
   }
-  for (const VersionInfo* v : dropped) {
-    const Revision id{v->mod, v->sub};
+  for (const VersionInfo& v : dropped) {
+    const Revision id{v.mod, v.sub};
     batch.Delete(RecordRowKey(key, id));
-    batch.Delete(RevisionRowKey(id, v->tombstone != 0));
-    logical_bytes -= RowBytes(*v);
+    batch.Delete(RevisionRowKey(id, v.tombstone != 0));
+    logical_bytes -= RowBytes(v);
     ++*removed;
     ++rows_removed;
   }
-  // The whole old chain goes to the garbage, since readers of before may stand in it; what is kept
-  // is copied.
+  // Older views may still read the old chain, so it goes to the garbage and the kept part is copied.
   for (const VersionInfo* v = record->newest.older; v != nullptr; v = v->older) {
     garbage.Add(v);
   }
@@ -80,15 +80,7 @@ void Store::Impl::CompactKey(std::string_view key,
     tree.Remove(owned, &garbage);
     return;
   }
-  const VersionInfo* older = nullptr;
-  for (size_t i = kept.size(); i-- > 1;) {
-    auto* copy = new VersionInfo(*kept[i]);
-    copy->older = older;
-    older = copy;
-  }
-  VersionInfo newest = *kept[0];
-  newest.older = older;
-  tree.Set(KeyRecord::Make(key, newest), &garbage);
+  tree.Set(position, KeyRecord::MakeWithHistory(key, kept), &garbage);
 }
 
 bool Store::CompactSome(backend::WriteBatch& batch) {

@@ -16,135 +16,182 @@ namespace {
 
 using Item = Selection::Item;
 
-// Reads the records of a range in key order: from the cache, from the backend one by one, or by a
-// walk over its rows once several in a row were not in the cache.
-class RecordSource {
+// After the cache or the scan has failed repeatedly, it is left alone for so many records.
+constexpr int kPauseRecords = 256;
+
+// Looks a range's records up in the record cache, many for each hold of its locks.
+class CacheLookahead {
  public:
-  explicit RecordSource(const Shared& shared) : shared_(shared) {}
-  // Of all records that will be asked for. Before the first Next().
-  void set_bytes(uint64_t bytes) { bytes_ = bytes; }
-  // The record of items.front(), valid until the next call; `owner` is its bytes' if they have one.
-  // REQUIRES: the calls that follow ask for the rest of `items`, in order. The cache is asked for
-  // many of them at once.
-  StatusOr<std::string_view> Next(std::span<const Item> items, Buffer* owner) {
-    const Item& item = items.front();
-    if (uncached_ > 0) {
-      --uncached_;
-    } else {
-      if (next_ahead_ == ahead_.size()) {
-        LookAhead(items);
-      }
-      *owner = std::move(ahead_[next_ahead_++]);
-      if (!owner->empty()) {
-        misses_ = 0;
-        ++passed_;
-        return owner->view();
-      }
-      if (++misses_ >= kMissesMax && next_ahead_ == ahead_.size()) {
-        uncached_ = kUncachedRun;
-        look_ahead_ = kFirstLook;
-      }
+  explicit CacheLookahead(const Shared& shared) : shared_(shared) {}
+
+  // Returns the record of items.front(), or nothing on a miss.
+  Buffer Next(std::span<const Item> items, bool cacheable) {
+    if (paused_for_ > 0) {
+      --paused_for_;
+      return {};
     }
-    const Revision revision{item.version->mod, item.version->sub};
-    if (misses_ >= kMissesMax && WalkTo(item.key->key(), revision)) {
-      if (walk_->value().size() != item.version->bytes) {
-        return DataLoss("store: a record is cut");
-      }
-      if (keeps_) {
-        shared_.cache.Put(revision, Buffer::Copy(walk_->value()));
-      }
-      return walk_->value();
+    if (next_ == records_.size()) {
+      LookUp(items);
+      admits_ = cacheable && SeededRandom(shared_.looks.fetch_add(1)).Below(kAdmitOneIn) == 0;
     }
-    ++passed_;
-    MS_ASSIGN_OR_RETURN(*owner, FetchRecord(shared_, item.key->key(), *item.version));
-    return owner->view();
+    Buffer record = std::move(records_[next_++]);
+    misses_ = record.empty() ? misses_ + 1 : 0;
+    if (cold() && next_ == records_.size()) {
+      paused_for_ = kPauseRecords;
+      batch_size_ = kFirstBatch;
+    }
+    return record;
   }
+  bool cold() const { return misses_ >= kMissesMax; }
+  // True if scanned records are to be put into the cache until the next lookup.
+  bool admits() const { return admits_; }
 
  private:
-  // More would push everything else out of the engine's cache.
-  static constexpr uint64_t kListingBytesMax = 8 << 20;
-  // A search costs about as much as this many steps.
-  static constexpr int kStepsMax = 8;
-  static constexpr int kSearchesMax = 3;
   static constexpr int kMissesMax = 4;
-  // Records that are read without a look into the cache, or without a walk, before it is tried
-  // again.
-  static constexpr int kUncachedRun = 256;
-  // One time in eight the cache is given all records from a look to the next: a list that comes
-  // again and again is soon there, one that is read once costs little more.
-  static constexpr uint64_t kKeepOneIn = 8;
-  // Of so many records at first; of four times as many after each time that it was worth it.
-  static constexpr size_t kFirstLook = 16;
+  // A repeated list is soon cached, and then costs 0.17 us a key instead of 0.37. A list that is
+  // read once pays for only an eighth of the copies.
+  static constexpr uint64_t kAdmitOneIn = 8;
+  // Each further batch is four times as large, up to the cache's limit.
+  static constexpr size_t kFirstBatch = 16;
 
-  void LookAhead(std::span<const Item> items) {
-    keeps_ = bytes_ <= kListingBytesMax &&
-             SeededRandom(shared_.looks.fetch_add(1)).Below(kKeepOneIn) == 0;
+  void LookUp(std::span<const Item> items) {
     std::array<Revision, RecordCache::kBatchMax> revisions;
-    const size_t n = std::min(items.size(), look_ahead_);
+    const size_t n = std::min(items.size(), batch_size_);
     for (size_t i = 0; i < n; ++i) {
       revisions[i] = {items[i].version->mod, items[i].version->sub};
     }
-    ahead_.clear();
-    ahead_.resize(n);
-    next_ahead_ = 0;
-    shared_.cache.GetAll({revisions.data(), n}, ahead_.data(), RecordCache::Recent::kTaken);
-    look_ahead_ = std::min(look_ahead_ * 4, RecordCache::kBatchMax);
+    records_.clear();
+    records_.resize(n);
+    next_ = 0;
+    shared_.cache.GetAll({revisions.data(), n}, records_.data(), RecordCache::Recent::kTaken);
+    batch_size_ = std::min(batch_size_ * 4, RecordCache::kBatchMax);
   }
 
-  // False: the walk does not meet it soon, or it was written after the walk began.
-  bool WalkTo(std::string_view key, Revision revision) {
-    if (unwalked_ > 0) {
-      --unwalked_;
+  const Shared& shared_;
+  std::vector<Buffer> records_;
+  size_t next_ = 0;
+  size_t batch_size_ = kFirstBatch;
+  int misses_ = 0;  // consecutive
+  int paused_for_ = 0;
+  bool admits_ = false;
+};
+
+// Follows a range's records with one backend iterator.
+class RowScan {
+ public:
+  explicit RowScan(const backend::Backend& backend) : backend_(backend) {}
+
+  // Returns false if the row is too costly to reach, or was written after the scan began.
+  bool MoveTo(std::string_view key, Revision revision, bool cacheable) {
+    if (paused_for_ > 0) {
+      --paused_for_;
       return false;
     }
-    if (walk_ != nullptr && passed_ == 0 && walk_->Valid()) {
-      walk_->Next();
-      if (walk_->Valid() && IsRecordRow(walk_->key(), key, revision)) {
-        searches_ = 0;
+    if (rows_ != nullptr && skipped_ == 0 && rows_->Valid()) {
+      rows_->Next();
+      if (rows_->Valid() && IsRecordRow(rows_->key(), key, revision)) {
+        seeks_ = 0;
         return true;
       }
     }
     const std::string row = RecordRowKey(key, revision);
-    if (walk_ == nullptr) {
-      walk_ = bytes_ <= kListingBytesMax ? shared_.backend.NewListing(nullptr, row, "l")
-                                         : shared_.backend.NewWalk(nullptr, row, "l");
+    if (rows_ == nullptr) {
+      rows_ =
+          cacheable ? backend_.NewListing(nullptr, row, "l") : backend_.NewWalk(nullptr, row, "l");
       return Arrived(row);
     }
-    for (int step = 0; passed_ <= kStepsMax && step < kStepsMax; ++step, walk_->Next()) {
-      if (!walk_->Valid() || walk_->key() >= row) {
-        searches_ = 0;
+    for (int step = 0; skipped_ <= kStepsMax && step < kStepsMax; ++step, rows_->Next()) {
+      if (!rows_->Valid() || rows_->key() >= row) {
+        seeks_ = 0;
         return Arrived(row);
       }
     }
-    if (++searches_ > kSearchesMax) {
-      // Keys with many versions each: the walk would pass most rows in vain.
-      searches_ = 0;
-      unwalked_ = kUncachedRun;
+    if (++seeks_ > kSeeksMax) {
+      // The keys have many versions each, so point reads are cheaper.
+      seeks_ = 0;
+      paused_for_ = kPauseRecords;
       return false;
     }
-    walk_->Seek(row);
+    rows_->Seek(row);
     return Arrived(row);
   }
+  std::string_view record() const { return rows_->value(); }
+  // Counts a record that was read in another way.
+  void Skip() { ++skipped_; }
+
+ private:
+  // A seek costs about as much as this many steps.
+  static constexpr int kStepsMax = 8;
+  static constexpr int kSeeksMax = 3;
+
   bool Arrived(std::string_view row) {
-    if (!walk_->Valid() || walk_->key() != row) {
+    if (!rows_->Valid() || rows_->key() != row) {
       return false;
     }
-    passed_ = 0;
+    skipped_ = 0;
     return true;
   }
 
+  const backend::Backend& backend_;
+  std::unique_ptr<backend::Iterator> rows_;  // at the last record that it returned
+  int skipped_ = 0;                          // records since then
+  int seeks_ = 0;                            // consecutive
+  int paused_for_ = 0;
+};
+
+// Reads the records of a range in key order, each in the cheapest way.
+class RecordSource {
+ public:
+  explicit RecordSource(const Shared& shared)
+      : shared_(shared), cache_(shared), scan_(shared.backend) {}
+  // Sets the size of the whole range, before the first Next().
+  void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
+
+  // Returns the record of items.front(), valid until the next call or while a non-empty `owner`
+  // lives. REQUIRES: the following calls ask for the rest of `items`, in order.
+  StatusOr<std::string_view> Next(std::span<const Item> items, Buffer* owner) {
+    const Item& item = items.front();
+    const Revision revision{item.version->mod, item.version->sub};
+    switch (Choose(items, revision, owner)) {
+      case Strategy::kScan:
+        if (scan_.record().size() != item.version->bytes) {
+          return DataLoss("store: a record is cut");
+        }
+        if (cache_.admits()) {
+          shared_.cache.Put(revision, Buffer::Copy(scan_.record()));
+        }
+        return scan_.record();
+      case Strategy::kPointRead: {
+        MS_ASSIGN_OR_RETURN(*owner, FetchRecord(shared_, item.key->key(), *item.version));
+        break;
+      }
+      case Strategy::kCache:
+        break;
+    }
+    scan_.Skip();
+    return owner->view();
+  }
+
+ private:
+  enum class Strategy : uint8_t { kCache, kScan, kPointRead };
+  // A larger range would push everything else out of our cache and the engine's.
+  static constexpr uint64_t kCacheableBytesMax = 8 << 20;
+
+  // The cache comes first. An iterator pays off only after several misses in a row.
+  Strategy Choose(std::span<const Item> items, Revision revision, Buffer* cached) {
+    *cached = cache_.Next(items, cacheable_);
+    if (!cached->empty()) {
+      return Strategy::kCache;
+    }
+    const bool scans =
+        cache_.cold() && scan_.MoveTo(items.front().key->key(), revision, cacheable_);
+    return scans ? Strategy::kScan : Strategy::kPointRead;
+  }
+
   const Shared& shared_;
-  uint64_t bytes_ = 0;
-  std::unique_ptr<backend::Iterator> walk_;  // stands at the last record that it gave
-  std::vector<Buffer> ahead_;                // what the cache had of the next records
-  size_t next_ahead_ = 0;
-  size_t look_ahead_ = kFirstLook;
-  bool keeps_ = false;
-  int passed_ = 0;  // records since then that came from elsewhere
-  int misses_ = 0;  // of the cache, in a row
-  int uncached_ = 0;
-  int unwalked_ = 0;
-  int searches_ = 0;  // in a row
+  bool cacheable_ = true;
+  CacheLookahead cache_;
+  RowScan scan_;
 };
 
 // The live keys from `from` on, in order.

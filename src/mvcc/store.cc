@@ -97,13 +97,13 @@ Buffer Store::Impl::Record(std::string_view key, const VersionInfo& version) {
   return *std::move(record);
 }
 
-void Store::Impl::Push(const KeyRecord* old,
+void Store::Impl::Push(const Position& position,
                        std::string_view key,
                        VersionInfo version,
                        Buffer record,
                        WriteContext& context) {
-  if (old != nullptr) {
-    version.older = new VersionInfo(old->newest);
+  if (position.record != nullptr) {
+    version.older = new VersionInfo(position.record->newest);
   }
   const Revision at{version.mod, version.sub};
   const bool tombstone = version.tombstone != 0;
@@ -112,16 +112,17 @@ void Store::Impl::Push(const KeyRecord* old,
       RevisionRowKey(at, tombstone),
       EncodeRevisionRow({key, static_cast<uint32_t>(record.size()), Crc32c(record.view())}));
   logical_bytes += RowBytes(version);
-  tree.Set(KeyRecord::Make(key, version), &garbage);
+  tree.Set(position, KeyRecord::Make(key, version), &garbage);
   batch_records.Add(at, std::move(record));
 }
 
 void Store::Impl::PutKey(Txn* txn,
-                         const KeyRecord* old,
+                         const Position& position,
                          std::string_view key,
                          std::string_view value,
                          LeaseId lease,
                          WriteContext& context) {
+  const KeyRecord* const old = position.record;
   const bool lives = old != nullptr && old->live();
   const Revision at = NextRevision(txn);
   VersionInfo next;
@@ -143,7 +144,7 @@ void Store::Impl::PutKey(Txn* txn,
   if (old_lease != lease.value()) {
     context.lease_changes.push_back({std::string(key), LeaseId(old_lease), lease});
   }
-  Push(old, key, next, std::move(record), context);
+  Push(position, key, next, std::move(record), context);
 }
 
 void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
@@ -168,13 +169,13 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
     context.lease_changes.push_back(
         {std::string(record->key()), LeaseId(record->newest.lease), LeaseId(0)});
   }
-  Push(record, record->key(), next, std::move(tombstone), context);
+  Push(Find(record->key()), record->key(), next, std::move(tombstone), context);
 }
 
 std::vector<const KeyRecord*> Store::Impl::LiveRecords(KeyRange range) {
   std::vector<const KeyRecord*> out;
   if (range.single()) {
-    if (const KeyRecord* record = tree.Find(range.key); record != nullptr && record->live()) {
+    if (const KeyRecord* record = Find(range.key).record; record != nullptr && record->live()) {
       out.push_back(record);
     }
     return out;
@@ -193,9 +194,10 @@ std::vector<const KeyRecord*> Store::Impl::LiveRecords(KeyRange range) {
 }
 
 PutResult Store::Impl::PutIn(Txn* txn,
-                             const KeyRecord* old,
+                             const Position& position,
                              const PutRequest& request,
                              WriteContext& context) {
+  const KeyRecord* const old = position.record;
   const bool lives = old != nullptr && old->live();
   PutResult out;
   LeaseId lease = request.lease;
@@ -217,7 +219,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
   if (request.ignore_lease && lives) {
     lease = LeaseId(old->newest.lease);
   }
-  PutKey(txn, old, request.key, value, lease, context);
+  PutKey(txn, position, request.key, value, lease, context);
   ++counts.puts;
   counts.put_bytes += static_cast<int64_t>(request.key.size() + value.size());
   out.revision = txn->main;
@@ -273,12 +275,12 @@ Store::~Store() {
 }
 
 ErrorOr<PutResult> Store::Put(const PutRequest& request, WriteContext& context) {
-  const KeyRecord* old = impl_->tree.Find(request.key);
-  if (const Error error = ValidatePut(request, old, context); error != Error::kOk) {
+  const Position position = impl_->tree.Find(request.key);
+  if (const Error error = ValidatePut(request, position.record, context); error != Error::kOk) {
     return error;
   }
   Impl::Txn txn;
-  PutResult out = impl_->PutIn(&txn, old, request, context);
+  PutResult out = impl_->PutIn(&txn, position, request, context);
   impl_->Finish(&txn);
   return out;
 }
@@ -294,7 +296,7 @@ int64_t Store::DeleteKeys(const std::vector<std::string>& keys, WriteContext& co
   Impl::Txn txn;
   impl_->counts.deletes += static_cast<int64_t>(keys.size());
   for (const std::string& key : keys) {
-    if (const KeyRecord* record = impl_->tree.Find(key); record != nullptr && record->live()) {
+    if (const KeyRecord* record = impl_->Find(key).record; record != nullptr && record->live()) {
       impl_->DeleteKey(&txn, record, context);
     }
   }

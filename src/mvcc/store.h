@@ -10,7 +10,7 @@
 //             I4 what apply does depends on the requests and the state before them only.
 // Threads     "apply": everything that changes. View() and ReadViews: any.
 // Ownership   Owns the index. Borrows the Backend, which outlives it and every view. After
-//             Exchange() views of before still belong to the content that was given away.
+//             Exchange() older views still refer to the old content.
 // Errors      Error values for clients; Status for a broken store. CHECK-fails on I1-I3.
 // Sources     docs/on-disk-format.md for the rows; etcd: server/storage/mvcc for behaviour.
 #pragma once
@@ -172,7 +172,7 @@ class LeaseLookup {
   virtual bool Exists(LeaseId id) const = 0;
 };
 
-// A key that changed its lease; 0 = none. Told to the lessor by the applier, in order.
+// A key that changed its lease; 0 = none. The applier passes these to the lessor, in order.
 struct LeaseChange {
   std::string key;
   LeaseId from, to;
@@ -184,7 +184,7 @@ struct WriteContext {
   std::vector<LeaseChange>& lease_changes;
 };
 
-// Where an orderly stop leaves the key index for the next start.
+// Where a clean shutdown leaves the key index for the next start.
 struct IndexFile {
   FileSystem* files = nullptr;  // null: nowhere
   std::string path;

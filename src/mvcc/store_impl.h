@@ -57,22 +57,26 @@ struct Store::Impl {
   Revision NextRevision(Txn* txn);
   void Finish(Txn* txn);
 
-  // `old`: what the index has of the key now; null if nothing.
+  // A txn usually compares a key and then writes it. The hint saves the second search.
+  Position Find(std::string_view key) { return last_found = tree.Find(key, last_found); }
   void PutKey(Txn* txn,
-              const KeyRecord* old,
+              const Position& position,
               std::string_view key,
               std::string_view value,
               LeaseId lease,
               WriteContext& context);
   void DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context);
   // Replaces or inserts the key's record with one more version on top, and writes its rows.
-  void Push(const KeyRecord* old,
+  void Push(const Position& position,
             std::string_view key,
             VersionInfo version,
             Buffer record,
             WriteContext& context);
 
-  PutResult PutIn(Txn* txn, const KeyRecord* old, const PutRequest& request, WriteContext& context);
+  PutResult PutIn(Txn* txn,
+                  const Position& position,
+                  const PutRequest& request,
+                  WriteContext& context);
   DeleteResult DeleteRangeIn(Txn* txn, const DeleteRangeRequest& request, WriteContext& context);
   RangeResult RangeIn(Txn* txn, const RangeRequest& request);
   RangeResult DeferRange(std::shared_ptr<PublishedState> seen, const RangeRequest& request);
@@ -102,6 +106,7 @@ struct Store::Impl {
 
   // Owned by "apply".
   TreeEditor tree;
+  Position last_found;
   Garbage garbage;
   int64_t revision = 1;
   int64_t compact_revision = -1;

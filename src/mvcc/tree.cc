@@ -42,8 +42,7 @@ struct Node {
 
 namespace {
 
-// Who looks for one key finds its record by a byte of its hash, without a look at the others' keys,
-// which lie all over the memory.
+// A lookup compares one-byte hashes first, which avoids a cache miss for each other key.
 struct Leaf : Node {
   char tags[kFanout];  // TagOf() each record's key
   const KeyRecord* records[kFanout];
@@ -216,41 +215,38 @@ Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
   return copy;
 }
 
-const KeyRecord* TreeEditor::Find(std::string_view key) {
-  if (found_ != nullptr && found_->key() == key) {
-    return found_;
+Position TreeEditor::Find(std::string_view key, const Position& hint) const {
+  if (hint.edits == edits_ && hint.record != nullptr && hint.record->key() == key) {
+    return hint;
   }
-  found_ = nullptr;
+  Position found{.edits = edits_};
   const Node* node = root_;
   if (node == nullptr) {
-    return nullptr;
+    return found;
   }
   size_t depth = 0;
   for (; !node->leaf; ++depth) {
     const Inner& inner = AsInner(node);
     const int at = ChildOf(inner, key);
-    way_.at(depth) = static_cast<uint8_t>(at);
+    found.path.at(depth) = static_cast<uint8_t>(at);
     node = inner.children[at];
   }
   const Leaf& leaf = AsLeaf(node);
   const int at = PlaceOf(leaf, key);
-  way_.at(depth) = static_cast<uint8_t>(at);
-  if (at < leaf.count) {
-    found_ = leaf.records[at];
-  }
-  return found_;
+  found.path.at(depth) = static_cast<uint8_t>(at);
+  found.record = at < leaf.count ? leaf.records[at] : nullptr;
+  return found;
 }
 
-// In the place of found_, which has the same key.
-void TreeEditor::Replace(const KeyRecord* record, Garbage* garbage) {
-  const int live_delta = (record->live() ? 1 : 0) - (found_->live() ? 1 : 0);
-  garbage->Add(found_);
-  found_ = record;
+void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* garbage) {
+  MS_CHECK(old.record->key() == record->key());
+  const int live_delta = (record->live() ? 1 : 0) - (old.record->live() ? 1 : 0);
+  garbage->Add(old.record);
   const Node** link = &root_;
   for (size_t depth = 0;; ++depth) {
     Node* node = Own(*link, garbage);
     *link = node;
-    const uint8_t at = way_[depth];
+    const uint8_t at = old.path[depth];
     if (node->leaf) {
       static_cast<Leaf*>(node)->records[at] = record;
       return;
@@ -261,21 +257,20 @@ void TreeEditor::Replace(const KeyRecord* record, Garbage* garbage) {
   }
 }
 
-void TreeEditor::Set(const KeyRecord* record, Garbage* garbage) {
-  if (found_ != nullptr && found_->key() == record->key()) {
-    Replace(record, garbage);
-    return;
+void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garbage) {
+  MS_CHECK(at.edits == edits_);
+  ++edits_;
+  if (at.record != nullptr) {
+    return Replace(at, record, garbage);
   }
-  found_ = nullptr;
   if (root_ == nullptr) {
     Leaf* leaf = NewNode<Leaf>(birth_);
     InsertRecord(*leaf, 0, record);
     root_ = leaf;
     return;
   }
-  int live_delta = 0;
   Split split;
-  Node* root = SetIn(root_, record, &live_delta, &split, garbage);
+  Node* root = InsertIn(root_, record, &split, garbage);
   if (split.right != nullptr) {
     Inner* top = NewNode<Inner>(birth_);
     top->count = 2;
@@ -289,18 +284,14 @@ void TreeEditor::Set(const KeyRecord* record, Garbage* garbage) {
   root_ = root;
 }
 
-Node* TreeEditor::SetIn(
-    const Node* node, const KeyRecord* record, int* live_delta, Split* split, Garbage* garbage) {
+Node* TreeEditor::InsertIn(const Node* node,
+                           const KeyRecord* record,
+                           Split* split,
+                           Garbage* garbage) {
   if (node->leaf) {
     Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
     const int at = LowerBound(*leaf, record->key());
-    if (at < leaf->count && leaf->records[at]->key() == record->key()) {
-      *live_delta = (record->live() ? 1 : 0) - (leaf->records[at]->live() ? 1 : 0);
-      garbage->Add(leaf->records[at]);
-      leaf->records[at] = record;
-      return leaf;
-    }
-    *live_delta = record->live() ? 1 : 0;
+    MS_CHECK(at == leaf->count || leaf->records[at]->key() != record->key());
     Leaf* target = leaf;
     int place = at;
     if (leaf->count == kFanout) {
@@ -326,8 +317,8 @@ Node* TreeEditor::SetIn(
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
   const int at = ChildOf(*inner, record->key());
   Split below;
-  inner->children[at] = SetIn(inner->children[at], record, live_delta, &below, garbage);
-  inner->counts[at] += *live_delta;
+  inner->children[at] = InsertIn(inner->children[at], record, &below, garbage);
+  inner->counts[at] += record->live() ? 1 : 0;
   if (below.right == nullptr) {
     return inner;
   }
@@ -359,7 +350,7 @@ Node* TreeEditor::SetIn(
 
 void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
   MS_CHECK(root_ != nullptr);
-  found_ = nullptr;
+  ++edits_;
   int live_delta = 0;
   root_ = RemoveIn(root_, key, &live_delta, garbage);
   while (root_ != nullptr && !root_->leaf && root_->count == 1) {
@@ -415,7 +406,7 @@ constexpr int kFill = kFanout - 2;  // room for the first inserts
 
 void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
-    // Older than any version: who edits it copies it first.
+    // Older than any version: an edit copies it first.
     leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
   }
   Child& last = leaves_.back();

@@ -3,6 +3,7 @@
 //
 // Invariants  Leaves hold keys in order; counts_[i] of an inner node is the number of live keys
 //             under child i.
+//             A Position is used only until the next Set() or Remove().
 // Threads     A published root: any, while its version lives. Editing: "apply".
 // Ownership   Nodes, separators and records replaced by an edit go to the editor's garbage and are
 //             freed when no view that can reach them is left (version.h).
@@ -95,6 +96,13 @@ class LeafRun {
 
 constexpr int kTreeDepthMax = 16;
 
+// The result of a search: the key's record, and the path to it.
+struct Position {
+  const KeyRecord* record = nullptr;          // null if the key is not in the tree
+  std::array<uint8_t, kTreeDepthMax> path{};  // the slot on each level
+  uint64_t edits = 0;                         // the tree's count at the time
+};
+
 // Edits one working version. `birth` numbers versions; nodes born in this one are edited in place.
 class TreeEditor {
  public:
@@ -102,11 +110,11 @@ class TreeEditor {
   const Node* root() const { return root_; }
   // Starts the next version: every node that exists now is shared with readers.
   void NextVersion() { ++birth_; }
-  // FindKey(root(), key). A Set() of that key which comes next goes the same way without a search.
-  const KeyRecord* Find(std::string_view key);
-  // Puts `record` in, in the place of a record of the same key, which goes to the garbage (the
-  // record alone).
-  void Set(const KeyRecord* record, Garbage* garbage);
+  // Searches for `key`, unless `hint` is still valid and is the position of that key.
+  Position Find(std::string_view key, const Position& hint = {}) const;
+  // Inserts `record`, or replaces at.record without another search. The old record goes to the
+  // garbage, without its older versions. REQUIRES: `at` is the position of the record's key.
+  void Set(const Position& at, const KeyRecord* record, Garbage* garbage);
   // Takes the key out. REQUIRES: it is there.
   void Remove(std::string_view key, Garbage* garbage);
   // Builds a tree of leaves in key order. REQUIRES: it has none.
@@ -118,17 +126,13 @@ class TreeEditor {
     const char* separator = nullptr;
   };
   Node* Own(const Node* node, Garbage* garbage);
-  void Replace(const KeyRecord* record, Garbage* garbage);
-  Node* SetIn(
-      const Node* node, const KeyRecord* record, int* live_delta, Split* split, Garbage* garbage);
+  void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
+  Node* InsertIn(const Node* node, const KeyRecord* record, Split* split, Garbage* garbage);
   Node* RemoveIn(const Node* node, std::string_view key, int* live_delta, Garbage* garbage);
 
   const Node* root_;
   uint64_t birth_ = 1;
-  // The last record found or replaced, and the place on each level that leads to it. Null once
-  // places may have moved.
-  const KeyRecord* found_ = nullptr;
-  std::array<uint8_t, kTreeDepthMax> way_;
+  uint64_t edits_ = 0;
 };
 
 const KeyRecord* FindKey(const Node* root, std::string_view key);

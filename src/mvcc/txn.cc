@@ -117,7 +117,7 @@ Error Store::Impl::Validate(const TxnRequest& request,
         return Error::kLeaseNotFound;
       }
       if (put->ignore_value || put->ignore_lease) {
-        const KeyRecord* old = tree.Find(put->key);
+        const KeyRecord* old = Find(put->key).record;
         if (old == nullptr || !old->live()) {
           return Error::kKeyNotFound;
         }
@@ -199,7 +199,7 @@ void Store::Impl::Execute(
     if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
       result.result = RangeIn(txn, *range);
     } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
-      result.result = PutIn(txn, tree.Find(put->key), *put, context);
+      result.result = PutIn(txn, Find(put->key), *put, context);
     } else if (const auto* remove = std::get_if<DeleteRangeRequest>(&op.request)) {
       DeleteResult done = DeleteRangeIn(txn, *remove, context);
       txn->record_bytes += BytesOf(done.prev_kvs);

@@ -51,8 +51,9 @@ void IndexUpdate(benchmark::State& state) {
   int64_t revision = 3;
   for (auto _ : state) {
     const std::string& key = index.Next();
-    benchmark::DoNotOptimize(index.editor().Find(key));
-    index.editor().Set(KeyRecord::Make(key, {.mod = revision++, .version = 2}), &index.garbage());
+    const Position at = index.editor().Find(key);
+    index.editor().Set(at, KeyRecord::Make(key, {.mod = revision++, .version = 2}),
+                       &index.garbage());
     if (revision % 256 == 0) {  // as a batch of writes ends
       index.editor().NextVersion();
       index.garbage().Free();

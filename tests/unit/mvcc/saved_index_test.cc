@@ -37,7 +37,7 @@ class SavedIndexTest : public testing::Test {
              .bytes = static_cast<uint32_t>(Number()) & 0x7FFFFFFF,
              .tombstone = random_.Below(2) == 0};
       }
-      tree_.Set(KeyRecord::MakeWithHistory(key, versions), &garbage);
+      tree_.Set(tree_.Find(key), KeyRecord::MakeWithHistory(key, versions), &garbage);
       keys_[key] = std::move(versions);
     }
   }

@@ -43,28 +43,41 @@ void Compare(const Kept& kept) {
   EXPECT_EQ(LiveTotal(kept.root), live);
 }
 
+TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
+  TreeEditor tree(nullptr);
+  Garbage garbage;
+  tree.Set(tree.Find("b"), KeyRecord::Make("b", {}), &garbage);
+  const Position old = tree.Find("b");
+  tree.Set(tree.Find("a"), KeyRecord::Make("a", {}), &garbage);
+  EXPECT_NE(tree.Find("b", old).path, old.path);
+  EXPECT_DEATH(tree.Set(old, old.record, &garbage), "edits");
+  DestroyTree(tree.root());
+}
+
 TEST(TreeEditorTest, AgreesWithAMap) {
   SeededRandom random(11);
   TreeEditor tree(nullptr);
   Garbage garbage;
   std::map<std::string, VersionInfo> model;
   std::vector<Kept> versions;
+  Position hint;  // of this key, of another one, or out of date
   for (int64_t step = 1; step <= 60'000; ++step) {
     const std::string key = KeyOf(random.Below(kKeys));
     const auto known = model.find(key);
     if (random.Below(2) == 0) {
-      const KeyRecord* found = tree.Find(key);
+      hint = tree.Find(key, hint);
+      const KeyRecord* found = hint.record;
       ASSERT_EQ(found != nullptr, known != model.end()) << key;
       ASSERT_TRUE(found == nullptr || found->newest.mod == known->second.mod) << key;
     } else if (random.Below(2) == 0) {
-      tree.Find(KeyOf(random.Below(kKeys)));  // not what is edited next
+      hint = tree.Find(KeyOf(random.Below(kKeys)));  // not what is edited next
     }
     if (known != model.end() && random.Below(3) == 0) {
       tree.Remove(key, &garbage);
       model.erase(known);
     } else {
       const VersionInfo version{.mod = step, .tombstone = random.Below(4) == 0};
-      tree.Set(KeyRecord::Make(key, version), &garbage);
+      tree.Set(tree.Find(key, hint), KeyRecord::Make(key, version), &garbage);
       model[key] = version;
     }
     if (random.Below(100) == 0) {
