@@ -8,8 +8,10 @@
 // Invariants  I1 of a synced watcher, every event up to its shard's `seen` revision was posted.
 //             I2 an unsynced watcher's cursor names the first revision that it may still need.
 //             I3 per watcher, event revisions strictly grow over messages; a revision is never
-//                split (but over fragments).
-//             I4 a progress message with revision R follows every event <= R that it speaks for.
+//                split (except into fragments).
+//             I4 a progress message with revision R follows every event <= R of its watchers, and
+//                no event > R.
+//             I5 nothing is sent on a stream after Fail().
 // Threads     Publish(), Reset(), CancelAllAsCompacted(): "apply". OpenStream(), Create(),
 //             Cancel(), Progress(), CloseStream(), OnDrained(): any thread; per stream in the order
 //             of the calls if they come from one thread. Shards run on "watch-N" (Start) or on the

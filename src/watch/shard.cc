@@ -99,17 +99,11 @@ void Inbox::SetHandle(TaskHandle* handle) {
 }
 
 Shard::Shard(Params params)
-    : options_(params.options),
-      header_(params.header),
-      history_(params.history),
-      log_(params.log),
-      clock_(params.clock),
-      pool_(params.pool),
-      stats_(std::move(params.stats)),
-      inbox_(std::make_shared<Inbox>(params.options.inbox_max)),
-      random_(params.seed),
-      now_(params.clock.Now()),
-      seen_(params.revision) {}
+    : p_(std::move(params)),
+      inbox_(std::make_shared<Inbox>(p_.options.inbox_max)),
+      random_(p_.seed),
+      now_(p_.clock.Now()),
+      seen_(p_.revision) {}
 
 Shard::~Shard() {
   while (!streams_.empty()) {
@@ -118,7 +112,7 @@ Shard::~Shard() {
 }
 
 bool Shard::RunOnce() {
-  now_ = clock_.Now();
+  now_ = p_.clock.Now();
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
   // The log is read after the inbox: a request sees at least the revision that its sender saw.
@@ -136,7 +130,7 @@ bool Shard::RunOnce() {
 
 MonoTime Shard::NextWake() const {
   MonoTime out = ticks_.empty() ? kNever : ticks_.begin()->first;
-  if (!turns_.empty() && !reading_) {
+  if (!catch_up_.empty() && !reading_) {
     out = std::min(out, retry_at_);
   }
   if (!drained_wakes_) {
@@ -157,24 +151,18 @@ void Shard::CheckInvariants() const {
       MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->held == 0);
       MS_CHECK(stream->unsynced.contains(id) == unsynced);
       MS_CHECK(!unsynced || watcher->cursor <= seen_);
-      MS_CHECK(watcher->runnable == (unsynced && !stream->blocked));
-      MS_CHECK(watcher->runnable == behind_.contains(std::pair(watcher->cursor, watcher->turn)));
+      MS_CHECK((watcher->turn != 0) == (unsynced && !stream->credit.blocked()));
+      MS_CHECK((watcher->turn != 0) == catch_up_.contains(*watcher));
       live += watcher->state != Watcher::State::kCompacted ? 1 : 0;
-      runnable += watcher->runnable ? 1 : 0;
+      runnable += watcher->turn != 0 ? 1 : 0;
     }
-    size_t unwritten = 0;
-    for (const auto& posted : stream->posted) {
-      unwritten += posted.bytes;
-    }
-    MS_CHECK_EQ(unwritten, stream->unwritten_bytes);
     MS_CHECK_EQ(live, stream->live_watchers);
     MS_CHECK_LE(stream->sent_revision, seen_);
     indexed += live;
-    blocked += stream->blocked ? 1 : 0;
+    blocked += stream->credit.blocked() ? 1 : 0;
   }
   MS_CHECK_EQ(indexed, index_.size());
-  MS_CHECK_EQ(runnable, behind_.size());
-  MS_CHECK_EQ(runnable, turns_.size());
+  MS_CHECK_EQ(runnable, catch_up_.size());
   MS_CHECK_EQ(blocked, blocked_streams_);
   MS_CHECK_EQ(ticks_.size(), streams_.size());
 }
@@ -186,8 +174,8 @@ void Shard::Handle(ShardMessage message) {
     HandleOpen(std::move(*open));
   } else if (const auto* close = std::get_if<message::Close>(&message)) {
     HandleClose(close->stream);
-  } else if (const auto* disown = std::get_if<message::CancelAllAsCompacted>(&message)) {
-    CancelAllAsCompacted(disown->revision);
+  } else if (const auto* all = std::get_if<message::CancelAllAsCompacted>(&message)) {
+    CancelAllAsCompacted(all->revision);
   } else if (auto* history = std::get_if<message::History>(&message)) {
     HandleHistory(std::move(*history));
   } else if (const auto* create = std::get_if<message::Create>(&message)) {
@@ -210,14 +198,14 @@ void Shard::HandleOpen(message::Open message) {
   stream->number = message.stream;
   stream->sink = std::move(message.sink);
   stream->options = message.options;
-  const auto asked = options_.progress_interval;
+  const auto asked = p_.options.progress_interval;
   const std::chrono::nanoseconds interval =
       asked.count() == 0 ? kProgressDefault : std::max(asked, kProgressMin);
   const auto tenth = static_cast<uint64_t>(interval.count() / 10);
   stream->tick_interval = interval + std::chrono::nanoseconds(random_.Below(tenth + 1));
-  stream->next_tick = clock_.Now() + stream->tick_interval;
+  stream->next_tick = p_.clock.Now() + stream->tick_interval;
   ticks_.emplace(stream->next_tick, stream->number);
-  ++stats_->streams;
+  ++p_.stats->streams;
   streams_[message.stream] = std::move(stream);
 }
 
@@ -226,12 +214,12 @@ void Shard::HandleRequest(uint64_t number, ShardMessage message) {
   if (stream == nullptr || stream->failed) {
     return;
   }
-  if (!stream->blocked && stream->deferred.empty()) {
+  if (!stream->credit.blocked() && stream->deferred.empty()) {
     RunRequest(*stream, std::move(message));
     return;
   }
   stream->deferred.push_back(std::move(message));
-  if (stream->deferred.size() > options_.stream_requests_max) {
+  if (stream->deferred.size() > p_.options.stream_requests_max) {
     FailStream(*stream, Error::kTooManyRequests);
   }
 }
@@ -241,10 +229,8 @@ void Shard::RunRequest(Stream& stream, ShardMessage message) {
     HandleCreate(stream, std::move(create->request));
   } else if (const auto* cancel = std::get_if<message::Cancel>(&message)) {
     HandleCancel(stream, cancel->watch_id);
-  } else {
-    if (progress_wanted_.insert(stream.number).second) {
-      stream.progress_from = seen_;
-    }
+  } else if (progress_wanted_.insert(stream.number).second) {
+    stream.progress_from = seen_;
   }
   stream.sink->OnRequestHandled();
 }
@@ -272,8 +258,8 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
     return;
   }
   const size_t bytes = WatcherBytes(range);
-  if (stream.watcher_bytes + bytes > options_.watcher_bytes_max / 2 ||
-      stats_->watcher_bytes + bytes > options_.watcher_bytes_max) {
+  if (stream.watcher_bytes + bytes > p_.options.watcher_bytes_max / 2 ||
+      p_.stats->watcher_bytes + bytes > p_.options.watcher_bytes_max) {
     RefuseCreate(stream, kWatcherBudgetText);
     return;
   }
@@ -300,9 +286,9 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   watcher.start_revision = request.start_revision;
   stream.watchers.emplace(id, std::move(owned));
   ++stream.live_watchers;
-  ++stats_->watchers;
+  ++p_.stats->watchers;
   stream.watcher_bytes += bytes;
-  stats_->watcher_bytes += bytes;
+  p_.stats->watcher_bytes += bytes;
   index_.Add(watcher.range, &watcher, &watcher.index_slot);
   PostHead(stream, {.header = MakeHeader(seen_), .watch_id = id, .created = true});
   StartWatcher(watcher);
@@ -318,7 +304,7 @@ void Shard::StartWatcher(Watcher& watcher) {
     watcher.stream->future_starts.insert(start);
     watcher.in_future_starts = true;
   }
-  const int64_t compacted = history_.compacted_revision();
+  const int64_t compacted = p_.history.compacted_revision();
   watcher.starts_at_compaction = start != 0 && start == compacted;
   const bool gone = start != 0 && start <= seen_ && start < compacted;
   if (gone || watcher.cursor <= seen_) {
@@ -344,14 +330,11 @@ void Shard::HandleClose(uint64_t number) {
     return;
   }
   DropWatchers(*stream);
-  for (const Stream::Posted& message : stream->posted) {
-    stats_->pending_events -= static_cast<int64_t>(message.events);
-  }
-  stats_->unwritten_bytes -= static_cast<int64_t>(stream->unwritten_bytes);
+  ReturnCredit(*stream, stream->credit.bytes());
   ticks_.erase({stream->next_tick, number});
   progress_wanted_.erase(number);
-  blocked_streams_ -= stream->blocked ? 1 : 0;
-  --stats_->streams;
+  blocked_streams_ -= stream->credit.blocked() ? 1 : 0;
+  --p_.stats->streams;
   --open_streams_;
   streams_.erase(number);
 }
@@ -369,27 +352,19 @@ bool Shard::CollectDrained() {
   return !drained_.empty();
 }
 
+void Shard::ReturnCredit(Stream& stream, size_t bytes) {
+  p_.stats->pending_events -= static_cast<int64_t>(stream.credit.OnDrained(bytes));
+  p_.stats->unwritten_bytes -= static_cast<int64_t>(bytes);
+}
+
 void Shard::HandleDrained(const Drained& drained) {
   Stream* stream = Find(drained.stream);
   if (stream == nullptr) {
     return;
   }
-  MS_CHECK_LE(drained.bytes, stream->unwritten_bytes);
-  stream->unwritten_bytes -= drained.bytes;
-  stats_->unwritten_bytes -= static_cast<int64_t>(drained.bytes);
-  size_t left = drained.bytes;
-  while (left > 0) {
-    Stream::Posted& oldest = stream->posted.front();
-    const size_t part = std::min(oldest.bytes, left);
-    oldest.bytes -= part;
-    left -= part;
-    if (oldest.bytes == 0) {
-      stats_->pending_events -= static_cast<int64_t>(oldest.events);
-      stream->posted.pop_front();
-    }
-  }
+  ReturnCredit(*stream, drained.bytes);
   UpdateBlocked(*stream);
-  while (!stream->blocked && !stream->failed && !stream->deferred.empty()) {
+  while (!stream->credit.blocked() && !stream->failed && !stream->deferred.empty()) {
     ShardMessage request = std::move(stream->deferred.front());
     stream->deferred.pop_front();
     RunRequest(*stream, std::move(request));
@@ -422,9 +397,9 @@ void Shard::RemoveWatcher(Watcher& watcher) {
       stream.future_starts.erase(stream.future_starts.find(watcher.start_revision));
     }
   }
-  --stats_->watchers;
+  --p_.stats->watchers;
   stream.watcher_bytes -= WatcherBytes(watcher.range);
-  stats_->watcher_bytes -= WatcherBytes(watcher.range);
+  p_.stats->watcher_bytes -= WatcherBytes(watcher.range);
   stream.watchers.erase(watcher.id);
 }
 
@@ -444,17 +419,17 @@ void Shard::FailStream(Stream& stream, Error error) {
 // ---- sending
 
 Header Shard::MakeHeader(int64_t revision) const {
-  return {header_.cluster_id(), header_.member_id(), revision, header_.raft_term()};
+  return {p_.header.cluster_id(), p_.header.member_id(), revision, p_.header.raft_term()};
 }
 
 size_t Shard::StreamBytesMax() const {
-  const auto streams = static_cast<size_t>(std::max<int64_t>(1, stats_->streams.load()));
-  return std::min(options_.stream_bytes_max,
-                  std::max(kStreamBytesMin, options_.all_streams_bytes_max / streams));
+  const auto streams = static_cast<size_t>(std::max<int64_t>(1, p_.stats->streams.load()));
+  return std::min(p_.options.stream_bytes_max,
+                  std::max(kStreamBytesMin, p_.options.all_streams_bytes_max / streams));
 }
 
 bool Shard::OverByteLimit() const {
-  return stats_->unwritten_bytes.load() >= static_cast<int64_t>(options_.all_streams_bytes_max);
+  return p_.stats->unwritten_bytes.load() >= static_cast<int64_t>(p_.options.all_streams_bytes_max);
 }
 
 bool Shard::EndStalled() {
@@ -467,46 +442,45 @@ bool Shard::EndStalled() {
   }
   stalled_look_at_ = now_ + kStalledLook;
   auto over =
-      stats_->unwritten_bytes.load() -
-      static_cast<int64_t>(options_.all_streams_bytes_max - options_.all_streams_bytes_max / 4);
+      p_.stats->unwritten_bytes.load() -
+      static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
     if (stream->failed) {
-      over -= static_cast<int64_t>(stream->unwritten_bytes);  // on their way out
-    } else if (!stream->posted.empty() &&
-               now_ - stream->posted.front().at >= options_.stalled_max) {
+      over -= static_cast<int64_t>(stream->credit.bytes());  // on their way out
+    } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
     }
   }
-  // Those first that hold most; no more of them than it takes.
+  // The largest go first, and no more than necessary.
   std::sort(stalled.begin(), stalled.end(), [](const Stream* a, const Stream* b) {
-    return std::pair(b->unwritten_bytes, a->number) < std::pair(a->unwritten_bytes, b->number);
+    return std::pair(b->credit.bytes(), a->number) < std::pair(a->credit.bytes(), b->number);
   });
   size_t ended = 0;
   for (Stream* stream : stalled) {
     if (over <= 0) {
       break;
     }
-    over -= static_cast<int64_t>(stream->unwritten_bytes);
+    over -= static_cast<int64_t>(stream->credit.bytes());
     FailStream(*stream, Error::kTooManyRequests);
     ++ended;
   }
-  stats_->ended_unread += static_cast<int64_t>(ended);
+  p_.stats->ended_unread += static_cast<int64_t>(ended);
   if (ended > 0) {
     MS_LOG(kWarn, "ended watch streams whose clients do not read")
         .Num("streams", static_cast<int64_t>(ended))
-        .Num("unwritten-bytes", stats_->unwritten_bytes.load());
+        .Num("unwritten-bytes", p_.stats->unwritten_bytes.load());
   }
   return ended > 0;
 }
 
 void Shard::Post(Stream& stream, BufferChain body, size_t events) {
-  stream.unwritten_bytes += body.size();
-  stats_->unwritten_bytes += static_cast<int64_t>(body.size());
-  stream.posted.push_back({body.size(), events, now_});
+  MS_CHECK(!stream.failed);  // I5
+  stream.credit.OnPosted(body.size(), events, now_);
+  p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
   quiet_at_ = now_ + kQuiet;
-  stats_->pending_events += static_cast<int64_t>(events);
-  stats_->events += static_cast<int64_t>(events);
+  p_.stats->pending_events += static_cast<int64_t>(events);
+  p_.stats->events += static_cast<int64_t>(events);
   stream.sink->Send(std::move(body));
   UpdateBlocked(stream);
   if (stalled_look_at_ == kNever && OverByteLimit()) {
@@ -519,27 +493,24 @@ void Shard::PostHead(Stream& stream, const ResponseHead& head) {
 }
 
 void Shard::UpdateBlocked(Stream& stream) {
-  const size_t max = OverByteLimit() ? kStreamBytesMin : StreamBytesMax();
-  // Given back only at half: a stream at its limit must not flip with every byte.
-  const bool blocked = stream.unwritten_bytes >= (stream.blocked ? max / 2 + 1 : max);
-  if (blocked == stream.blocked) {
+  if (!stream.credit.ApplyLimit(OverByteLimit() ? kStreamBytesMin : StreamBytesMax())) {
     return;
   }
-  stream.blocked = blocked;
+  const bool blocked = stream.credit.blocked();
   if (blocked) {
     ++blocked_streams_;
   } else {
     --blocked_streams_;
   }
   for (const int64_t id : stream.unsynced) {
-    SetRunnable(*stream.watchers.at(id), !blocked);
+    catch_up_.SetQueued(*stream.watchers.at(id), !blocked);
   }
 }
 
 // ---- live events
 
 bool Shard::DrainLog() {
-  const int64_t target = log_.revision();
+  const int64_t target = p_.log.revision();
   if (seen_ >= target) {
     return false;
   }
@@ -550,11 +521,12 @@ bool Shard::DrainLog() {
   flush_revision_.reset();
   while (seen_ < target) {
     int64_t base = 0;
-    if (!log_.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base)) {
+    if (!p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base)) {
       MarkAllUnsynced(base);
       continue;
     }
     MS_CHECK(!batches_.empty());
+    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // I1
     for (const auto& batch : batches_) {
       for (uint32_t i = 0; i < batch->events().size(); ++i) {
         index_.ForEach(batch->events()[i].key, [&](Watcher* watcher) {
@@ -623,7 +595,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 
-// Called before the batches go that were offered.
+// REQUIRES: the offered batches are still alive.
 void Shard::FlushTouched() {
   // By revision, so that a stream's headers do not step back from one watcher to the next.
   std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
@@ -643,7 +615,7 @@ void Shard::FlushWatcher(Watcher& watcher) {
     return;
   }
   Stream& stream = *watcher.stream;
-  if (stream.blocked) {
+  if (stream.credit.blocked()) {
     watcher.held = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {

@@ -25,6 +25,8 @@
 #include "watch/hub.h"
 #include "watch/key_index.h"
 #include "watch/response.h"
+#include "watch/stream_credit.h"
+#include "watch/watcher.h"
 
 namespace mainstay::watch {
 
@@ -84,7 +86,7 @@ struct Drained {
   size_t bytes;
 };
 
-// Where other threads leave work for a shard. Outlives the shard in the hands of a pool job.
+// Where other threads leave work for a shard. A pool job may keep it after the shard is gone.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
@@ -107,8 +109,6 @@ class Inbox {
   bool drained_wakes_ ABSL_GUARDED_BY(drained_mu_) = true;
 };
 
-struct Watcher;
-
 struct Stream {
   uint64_t number = 0;
   std::shared_ptr<StreamSink> sink;
@@ -119,54 +119,13 @@ struct Stream {
   std::multiset<int64_t> future_starts;  // start revisions that the store had not reached
   size_t live_watchers = 0;              // not dead
   size_t watcher_bytes = 0;
-  size_t unwritten_bytes = 0;
-  struct Posted {
-    size_t bytes, events;
-    MonoTime at;
-  };
-  std::deque<Posted> posted;  // each message not yet drained
-  bool blocked = false;       // no credit: nothing is sent, cursors stay
+  StreamCredit credit;
   bool failed = false;        // Fail() was called: nothing is sent any more
   int64_t sent_revision = 0;  // the highest of any event, bookmark or created answer posted
   int64_t progress_from = 0;  // the revision seen when the pending manual progress was asked for
   std::deque<ShardMessage> deferred;  // requests that came while blocked
   MonoTime next_tick = kNever;
   std::chrono::nanoseconds tick_interval{};
-};
-
-struct Watcher {
-  enum class State : uint8_t {
-    kSynced,     // fed live; its next revision is max(cursor, seen + 1)
-    kUnsynced,   // its next revision is `cursor`, below seen + 1
-    kCompacted,  // cancelled as compacted; only the id is still taken
-  };
-  Stream* stream = nullptr;
-  int64_t id = 0;
-  KeyRange range;
-  size_t index_slot = 0;
-  bool progress_notify = false;
-  bool no_put = false;
-  bool no_delete = false;
-  bool prev_kv = false;
-  bool fragment = false;
-  State state = State::kSynced;
-  bool runnable = false;  // stands in behind_ and turns_
-  bool sent_since_tick = false;
-  int64_t start_revision = 0;  // as asked; 0 = from now
-  // The store was compacted at start_revision when the watcher was created. That revision's events
-  // go out without prev_kv, as from etcd, even if the old values are still in memory.
-  bool starts_at_compaction = false;
-  int64_t cursor = 0;
-  uint64_t turn = 0;
-  bool in_future_starts = false;
-  // While events are offered and flushed, never kept over a RunOnce():
-  std::vector<EventRef> pending;  // matched and not yet sent
-  size_t pending_bytes = 0;
-  bool touched = false;
-  bool lacks_prev = false;  // `held` because a predecessor is not at hand
-  int64_t held = 0;         // 0, or the first revision that could not be sent
-  // The log's copy of this revision has no predecessor: read it from history.
-  int64_t log_lacks_prev_at = 0;
 };
 
 class Shard : public Task {
@@ -219,6 +178,7 @@ class Shard : public Task {
   void Post(Stream& stream, BufferChain body, size_t events);
   void PostHead(Stream& stream, const ResponseHead& head);
   // Takes the stream's credit away or gives it back.
+  void ReturnCredit(Stream& stream, size_t bytes);
   void UpdateBlocked(Stream& stream);
   // True if drained bytes must wake the shard: a stream waits for credit, or the shard is idle. A
   // shard that is sending picks them up on its next run.
@@ -245,7 +205,6 @@ class Shard : public Task {
   void MarkSynced(Watcher& watcher);
   // REQUIRES: unsynced. Tells the client that its next revision is gone.
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
-  void SetRunnable(Watcher& watcher, bool runnable);
   void Advance(Watcher& watcher, int64_t cursor);
   bool CatchUp();
   bool ReadLog(const Watcher& leader);
@@ -260,17 +219,10 @@ class Shard : public Task {
   // The bookmark that a stream may be given now: every event up to it was posted. Nullopt: wait.
   std::optional<int64_t> Bookmark(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
-  bool ReachedStart(const Watcher& watcher) const;
   bool AnswerProgress();
   bool RunTimers();
 
-  const HubOptions& options_;
-  HeaderSource& header_;
-  HistorySource& history_;
-  const EventLog& log_;
-  Clock& clock_;
-  WorkPool* const pool_;
-  const std::shared_ptr<Stats> stats_;
+  const Params p_;
   const std::shared_ptr<Inbox> inbox_;
   std::atomic<int64_t> open_streams_{0};
 
@@ -292,10 +244,7 @@ class Shard : public Task {
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
-  // Runnable unsynced watchers, by (cursor, turn) and by least recent turn.
-  absl::btree_map<std::pair<int64_t, uint64_t>, Watcher*> behind_;
-  absl::btree_map<uint64_t, Watcher*> turns_;
-  uint64_t next_turn_ = 1;
+  CatchUpQueue catch_up_;
   bool reading_ = false;  // a read is on its way through the pool
   MonoTime retry_at_ = MonoTime::zero();
   MonoTime stalled_look_at_ = kNever;  // under pressure: when to look for stalled streams

@@ -23,37 +23,22 @@ constexpr auto kRetryPressed = std::chrono::milliseconds(100);
 
 // ---- states
 
-void Shard::SetRunnable(Watcher& watcher, bool runnable) {
-  if (watcher.runnable == runnable) {
-    return;
-  }
-  watcher.runnable = runnable;
-  if (runnable) {
-    watcher.turn = next_turn_++;
-    behind_.emplace(std::pair(watcher.cursor, watcher.turn), &watcher);
-    turns_.emplace(watcher.turn, &watcher);
-  } else {
-    behind_.erase({watcher.cursor, watcher.turn});
-    turns_.erase(watcher.turn);
-  }
-}
-
 void Shard::MarkUnsynced(Watcher& watcher, int64_t cursor) {
   MS_CHECK(watcher.state == Watcher::State::kSynced);
   MS_CHECK_LE(cursor, seen_);
   watcher.state = Watcher::State::kUnsynced;
   watcher.cursor = cursor;
   watcher.stream->unsynced.insert(watcher.id);
-  ++stats_->slow_watchers;
-  SetRunnable(watcher, !watcher.stream->blocked);
+  ++p_.stats->slow_watchers;
+  catch_up_.SetQueued(watcher, !watcher.stream->credit.blocked());
 }
 
 void Shard::MarkSynced(Watcher& watcher) {
   MS_CHECK(watcher.state == Watcher::State::kUnsynced);
-  SetRunnable(watcher, false);
+  catch_up_.SetQueued(watcher, false);
   watcher.state = Watcher::State::kSynced;
   watcher.stream->unsynced.erase(watcher.id);
-  --stats_->slow_watchers;
+  --p_.stats->slow_watchers;
 }
 
 void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
@@ -73,7 +58,8 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 }
 
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
-  SetRunnable(watcher, false);
+  MS_CHECK_GE(cursor, watcher.cursor);  // I3
+  catch_up_.SetQueued(watcher, false);
   watcher.cursor = cursor;
   if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
     ++watcher.cursor;
@@ -81,7 +67,7 @@ void Shard::Advance(Watcher& watcher, int64_t cursor) {
   if (cursor > seen_) {
     MarkSynced(watcher);
   } else {
-    SetRunnable(watcher, !watcher.stream->blocked);
+    catch_up_.SetQueued(watcher, !watcher.stream->credit.blocked());
   }
 }
 
@@ -91,20 +77,20 @@ bool Shard::CatchUp() {
   if (chunk_.has_value()) {
     return DeliverChunk();
   }
-  if (reading_ || turns_.empty() || clock_.Now() < retry_at_) {
+  if (reading_ || catch_up_.empty() || p_.clock.Now() < retry_at_) {
     return false;
   }
   if (OverByteLimit()) {
     // What is read for one stream is mostly that stream's alone: it waits until others have read.
-    retry_at_ = clock_.Now() + kRetryPressed;
+    retry_at_ = p_.clock.Now() + kRetryPressed;
     return false;
   }
   // The watcher that waited longest picks the chunk, and others with a cursor inside it share it.
   // So a watcher far behind cannot delay those that are nearly synced.
-  Watcher& leader = *turns_.begin()->second;
+  Watcher& leader = catch_up_.longest_waiting();
   if (!ReadLog(leader)) {
-    if (leader.cursor < history_.compacted_revision()) {
-      MarkCompacted(leader, history_.compacted_revision());
+    if (leader.cursor < p_.history.compacted_revision()) {
+      MarkCompacted(leader, p_.history.compacted_revision());
       return true;
     }
     ReadHistory(leader);
@@ -118,8 +104,8 @@ bool Shard::ReadLog(const Watcher& leader) {
   }
   Chunk chunk;
   int64_t base = 0;
-  if (!log_.ReadAfter(leader.cursor - 1, static_cast<size_t>(options_.chunk_revisions_max),
-                      options_.chunk_bytes_max, &chunk.batches, &base)) {
+  if (!p_.log.ReadAfter(leader.cursor - 1, static_cast<size_t>(p_.options.chunk_revisions_max),
+                        p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
   // What this shard has not offered live yet is not for catching up either.
@@ -137,10 +123,10 @@ bool Shard::ReadLog(const Watcher& leader) {
 void Shard::ReadHistory(const Watcher& leader) {
   message::History job;
   job.request = {.from = leader.cursor,
-                 .to = std::min(leader.cursor + options_.chunk_revisions_max - 1, seen_),
-                 .bytes_max = options_.chunk_bytes_max,
+                 .to = std::min(leader.cursor + p_.options.chunk_revisions_max - 1, seen_),
+                 .bytes_max = p_.options.chunk_bytes_max,
                  .prev_kv = leader.prev_kv};
-  auto work = [&source = history_](message::History* out) {
+  auto work = [&source = p_.history](message::History* out) {
     ErrorOr<HistoryChunk> read = source.Read(out->request);
     if (read.ok()) {
       out->chunk = *std::move(read);
@@ -148,17 +134,17 @@ void Shard::ReadHistory(const Watcher& leader) {
       out->error = read.error();
     }
   };
-  if (pool_ == nullptr) {
+  if (p_.pool == nullptr) {
     work(&job);
     HandleHistory(std::move(job));
     return;
   }
-  reading_ = pool_->TrySubmit([work, job = std::move(job), inbox = inbox_]() mutable {
+  reading_ = p_.pool->TrySubmit([work, job = std::move(job), inbox = inbox_]() mutable {
     work(&job);
     inbox->Push(std::move(job));
   });
   if (!reading_) {
-    retry_at_ = clock_.Now() + kRetry;  // the pool is full
+    retry_at_ = p_.clock.Now() + kRetry;  // the pool is full
   }
 }
 
@@ -169,7 +155,7 @@ void Shard::HandleHistory(message::History message) {
     return;
   }
   if (message.chunk.last_revision < message.request.from) {
-    retry_at_ = clock_.Now() + kRetry;  // the store does not show that revision yet
+    retry_at_ = p_.clock.Now() + kRetry;  // the store does not show that revision yet
     return;
   }
   Chunk chunk{.from = message.request.from,
@@ -189,10 +175,10 @@ void Shard::HandleHistory(message::History message) {
 
 void Shard::HandleHistoryError(const message::History& message) {
   if (message.error == Error::kCompacted) {
-    const int64_t compacted = history_.compacted_revision();
-    retry_at_ = clock_.Now() + kRetry;
-    while (!behind_.empty() && behind_.begin()->first.first < compacted) {
-      MarkCompacted(*behind_.begin()->second, compacted);
+    const int64_t compacted = p_.history.compacted_revision();
+    retry_at_ = p_.clock.Now() + kRetry;
+    while (!catch_up_.empty() && catch_up_.furthest_behind().cursor < compacted) {
+      MarkCompacted(catch_up_.furthest_behind(), compacted);
     }
     return;
   }
@@ -201,10 +187,10 @@ void Shard::HandleHistoryError(const message::History& message) {
       .Num("to-revision", message.request.to)
       .Num("error", static_cast<int64_t>(message.error));
   std::set<uint64_t> streams;
-  for (auto at = behind_.lower_bound({message.request.from, 0});
-       at != behind_.end() && at->first.first <= message.request.to; ++at) {
-    streams.insert(at->second->stream->number);
-  }
+  catch_up_.ForEachIn(message.request.from, message.request.to, [&](const Watcher& watcher) {
+    streams.insert(watcher.stream->number);
+    return true;
+  });
   for (const uint64_t number : streams) {
     FailStream(*Find(number), message.error);
   }
@@ -212,15 +198,14 @@ void Shard::HandleHistoryError(const message::History& message) {
 
 bool Shard::DeliverChunk() {
   std::vector<Watcher*> group;
-  for (auto at = behind_.lower_bound({chunk_->from, 0});
-       at != behind_.end() && at->first.first <= chunk_->last && group.size() < kGroupMax; ++at) {
-    const Watcher& watcher = *at->second;
+  catch_up_.ForEachIn(chunk_->from, chunk_->last, [&](Watcher& watcher) {
     const bool fits = chunk_->from_history ? chunk_->prev_kv || !watcher.prev_kv
                                            : watcher.log_lacks_prev_at != watcher.cursor;
     if (fits) {
-      group.push_back(at->second);
+      group.push_back(&watcher);
     }
-  }
+    return group.size() < kGroupMax;
+  });
   if (group.empty()) {
     chunk_.reset();
     return true;
@@ -265,21 +250,17 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   const bool lacks_prev = std::exchange(watcher.lacks_prev, false);
   watcher.log_lacks_prev_at = lacks_prev ? held : 0;
   Advance(watcher, held != 0 ? held : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
-  if (lacks_prev && chunk_->from_history && !watcher.stream->blocked) {
+  if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
     // A compaction at `held` removed the previous value after this watcher was created. A client
     // that resumes at the compacted revision gets the event, without prev_kv.
-    MarkCompacted(watcher, std::max(held, history_.compacted_revision()));
+    MarkCompacted(watcher, std::max(held, p_.history.compacted_revision()));
   }
 }
 
 // ---- progress
 
-bool Shard::ReachedStart(const Watcher& watcher) const {
-  return watcher.start_revision <= seen_;
-}
-
 std::optional<int64_t> Shard::Bookmark(const Stream& stream) const {
-  if (stream.blocked || stream.unsynced.size() > kBookmarkScanMax) {
+  if (stream.credit.blocked() || stream.unsynced.size() > kBookmarkScanMax) {
     return std::nullopt;
   }
   int64_t covered = seen_;
@@ -299,7 +280,8 @@ std::optional<int64_t> Shard::Bookmark(const Stream& stream) const {
 }
 
 void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  stream.sent_revision = std::max(stream.sent_revision, revision);
+  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);  // I4
+  stream.sent_revision = revision;
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});
 }
 
@@ -307,15 +289,15 @@ bool Shard::AnswerProgress() {
   bool did = false;
   for (auto at = progress_wanted_.begin(); at != progress_wanted_.end();) {
     Stream& stream = *Find(*at);
-    const bool nobody = stream.failed || stream.live_watchers == 0;
+    const bool unwatched = stream.failed || stream.live_watchers == 0;
     const std::optional<int64_t> bookmark = Bookmark(stream);
-    if (!nobody && !bookmark.has_value()) {
+    if (!unwatched && !bookmark.has_value()) {
       ++at;
       continue;
     }
     at = progress_wanted_.erase(at);
     did = true;
-    if (!nobody) {
+    if (!unwatched) {
       PostProgress(stream, -1, *bookmark);
     }
   }
@@ -336,7 +318,8 @@ bool Shard::RunTimers() {
       if (!watcher->progress_notify || watcher->state != Watcher::State::kSynced) {
         continue;
       }
-      if (!watcher->sent_since_tick && !stream.blocked && ReachedStart(*watcher)) {
+      if (!watcher->sent_since_tick && !stream.credit.blocked() &&
+          watcher->start_revision <= seen_) {
         PostProgress(stream, id, seen_);
       }
       watcher->sent_since_tick = false;
