@@ -2,18 +2,17 @@
 
 #include <algorithm>
 #include <array>
-#include <cstring>
 #include <deque>
 #include <functional>
-#include <optional>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
 
 #include "common/check.h"
-#include "common/coding.h"
 #include "common/http_status.h"
 #include "common/log.h"
+#include "net/http2_pings.h"
+#include "net/http2_stream_ids.h"
 #include "net/http_text.h"
 #include "net/loop.h"
 #include "net/session.h"
@@ -26,9 +25,6 @@ constexpr int32_t kConnectionWindow = 8 << 20;
 // rapid reset (CVE-2023-44487) before it costs much.
 constexpr uint64_t kResetBurst = 20000;
 constexpr uint64_t kResetsPerSecond = 1000;
-// grpc-go forgives two early pings.
-constexpr int kPingStrikesMax = 2;
-constexpr std::chrono::nanoseconds kPingWithoutStreams = std::chrono::hours(2);
 
 // What an open stream costs beside its head: our objects, nghttp2's and the service's.
 constexpr size_t kStreamOverheadBytes = 2560;
@@ -45,33 +41,6 @@ constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
 
 class Http2Session;
 
-// What a stream has yet to send. Most responses are one or two pieces, which take no memory of
-// their own.
-class BodyQueue {
- public:
-  bool empty() const { return first_ == pieces_.size(); }
-  size_t count() const { return pieces_.size() - first_; }
-  Buffer& front() { return pieces_[first_]; }
-  void Push(const Buffer& piece) { pieces_.push_back(piece); }
-  void Pop() {
-    pieces_[first_++] = Buffer();
-    if (empty()) {
-      Clear();
-    } else if (first_ >= 64 && first_ >= pieces_.size() / 2) {
-      pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(first_));
-      first_ = 0;
-    }
-  }
-  void Clear() {
-    pieces_.clear();
-    first_ = 0;
-  }
-
- private:
-  absl::InlinedVector<Buffer, 2> pieces_;
-  size_t first_ = 0;
-};
-
 class Http2Stream : public Stream {
  public:
   Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
@@ -85,7 +54,7 @@ class Http2Stream : public Stream {
   void End(const FieldList& trailers) override;
   void RespondHeadOnly(int status, const FieldList& fields) override;
   void Reset(uint32_t http2_error) override;
-  size_t unsent_bytes() const override { return unsent_; }
+  size_t unsent_bytes() const override { return body_.bytes(); }
   void SetInputPaused(bool paused) override;
   bool HasRoom(Source source) const override;
   void WhenRoom(absl::AnyInvocable<void()> resume) override;
@@ -121,7 +90,7 @@ class Http2Stream : public Stream {
   bool reset_ = false;
   bool deferred_ = false;
   bool input_paused_ = false;
-  size_t owed_ = 0;  // heard while paused: granted again when it is over
+  size_t owed_ = 0;  // window that was used during a pause and is granted after it
   bool grpc_ = false;
   bool exempt_ = false;
   size_t expected_ = 0;
@@ -129,7 +98,6 @@ class Http2Stream : public Stream {
   size_t answer_bytes_ = 0;  // this stream's part of the session's sum
   absl::AnyInvocable<void()> when_room_;
   BodyQueue body_;
-  size_t unsent_ = 0;
   absl::InlinedVector<std::pair<std::string, std::string>, 1> trailers_;
 };
 
@@ -139,45 +107,10 @@ nghttp2_nv Field(std::string_view name, std::string_view value) {
           NGHTTP2_NV_FLAG_NONE};
 }
 
-// Finds the heads of frames in what a peer sends, however it is cut.
-class FrameHeads {
- public:
-  struct Head {
-    uint8_t type;
-    int32_t id;
-  };
-  // Takes from the front of `bytes` up to the end of the next head, or all of them.
-  std::optional<Head> Next(std::string_view* bytes) {
-    while (!bytes->empty()) {
-      if (skip_ > 0) {
-        const size_t n = std::min(skip_, bytes->size());
-        skip_ -= n;
-        bytes->remove_prefix(n);
-        continue;
-      }
-      const size_t n = std::min(sizeof head_ - have_, bytes->size());
-      std::memcpy(head_ + have_, bytes->data(), n);
-      bytes->remove_prefix(n);
-      have_ += n;
-      if (have_ == sizeof head_) {
-        have_ = 0;
-        skip_ = LoadBE32(head_) >> 8;
-        return Head{static_cast<uint8_t>(head_[3]),
-                    static_cast<int32_t>(LoadBE32(head_ + 5) & 0x7fffffff)};
-      }
-    }
-    return std::nullopt;
-  }
-
- private:
-  size_t skip_ = NGHTTP2_CLIENT_MAGIC_LEN;  // of a payload; first of the preface
-  size_t have_ = 0;
-  char head_[9];
-};
-
 class Http2Session : public Session {
  public:
-  Http2Session(SessionHost& host, SessionConfig config) : host_(host), config_(config) {
+  Http2Session(SessionHost& host, SessionConfig config)
+      : host_(host), config_(config), pings_(*config.options, host.loop().now()) {
     nghttp2_session_callbacks* callbacks = nullptr;
     MS_CHECK(nghttp2_session_callbacks_new(&callbacks) == 0);
     nghttp2_session_callbacks_set_on_begin_frame_callback(callbacks, OnBeginFrame);
@@ -209,22 +142,22 @@ class Http2Session : public Session {
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
-    opened_ = last_heard_ = answers_moved_at_ = host.loop().now();
+    opened_ = answers_moved_at_ = host.loop().now();
   }
   ~Http2Session() override { nghttp2_session_del(session_); }
   Http2Session(const Http2Session&) = delete;
   Http2Session& operator=(const Http2Session&) = delete;
 
   bool OnBytes(std::string_view bytes) override {
-    last_heard_ = host_.loop().now();
-    pinged_ = false;
+    pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // nghttp2 says nothing of data for a stream that is over, so it is looked for here.
-    bool reset = false;  // a stream may be over once what came before is taken
+    // nghttp2 does not report DATA on a closed stream, so this loop looks for it.
+    bool reset = false;  // A reset that nghttp2 has not seen yet may close a stream.
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
       reset |= head->type == NGHTTP2_RST_STREAM;
-      const bool may_be_over = reset || (head->id <= highest_id_ && !streams_.contains(head->id));
+      const bool may_be_over =
+          reset || (head->id <= ids_.highest() && !streams_.contains(head->id));
       if (head->type == NGHTTP2_DATA && head->id % 2 == 1 && may_be_over) {
         if (!Feed(bytes.substr(0, bytes.size() - rest.size()))) {
           return false;
@@ -289,17 +222,11 @@ class Http2Session : public Session {
     if (open_heads_ > 0 && now - head_began_ > o.header_timeout) {
       return false;
     }
-    if (pinged_ && now - ping_sent_ > o.keepalive_timeout) {
-      return false;
-    }
-    if (!pinged_ && o.keepalive_interval.count() > 0 && o.keepalive_timeout.count() > 0 &&
-        now - last_heard_ > o.keepalive_interval) {
+    if (pings_.ShouldPing(now)) {
       nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
-      pinged_ = true;
-      ping_sent_ = now;
       host_.WantFlush();
     }
-    return true;
+    return !pings_.TimedOut(now);
   }
 
   void OnClosed() override {
@@ -318,25 +245,14 @@ class Http2Session : public Session {
 
   static Http2Session& Self(void* user) { return *static_cast<Http2Session*>(user); }
 
-  // A new stream must have a higher number than all before, and one that the peer ended hears no
-  // more from it. nghttp2 passes over frames of skipped and of closed streams; RFC 9113 5.1 and
-  // 5.1.1 want the connection to end.
+  // Refuses HEADERS on a stream that the peer has skipped or ended.
   static int OnBeginFrame(nghttp2_session* session, const nghttp2_frame_hd* head, void* user) {
     Http2Session& me = Self(user);
     const int32_t id = head->stream_id;
-    if (head->type != NGHTTP2_HEADERS || id % 2 == 0) {
+    if (head->type != NGHTTP2_HEADERS || id % 2 == 0 || me.ids_.Open(id)) {
       return 0;
     }
-    if (id > me.highest_id_) {
-      if (id > me.highest_id_ + 2) {
-        me.skipped_.emplace_back(me.highest_id_ + 2, id - 2);
-        if (me.skipped_.size() > kSkippedMax) {
-          me.skipped_.erase(me.skipped_.begin());
-        }
-      }
-      me.highest_id_ = id;
-    } else if (std::any_of(me.skipped_.begin(), me.skipped_.end(),
-                           [id](const auto& s) { return s.first <= id && id <= s.second; })) {
+    if (me.ids_.WasSkipped(id)) {
       nghttp2_session_terminate_session(session, NGHTTP2_PROTOCOL_ERROR);
     } else if (!me.streams_.contains(id)) {
       me.RefuseFinished(id);
@@ -344,12 +260,10 @@ class Http2Session : public Session {
     return 0;
   }
 
-  void NoteFinished(int32_t id) { finished_[finished_count_++ % finished_.size()] = id; }
-
   // Ends the connection when the peer had ended the stream itself. One that this side reset may
   // still have frames on their way.
   void RefuseFinished(int32_t id) {
-    if (std::find(finished_.begin(), finished_.end(), id) != finished_.end()) {
+    if (ids_.WasEndedByPeer(id)) {
       nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
     }
   }
@@ -434,8 +348,7 @@ class Http2Session : public Session {
         nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
     if (stream == nullptr) {
       if (frame->hd.type == NGHTTP2_RST_STREAM) {
-        me.NoteFinished(
-            frame->hd.stream_id);  // this side was faster, but now it is the peer's word
+        me.ids_.OnEndedByPeer(frame->hd.stream_id);  // Both sides have reset it.
       }
       return 0;
     }
@@ -537,7 +450,7 @@ class Http2Session : public Session {
       Http2Stream& stream = *Find(id);
       // A quiet stream, such as a watch, goes only if the connection has very many.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
-      if ((stuck && stream.unsent_ > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
+      if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
       }
     }
@@ -545,20 +458,7 @@ class Http2Session : public Session {
   }
 
   int OnPing() {
-    const MonoTime now = host_.loop().clock().Now();
-    const auto least = config_.options->ping_min_interval;
-    if (least.count() <= 0) {
-      return 0;
-    }
-    if (std::exchange(sent_since_ping_, false)) {
-      // As grpc-go: a ping after a head or data of ours (its bandwidth probe) counts for nothing.
-      ping_strikes_ = 0;
-      last_ping_ = now;
-      return 0;
-    }
-    const bool early = now - last_ping_ < (streams_.empty() ? kPingWithoutStreams : least);
-    last_ping_ = now;
-    if (early && ++ping_strikes_ > kPingStrikesMax) {
+    if (!pings_.AcceptPing(host_.loop().clock().Now(), !streams_.empty())) {
       static constexpr std::string_view kReason = "too_many_pings";
       nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
                             nghttp2_session_get_last_proc_stream_id(session_),
@@ -614,7 +514,7 @@ class Http2Session : public Session {
     std::unique_ptr<Http2Stream> stream = std::move(found->second);
     me.streams_.erase(found);
     if (stream->peer_done_) {
-      me.NoteFinished(id);
+      me.ids_.OnEndedByPeer(id);
     }
     // A head that was refused half-way (too big, malformed) is not waited for.
     if (!stream->head_heard_) {
@@ -630,7 +530,7 @@ class Http2Session : public Session {
   // If an answer ends before its request, a reset asks the peer to stop sending.
   static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
     if (frame->hd.type == NGHTTP2_HEADERS) {
-      Self(user).sent_since_ping_ = true;
+      Self(user).pings_.OnResponseSent();
     }
     const bool ends = (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
                       (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
@@ -649,10 +549,10 @@ class Http2Session : public Session {
                           void*) {
     auto& stream = *static_cast<Http2Stream*>(source->ptr);
     if (stream.reset_) {
-      return NGHTTP2_ERR_DEFERRED;  // for good: what is left must not pass for the whole
+      return NGHTTP2_ERR_DEFERRED;  // A truncated body must not look complete.
     }
-    const size_t n = std::min(length, stream.unsent_);
-    if (n == stream.unsent_ && stream.ended_) {
+    const size_t n = std::min(length, stream.body_.bytes());
+    if (n == stream.body_.bytes() && stream.ended_) {
       *flags |= NGHTTP2_DATA_FLAG_EOF;
       if (!stream.trailers_.empty()) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
@@ -679,23 +579,10 @@ class Http2Session : public Session {
     Http2Session& me = Self(user);
     auto& stream = *static_cast<Http2Stream*>(source->ptr);
     me.out_->Copy({reinterpret_cast<const char*>(frame_head), 9});
-    size_t left = length;
-    while (left > 0) {
-      Buffer& front = stream.body_.front();
-      if (front.size() <= left) {
-        left -= front.size();
-        me.out_->Add(front);
-        stream.body_.Pop();
-      } else {
-        me.out_->Add(front.Slice(0, left));
-        front = front.Slice(left, front.size() - left);
-        left = 0;
-      }
-    }
-    stream.unsent_ -= length;
+    stream.body_.MoveTo(me.out_, length);
     if (length > 0) {
       me.written_.emplace_back(stream.id_, length);
-      me.sent_since_ping_ = true;
+      me.pings_.OnResponseSent();
       me.answer_moved_ |= !stream.exempt_;
       stream.Recount();
     }
@@ -720,19 +607,10 @@ class Http2Session : public Session {
   bool shutting_down_ = false;
   bool heard_settings_ = false;
   int open_heads_ = 0;
-  MonoTime opened_{}, head_began_{}, last_heard_{}, ping_sent_{};
-  MonoTime last_ping_ = -kPingWithoutStreams;
-  bool pinged_ = false;
-  int ping_strikes_ = 0;
-  bool sent_since_ping_ = false;
+  MonoTime opened_{}, head_began_{};
+  Http2Pings pings_;
   FrameHeads heads_;
-  static constexpr size_t kSkippedMax = 16;
-  // The last streams that the peer ended and that are closed; what is older is passed over.
-  std::array<int32_t, 64> finished_{};
-  size_t finished_count_ = 0;
-  int32_t highest_id_ = -1;
-  std::vector<std::pair<int32_t, int32_t>>
-      skipped_;  // ranges of ids that no stream had, newest last
+  StreamIds ids_;
 };
 
 void Http2Stream::SubmitHead(int status,
@@ -766,7 +644,7 @@ void Http2Stream::RespondHeadOnly(int status, const FieldList& fields) {
 }
 
 void Http2Stream::Recount() {
-  const size_t output = exempt_ ? 0 : unsent_ + body_.count() * kPieceOverheadBytes;
+  const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kPieceOverheadBytes;
   session_.answer_bytes_ += output + expected_ - answer_bytes_;
   answer_bytes_ = output + expected_;
   const size_t producer = when_room_ && head_sent_ ? kProducerOverheadBytes : 0;
@@ -798,8 +676,7 @@ void Http2Stream::Refuse() {
   if (head_sent_ || reset_) {
     Reset(kHttp2EnhanceYourCalm);
   } else if (!not_begun) {
-    Reset(
-        kHttp2Cancel);  // The request may have been carried out, so it must not be told otherwise.
+    Reset(kHttp2Cancel);  // The request may have run, so it must not be reported as refused.
   } else {
     // There is no body, because the peer's window could hold it back. 8 is ResourceExhausted.
     RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
@@ -861,7 +738,6 @@ void Http2Stream::SendBody(BufferChain body) {
     return;
   }
   for (const Buffer& part : body) {
-    unsent_ += part.size();
     body_.Push(part);
   }
   expected_ = reserved_ = 0;
@@ -892,7 +768,7 @@ void Http2Stream::Reset(uint32_t http2_error) {
     return;
   }
   body_.Clear();
-  unsent_ = expected_ = reserved_ = 0;
+  expected_ = reserved_ = 0;
   when_room_ = nullptr;
   Recount();
   nghttp2_submit_rst_stream(session_.session_, NGHTTP2_FLAG_NONE, id_, http2_error);

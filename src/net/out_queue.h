@@ -6,8 +6,12 @@
 
 #include <deque>
 #include <string_view>
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
 
 #include "common/buffer.h"
+#include "common/check.h"
 #include "common/limits.h"
 
 namespace mainstay::net {
@@ -109,6 +113,46 @@ class OutQueue {
   BufferOwner* tail_ = nullptr;
   size_t tail_used_ = 0;
   size_t size_ = 0;
+};
+
+// What an HTTP/2 stream has yet to send. Most responses are one or two pieces, which need no
+// allocation.
+class BodyQueue {
+ public:
+  size_t count() const { return pieces_.size() - first_; }
+  size_t bytes() const { return bytes_; }
+  void Push(const Buffer& piece) {
+    bytes_ += piece.size();
+    pieces_.push_back(piece);
+  }
+  // REQUIRES: length <= bytes().
+  void MoveTo(OutQueue* out, size_t length) {
+    MS_CHECK(length <= bytes_);
+    bytes_ -= length;
+    while (length > 0 && pieces_[first_].size() <= length) {
+      length -= pieces_[first_].size();
+      out->Add(std::exchange(pieces_[first_++], Buffer()));
+    }
+    if (length > 0) {
+      Buffer& front = pieces_[first_];
+      out->Add(front.Slice(0, length));
+      front = front.Slice(length, front.size() - length);
+    }
+    if (count() == 0) {
+      Clear();
+    } else if (first_ >= 64 && first_ >= pieces_.size() / 2) {
+      pieces_.erase(pieces_.begin(), pieces_.begin() + std::exchange(first_, 0));
+    }
+  }
+  void Clear() {
+    pieces_.clear();
+    first_ = bytes_ = 0;
+  }
+
+ private:
+  absl::InlinedVector<Buffer, 2> pieces_;
+  size_t first_ = 0;
+  size_t bytes_ = 0;
 };
 
 }  // namespace mainstay::net

@@ -1,0 +1,88 @@
+// Goal: the parts of an HTTP/2 session that need neither nghttp2 nor a socket.
+#include <chrono>
+#include <string>
+#include <vector>
+
+#include "gtest/gtest.h"
+
+#include "net/http2_pings.h"
+#include "net/http2_stream_ids.h"
+#include "net/out_queue.h"
+
+namespace mainstay::net {
+namespace {
+
+TEST(Http2PingsTest, PingsOnceAfterSilenceAndAnyInputIsAnAnswer) {
+  using std::chrono::seconds;
+  ServerOptions options;
+  options.keepalive_interval = seconds(10);
+  options.keepalive_timeout = seconds(3);
+  Http2Pings pings(options, seconds(0));
+  EXPECT_FALSE(pings.ShouldPing(seconds(10)));
+  EXPECT_TRUE(pings.ShouldPing(seconds(11)));
+  EXPECT_FALSE(pings.ShouldPing(seconds(12)));
+  EXPECT_FALSE(pings.TimedOut(seconds(14)));
+  EXPECT_TRUE(pings.TimedOut(seconds(15)));
+  pings.OnInput(seconds(15));
+  EXPECT_FALSE(pings.TimedOut(seconds(99)));
+}
+
+TEST(Http2PingsTest, TheThirdEarlyPingIsRefusedUnlessAResponseCameBetween) {
+  using std::chrono::seconds;
+  ServerOptions options;
+  options.ping_min_interval = seconds(5);
+  Http2Pings pings(options, seconds(0));
+  for (const int at : {0, 1, 2, 7}) {
+    EXPECT_TRUE(pings.AcceptPing(seconds(at), true)) << at;
+  }
+  EXPECT_FALSE(Http2Pings(pings).AcceptPing(seconds(8), true));
+  EXPECT_FALSE(Http2Pings(pings).AcceptPing(seconds(60), false));
+  pings.OnResponseSent();
+  EXPECT_TRUE(pings.AcceptPing(seconds(8), true));
+  EXPECT_TRUE(pings.AcceptPing(seconds(9), true));
+}
+
+TEST(StreamIdsTest, RemembersTheLastSkippedAndEndedStreams) {
+  StreamIds ids;
+  EXPECT_TRUE(ids.Open(1) && ids.Open(7) && ids.Open(INT32_MAX));
+  EXPECT_FALSE(ids.Open(7));
+  EXPECT_TRUE(ids.WasSkipped(3) && ids.WasSkipped(5));
+  EXPECT_FALSE(ids.WasSkipped(1) || ids.WasSkipped(7));
+  for (int32_t i = 0; i <= 64; ++i) {
+    ids.OnEndedByPeer(2 * i + 1);
+  }
+  EXPECT_FALSE(ids.WasEndedByPeer(1));
+  EXPECT_TRUE(ids.WasEndedByPeer(3));
+}
+
+TEST(FrameHeadsTest, FindsTheSameHeadsHoweverTheInputIsSplit) {
+  const std::string input = std::string(24, 'P') + std::string("\0\0\2\1\0\0\0\0\3xy", 11) +
+                            std::string("\0\0\0\0\0\x80\0\0\5", 9);
+  for (size_t split = 0; split <= input.size(); ++split) {
+    FrameHeads heads;
+    std::vector<int32_t> found;
+    for (std::string_view part : {input.substr(0, split), input.substr(split)}) {
+      while (const auto head = heads.Next(&part)) {
+        found.push_back(head->id);
+      }
+    }
+    EXPECT_EQ(found, (std::vector<int32_t>{3, 5})) << split;
+  }
+}
+
+TEST(BodyQueueTest, MovesBytesAcrossTheBordersOfPieces) {
+  BodyQueue body;
+  for (int i = 0; i < 200; ++i) {
+    body.Push(Buffer::Copy("abc"));
+  }
+  OutQueue out;
+  body.MoveTo(&out, 595);
+  EXPECT_EQ(out.size(), 595u);
+  EXPECT_EQ(body.bytes(), 5u);
+  EXPECT_EQ(body.count(), 2u);
+  body.MoveTo(&out, 5);
+  EXPECT_EQ(body.count(), 0u);
+}
+
+}  // namespace
+}  // namespace mainstay::net
