@@ -60,8 +60,8 @@ class WorkPool {
 };
 
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock);
-// `threads` threads called name-0...; at most `pending_max` items wait. `nice` is how far they step
-// back for others (0 to 19, as in nice(1)). Destruction finishes what was taken.
+// `threads` threads called name-0...; at most `pending_max` items wait. `nice` lowers their
+// priority (0 to 19, as in nice(1)). Destruction finishes the accepted work.
 std::unique_ptr<WorkPool> NewThreadPool(std::string name,
                                         int threads,
                                         size_t pending_max,

@@ -7,10 +7,18 @@
 //             I2 tasks that only compute run before tasks that may block.
 // Threads     An InlineRunner belongs to the thread that made it, and calls its tasks there.
 // Limits      kRunsMax tasks run in one InlineRunner. Further ones run on their own threads.
+// Sources     docs/inline-execution.md.
 #pragma once
+
+#include <sys/epoll.h>
 
 #include <cstdint>
 #include <memory>
+#include <span>
+#include <string>
+
+#include "common/status.h"
+#include "env/clock.h"
 
 namespace mainstay {
 
@@ -58,6 +66,32 @@ class InlineRunner {
 
  private:
   const bool outermost_;
+};
+
+// The two threads of an event loop. The first one runs each turn inside an InlineRunner, and the
+// second one is its Standby.
+class LoopThreads {
+ public:
+  // The loop. Both threads may call it at once, so it does its own locking.
+  class Body {
+   public:
+    virtual ~Body() = default;
+    // Handles the events. Returns the milliseconds until a turn is due even without an event.
+    virtual int RunTurn(std::span<const epoll_event> events) = 0;
+    // Computes that time again.
+    virtual int ReplanSleep() = 0;
+    // Causes an event.
+    virtual void Wake() = 0;
+    // The last call, made on the first thread after the second one has ended.
+    virtual void Finish() = 0;
+  };
+  static StatusOr<std::unique_ptr<LoopThreads>> Start(const std::string& name,
+                                                      int epoll,
+                                                      Clock& clock,
+                                                      Body& body);
+  virtual ~LoopThreads() = default;
+  // Joins both threads. It must be called once, before destruction.
+  virtual void Stop() = 0;
 };
 
 }  // namespace mainstay

@@ -5,19 +5,15 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 
 #include "common/check.h"
 #include "common/log.h"
-#include "env/executor.h"
-#include "env/this_thread.h"
 
 namespace mainstay::net {
 
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
-constexpr int kTickMs = 1000;
 
 // A thread that runs the loop inline has often just answered a client, which then preempts it for
 // about so long.
@@ -61,32 +57,14 @@ Status Loop::Start() {
   }
   now_ = clock_.Now();
   next_tick_ = now_ + kTick;
-  MS_RETURN_IF_ERROR(standby_.Open());
-  const auto name_thread = [this] {
-    NameThisThread(name_);
-    UseShortTimeSlice();
-  };
-  second_ = std::thread([this, name_thread] {
-    name_thread();
-    standby_.Run();
-  });
-  first_ = std::thread([this, name_thread] {
-    name_thread();
-    Run();
-    standby_.End();
-    second_.join();
-    Finish();
-  });
+  MS_ASSIGN_OR_RETURN(threads_, LoopThreads::Start(name_, epoll_, clock_, *this));
   return absl::OkStatus();
 }
 
 void Loop::Stop() {
-  if (!first_.joinable()) {
-    return;
+  if (threads_ != nullptr) {
+    std::exchange(threads_, nullptr)->Stop();
   }
-  stop_.store(true);
-  turn_->RunOnOwnThread();
-  first_.join();
 }
 
 void Loop::Post(absl::AnyInvocable<void()> work) {
@@ -260,7 +238,8 @@ void Loop::FinishTurn() {
   }
 }
 
-void Loop::RunTurn(std::span<const epoll_event> events) {
+int Loop::RunTurn(std::span<const epoll_event> events) {
+  const std::unique_lock running = LockLoop();
   now_ = clock_.Now();
   for (const epoll_event& event : events) {
     Handle(event);
@@ -269,6 +248,12 @@ void Loop::RunTurn(std::span<const epoll_event> events) {
   RunPosted(&posted_);
   RunTimers();
   FinishTurn();
+  return PlanSleep();
+}
+
+int Loop::ReplanSleep() {
+  const std::unique_lock running = LockLoop();
+  return PlanSleep();
 }
 
 std::unique_lock<std::mutex> Loop::LockLoop() {
@@ -284,117 +269,7 @@ std::unique_lock<std::mutex> Loop::LockLoop() {
   return running;
 }
 
-// How many events there are; none after `wait_ms`.
-int Loop::Await(std::span<epoll_event> events, int wait_ms) {
-  const int n = ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), wait_ms);
-  return std::max(n, 0);
-}
-
-// Waits for events after this thread ran a blocking task inline. It may spin first.
-int Loop::AwaitAfterHandoff(std::span<epoll_event> events, AdaptiveSpin* spin) {
-  const MonoTime idle_from = clock_.Now();
-  int wait_ms = 0;
-  {
-    const std::unique_lock running = LockLoop();
-    wait_ms = PlanSleep();  // the second thread may have left something
-  }
-  int n = 0;
-  while (n == 0 && wait_ms > 0 && spin->ShouldSpin()) {
-    n = Await(events, 0);
-    spin->Record(clock_.Now() - idle_from);
-  }
-  if (n == 0) {
-    n = Await(events, wait_ms);
-    spin->Record(clock_.Now() - idle_from);
-  }
-  return n;
-}
-
-void Loop::Run() {
-  InlineRunner::SetStandby(&standby_);
-  std::array<epoll_event, 256> events;
-  AdaptiveSpin spin;
-  int wait_ms = 0;
-  while (!stop_.load()) {
-    const int n =
-        standby_.was_on_duty() ? AwaitAfterHandoff(events, &spin) : Await(events, wait_ms);
-    const InlineRunner inline_runner;  // for the tasks that a single request passes through
-    const std::unique_lock running = LockLoop();
-    RunTurn({events.data(), static_cast<size_t>(n)});
-    wait_ms = PlanSleep();
-  }
-}
-
-// ---- the second thread
-
-Loop::StandbyThread::~StandbyThread() {
-  if (epoll_ >= 0) {
-    ::close(epoll_);
-  }
-}
-
-Status Loop::StandbyThread::Open() {
-  epoll_ = ::epoll_create1(EPOLL_CLOEXEC);
-  epoll_event none{};
-  if (epoll_ < 0 || ::epoll_ctl(epoll_, EPOLL_CTL_ADD, loop_.epoll_, &none) != 0) {
-    return ErrnoStatus("event loop", errno);
-  }
-  return absl::OkStatus();
-}
-
-void Loop::StandbyThread::SetOnDuty(bool on) {
-  on_duty_.store(on);
-  epoll_event event{};
-  if (on) {
-    event.events = EPOLLIN;
-  }
-  // This also reports events that are already pending.
-  MS_CHECK(::epoll_ctl(epoll_, EPOLL_CTL_MOD, loop_.epoll_, &event) == 0);
-}
-
-bool Loop::StandbyThread::TakeOver() {
-  if (!budget_.Allows()) {
-    return false;
-  }
-  turns_before_ = turns_.load();
-  SetOnDuty(true);
-  return true;
-}
-
-void Loop::StandbyThread::GiveBack() {
-  SetOnDuty(false);
-  budget_.Record(turns_.load() != turns_before_);
-  was_on_duty_ = true;
-}
-
-void Loop::StandbyThread::Run() {
-  std::array<epoll_event, 256> events;
-  int wait_ms = 0;
-  while (!loop_.stop_.load()) {
-    epoll_event ignored;
-    ::epoll_wait(epoll_, &ignored, 1, std::exchange(wait_ms, kTickMs));
-    if (!on_duty_.load()) {
-      continue;
-    }
-    const int n = loop_.Await(events, 0);
-    const InlineRunner inline_runner;
-    const std::unique_lock running = loop_.LockLoop();
-    turns_.fetch_add(1);
-    loop_.RunTurn({events.data(), static_cast<size_t>(n)});
-    wait_ms = loop_.PlanSleep();
-    if (!on_duty_.load()) {
-      loop_.turn_->RunOnOwnThread();  // the first one may have planned its sleep before this turn
-    }
-  }
-  loop_.turn_->RunOnOwnThread();  // the first one's wake-up may have ended up here
-}
-
-void Loop::StandbyThread::End() {
-  SetOnDuty(true);
-  loop_.turn_->RunOnOwnThread();
-}
-
-// On the loop's own thread: what goes away here may expect that.
+// This runs on the loop's own thread, which the destructors of its items may expect.
 void Loop::Finish() {
   std::lock_guard running(turn_->running);
   turn_->loop = nullptr;

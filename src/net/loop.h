@@ -3,7 +3,7 @@
 // Invariants  I1 a wake-up handles ready input, then posted work and timers, then the batch-end
 //             hook, then the output of each connection.
 //             I2 one thread at a time runs the loop, and is called "the loop's thread": its first
-//             thread; its StandbyThread, while the first one waits for the disk; or, for short
+//             thread; its standby thread, while the first one waits for the disk; or, for short
 //             posted work, the thread that posted it (env/inline_runner.h).
 //             I3 a timer is late by at most a tick (1 s), and only while the disk blocks a thread.
 // Threads     Post() and PostShort(): any. All else: the loop's thread.
@@ -31,8 +31,6 @@
 #include "common/status.h"
 #include "env/clock.h"
 #include "env/inline_runner.h"
-#include "net/adaptive_spin.h"
-#include "net/handoff_budget.h"
 
 namespace mainstay::net {
 
@@ -52,12 +50,12 @@ class Pollable {
   virtual void OnTick(MonoTime now) { (void)now; }
 };
 
-class Loop {
+class Loop : LoopThreads::Body {
  public:
   Loop(std::string name, Clock& clock);
   Loop(const Loop&) = delete;
   Loop& operator=(const Loop&) = delete;
-  ~Loop();
+  ~Loop() override;
 
   Status Start();
   // Stops the thread and destroys what lives on the loop. Not from the loop itself.
@@ -90,7 +88,6 @@ class Loop {
       visit(*item);
     }
   }
-  size_t item_count() const { return items_.size(); }
   size_t timer_count() const { return timers_.size(); }
 
  private:
@@ -110,40 +107,12 @@ class Loop {
     uint64_t tag;  // what epoll calls it
   };
 
-  // Runs the loop while the first thread runs a task that may block. The first thread calls all
-  // methods but Run().
-  class StandbyThread : public InlineRunner::Standby {
-   public:
-    explicit StandbyThread(Loop& loop) : loop_(loop) {}
-    ~StandbyThread() override;
-    Status Open();
-    bool TakeOver() override;
-    void GiveBack() override;
-    // True if this thread has taken over since the last call.
-    bool was_on_duty() { return std::exchange(was_on_duty_, false); }
-    // The second thread's life, until the loop's `stop_`, and End() if the first one ends first.
-    void Run();
-    void End();
+  int RunTurn(std::span<const epoll_event> events) override;
+  int ReplanSleep() override;
+  void Wake() override { turn_->RunOnOwnThread(); }
+  void Finish() override;
 
-   private:
-    void SetOnDuty(bool on);
-
-    Loop& loop_;
-    // Contains the loop's epoll descriptor, which is enabled only while this thread is on duty.
-    int epoll_ = -1;
-    std::atomic<bool> on_duty_{false};
-    std::atomic<uint64_t> turns_{0};
-    uint64_t turns_before_ = 0;  // when it took over
-    bool was_on_duty_ = false;
-    HandoffBudget budget_;
-  };
-
-  void Run();
-  int Await(std::span<epoll_event> events, int wait_ms);
-  int AwaitAfterHandoff(std::span<epoll_event> events, AdaptiveSpin* spin);
   std::unique_lock<std::mutex> LockLoop();
-  void RunTurn(std::span<const epoll_event> events);
-  void Finish();
   void Handle(const epoll_event& event);
   void RunInline();
   void FinishTurn();
@@ -155,7 +124,6 @@ class Loop {
   Clock& clock_;
   int epoll_ = -1;
   const std::shared_ptr<Turn> turn_ = std::make_shared<Turn>();
-  std::atomic<bool> stop_{false};
   MonoTime now_{};
   MonoTime next_tick_{};
   MonoTime sleeps_until_{};
@@ -171,8 +139,7 @@ class Loop {
   Mutex mu_;
   Work posted_ ABSL_GUARDED_BY(mu_);
   Work short_ ABSL_GUARDED_BY(mu_);
-  StandbyThread standby_{*this};
-  std::thread first_, second_;
+  std::unique_ptr<LoopThreads> threads_;
 };
 
 }  // namespace mainstay::net

@@ -13,9 +13,8 @@
 #include "absl/functional/any_invocable.h"
 
 #include "env/clock.h"
+#include "env/inline_policy.h"
 #include "env/inline_runner.h"
-#include "net/adaptive_spin.h"
-#include "net/handoff_budget.h"
 
 namespace mainstay::net {
 namespace {
