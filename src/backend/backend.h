@@ -1,5 +1,5 @@
 // Backend: an ordered key-value engine without a redo log of its own. The Raft log is the redo log:
-// each batch carries the applied index, and after a crash replay goes on from the index that was
+// each batch carries the applied index, and after a crash replay resumes from the index that was
 // flushed.
 //
 // Role        Written by server::Applier; read through mvcc. The only folder that knows RocksDB.
@@ -7,6 +7,7 @@
 //             I2 flushed_applied_index() <= applied().index.
 //             I3 after a crash the content is that of some batch boundary at or after
 //                flushed_applied_index().
+//             I4 the applied index never decreases.
 // Threads     Write(): "apply". WantsTuning(): one. Everything else: any.
 // Ownership   Snapshots and iterators must not outlive the backend.
 // Errors      A failed write or background error is final: the owner stops this member. DataLoss
@@ -69,7 +70,7 @@ void PutRow(WriteBatch& batch,
             std::string_view value);
 void DeleteRow(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
-// The owner's own, kept with the mark; zeros where a store knows of none.
+// Words that the owner stores with the mark; zeros if the store has none.
 using MarkNotes = std::array<uint64_t, 5>;
 struct AppliedMark {
   Index index;
@@ -104,15 +105,15 @@ class Backend {
   virtual Index flushed_applied_index() const = 0;
   // Starts a flush of what is in memory; flushed_applied_index() moves when it is done.
   virtual void RequestFlush() = 0;
-  // Flushes and waits. At an orderly stop.
+  // Flushes and waits. At a clean shutdown.
   virtual Status Flush() = 0;
   virtual uint64_t unflushed_bytes() const = 0;
   // The first error of a read or of background work that shows the engine's files to be damaged or
   // lost; OK as long as there was none.
   virtual Status failure() const { return absl::OkStatus(); }
 
-  // Tells this content from all others, those of other stores and of this one at other times. Empty
-  // if it has no name: some of it is in memory only, or CheckFiles() could not vouch for it.
+  // Identifies this exact content among all stores and times. Empty if some of it is only in
+  // memory, or CheckFiles() could not verify it.
   virtual std::string ContentName() const { return {}; }
   // Reads all files and compares their checksums: DataLoss. Takes a second for some gigabytes.
   virtual Status CheckFiles() const { return absl::OkStatus(); }
@@ -128,8 +129,6 @@ class Backend {
                                                 std::string_view upper) const = 0;
   // What the files take on disk.
   virtual uint64_t FilesBytes() const = 0;
-  // A consistent copy in a new directory, hard links where possible.
-  virtual Status Checkpoint(const std::string& dir) = 0;
   // Gives space of deleted data back; may take long, and ends with an error soon after `*canceled`
   // is set (null: never). bg-N.
   virtual Status CompactAll(std::atomic<bool>* canceled) = 0;

@@ -1,6 +1,7 @@
 #include <map>
 
 #include "backend/backend.h"
+#include "common/check.h"
 #include "common/mutex.h"
 
 namespace mainstay::backend {
@@ -45,6 +46,7 @@ class Memory : public MemoryBackend {
 
   Status Write(const WriteBatch& batch, AppliedMark mark) override {
     MutexLock lock(mu_);
+    MS_CHECK_GE(mark.index, applied_.index);  // I4
     if (rows_.use_count() > 1) {
       rows_ = std::make_shared<Rows>(*rows_);
     }
@@ -110,9 +112,6 @@ class Memory : public MemoryBackend {
       bytes += key.size() + value.size();
     }
     return bytes;
-  }
-  Status Checkpoint(const std::string&) override {
-    return FailedPrecondition("an in-memory store has no files");
   }
   Status CompactAll(std::atomic<bool>*) override { return absl::OkStatus(); }
   std::unique_ptr<MemoryBackend> AfterCrash() const override {

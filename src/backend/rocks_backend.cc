@@ -9,7 +9,6 @@
 #include <rocksdb/options.h>
 #include <rocksdb/rate_limiter.h>
 #include <rocksdb/table.h>
-#include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/write_batch.h>
 
 #include <algorithm>
@@ -326,6 +325,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const MarkBytes bytes = EncodeMark(mark);
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kMarkKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
+    MS_CHECK_EQ(out.Count(), batch.count() + 1);  // I1
     rocksdb::WriteOptions write;
     write.disableWAL = true;
     MS_RETURN_IF_ERROR(Convert(db_->Write(write, &out), "write"));
@@ -333,6 +333,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
         written_since_.fetch_add(batch.bytes(), std::memory_order_relaxed) + batch.bytes();
     MutexLock lock(mu_);
     SetPace(WritePace::Raised(pace_->GetBytesPerSecond(), written));
+    MS_CHECK_GE(mark.index, applied_.index);  // I4
     applied_ = mark;
     unflushed_ += batch.bytes();
     // Only this thread writes, so the newest sequence number is that of this batch's end.
@@ -346,6 +347,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   Index flushed_applied_index() const override {
     MutexLock lock(mu_);
+    MS_CHECK_LE(flushed_, applied_.index);  // I2
     return flushed_;
   }
   uint64_t unflushed_bytes() const override {
@@ -495,12 +497,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     db_->GetIntProperty("rocksdb.total-sst-files-size", &files);
     db_->GetIntProperty("rocksdb.cur-size-all-mem-tables", &memory);
     return files + memory;
-  }
-  Status Checkpoint(const std::string& dir) override {
-    rocksdb::Checkpoint* checkpoint = nullptr;
-    MS_RETURN_IF_ERROR(Convert(rocksdb::Checkpoint::Create(db_.get(), &checkpoint), "checkpoint"));
-    const std::unique_ptr<rocksdb::Checkpoint> owned(checkpoint);
-    return Convert(owned->CreateCheckpoint(dir, /*log_size_for_flush=*/0), "checkpoint");
   }
   Status CompactAll(std::atomic<bool>* canceled) override {
     rocksdb::CompactRangeOptions options;

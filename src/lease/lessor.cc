@@ -151,6 +151,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
       waiters = std::move(at->second);
+      MS_CHECK_LE(waiters.size(), state_->waiter_count);  // I4
       state_->waiter_count -= waiters.size();
       state_->waiters.erase(at);
     }

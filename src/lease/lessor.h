@@ -1,4 +1,4 @@
-// lease::Lessor: which leases exist, which keys hang on them and, on the leader, when they end.
+// lease::Lessor: which leases exist, which keys are attached to them and, on the leader, when they end.
 //
 // Role        apply writes the replicated part (leases, attachments, checkpoints) and its rows; the
 //             leader's driver promotes and demotes it, asks for expired leases and proposes their
@@ -6,6 +6,7 @@
 // Invariants  I1 the replicated part depends on entries and earlier state only, never on a clock.
 //             I2 a key that a lease lists was attached by the newest version of that key.
 //             I3 deadlines exist only while promoted, on the monotonic clock that callers pass in.
+//             I4 every waiting renewal is counted, and is called once.
 // Threads     All methods: any thread; one writer ("apply") for the replicated part. No lock is
 //             held while a waiter is called.
 // Errors      kLeaseExist, kLeaseTtlTooLarge, kLeaseNotFound. Malformed rows: Status DataLoss.

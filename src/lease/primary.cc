@@ -25,11 +25,13 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 }  // namespace
 
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
+  MS_CHECK(term.has_value());  // I3
   lease.deadline = deadline;
   expiries.Add({id, lease.serial}, deadline);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
+  MS_CHECK(term.has_value());  // I3
   if (!options.checkpoints) {
     return;
   }
@@ -96,6 +98,7 @@ void Lessor::Demote() {
       lease.checkpoint_queued = false;
     }
     waiters.swap(state_->waiters);
+    MS_CHECK(waiters.empty() == (state_->waiter_count == 0));  // I4
     state_->waiter_count = 0;
   }
   for (auto& [id, list] : waiters) {

@@ -39,6 +39,7 @@ Revision Store::Impl::NextRevision(Txn* txn) {
 
 void Store::Impl::Finish(Txn* txn) {
   if (txn->main != 0) {
+    MS_CHECK(txn->main == revision + 1);  // I1
     revision = txn->main;
   }
 }
@@ -148,6 +149,7 @@ void Store::Impl::PutKey(Txn* txn,
 }
 
 void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
+  MS_CHECK(record->live());  // I3
   const Revision at = NextRevision(txn);
   VersionInfo next;
   next.mod = at.main;
@@ -325,6 +327,8 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   std::shared_ptr<PublishedState> before;
   {
     MutexLock lock(mu_);
+    MS_CHECK_GE(next->revision, current_->revision);                  // I1
+    MS_CHECK_GE(next->compact_revision, current_->compact_revision);  // I2
     before = std::move(current_);
     before->next = next;
     before->replaced = std::move(s.garbage);

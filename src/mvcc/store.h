@@ -4,7 +4,7 @@
 // Role        Fed by server::Applier; read through ReadView; hands an EventBatch per revision to
 //             the watch hub.
 // Invariants  I1 revision() only grows, by one per write that changed something.
-//             I2 compacted <= revision.
+//             I2 compact_revision() only grows, and is at most revision().
 //             I3 every live key has exactly one newest version, the same in the index and in the
 //                backend.
 //             I4 what apply does depends on the requests and the state before them only.

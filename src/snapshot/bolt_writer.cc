@@ -13,28 +13,18 @@ constexpr size_t kFill = kPageBytes * 9 / 10;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
 
-void Append16(std::string* to, uint16_t v) {
-  char b[2];
-  StoreLE(b, v);
-  to->append(b, 2);
-}
-void Append32(std::string* to, uint32_t v) {
-  char b[4];
-  StoreLE(b, v);
-  to->append(b, 4);
-}
-void Append64(std::string* to, uint64_t v) {
-  char b[8];
-  StoreLE(b, v);
-  to->append(b, 8);
+template <class T>
+void AppendLE(std::string* to, T v) {
+  to->resize(to->size() + sizeof v);
+  StoreLE(to->data() + to->size() - sizeof v, v);
 }
 
 std::string PageHeader(uint64_t id, uint16_t flags, size_t count, size_t overflow) {
   std::string out;
-  Append64(&out, id);
-  Append16(&out, flags);
-  Append16(&out, static_cast<uint16_t>(count));
-  Append32(&out, static_cast<uint32_t>(overflow));
+  AppendLE<uint64_t>(&out, id);
+  AppendLE<uint16_t>(&out, flags);
+  AppendLE<uint16_t>(&out, static_cast<uint16_t>(count));
+  AppendLE<uint32_t>(&out, static_cast<uint32_t>(overflow));
   return out;
 }
 
@@ -42,6 +32,7 @@ std::string PageHeader(uint64_t id, uint16_t flags, size_t count, size_t overflo
 
 void BoltWriter::BeginBucket(std::string_view name) {
   MS_CHECK(buckets_.empty() || buckets_.back().name < name);
+  MS_CHECK(elements_.empty() && leaves_.empty());  // The previous bucket was ended.
   bucket_ = name;
 }
 
@@ -82,10 +73,10 @@ std::string BoltWriter::LeafBody(uint32_t element_flags) const {
   out.reserve(leaf_bytes_);
   size_t data = 0;
   for (size_t i = 0; i < elements_.size(); ++i) {
-    Append32(&out, element_flags);
-    Append32(&out, static_cast<uint32_t>(kElementBytes * (elements_.size() - i) + data));
-    Append32(&out, elements_[i].key_bytes);
-    Append32(&out, elements_[i].value_bytes);
+    AppendLE<uint32_t>(&out, element_flags);
+    AppendLE<uint32_t>(&out, static_cast<uint32_t>(kElementBytes * (elements_.size() - i) + data));
+    AppendLE<uint32_t>(&out, elements_[i].key_bytes);
+    AppendLE<uint32_t>(&out, elements_[i].value_bytes);
     data += elements_[i].key_bytes + elements_[i].value_bytes;
   }
   out += data_;
@@ -94,6 +85,8 @@ std::string BoltWriter::LeafBody(uint32_t element_flags) const {
 }
 
 void BoltWriter::MakePage(uint16_t flags, size_t count, size_t body_bytes, std::string_view body) {
+  MS_CHECK_LE(count, kElementsMax);
+  MS_CHECK(pages_ == nullptr || body.size() == body_bytes);  // Measuring gives the same layout.
   const size_t pages = (kHeaderBytes + body_bytes + kPageBytes - 1) / kPageBytes;
   if (pages_ != nullptr) {
     const size_t end = pages_->size() + pages * kPageBytes;
@@ -131,9 +124,9 @@ uint64_t BoltWriter::BuildTree(std::vector<Child> level) {
       std::string body;
       size_t data = 0;
       for (size_t i = 0; i < count; ++i) {
-        Append32(&body, static_cast<uint32_t>(kElementBytes * (count - i) + data));
-        Append32(&body, static_cast<uint32_t>(level[at + i].first.size()));
-        Append64(&body, level[at + i].page);
+        AppendLE<uint32_t>(&body, static_cast<uint32_t>(kElementBytes * (count - i) + data));
+        AppendLE<uint32_t>(&body, static_cast<uint32_t>(level[at + i].first.size()));
+        AppendLE<uint64_t>(&body, level[at + i].page);
         data += level[at + i].first.size();
       }
       for (size_t i = 0; i < count; ++i) {
@@ -152,8 +145,8 @@ void BoltWriter::EndBucket() {
   std::string header;
   if (leaves_.empty() && leaf_bytes_ <= kInlineMax) {
     // Small enough to live in the root's leaf: root page 0, then a page image.
-    Append64(&header, 0);
-    Append64(&header, 0);
+    AppendLE<uint64_t>(&header, 0);
+    AppendLE<uint64_t>(&header, 0);
     header += PageHeader(0, kLeafPage, elements_.size(), 0);
     header += LeafBody(0);
     elements_.clear();
@@ -163,13 +156,14 @@ void BoltWriter::EndBucket() {
     if (!elements_.empty()) {
       FlushLeaf(0);
     }
-    Append64(&header, BuildTree(std::exchange(leaves_, {})));
-    Append64(&header, 0);
+    AppendLE<uint64_t>(&header, BuildTree(std::exchange(leaves_, {})));
+    AppendLE<uint64_t>(&header, 0);
   }
   buckets_.push_back({bucket_, std::move(header)});
 }
 
 BoltWriter::Layout BoltWriter::Finish() {
+  MS_CHECK(elements_.empty() && leaves_.empty());  // The last bucket was ended.
   for (const Bucket& bucket : buckets_) {
     const size_t size = kElementBytes + bucket.name.size() + bucket.header.size();
     if (!elements_.empty() && leaf_bytes_ + size > kPageBytes) {
@@ -188,16 +182,16 @@ std::string BoltWriter::FirstPages(const Layout& layout) {
   std::string out;
   for (uint64_t id = 0; id < 2; ++id) {
     std::string page = PageHeader(id, kMetaPage, 0, 0);
-    Append32(&page, kMagic);
-    Append32(&page, kFormatVersion);
-    Append32(&page, kPageBytes);
-    Append32(&page, 0);
-    Append64(&page, layout.root_page);
-    Append64(&page, 0);
-    Append64(&page, kNoFreelist);
-    Append64(&page, layout.pages);
-    Append64(&page, 1 - id);  // page 0 is the newer one
-    Append64(&page, Fnv1a(std::string_view(page).substr(kHeaderBytes)));
+    AppendLE<uint32_t>(&page, kMagic);
+    AppendLE<uint32_t>(&page, kFormatVersion);
+    AppendLE<uint32_t>(&page, kPageBytes);
+    AppendLE<uint32_t>(&page, 0);
+    AppendLE<uint64_t>(&page, layout.root_page);
+    AppendLE<uint64_t>(&page, 0);
+    AppendLE<uint64_t>(&page, kNoFreelist);
+    AppendLE<uint64_t>(&page, layout.pages);
+    AppendLE<uint64_t>(&page, 1 - id);  // page 0 is the newer one
+    AppendLE<uint64_t>(&page, Fnv1a(std::string_view(page).substr(kHeaderBytes)));
     page.resize(kPageBytes, '\0');
     out += page;
   }

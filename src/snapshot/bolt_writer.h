@@ -2,7 +2,8 @@
 //
 // Role        The codec of etcd's snapshot files; knows pages, not what is in them.
 // Invariants  The image is a function of the pairs alone: equal content, equal bytes. It passes
-//             bbolt's own checker.
+//             bbolt's own checker. Measuring gives the same layout as writing. Each bucket is
+//             ended before the next one begins.
 // Threads     One.
 // Limits      Memory: one leaf page, a first key per page already made, and what the caller leaves
 //             in `pages`.

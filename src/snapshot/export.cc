@@ -3,7 +3,9 @@
 #include <optional>
 #include <utility>
 
+#include "common/check.h"
 #include "common/coding.h"
+#include "mvcc/rows.h"
 #include "snapshot/bolt_writer.h"
 #include "snapshot/buckets.h"
 
@@ -11,14 +13,6 @@ namespace mainstay::snapshot {
 namespace {
 
 constexpr size_t kPieceBytes = 256 << 10;
-
-std::string RevisionBytes(int64_t main) {
-  std::string out;
-  AppendBE64(&out, static_cast<uint64_t>(main));
-  out.push_back('_');
-  AppendBE64(&out, 0);
-  return out;
-}
 
 void AddBucket(BoltWriter& writer,
                std::string_view name,
@@ -43,11 +37,12 @@ class Image : public ByteStream {
         continue;
       }
       writer.BeginBucket(name);
-      MS_ASSIGN_OR_RETURN(
-          revisions_, mvcc::RevisionImage::Open(view, [&](std::string_view key, size_t bytes) {
-            writer.AddUnread(key, bytes);
-            return wanted() ? absl::OkStatus() : absl::CancelledError("nobody wants it");
-          }));
+      MS_ASSIGN_OR_RETURN(revisions_,
+                          mvcc::RevisionImage::Open(view, [&](std::string_view key, size_t bytes) {
+                            writer.AddUnread(key, bytes);
+                            return wanted() ? absl::OkStatus()
+                                            : absl::CancelledError("the image is no longer needed");
+                          }));
       writer.EndBucket();
     }
     layout_ = writer.Finish();
@@ -125,7 +120,7 @@ StatusOr<std::unique_ptr<ByteStream>> OpenImage(const mvcc::ReadView& view,
   // is.
   if (view.compact_revision() >= 0) {
     meta["scheduledCompactRev"] = meta["finishedCompactRev"] =
-        RevisionBytes(view.compact_revision());
+        mvcc::RevisionKey({view.compact_revision(), 0}, false);
   }
   std::map<std::string, std::string>& auth = rows["auth"];
   if (!auth.contains("authRevision")) {
@@ -146,6 +141,7 @@ Status ExportImage(const mvcc::ReadView& view,
   std::string piece;
   for (uint64_t at = 0; at < image->size(); at += piece.size()) {
     MS_RETURN_IF_ERROR(image->Read(kPieceBytes, &piece));
+    MS_CHECK(!piece.empty());  // The image has the size that it announced.
     MS_RETURN_IF_ERROR(file->WriteAt(at, piece));
   }
   return absl::OkStatus();

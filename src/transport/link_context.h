@@ -75,4 +75,30 @@ struct LinkContext {
   const size_t queue_bytes_max;
 };
 
+// etcd's metrics of one snapshot transfer, which counts as in flight while this object lives.
+struct SnapshotMetrics {
+  // `verb` is "send" or "receive".
+  SnapshotMetrics(MetricRegistry& r, const std::string& verb, const MetricLabels& peer)
+      : success(r.AddCounter("etcd_network_snapshot_" + verb + "_success",
+                             "Total number of successful snapshot " + verb + "s",
+                             peer)),
+        failures(r.AddCounter("etcd_network_snapshot_" + verb + "_failures",
+                              "Total number of snapshot " + verb + " failures",
+                              peer)),
+        inflight(r.AddGauge("etcd_network_snapshot_" + verb + "_inflights_total",
+                            "Total number of inflight snapshot " + verb + "s",
+                            peer)),
+        seconds(r.AddHistogram("etcd_network_snapshot_" + verb + "_total_duration_seconds",
+                               "Total latency distributions of v3 snapshot " + verb + "s",
+                               ExponentialBuckets(0.1, 2, 10),
+                               peer)) {
+    inflight.Add(1);
+  }
+  ~SnapshotMetrics() { inflight.Add(-1); }
+  Counter& success;
+  Counter& failures;
+  Gauge& inflight;
+  Histogram& seconds;
+};
+
 }  // namespace mainstay::transport

@@ -5,6 +5,7 @@
 
 #include "fmt/format.h"
 
+#include "common/check.h"
 #include "common/http_status.h"
 #include "common/log.h"
 #include "raft/codec.h"
@@ -32,7 +33,9 @@ class Pipeline::Post : public net::ResponseSink {
     exchange_ = pipeline.context_.posts.Start(url_, std::move(request), *this);
   }
   void OnHead(int status, const net::Headers&) override { status_ = status; }
-  void OnBody(std::string_view bytes) override { text_.append(bytes.substr(0, 256)); }
+  void OnBody(std::string_view bytes) override {
+    text_.append(bytes.substr(0, 256 - text_.size()));
+  }
   void OnEnd(const net::Ended& ended) override {
     std::string failure = ended.reason;
     if (ended.ok() && status_ != kHttpNoContent) {
@@ -89,7 +92,7 @@ void Pipeline::StartSome() {
 }
 
 void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
-  posts_.erase(post);
+  MS_CHECK(posts_.erase(post) == 1);  // I1
   if (!failure.empty()) {
     if (reached && failure != logged_) {
       logged_ = failure;

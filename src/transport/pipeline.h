@@ -1,8 +1,9 @@
 // Pipeline: sends each message to a member as one POST /raft, while its stream is down.
 //
-// Threads  The loop's.
-// Limits   kPipelinePostsMax at a time, kPipelineQueueMax wait; Offer() refuses more. An answer is
-//          awaited for LinkTimes::write.
+// Invariants  I1 each POST ends exactly once.
+// Threads     The loop's.
+// Limits      kPipelinePostsMax at a time, kPipelineQueueMax wait; Offer() refuses more. An answer is
+//             awaited for LinkTimes::write.
 #pragma once
 
 #include <deque>

@@ -10,6 +10,7 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "common/check.h"
 #include "env/executor.h"
 #include "net/loop_gate.h"
 #include "net/loop_timer.h"
@@ -27,6 +28,7 @@ class PoolRunner {
   bool busy() const { return busy_; }
   // Runs `work` on the pool, then `done` on the loop. REQUIRES: !busy().
   void Run(absl::AnyInvocable<void()> work, absl::AnyInvocable<void()> done) {
+    MS_CHECK(!busy_);
     busy_ = true;
     done_ = std::move(done);
     Offer(std::make_shared<absl::AnyInvocable<void()>>(std::move(work)));

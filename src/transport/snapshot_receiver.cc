@@ -20,30 +20,6 @@ struct SnapshotReceiver::Target {
   Status status;
 };
 
-struct SnapshotReceiver::Metrics {
-  Metrics(MetricRegistry& r, const MetricLabels& from)
-      : success(r.AddCounter("etcd_network_snapshot_receive_success",
-                             "Total number of successful snapshot receives",
-                             from)),
-        failures(r.AddCounter("etcd_network_snapshot_receive_failures",
-                              "Total number of snapshot receive failures",
-                              from)),
-        inflight(r.AddGauge("etcd_network_snapshot_receive_inflights_total",
-                            "Total number of inflight snapshot receives",
-                            from)),
-        seconds(r.AddHistogram("etcd_network_snapshot_receive_total_duration_seconds",
-                               "Total latency distributions of v3 snapshot receives",
-                               ExponentialBuckets(0.1, 2, 10),
-                               from)) {
-    inflight.Add(1);
-  }
-  ~Metrics() { inflight.Add(-1); }
-  Counter& success;
-  Counter& failures;
-  Gauge& inflight;
-  Histogram& seconds;
-};
-
 SnapshotReceiver::SnapshotReceiver(net::Stream& stream, Context context, Check check)
     : stream_(stream),
       find_context_(std::move(context)),
@@ -100,8 +76,8 @@ void SnapshotReceiver::ReadMessage() {
   if (const Refusal refusal = check_(message_); refusal.status != 0) {
     return Fail(refusal.status, refusal.text);
   }
-  metrics_ = std::make_unique<Metrics>(context->metrics,
-                                       MetricLabels{{"From", HexId(message_.from.value())}});
+  metrics_ = std::make_unique<SnapshotMetrics>(
+      context->metrics, "receive", MetricLabels{{"From", HexId(message_.from.value())}});
   target_ = std::make_shared<Target>();
   target_->spool = context->host.NewSpool();
   if (target_->spool == nullptr) {

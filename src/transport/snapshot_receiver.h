@@ -41,7 +41,6 @@ class SnapshotReceiver : public net::StreamSink {
 
  private:
   struct Target;
-  struct Metrics;
   void ReadMessage();
   void WriteNext();
   void Complete();
@@ -58,7 +57,7 @@ class SnapshotReceiver : public net::StreamSink {
   ByteCollector head_;
   raft::Message message_;
   std::shared_ptr<Target> target_;
-  std::unique_ptr<Metrics> metrics_;
+  std::unique_ptr<SnapshotMetrics> metrics_;
   std::vector<Buffer> waiting_;  // for the disk
   size_t waiting_bytes_ = 0;
   bool complete_ = false;  // the request has ended

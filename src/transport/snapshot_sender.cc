@@ -4,6 +4,7 @@
 
 #include "fmt/format.h"
 
+#include "common/check.h"
 #include "common/coding.h"
 #include "common/http_status.h"
 #include "common/log.h"
@@ -21,28 +22,6 @@ struct SnapshotSender::Source {
   Status status;
 };
 
-struct SnapshotSender::Metrics {
-  Metrics(MetricRegistry& r, const MetricLabels& to)
-      : success(r.AddCounter(
-            "etcd_network_snapshot_send_success", "Total number of successful snapshot sends", to)),
-        failures(r.AddCounter(
-            "etcd_network_snapshot_send_failures", "Total number of snapshot send failures", to)),
-        inflight(r.AddGauge("etcd_network_snapshot_send_inflights_total",
-                            "Total number of inflight snapshot sends",
-                            to)),
-        seconds(r.AddHistogram("etcd_network_snapshot_send_total_duration_seconds",
-                               "Total latency distributions of v3 snapshot sends",
-                               ExponentialBuckets(0.1, 2, 10),
-                               to)) {
-    inflight.Add(1);
-  }
-  ~Metrics() { inflight.Add(-1); }
-  Counter& success;
-  Counter& failures;
-  Gauge& inflight;
-  Histogram& seconds;
-};
-
 SnapshotSender::SnapshotSender(const LinkContext& context,
                                raft::Message message,
                                std::shared_ptr<SpooledFile> image,
@@ -53,8 +32,8 @@ SnapshotSender::SnapshotSender(const LinkContext& context,
       urls_(urls),
       done_(std::move(done)),
       source_(std::make_shared<Source>()),
-      metrics_(std::make_unique<Metrics>(context.metrics,
-                                         MetricLabels{{"To", HexId(message_.to.value())}})),
+      metrics_(std::make_unique<SnapshotMetrics>(
+          context.metrics, "send", MetricLabels{{"To", HexId(message_.to.value())}})),
       began_(context.loop.clock().Now()),
       answer_deadline_(context.loop),
       disk_(context.loop, context.pool) {
@@ -120,6 +99,7 @@ void SnapshotSender::ReadNext() {
           return Finish(std::string(Message(source_->status)));
         }
         offset_ += source_->chunk.size();
+        MS_CHECK_LE(offset_, source_->size);  // I1
         exchange_->Write(Buffer::Copy(source_->chunk));
       });
 }
@@ -129,7 +109,7 @@ void SnapshotSender::OnHead(int status, const net::Headers&) {
 }
 
 void SnapshotSender::OnBody(std::string_view bytes) {
-  answer_.append(bytes.substr(0, 512));
+  answer_.append(bytes.substr(0, 512 - answer_.size()));
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
@@ -145,6 +125,7 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
 }
 
 void SnapshotSender::Finish(std::string failure) {
+  MS_CHECK(done_ != nullptr);  // The outcome is reported once.
   if (failure.empty()) {
     metrics_->success.Add();
     metrics_->seconds.Observe(Seconds(context_.loop.clock().Now() - began_));

@@ -1,10 +1,11 @@
 // SnapshotSender: one snapshot on its way to a member: POST /raft/snapshot with the message, then
 // the image's bytes.
 //
-// Threads  The loop's; the image is read on the pool.
-// Errors   Reported once, as text: a refusal, a broken connection or a disk failure.
-// Limits   kSnapshotChunk bytes are read at a time, and the next ones once the socket took them.
-//          kSnapshotAnswerMax for the answer after the last byte: the member may install it first.
+// Invariants  I1 the body never exceeds the announced length.
+// Threads     The loop's; the image is read on the pool.
+// Errors      Reported once, as text: a refusal, a broken connection or a disk failure.
+// Limits      kSnapshotChunk bytes are read at a time, and the next ones once the socket took them.
+//             kSnapshotAnswerMax for the answer after the last byte: the member may install it first.
 #pragma once
 
 #include <memory>
@@ -41,7 +42,6 @@ class SnapshotSender : public net::ResponseSink {
 
  private:
   struct Source;
-  struct Metrics;
   void Begin();
   void ReadNext();
   void Finish(std::string failure);
@@ -51,7 +51,7 @@ class SnapshotSender : public net::ResponseSink {
   UrlPicker& urls_;
   Done done_;
   const std::shared_ptr<Source> source_;
-  const std::unique_ptr<Metrics> metrics_;
+  const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;
   uint64_t offset_ = 0;  // of the image: all before it was written to the exchange
   net::Url url_;

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/check.h"
 #include "common/coding.h"
 #include "common/http_status.h"
 
@@ -106,6 +107,7 @@ void StreamWriter::Flush() {
     encoder_->Encode(queue_.front(), &out);
     queue_.pop_front();
   }
+  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // I1
   events_.OnSent(out.size());
   spoke_ = true;
   stream_->SendBody(std::move(out));

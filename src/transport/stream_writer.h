@@ -1,8 +1,9 @@
 // StreamWriter: one of the two streams on which messages go to a member. The member dials it, so it
 // may be down at any time. Messages then use the other stream or a POST.
 //
-// Threads  The loop's.
-// Limits   kStreamQueueMax messages and LinkContext::queue_bytes_max wait; Offer() refuses more.
+// Invariants  I1 queue_bytes_ is the cost of the queued messages.
+// Threads     The loop's.
+// Limits      kStreamQueueMax messages and LinkContext::queue_bytes_max wait; Offer() refuses more.
 #pragma once
 
 #include <cstddef>

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/check.h"
+
 namespace mainstay::wal {
 
 void Places::BeginSegment(uint64_t sequence, std::string name) {
@@ -23,6 +25,7 @@ void Places::Note(Index index, uint64_t offset, uint32_t crc) {
   const bool goes_on = follows && !marks_.empty() && marks_.back().sequence == sequence &&
                        offset - marks_.back().offset < kRunBytes;
   if (!goes_on) {
+    MS_CHECK(marks_.empty() || marks_.back().first < index);  // Runs ascend.
     marks_.push_back({index, sequence, offset, crc});
   }
 }

@@ -6,15 +6,16 @@
 // Invariants  I1 what was appended before a Sync() that returned OK is found by Recover() after any
 //                crash.
 //             I2 indexes inside a log are contiguous; a record whose index is already there
-//                replaces it and all behind; but for I4.
+//                replaces it and all later ones. I4 is the exception.
 //             I3 the running checksum goes through all segments.
 //             I4 a segment named by index S that begins with a snapshot record of S starts the log
-//                again behind S; so does a snapshot record beyond the log's end.
+//                again after S; so does a snapshot record beyond the log's end.
 //             I5 the sync marks (sync_mark.h) never name a place beyond what is durable.
-// Threads     Writer: one, but for PrepareNext() and Read(), which may run elsewhere at the same
+//             I6 segment numbers ascend, and a segment is fully synced before the next one begins.
+// Threads     Writer: one, except for PrepareNext() and Read(), which may run elsewhere at the same
 //             time.
 // Errors      A failed write or sync poisons the Writer: each later call returns that error,
-//             nothing is retried. Recover() cuts off a torn tail behind the sync marks. Any other
+//             nothing is retried. Recover() cuts off a torn tail after the sync marks. Any other
 //             flaw is DataLoss naming file and offset, and a log that the marks were not written
 //             for is FailedPrecondition; in both cases no file is changed.
 // Limits      A record holds at most kRecordBytesMax.

@@ -132,6 +132,8 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
 
 // Writes what is pending as the head of a new segment and makes the segment part of the log.
 Status Writer::Start(uint64_t sequence, Index first) {
+  MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);  // I6
+  MS_CHECK_EQ(synced_to_, offset_);                                          // I6
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, NextFile(sequence));
   MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
@@ -164,7 +166,7 @@ Status Writer::Append(std::span<const raft::Entry> entries,
                       const std::optional<raft::HardState>& state) {
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
-    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));
+    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // I2
     places_->Note(entry.index, offset_ + pending_.size(), crc_);
     scratch_.resize(raft::EntrySize(entry));
     raft::PutEntry(scratch_.data(), entry);
@@ -186,7 +188,7 @@ Status Writer::SaveSnapshot(const raft::SnapshotMeta& meta) {
 }
 
 Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) {
-  MS_CHECK_GT(meta.index, Index(0));
+  MS_CHECK_GT(meta.index, Index(0));  // I4
   // What is framed is part of the running checksum already.
   MS_RETURN_IF_ERROR(Sync());
   FrameHead();

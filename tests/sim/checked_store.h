@@ -52,7 +52,6 @@ class CheckedStore : public backend::Backend {
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
-  Status Checkpoint(const std::string& dir) override { return inner_->Checkpoint(dir); }
   Status CompactAll(std::atomic<bool>* canceled) override { return inner_->CompactAll(canceled); }
 
  private:

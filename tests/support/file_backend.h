@@ -71,7 +71,6 @@ class FileBackend : public backend::Backend {
     return memory_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return memory_->FilesBytes(); }
-  Status Checkpoint(const std::string& dir) override { return memory_->Checkpoint(dir); }
   Status CompactAll(std::atomic<bool>* canceled) override { return memory_->CompactAll(canceled); }
 
  private:
