@@ -174,7 +174,7 @@ void Applier::ApplyRequest(ApplyItem& item) {
   }
   const auto took = p_.clock.Now() - start;
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
-  metrics_.Count(p_.store.TakeCounts());
+  metrics_.Count(p_.store.DrainCounts());
   if (took > p_.options.warning_apply_duration) {
     metrics_.slow_applies.Add();
     MS_LOG(kWarn, "apply request took too long")

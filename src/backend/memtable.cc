@@ -230,23 +230,23 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
       __builtin_prefetch((*place.run)[place.at + kAhead] + 64);
       __builtin_prefetch((*place.run)[place.at + kAhead] + 128);
     }
-    TakeLeast();
+    SelectLeast();
     EnterNextSpaces();
   }
   void Prev() override {
-    TakeGreatestBefore();
+    SelectGreatestBefore();
     EnterSpacesBefore();
   }
   void Seek(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
   void SeekForPrev(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
   void SeekToFirst() override {
     Enter(0, /*at_end=*/false);
-    TakeLeast();
+    SelectLeast();
     EnterNextSpaces();
   }
   void SeekToLast() override {
     Enter(kSpaces - 1, /*at_end=*/true);
-    TakeGreatestBefore();
+    SelectGreatestBefore();
     EnterSpacesBefore();
   }
 
@@ -263,17 +263,17 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   void EnterNextSpaces() {
     while (entry_ == nullptr && space_ < kSpaces - 1) {
       Enter(space_ + 1, /*at_end=*/false);
-      TakeLeast();
+      SelectLeast();
     }
   }
   void EnterSpacesBefore() {
     while (entry_ == nullptr && space_ > 0) {
       Enter(space_ - 1, /*at_end=*/true);
-      TakeGreatestBefore();
+      SelectGreatestBefore();
     }
   }
-  void TakeLeast();
-  void TakeGreatestBefore();
+  void SelectLeast();
+  void SelectGreatestBefore();
 
   Table& table_;
   const bool deleted_;
@@ -371,7 +371,7 @@ void TableIterator::Enter(size_t space, bool at_end) {
   }
 }
 
-void TableIterator::TakeLeast() {
+void TableIterator::SelectLeast() {
   entry_ = nullptr;
   for (size_t i = 0; i < places_.size(); ++i) {
     const Place& place = places_[i];
@@ -386,7 +386,7 @@ void TableIterator::TakeLeast() {
   }
 }
 
-void TableIterator::TakeGreatestBefore() {
+void TableIterator::SelectGreatestBefore() {
   entry_ = nullptr;
   for (size_t i = 0; i < places_.size(); ++i) {
     const Place& place = places_[i];
@@ -414,7 +414,7 @@ void TableIterator::Seek(const rocksdb::Slice& internal_key, const char*) {
                                                  }) -
                             place.run->begin());
   }
-  TakeLeast();
+  SelectLeast();
   EnterNextSpaces();
 }
 

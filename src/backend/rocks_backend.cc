@@ -150,7 +150,7 @@ class RocksSnapshot : public Snapshot {
 class Faults {
  public:
   explicit Faults(std::function<void(const Status&)> on_error) : on_error_(std::move(on_error)) {}
-  void Note(const Status& status) {
+  void Record(const Status& status) {
     {
       MutexLock lock(mu_);
       if (!first_.ok()) {
@@ -165,7 +165,7 @@ class Faults {
   // Of reads: other errors may pass.
   Status Checked(Status status) {
     if (absl::IsDataLoss(status)) {
-      Note(status);
+      Record(status);
     }
     return status;
   }
@@ -359,7 +359,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     flush.wait = false;
     flush.allow_write_stall = true;
     if (const rocksdb::Status s = db_->Flush(flush); !s.ok()) {
-      faults_.Note(Convert(s, "flush"));
+      faults_.Record(Convert(s, "flush"));
     }
   }
   Status Flush() override {
@@ -527,7 +527,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     flushed_bytes_ = 0;
   }
   void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
-    faults_.Note(Convert(*error, "background work"));
+    faults_.Record(Convert(*error, "background work"));
   }
 
  private:

@@ -10,9 +10,9 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Reflection;
 
-class Writer {
+class GoJsonWriter {
  public:
-  explicit Writer(bool hex_ids) : hex_ids_(hex_ids) {}
+  explicit GoJsonWriter(bool hex_ids) : hex_ids_(hex_ids) {}
 
   std::string Object(const google::protobuf::Message& message) const {
     return "{" + Fields(message) + "}";
@@ -124,15 +124,15 @@ class Writer {
 }  // namespace
 
 std::string ToJson(const google::protobuf::Message& message) {
-  return Writer(false).Object(message);
+  return GoJsonWriter(false).Object(message);
 }
 
 std::string ToJsonWithHexIds(const google::protobuf::Message& message) {
-  return Writer(true).Object(message);
+  return GoJsonWriter(true).Object(message);
 }
 
 std::string JsonFields(const google::protobuf::Message& message) {
-  return Writer(false).Fields(message);
+  return GoJsonWriter(false).Fields(message);
 }
 
 }  // namespace mainstay::cli

@@ -62,7 +62,7 @@ inline void AppendVarint(std::string* to, uint64_t v) {
 }
 
 // Takes a varint off the front of [*at, end); false if it is cut short or above 64 bits.
-inline bool TakeVarint(const char** at, const char* end, uint64_t* v) {
+inline bool ConsumeVarint(const char** at, const char* end, uint64_t* v) {
   uint64_t out = 0;
   for (unsigned shift = 0; shift < 64 && *at != end; shift += 7) {
     const auto byte = static_cast<unsigned char>(*(*at)++);
@@ -177,7 +177,7 @@ class WireReader {
       *v = static_cast<unsigned char>(*at_++);
       return true;
     }
-    if (!TakeVarint(&at_, end_, v)) {
+    if (!ConsumeVarint(&at_, end_, v)) {
       return false;
     }
     minimal_ = minimal_ && at_[-1] != 0;
@@ -221,7 +221,7 @@ bool ForEachVarint(const WireReader& field, Add add) {
   const char* const end = at + field.bytes().size();
   while (at != end) {
     uint64_t value = 0;
-    if (!TakeVarint(&at, end, &value) || !add(value)) {
+    if (!ConsumeVarint(&at, end, &value) || !add(value)) {
       return false;
     }
   }

@@ -226,7 +226,7 @@ class GatewaySink : public net::StreamSink {
       return;
     }
     if (const std::optional<std::string> document = splitter_.End()) {
-      Take(*document);
+      OnDocument(*document);
     } else if (splitter_.pending() && Wanted()) {
       return Refuse("unexpected EOF");
     }
@@ -241,7 +241,7 @@ class GatewaySink : public net::StreamSink {
       if (!document.has_value()) {
         break;
       }
-      Take(*document);
+      OnDocument(*document);
     }
     if (!call_->ended() && !splitter_.error().empty() && Wanted()) {
       Refuse(splitter_.error());
@@ -253,7 +253,7 @@ class GatewaySink : public net::StreamSink {
   bool bidi() const { return call_->method().type == MethodType::kBidiStream; }
   // Of a call with one request message the first document counts, as in Go's decoder.
   bool Wanted() const { return bidi() || !fed_; }
-  void Take(std::string_view document) {
+  void OnDocument(std::string_view document) {
     if (Wanted() && !refused_) {
       Message(document);
     }

@@ -29,9 +29,9 @@ std::string QuotedByte(char c) {
 
 }  // namespace
 
-JsonScanner::Step JsonScanner::GoOn(State state) {
+JsonScanner::Step JsonScanner::Continue(State state) {
   state_ = state;
-  return Step::kGoOn;
+  return Step::kContinue;
 }
 
 JsonScanner::Step JsonScanner::Error(char c, std::string_view context) {
@@ -44,16 +44,16 @@ JsonScanner::Step JsonScanner::Open(char c, char place, State state) {
     return Error(c, "exceeded max depth");
   }
   open_.push_back(place);
-  return GoOn(state);
+  return Continue(state);
 }
 
 JsonScanner::Step JsonScanner::Close() {
   open_.pop_back();
   state_ = open_.empty() ? State::kValue : State::kAfter;
-  return open_.empty() ? Step::kEndAfter : Step::kGoOn;
+  return open_.empty() ? Step::kEndAfter : Step::kContinue;
 }
 
-JsonScanner::Step JsonScanner::Take(char c) {
+JsonScanner::Step JsonScanner::Scan(char c) {
   if (!error_.empty()) {
     return Step::kError;
   }
@@ -62,39 +62,39 @@ JsonScanner::Step JsonScanner::Take(char c) {
       if (c == ']') {
         return Close();
       }
-      return TakeValue(c);
+      return ScanValue(c);
     case State::kValue:
-      return TakeValue(c);
+      return ScanValue(c);
     case State::kFirstKey:
       if (c == '}') {
         return Close();
       }
-      return TakeKey(c);
+      return ScanKey(c);
     case State::kKey:
-      return TakeKey(c);
+      return ScanKey(c);
     case State::kString:
     case State::kEscape:
     case State::kHex:
-      return TakeString(c);
+      return ScanString(c);
     case State::kLiteral:
       if (c != literal_[literal_at_]) {
         return Error(
             c, fmt::format("in literal {} (expecting '{}')", literal_, literal_[literal_at_]));
       }
-      return GoOn(++literal_at_ == literal_.size() ? State::kAfter : State::kLiteral);
+      return Continue(++literal_at_ == literal_.size() ? State::kAfter : State::kLiteral);
     case State::kAfter:
-      return TakeAfter(c);
+      return ScanAfter(c);
     default:
-      return TakeNumber(c);
+      return ScanNumber(c);
   }
 }
 
-JsonScanner::Step JsonScanner::TakeValue(char c) {
+JsonScanner::Step JsonScanner::ScanValue(char c) {
   if (IsSpace(c)) {
-    return Step::kGoOn;
+    return Step::kContinue;
   }
   if (IsDigit(c)) {
-    return GoOn(c == '0' ? State::kZero : State::kDigits);
+    return Continue(c == '0' ? State::kZero : State::kDigits);
   }
   switch (c) {
     case '{':
@@ -102,87 +102,91 @@ JsonScanner::Step JsonScanner::TakeValue(char c) {
     case '[':
       return Open(c, 'i', State::kFirstItem);
     case '"':
-      return GoOn(State::kString);
+      return Continue(State::kString);
     case '-':
-      return GoOn(State::kMinus);
+      return Continue(State::kMinus);
     case 't':
     case 'f':
     case 'n':
       literal_ = c == 't' ? "true" : c == 'f' ? "false" : "null";
       literal_at_ = 1;
-      return GoOn(State::kLiteral);
+      return Continue(State::kLiteral);
     default:
       return Error(c, "looking for beginning of value");
   }
 }
 
-JsonScanner::Step JsonScanner::TakeKey(char c) {
+JsonScanner::Step JsonScanner::ScanKey(char c) {
   if (IsSpace(c)) {
-    return Step::kGoOn;
+    return Step::kContinue;
   }
-  return c == '"' ? GoOn(State::kString) : Error(c, "looking for beginning of object key string");
+  return c == '"' ? Continue(State::kString)
+                  : Error(c, "looking for beginning of object key string");
 }
 
-JsonScanner::Step JsonScanner::TakeString(char c) {
+JsonScanner::Step JsonScanner::ScanString(char c) {
   if (state_ == State::kEscape) {
     if (c == 'u') {
       hex_left_ = 4;
-      return GoOn(State::kHex);
+      return Continue(State::kHex);
     }
     return std::string_view("bfnrt\\/\"").find(c) != std::string_view::npos
-               ? GoOn(State::kString)
+               ? Continue(State::kString)
                : Error(c, "in string escape code");
   }
   if (state_ == State::kHex) {
     return !IsHex(c) ? Error(c, "in \\u hexadecimal character escape")
-                     : GoOn(--hex_left_ == 0 ? State::kString : State::kHex);
+                     : Continue(--hex_left_ == 0 ? State::kString : State::kHex);
   }
   if (c == '"') {
-    return GoOn(State::kAfter);
+    return Continue(State::kAfter);
   }
   if (static_cast<unsigned char>(c) < ' ') {
     return Error(c, "in string literal");
   }
-  return GoOn(c == '\\' ? State::kEscape : State::kString);
+  return Continue(c == '\\' ? State::kEscape : State::kString);
 }
 
-JsonScanner::Step JsonScanner::TakeNumber(char c) {
+JsonScanner::Step JsonScanner::ScanNumber(char c) {
   const bool exponent = c == 'e' || c == 'E';
   switch (state_) {
     case State::kMinus:
       return !IsDigit(c) ? Error(c, "in numeric literal")
-                         : GoOn(c == '0' ? State::kZero : State::kDigits);
+                         : Continue(c == '0' ? State::kZero : State::kDigits);
     case State::kDigits:
       if (IsDigit(c)) {
-        return Step::kGoOn;
+        return Step::kContinue;
       }
       [[fallthrough]];
     case State::kZero:
-      return c == '.' ? GoOn(State::kPoint) : exponent ? GoOn(State::kExponent) : TakeAfter(c);
+      return c == '.'   ? Continue(State::kPoint)
+             : exponent ? Continue(State::kExponent)
+                        : ScanAfter(c);
     case State::kPoint:
-      return IsDigit(c) ? GoOn(State::kFraction)
+      return IsDigit(c) ? Continue(State::kFraction)
                         : Error(c, "after decimal point in numeric literal");
     case State::kFraction:
-      return IsDigit(c) ? Step::kGoOn : exponent ? GoOn(State::kExponent) : TakeAfter(c);
+      return IsDigit(c) ? Step::kContinue : exponent ? Continue(State::kExponent) : ScanAfter(c);
     case State::kExponent:
       if (c == '+' || c == '-') {
-        return GoOn(State::kExponentSign);
+        return Continue(State::kExponentSign);
       }
       [[fallthrough]];
     case State::kExponentSign:
-      return IsDigit(c) ? GoOn(State::kExponentDigits) : Error(c, "in exponent of numeric literal");
+      return IsDigit(c) ? Continue(State::kExponentDigits)
+                        : Error(c, "in exponent of numeric literal");
     default:
-      return IsDigit(c) ? Step::kGoOn : TakeAfter(c);
+      return IsDigit(c) ? Step::kContinue : ScanAfter(c);
   }
 }
 
-JsonScanner::Step JsonScanner::TakeAfter(char c) {
+JsonScanner::Step JsonScanner::ScanAfter(char c) {
   if (open_.empty()) {
     state_ = State::kValue;
     return Step::kEndBefore;
   }
   if (IsSpace(c)) {
-    return GoOn(State::kAfter);
+    return Continue(State::kAfter);
   }
   char& place = open_.back();
   switch (place) {
@@ -191,15 +195,17 @@ JsonScanner::Step JsonScanner::TakeAfter(char c) {
         return Error(c, "after object key");
       }
       place = 'v';
-      return GoOn(State::kValue);
+      return Continue(State::kValue);
     case 'v':
       if (c == ',') {
         place = 'k';
-        return GoOn(State::kKey);
+        return Continue(State::kKey);
       }
       return c == '}' ? Close() : Error(c, "after object key:value pair");
     default:
-      return c == ',' ? GoOn(State::kValue) : c == ']' ? Close() : Error(c, "after array element");
+      return c == ','   ? Continue(State::kValue)
+             : c == ']' ? Close()
+                        : Error(c, "after array element");
   }
 }
 
@@ -216,8 +222,8 @@ std::optional<std::string> DocumentSplitter::Next() {
       start_ = at_ + 1;
       continue;
     }
-    switch (scanner_.Take(text_[at_])) {
-      case JsonScanner::Step::kGoOn:
+    switch (scanner_.Scan(text_[at_])) {
+      case JsonScanner::Step::kContinue:
         break;
       case JsonScanner::Step::kError:
         return std::nullopt;
@@ -233,7 +239,7 @@ std::optional<std::string> DocumentSplitter::Next() {
 }
 
 std::optional<std::string> DocumentSplitter::End() {
-  if (!pending() || !error().empty() || scanner_.Take(' ') != JsonScanner::Step::kEndBefore) {
+  if (!pending() || !error().empty() || scanner_.Scan(' ') != JsonScanner::Step::kEndBefore) {
     return std::nullopt;
   }
   return Cut();

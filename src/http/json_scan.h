@@ -22,12 +22,12 @@ inline bool IsDigit(char c) {
 class JsonScanner {
  public:
   enum class Step : uint8_t {
-    kGoOn,
+    kContinue,
     kEndBefore,  // the document ended before this byte: a number, a literal, a string
     kEndAfter,   // with this byte: an object, an array
     kError,
   };
-  Step Take(char c);
+  Step Scan(char c);
   // Of kError; for good.
   const std::string& error() const { return error_; }
 
@@ -51,15 +51,15 @@ class JsonScanner {
     kLiteral,
     kAfter,  // a key or a value
   };
-  Step GoOn(State state);
+  Step Continue(State state);
   Step Error(char c, std::string_view context);
   Step Open(char c, char place, State state);
   Step Close();
-  Step TakeValue(char c);
-  Step TakeKey(char c);
-  Step TakeString(char c);
-  Step TakeNumber(char c);
-  Step TakeAfter(char c);
+  Step ScanValue(char c);
+  Step ScanKey(char c);
+  Step ScanString(char c);
+  Step ScanNumber(char c);
+  Step ScanAfter(char c);
 
   State state_ = State::kValue;
   // Where we are in each open object and array: 'k' in a key, 'v' in its value, 'i' in an item.

@@ -63,7 +63,7 @@ class CacheLookahead {
     records_.clear();
     records_.resize(n);
     next_ = 0;
-    shared_.cache.GetAll({revisions.data(), n}, records_.data(), RecordCache::Recent::kTaken);
+    shared_.cache.GetAll({revisions.data(), n}, records_.data(), RecordCache::Recent::kPromote);
     batch_size_ = std::min(batch_size_ * 4, RecordCache::kBatchMax);
   }
 
@@ -292,7 +292,7 @@ struct RangeCursor::State {
     }
   }
   // The next record. `end` says how many of those after it are read next, before anything else.
-  StatusOr<Buffer> Take(size_t end) {
+  StatusOr<Buffer> ReadNext(size_t end) {
     if (request.keys_only) {
       return WithoutValue(items[at++]);
     }
@@ -329,7 +329,7 @@ bool RangeCursor::done() const {
 StatusOr<Buffer> RangeCursor::ReadOne() {
   state_->Forget();
   MS_CHECK(state_->Has(state_->at));
-  return state_->Take(state_->at + 1);
+  return state_->ReadNext(state_->at + 1);
 }
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
@@ -358,7 +358,7 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
     const size_t size = s.SizeOf(item);
     to = PutBytesHead(to, field::range_response::kKvs, size);
     if (!copied(size)) {
-      MS_ASSIGN_OR_RETURN(Buffer record, s.Take(end));
+      MS_ASSIGN_OR_RETURN(Buffer record, s.ReadNext(end));
       references.push_back({static_cast<size_t>(to - block.data()), std::move(record)});
       continue;
     }

@@ -112,7 +112,8 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
   }
   for (size_t i = 0; i < revisions.size(); ++i) {
     if (records[i].empty()) {
-      records[i] = recent == Recent::kTaken ? FromRecent(revisions[i]) : recent_.Get(revisions[i]);
+      records[i] =
+          recent == Recent::kPromote ? FromRecent(revisions[i]) : recent_.Get(revisions[i]);
     }
   }
 }

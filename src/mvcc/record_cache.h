@@ -57,7 +57,7 @@ class RecordCache {
   // the lookups wait for comes in together. REQUIRES: at most kBatchMax of them, `records` as long.
   static constexpr size_t kBatchMax = 256;
   // Recent writes are either copied into the cache or returned as short-lived slices of big blocks.
-  enum class Recent { kTaken, kLent };
+  enum class Recent { kPromote, kLeave };
   void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
   bool Contains(Revision revision);
   // `record` should own about its own size: a slice of a big block keeps the block.

@@ -337,7 +337,7 @@ class Touched {
       return put != other.puts_.end() && gap.second.Holds(*put);
     });
   }
-  void Take(Touched other) {
+  void Merge(Touched other) {
     if (other.puts_.size() > puts_.size()) {
       puts_.swap(other.puts_);
     }
@@ -410,7 +410,7 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
       }
     }
     for (Touched& branch : branches) {
-      touched->Take(std::move(branch));
+      touched->Merge(std::move(branch));
     }
   }
   for (const Op& op : ops) {

@@ -146,7 +146,7 @@ std::optional<RevisionRow> DecodeRevisionRow(std::string_view bytes) {
   const char* at = bytes.data() + 4;
   const char* const end = bytes.data() + bytes.size();
   uint64_t length = 0;
-  if (!TakeVarint(&at, end, &length) || length > UINT32_MAX) {
+  if (!ConsumeVarint(&at, end, &length) || length > UINT32_MAX) {
     return std::nullopt;
   }
   return RevisionRow{.user_key = {at, static_cast<size_t>(end - at)},

@@ -70,7 +70,7 @@ class BlockReader {
   const KeyRecord* Next() {
     uint64_t shared = 0;
     uint64_t rest = 0;
-    if (!TakeVarint(&at_, end_, &shared) || !TakeVarint(&at_, end_, &rest) ||
+    if (!ConsumeVarint(&at_, end_, &shared) || !ConsumeVarint(&at_, end_, &rest) ||
         shared > key_.size() || rest > static_cast<size_t>(end_ - at_)) {
       return nullptr;
     }
@@ -80,7 +80,7 @@ class BlockReader {
     versions_.clear();
     bool more = true;
     while (more) {
-      if (!TakeVersion(&more)) {
+      if (!ReadVersion(&more)) {
         return nullptr;
       }
     }
@@ -88,10 +88,10 @@ class BlockReader {
   }
 
  private:
-  bool TakeVersion(bool* more) {
+  bool ReadVersion(bool* more) {
     uint64_t numbers[kNumbers];
     for (uint64_t& number : numbers) {
-      if (!TakeVarint(&at_, end_, &number)) {
+      if (!ConsumeVarint(&at_, end_, &number)) {
         return false;
       }
     }
@@ -141,7 +141,7 @@ class SavedIndexLoader {
   // Takes one block after the other until there are no more.
   void Run() {
     std::string block;
-    while (LeafRun* run = Take(&block)) {
+    while (LeafRun* run = NextBlock(&block)) {
       BlockReader reader(std::string_view(block).substr(1));
       uint64_t keys = 0;
       for (; !reader.done(); ++keys) {
@@ -176,7 +176,7 @@ class SavedIndexLoader {
 
  private:
   // The next block of keys, and where they go. Null if there is none.
-  LeafRun* Take(std::string* block) {
+  LeafRun* NextBlock(std::string* block) {
     MutexLock lock(mu_);
     if (done_ || !status_.ok()) {
       return nullptr;
@@ -198,7 +198,7 @@ class SavedIndexLoader {
       return &runs_.emplace_back();
     }
     done_ = true;
-    status_ = TakeTotals(*block);
+    status_ = ReadTotals(*block);
     return nullptr;
   }
   // The block at offset_.
@@ -218,13 +218,13 @@ class SavedIndexLoader {
                ? absl::OkStatus()
                : DataLoss("a block does not fit its checksum");
   }
-  Status TakeTotals(std::string_view block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+  Status ReadTotals(std::string_view block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     const char* at = block.data() + 1;
     const char* const end = block.data() + block.size();
     uint64_t bytes = 0;
     uint64_t revision = 0;
-    if (block.front() != kTotals || !TakeVarint(&at, end, &keys_expected_) ||
-        !TakeVarint(&at, end, &bytes) || !TakeVarint(&at, end, &revision)) {
+    if (block.front() != kTotals || !ConsumeVarint(&at, end, &keys_expected_) ||
+        !ConsumeVarint(&at, end, &bytes) || !ConsumeVarint(&at, end, &revision)) {
       return DataLoss("a block of an unknown kind");
     }
     totals_ = {static_cast<int64_t>(bytes), static_cast<int64_t>(revision)};

@@ -64,7 +64,7 @@ void Store::Impl::FillPredecessors() {
   std::array<Buffer, RecordCache::kBatchMax> records;
   size_t count = 0;
   const auto fill = [&] {
-    shared->cache.GetAll({wanted.data(), count}, records.data(), RecordCache::Recent::kLent);
+    shared->cache.GetAll({wanted.data(), count}, records.data(), RecordCache::Recent::kLeave);
     for (size_t i = 0; i < count; ++i) {
       events_of[i]->prev_kv = std::move(records[i]);
     }
@@ -362,7 +362,7 @@ void Store::KeepEvents(bool keep) {
   impl_->keeps_events = keep;
 }
 
-Store::Counts Store::TakeCounts() {
+Store::Counts Store::DrainCounts() {
   return std::exchange(impl_->counts, Counts());
 }
 int64_t Store::rows_removed() const {

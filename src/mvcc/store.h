@@ -236,7 +236,7 @@ class Store {
     int64_t put_bytes = 0;  // keys and values
     int64_t total() const { return ranges + puts + deletes; }
   };
-  Counts TakeCounts();
+  Counts DrainCounts();
   // Rows that compactions have removed since the start; "apply" only.
   int64_t rows_removed() const;
 

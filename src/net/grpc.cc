@@ -148,11 +148,11 @@ char* PutPrefix(uint64_t length, char* to) {
   return to + kPrefixBytes;
 }
 
-class Call : public StreamSink, public GrpcCall {
+class ServerCall : public StreamSink, public GrpcCall {
  public:
-  Call(Stream& stream, GrpcRouter& router, GrpcOptions options)
+  ServerCall(Stream& stream, GrpcRouter& router, GrpcOptions options)
       : stream_(&stream), router_(router), options_(options) {}
-  ~Call() override { CancelTimer(); }
+  ~ServerCall() override { CancelTimer(); }
 
   void Begin() {
     const RequestHead& head = stream_->head();
@@ -546,7 +546,7 @@ class GrpcHandler : public Handler {
  public:
   GrpcHandler(GrpcRouter& router, GrpcOptions options) : router_(router), options_(options) {}
   std::unique_ptr<StreamSink> OnRequest(Stream& stream) override {
-    auto call = std::make_unique<Call>(stream, router_, options_);
+    auto call = std::make_unique<ServerCall>(stream, router_, options_);
     call->Begin();
     return call;
   }

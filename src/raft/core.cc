@@ -24,7 +24,7 @@ bool HasNoTerm(MessageType type) {
 
 }  // namespace
 
-Core::Core(const Options& options, InitialState initial)
+Core::Core(const CoreOptions& options, InitialState initial)
     : options_(options),
       jitter_(options.seed),
       log_(options, &initial),
@@ -40,7 +40,7 @@ Core::Core(const Options& options, InitialState initial)
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
   // A store ahead of the log counts as a snapshot, so its term is known
-  // (Options::apply_before_persisted).
+  // (CoreOptions::apply_before_persisted).
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
@@ -366,11 +366,11 @@ void Core::LogRead(const LogRequest& request, std::vector<Entry> entries) {
     LoadedForPeer(request, std::move(entries));
     return;
   }
-  if (!std::exchange(apply_log_requested_, false) || request.first != log_.handed().Next()) {
+  if (!std::exchange(apply_log_requested_, false) || request.first != log_.applying().Next()) {
     return;
   }
   MS_CHECK_MSG(!entries.empty(), "committed entries cannot be read back");
-  log_.HandLoaded(entries);
+  log_.BeginApplyLoaded(entries);
   std::move(entries.begin(), entries.end(), std::back_inserter(loaded_));
 }
 
@@ -383,7 +383,7 @@ Output Core::TakeOutput() {
   out.conflict = std::exchange(conflict_, std::nullopt);
   CollectPersist(&out);
   out.committed = std::exchange(loaded_, {});
-  std::vector<Entry> committed = log_.TakeCommitted();
+  std::vector<Entry> committed = log_.BeginApply();
   std::move(committed.begin(), committed.end(), std::back_inserter(out.committed));
   if (!apply_log_requested_) {
     if (std::optional<LogRequest> request = log_.NeededForApply(options_.id)) {
@@ -404,7 +404,7 @@ Output Core::TakeOutput() {
 
 void Core::CollectPersist(Output* out) {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
-  out->entries = log_.TakeUnstaged();
+  out->entries = log_.BeginPersist();
   out->snapshot = std::exchange(snapshot_, std::nullopt);
   out->must_sync = !out->entries.empty() || out->snapshot || now.term != prev_hard_state_.term ||
                    now.vote != prev_hard_state_.vote;
@@ -439,8 +439,9 @@ bool Core::HasOutput() const {
   const bool wishes = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.pending_send != PendingSend::kNone;
   });
-  return conflict_ || !messages_.empty() || !after_persist_.empty() || log_.has_unstaged() ||
-         snapshot_ || now != prev_hard_state_ || !loaded_.empty() || log_.has_committed() ||
+  return conflict_ || !messages_.empty() || !after_persist_.empty() ||
+         log_.has_entries_to_persist() || snapshot_ || now != prev_hard_state_ ||
+         !loaded_.empty() || log_.has_committed() ||
          (!apply_log_requested_ && log_.NeededForApply(options_.id)) || !read_results_.empty() ||
          reads_to_start || wishes || !log_requests_.empty() || !snapshot_requests_.empty() ||
          SoftState{.role = role_, .leader = leader_, .term = term_} != prev_soft_state_;

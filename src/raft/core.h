@@ -14,7 +14,7 @@
 // Ownership   Owns everything it holds; entry payloads are shared Buffers.
 // Errors      Malformed, stale and foreign messages are dropped. One that proves lost data is reported
 //             as Output::conflict. A wrong call by the driver CHECK-fails.
-// Limits      Options: message, in-flight, uncommitted, apply and tail bytes. Reads waiting are
+// Limits      CoreOptions: message, in-flight, uncommitted, apply and tail bytes. Reads waiting are
 //             bounded by the driver (kReadsPendingMax); those of peers by kRemoteReadsMax. Messages
 //             held back for the disk are bounded by the writes in flight, so by the driver.
 // Sources     Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm" ("Raft
@@ -44,7 +44,7 @@ class Core {
   // REQUIRES: options.id is not kNoMember, 0 < heartbeat_ticks < election_ticks, `initial` is
   // consistent. The core starts as a follower. A member with an empty configuration waits to be
   // contacted.
-  Core(const Options& options, InitialState initial);
+  Core(const CoreOptions& options, InitialState initial);
 
   // One heartbeat-interval fraction has passed (election_ticks and heartbeat_ticks are counted in
   // these).
@@ -240,7 +240,7 @@ class Core {
   void HandleReadIndexResponse(const Message& message);
 
   // Constant after construction.
-  const Options options_;
+  const CoreOptions options_;
 
   // The protocol's state.
   SeededJitter jitter_;

@@ -7,7 +7,7 @@
 
 namespace mainstay::raft {
 
-Log::Log(const Options& options, InitialState* initial)
+Log::Log(const CoreOptions& options, InitialState* initial)
     : tail_bytes_max_(options.tail_bytes_max),
       apply_bytes_max_(options.apply_bytes_max),
       apply_before_persisted_(options.apply_before_persisted),
@@ -15,7 +15,7 @@ Log::Log(const Options& options, InitialState* initial)
       term_runs_(initial->term_starts.begin(), initial->term_starts.end()),
       last_(initial->compacted.index),
       committed_(std::max(initial->hard_state.commit, initial->applied)),
-      handed_(initial->applied),
+      applying_(initial->applied),
       applied_(initial->applied) {
   if (!initial->entries.empty()) {
     last_ = initial->entries.front().index.Prev();
@@ -33,7 +33,7 @@ Log::Log(const Options& options, InitialState* initial)
   for (Index i = committed_.Next(); i <= last_; i = i.Next()) {
     uncommitted_bytes_ += At(i).data.size();
   }
-  persisted_ = staged_ = last_;
+  persisted_ = in_progress_ = last_;
   Trim();
   CheckInvariants();
 }
@@ -144,7 +144,7 @@ void Log::TruncateFrom(Index index) {
   // Writes in flight hold entries that are gone: of them only those kept count when they come back.
   // What replaces the rest is in a later write, so no acknowledgement of an old entry can stand for
   // a new one at the same index.
-  staged_ = std::min(staged_, keep);
+  in_progress_ = std::min(in_progress_, keep);
   persisted_ = std::min(persisted_, keep);
   for (Write& write : writes_) {
     write.last = std::min(write.last, keep);
@@ -171,20 +171,21 @@ void Log::Restore(const SnapshotMeta& meta) {
   conf_changes_.clear();
   tail_bytes_ = 0;
   uncommitted_bytes_ = 0;
-  last_ = committed_ = handed_ = persisted_ = staged_ = meta.index;
+  last_ = committed_ = applying_ = persisted_ = in_progress_ = meta.index;
   for (Write& write : writes_) {
     write.last = meta.index;
   }
-  handed_out_.clear();
-  handed_bytes_ = 0;
+  apply_batches_.clear();
+  applying_bytes_ = 0;
 }
 
-std::vector<Entry> Log::TakeUnstaged() {
+std::vector<Entry> Log::BeginPersist() {
   std::vector<Entry> out;
-  if (has_unstaged()) {
-    const auto from = entries_.begin() + static_cast<ptrdiff_t>(staged_.Next() - memory_begin());
+  if (has_entries_to_persist()) {
+    const auto from =
+        entries_.begin() + static_cast<ptrdiff_t>(in_progress_.Next() - memory_begin());
     out.assign(from, entries_.end());
-    staged_ = last_;
+    in_progress_ = last_;
   }
   return out;
 }
@@ -198,7 +199,7 @@ void Log::Persisted(uint64_t seq) {
 
 void Log::Trim() {
   if (tail_bytes_ > tail_bytes_max_) {
-    TrimTo(tail_bytes_max_ / 2, std::min({committed_, persisted_, handed_}));
+    TrimTo(tail_bytes_max_ / 2, std::min({committed_, persisted_, applying_}));
   }
   if (tail_bytes_ > std::max(tail_bytes_max_, apply_bytes_max_)) {
     TrimTo(apply_bytes_max_ / 2, std::min(committed_, persisted_));
@@ -216,31 +217,31 @@ Index Log::ApplyLimit() const {
   return apply_before_persisted_ ? committed_ : std::min(committed_, persisted_);
 }
 
-Index Log::HandableTo() const {
-  return handed_.Next() < memory_begin() ? handed_ : std::max(handed_, ApplyLimit());
+Index Log::ApplicableTo() const {
+  return applying_.Next() < memory_begin() ? applying_ : std::max(applying_, ApplyLimit());
 }
 
 size_t Log::budget_left() const {
-  return handed_bytes_ >= apply_bytes_max_ ? 0 : apply_bytes_max_ - handed_bytes_;
+  return applying_bytes_ >= apply_bytes_max_ ? 0 : apply_bytes_max_ - applying_bytes_;
 }
 
-void Log::NoteHanded(Index last, size_t bytes) {
-  handed_ = last;
-  handed_bytes_ += bytes;
-  handed_out_.push_back({last, bytes});
+void Log::RecordApplying(Index last, size_t bytes) {
+  applying_ = last;
+  applying_bytes_ += bytes;
+  apply_batches_.push_back({last, bytes});
 }
 
-std::vector<Entry> Log::TakeCommitted() {
+std::vector<Entry> Log::BeginApply() {
   std::vector<Entry> out;
-  const Index limit = HandableTo();
+  const Index limit = ApplicableTo();
   const size_t budget = budget_left();
   size_t bytes = 0;
-  for (Index i = handed_.Next(); i <= limit && bytes < budget; i = i.Next()) {
+  for (Index i = applying_.Next(); i <= limit && bytes < budget; i = i.Next()) {
     out.push_back(At(i));
     bytes += out.back().cost_bytes();
   }
   if (!out.empty()) {
-    NoteHanded(out.back().index, bytes);
+    RecordApplying(out.back().index, bytes);
   }
   // Only now, so that what can be applied at once need not be read back.
   Trim();
@@ -249,38 +250,38 @@ std::vector<Entry> Log::TakeCommitted() {
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
   // Not a read for each entry that was applied.
-  const bool worth_it = handed_out_.empty() || budget_left() >= apply_bytes_max_ / 4;
-  if (handed_.Next() >= memory_begin() || handed_ >= ApplyLimit() || budget_left() == 0 ||
+  const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
+  if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {
     return std::nullopt;
   }
   return LogRequest{.reader = self,
-                    .first = handed_.Next(),
+                    .first = applying_.Next(),
                     .end = std::min(memory_begin(), ApplyLimit().Next()),
                     .bytes_max = budget_left()};
 }
 
-void Log::HandLoaded(const std::vector<Entry>& entries) {
+void Log::BeginApplyLoaded(const std::vector<Entry>& entries) {
   size_t bytes = 0;
-  Index last = handed_;
+  Index last = applying_;
   for (const Entry& entry : entries) {
     MS_CHECK_EQ(entry.index, last.Next());
     MS_CHECK(entry.index <= ApplyLimit() && Matches(entry.id()));
     bytes += entry.cost_bytes();
     last = entry.index;
   }
-  NoteHanded(last, bytes);
+  RecordApplying(last, bytes);
 }
 
 void Log::AppliedTo(Index index) {
   if (index <= applied_) {
     return;
   }
-  MS_CHECK_LE(index, handed_);
+  MS_CHECK_LE(index, applying_);
   applied_ = index;
-  while (!handed_out_.empty() && handed_out_.front().last <= index) {
-    handed_bytes_ -= handed_out_.front().bytes;
-    handed_out_.pop_front();
+  while (!apply_batches_.empty() && apply_batches_.front().last <= index) {
+    applying_bytes_ -= apply_batches_.front().bytes;
+    apply_batches_.pop_front();
   }
   while (!conf_changes_.empty() && conf_changes_.front() <= index) {
     conf_changes_.pop_front();
@@ -289,8 +290,8 @@ void Log::AppliedTo(Index index) {
 
 void Log::SkipTo(Index index) {
   MS_CHECK_LE(index, committed_);
-  if (index > handed_) {
-    NoteHanded(index, 0);
+  if (index > applying_) {
+    RecordApplying(index, 0);
   }
 }
 
@@ -331,12 +332,12 @@ void Log::Compact(Index index) {
 }
 
 void Log::CheckInvariants() const {
-  MS_CHECK_LE(applied_, handed_);
-  MS_CHECK_LE(compacted_.index, handed_);
-  MS_CHECK_LE(handed_, committed_);
+  MS_CHECK_LE(applied_, applying_);
+  MS_CHECK_LE(compacted_.index, applying_);
+  MS_CHECK_LE(applying_, committed_);
   MS_CHECK_LE(committed_, last_);
-  MS_CHECK_LE(persisted_, staged_);
-  MS_CHECK_LE(staged_, last_);
+  MS_CHECK_LE(persisted_, in_progress_);
+  MS_CHECK_LE(in_progress_, last_);
   MS_CHECK_LE(compacted_.index, persisted_);
   MS_CHECK_LE(memory_begin(), std::min(committed_, persisted_).Next());
   MS_CHECK((last_ == compacted_.index) == term_runs_.empty());
@@ -348,7 +349,7 @@ void Log::CheckInvariants() const {
     before = run;
   }
   MS_CHECK(before.index <= last_);
-  MS_CHECK(writes_.empty() || writes_.back().last <= staged_);
+  MS_CHECK(writes_.empty() || writes_.back().last <= in_progress_);
 }
 
 }  // namespace mainstay::raft

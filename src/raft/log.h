@@ -1,23 +1,23 @@
 // raft::Log: the core's view of the log: its end in memory, the terms of all of it, and how far
-// each duty has come.
+// each stage has come.
 //
-//     compacted < ... < memory begin ... staged ... last
+//     compacted < ... < memory begin ... in_progress ... last
 //             on disk only  |  entries here
 //
-//   committed   a quorum has it
-//   handed      given out to be applied
-//   applied     the store has it
-//   staged      given out to be persisted
-//   persisted   this member's disk has it
+//   committed     a quorum has it
+//   applying      given out to be applied
+//   applied       the store has it
+//   in_progress   given out to be persisted
+//   persisted     this member's disk has it
 //
-// Invariants  I1 compacted <= handed <= committed <= last, and applied <= handed. (A received
-//                snapshot moves compacted and handed ahead of applied until the store has it.)
-//             I2 compacted <= persisted <= staged <= last.
+// Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. (A received
+//                snapshot moves compacted and applying ahead of applied until the store has it.)
+//             I2 compacted <= persisted <= in_progress <= last.
 //             I3 everything above min(committed, persisted) is in memory.
 //             I4 term runs ascend in term and index and cover (compacted, last].
 // Threads     The core's.
 // Errors      CHECK-fails if asked to overwrite a committed entry: some member broke the protocol.
-// Limits      Memory beyond I3: Options::tail_bytes_max, and apply_bytes_max of what is not
+// Limits      Memory beyond I3: CoreOptions::tail_bytes_max, and apply_bytes_max of what is not
 //             applied. Term runs: one per term in the log.
 // Sources     Raft paper 5.3, 5.4; thesis 10.2.1.
 #pragma once
@@ -36,14 +36,14 @@ namespace mainstay::raft {
 class Log {
  public:
   // Takes the entries out of what recovery found.
-  Log(const Options& options, InitialState* initial);
+  Log(const CoreOptions& options, InitialState* initial);
 
   EntryId compacted() const { return compacted_; }
   Index first_index() const { return compacted_.index.Next(); }
   Index last_index() const { return last_; }
   EntryId last_id() const { return {*TermAt(last_), last_}; }
   Index committed() const { return committed_; }
-  Index handed() const { return handed_; }
+  Index applying() const { return applying_; }
   Index applied() const { return applied_; }
   Index persisted() const { return persisted_; }
   // The first index whose entry is in memory; last_index() + 1 if none is.
@@ -71,23 +71,23 @@ class Log {
   // Replaces everything by a snapshot. REQUIRES: beyond committed().
   void Restore(const SnapshotMeta& meta);
 
-  // Entries not yet given out to be persisted; now they are.
-  std::vector<Entry> TakeUnstaged();
-  bool has_unstaged() const { return staged_ < last_; }
-  // The write with number `seq` covers all that was staged so far. Called once for each, in order.
-  void RecordWrite(uint64_t seq) { writes_.push_back({seq, staged_}); }
+  // Returns the entries that are not in progress yet, and marks them so.
+  std::vector<Entry> BeginPersist();
+  bool has_entries_to_persist() const { return in_progress_ < last_; }
+  // The write with number `seq` covers all entries in progress. Called once for each, in order.
+  void RecordWrite(uint64_t seq) { writes_.push_back({seq, in_progress_}); }
   // Writes with numbers <= seq are durable.
   void Persisted(uint64_t seq);
 
-  // Committed entries to be applied, in order, as the apply budget allows; now handed out. Then
+  // Committed entries to be applied, in order, as the apply budget allows. Marks them and
   // shortens the tail in memory.
-  std::vector<Entry> TakeCommitted();
-  // Whether TakeCommitted would return something.
-  bool has_committed() const { return HandableTo() > handed_ && budget_left() > 0; }
+  std::vector<Entry> BeginApply();
+  // Whether BeginApply would return something.
+  bool has_committed() const { return ApplicableTo() > applying_ && budget_left() > 0; }
   // The range that must come back from disk before apply can go on; empty if none.
   std::optional<LogRequest> NeededForApply(MemberId self) const;
-  // Hands out entries read back for apply. REQUIRES: they follow handed().
-  void HandLoaded(const std::vector<Entry>& entries);
+  // Hands out entries read back for apply. REQUIRES: they follow applying().
+  void BeginApplyLoaded(const std::vector<Entry>& entries);
   void AppliedTo(Index index);
   // Entries up to `index` need not be handed out any more. REQUIRES: index <= committed().
   void SkipTo(Index index);
@@ -109,7 +109,7 @@ class Log {
     uint64_t seq;
     Index last;
   };
-  struct Handed {
+  struct ApplyBatch {
     Index last;
     size_t bytes;
   };
@@ -124,10 +124,10 @@ class Log {
   void TrimTo(size_t bytes, Index may_go);
   // How far apply may go now.
   Index ApplyLimit() const;
-  // The last index that could be handed out from memory; handed_ if none.
-  Index HandableTo() const;
+  // The last index that could be handed out from memory; applying_ if none.
+  Index ApplicableTo() const;
   size_t budget_left() const;
-  void NoteHanded(Index last, size_t bytes);
+  void RecordApplying(Index last, size_t bytes);
 
   const size_t tail_bytes_max_;
   const size_t apply_bytes_max_;
@@ -140,13 +140,13 @@ class Log {
   std::deque<Index> conf_changes_;  // configuration changes above applied_
   Index last_;
   Index committed_;
-  Index handed_;
+  Index applying_;  // applied_ <= applying_ <= committed_
   Index applied_;
   Index persisted_;
-  Index staged_;
-  std::deque<Write> writes_;       // in flight
-  std::deque<Handed> handed_out_;  // not yet applied
-  size_t handed_bytes_ = 0;
+  Index in_progress_;                     // persisted_ <= in_progress_ <= last_
+  std::deque<Write> writes_;              // in flight
+  std::deque<ApplyBatch> apply_batches_;  // not yet applied
+  size_t applying_bytes_ = 0;
   size_t tail_bytes_ = 0;
   size_t uncommitted_bytes_ = 0;
 };

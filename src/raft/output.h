@@ -129,7 +129,7 @@ struct InitialState {
   Index applied{};
 };
 
-struct Options {
+struct CoreOptions {
   MemberId id{};
   int election_ticks = 10;
   int heartbeat_ticks = 1;

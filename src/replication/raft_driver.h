@@ -73,7 +73,7 @@ class RaftDriver : public Task {
     const DurableLog& log;              // read back where memory has let go
     WorkPool& pool;                     // must drop its jobs before the driver goes
     transport::Peers* peers = nullptr;  // null: this member is alone
-    raft::Options core;
+    raft::CoreOptions core;
     raft::InitialState initial;
     // A follower needs a snapshot: SendSnapshot(), or Report() of kSnapshotFailed. Must not block.
     std::function<void(MemberId)> need_snapshot = nullptr;

@@ -104,7 +104,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
       mvccpb::KeyValue kv;
       MS_CHECK(kv.ParseFromArray(look.record.data(), static_cast<int>(look.record.size())));
       create.key = kv.key();
-      Tell(MakeHeader(call_, look.revision), kv);
+      SendLeader(MakeHeader(call_, look.revision), kv);
     } else {
       create.key = prefix_;
       create.range_end = prefix_;
@@ -121,8 +121,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
   }
 
   // Once, even if it is looked at again.
-  void Tell(const Header& header, const mvccpb::KeyValue& kv) {
-    if (std::exchange(told_, kv.mod_revision()) == kv.mod_revision()) {
+  void SendLeader(const Header& header, const mvccpb::KeyValue& kv) {
+    if (std::exchange(last_sent_, kv.mod_revision()) == kv.mod_revision()) {
       return;
     }
     v3electionpb::LeaderResponse response;
@@ -141,7 +141,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
       if (!leads_ || event.type() == mvccpb::Event::DELETE) {
         return Look(event.kv().mod_revision());
       }
-      Tell(MakeHeader(call_, response.header().revision()), event.kv());
+      SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
     }
     if (response.canceled()) {  // compacted: the state now says more
       return Look(0);
@@ -160,8 +160,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
   Call& call_;
   std::string prefix_;
   std::optional<HubStream> stream_;
-  bool leads_ = false;  // true: watches the leader's key; false: the whole queue
-  int64_t told_ = 0;    // mod revision of the last message: no two keys of a queue share one
+  bool leads_ = false;     // true: watches the leader's key; false: the whole queue
+  int64_t last_sent_ = 0;  // mod revision of the last message: no two keys of a queue share one
   size_t unwritten_ = 0;
 };
 

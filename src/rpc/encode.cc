@@ -46,10 +46,11 @@ bool Shared(const Buffer& record) {
 }
 
 // Writes a message of known size as a chain: small parts into one block, big records by reference.
-class Writer {
+class FieldWriter {
  public:
   // `size`: of the whole message; `shared`: bytes of it that are referenced.
-  Writer(size_t size, size_t shared, BufferArena* arena) : arena_(arena), left_(size - shared) {
+  FieldWriter(size_t size, size_t shared, BufferArena* arena)
+      : arena_(arena), left_(size - shared) {
     start_ = at_ = arena_->Reserve(left_);
   }
 
@@ -122,7 +123,7 @@ size_t RangeBodySize(const mvcc::RangeResult& r) {
          VarintFieldSize(field::range_response::kMore, r.more) +
          VarintFieldSize(field::range_response::kCount, U(r.count));
 }
-void WriteRangeBody(Writer& w, const mvcc::RangeResult& r) {
+void WriteRangeBody(FieldWriter& w, const mvcc::RangeResult& r) {
   w.Records(field::range_response::kKvs, r.kvs);
   if (r.rest != nullptr) {
     w.Rest(r.rest);
@@ -134,7 +135,7 @@ void WriteRangeBody(Writer& w, const mvcc::RangeResult& r) {
 size_t PutBodySize(const mvcc::PutResult& r) {
   return r.prev_kv.empty() ? 0 : RecordSize(field::put_response::kPrevKv, r.prev_kv);
 }
-void WritePutBody(Writer& w, const mvcc::PutResult& r) {
+void WritePutBody(FieldWriter& w, const mvcc::PutResult& r) {
   if (!r.prev_kv.empty()) {
     w.Record(field::put_response::kPrevKv, r.prev_kv);
   }
@@ -144,7 +145,7 @@ size_t DeleteBodySize(const mvcc::DeleteResult& r) {
   return VarintFieldSize(field::delete_response::kDeleted, U(r.deleted)) +
          RecordsSize(field::delete_response::kPrevKvs, r.prev_kvs);
 }
-void WriteDeleteBody(Writer& w, const mvcc::DeleteResult& r) {
+void WriteDeleteBody(FieldWriter& w, const mvcc::DeleteResult& r) {
   w.Varint(field::delete_response::kDeleted, U(r.deleted));
   w.Records(field::delete_response::kPrevKvs, r.prev_kvs);
 }
@@ -192,10 +193,10 @@ class TxnSizes {
   size_t shared_ = 0;
 };
 
-void WriteTxnBody(Writer& w, const mvcc::TxnResult& r, TxnSizes& sizes);
+void WriteTxnBody(FieldWriter& w, const mvcc::TxnResult& r, TxnSizes& sizes);
 
 struct OpWriter {
-  Writer& w;
+  FieldWriter& w;
   TxnSizes& sizes;
   void operator()(const mvcc::RangeResult& r) const {
     w.PutFullHeader({.revision = r.revision});
@@ -215,7 +216,7 @@ struct OpWriter {
   }
 };
 
-void WriteTxnBody(Writer& w, const mvcc::TxnResult& r, TxnSizes& sizes) {
+void WriteTxnBody(FieldWriter& w, const mvcc::TxnResult& r, TxnSizes& sizes) {
   w.Varint(field::txn_response::kSucceeded, r.succeeded);
   for (const mvcc::OpResult& op : r.responses) {
     const size_t inner = sizes.Next();
@@ -239,15 +240,15 @@ BufferChain EncodeHeaderOnly(const Header& header, BufferArena* arena) {
 }
 
 BufferChain EncodeRange(const Header& header, const mvcc::RangeResult& result, BufferArena* arena) {
-  Writer w(HeaderFieldSize(header) + RangeBodySize(result), SharedBytes(result.kvs), arena);
+  FieldWriter w(HeaderFieldSize(header) + RangeBodySize(result), SharedBytes(result.kvs), arena);
   w.PutFullHeader(header);
   WriteRangeBody(w, result);
   return std::move(w).Finish();
 }
 
 BufferChain EncodePut(const Header& header, const mvcc::PutResult& result, BufferArena* arena) {
-  Writer w(HeaderFieldSize(header) + PutBodySize(result),
-           Shared(result.prev_kv) ? result.prev_kv.size() : 0, arena);
+  FieldWriter w(HeaderFieldSize(header) + PutBodySize(result),
+                Shared(result.prev_kv) ? result.prev_kv.size() : 0, arena);
   w.PutFullHeader(header);
   WritePutBody(w, result);
   return std::move(w).Finish();
@@ -256,7 +257,8 @@ BufferChain EncodePut(const Header& header, const mvcc::PutResult& result, Buffe
 BufferChain EncodeDelete(const Header& header,
                          const mvcc::DeleteResult& result,
                          BufferArena* arena) {
-  Writer w(HeaderFieldSize(header) + DeleteBodySize(result), SharedBytes(result.prev_kvs), arena);
+  FieldWriter w(HeaderFieldSize(header) + DeleteBodySize(result), SharedBytes(result.prev_kvs),
+                arena);
   w.PutFullHeader(header);
   WriteDeleteBody(w, result);
   return std::move(w).Finish();
@@ -269,7 +271,7 @@ BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, Buffe
 TxnPieces EncodeTxnPieces(const Header& header, const mvcc::TxnResult& result, BufferArena* arena) {
   TxnSizes sizes;
   const size_t size = HeaderFieldSize(header) + sizes.Body(result);
-  Writer w(size, sizes.shared(), arena);
+  FieldWriter w(size, sizes.shared(), arena);
   w.PutFullHeader(header);
   WriteTxnBody(w, result, sizes);
   return {size, std::move(w).FinishPieces()};

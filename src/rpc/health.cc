@@ -47,8 +47,8 @@ class HealthWatchHandler : public StreamHandler {
   // Tells the status when it has changed, and looks again once an election timeout.
   void Look() {
     const Serving status = StatusOf(call_, service_);
-    if (status != told_) {
-      told_ = status;
+    if (status != last_sent_) {
+      last_sent_ = status;
       call_.Send(BufferChain(Buffer::Copy(EncodeStatus(status))));
     }
     if (status == HealthCheckResponse::SERVICE_UNKNOWN || call_.ended()) {
@@ -59,7 +59,7 @@ class HealthWatchHandler : public StreamHandler {
 
   Call& call_;
   std::string service_;
-  std::optional<Serving> told_;
+  std::optional<Serving> last_sent_;
 };
 
 }  // namespace

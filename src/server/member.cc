@@ -216,7 +216,7 @@ transport::Members Member::PeerMembers() const {
   }
   // From the first moment on, not only when their removal is applied: they may still have a leader.
   for (const MemberId id : boot_.forced_out) {
-    std::erase_if(out.members, [id](const transport::Member& member) { return member.id == id; });
+    std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
     out.removed.push_back(id);
   }
   return out;
@@ -231,8 +231,8 @@ MemberMetrics::Sources Member::MetricSources() {
           .auth_revision = [this] { return static_cast<double>(authorizer_.revision()); }};
 }
 
-raft::Options Member::CoreOptions() const {
-  raft::Options core;
+raft::CoreOptions Member::CoreOptions() const {
+  raft::CoreOptions core;
   core.id = boot_.self;
   core.election_ticks =
       std::max(2, static_cast<int>(options_.election_timeout /

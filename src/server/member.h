@@ -105,7 +105,7 @@ class Member : public Server, private watch::HeaderSource {
     return shared_.applied_term.load(std::memory_order_acquire);
   }
 
-  raft::Options CoreOptions() const;
+  raft::CoreOptions CoreOptions() const;
   RaftDriver::Params DriverParams();
   Housekeeper::Params HousekeeperParams();
   SnapshotSender::Params SenderParams();

@@ -51,7 +51,7 @@ bool IsStoreName(std::string_view name) {
           name.find_first_not_of("0123456789abcdef-", kPrefix.size()) == name.npos);
 }
 
-std::optional<uint64_t> TakeWord(std::string_view* text) {
+std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
   uint64_t out = 0;
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), out);
   if (error != std::errc() || end == text->data() + text->size()) {
@@ -71,8 +71,8 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
   std::string_view rest = *content;
   const std::string name(rest.substr(0, rest.find(' ')));
   rest.remove_prefix(std::min(rest.size(), name.size() + 1));
-  const std::optional<uint64_t> index = TakeWord(&rest);
-  const std::optional<uint64_t> term = index ? TakeWord(&rest) : std::nullopt;
+  const std::optional<uint64_t> index = ConsumeNumber(&rest);
+  const std::optional<uint64_t> term = index ? ConsumeNumber(&rest) : std::nullopt;
   if (!IsStoreName(name) || !term || !rest.empty()) {
     return DataLoss(path + " does not name a store");
   }

@@ -89,9 +89,9 @@ class LazyLog : public DurableLog {
   std::unique_ptr<DurableLog> log_;
 };
 
-wal::Options WalOptions(const Options& options, MetricRegistry& metrics) {
+wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
   const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
-  wal::Options out;
+  wal::LogOptions out;
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
   out.segments_kept = options.max_wals;
@@ -110,7 +110,7 @@ wal::Options WalOptions(const Options& options, MetricRegistry& metrics) {
 }  // namespace
 
 LogOpener WalOpener(const Options& options, const Environment& env) {
-  const wal::Options wal_options = WalOptions(options, env.metrics);
+  const wal::LogOptions wal_options = WalOptions(options, env.metrics);
   FileSystem& files = env.files;
   WorkPool& pool = env.pool;
   return [=, &files, &pool](const std::string& dir, std::optional<LogIdentity> create,

@@ -28,7 +28,7 @@ struct Places {
   std::string part;
   std::string wal;  // where the log is written
   bool own_wal_dir = false;
-  wal::Options log_options;
+  wal::LogOptions log_options;
   std::vector<std::string> new_dirs;  // that this restore makes, deepest first
 };
 

@@ -25,14 +25,14 @@ void Links::SetMembers(const Members& members) {
   std::erase_if(links_, [&](const auto& entry) {
     const auto& [id, link] = entry;
     const bool stays = std::any_of(members.members.begin(), members.members.end(),
-                                   [id = id](const Member& member) { return member.id == id; });
+                                   [id = id](const PeerInfo& member) { return member.id == id; });
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
       MS_LOG(kInfo, "removed remote peer").Hex("removed-remote-peer-id", id.value());
     }
     return gone;
   });
-  for (const Member& member : members.members) {
+  for (const PeerInfo& member : members.members) {
     if (member.id == context_.identity.self) {
       continue;
     }

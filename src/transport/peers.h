@@ -75,14 +75,14 @@ class Host {
   virtual void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) = 0;
 };
 
-struct Member {
+struct PeerInfo {
   MemberId id;
   std::vector<std::string> peer_urls;
-  friend bool operator==(const Member&, const Member&) = default;
+  friend bool operator==(const PeerInfo&, const PeerInfo&) = default;
 };
 // Who belongs to the cluster: this member, the others, and those that never come back.
 struct Members {
-  std::vector<Member> members;
+  std::vector<PeerInfo> members;
   std::vector<MemberId> removed;
 };
 

@@ -37,7 +37,7 @@ SnapshotReceiver::~SnapshotReceiver() {
 
 void SnapshotReceiver::OnBody(Buffer data) {
   std::string_view in = data.view();
-  if (state_ == State::kLength && head_.Take(&in)) {
+  if (state_ == State::kLength && head_.Feed(&in)) {
     const uint64_t length = head_.number();
     if (length > kSnapshotMessageMax) {
       return Fail(kHttpBadRequest, "failed to decode raft message (error limit exceeded)");
@@ -45,7 +45,7 @@ void SnapshotReceiver::OnBody(Buffer data) {
     state_ = State::kMessage;
     head_.Want(length);
   }
-  if (state_ == State::kMessage && head_.Take(&in)) {
+  if (state_ == State::kMessage && head_.Feed(&in)) {
     ReadMessage();
   }
   if (state_ != State::kImage || in.empty()) {

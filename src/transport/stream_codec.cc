@@ -88,8 +88,8 @@ class MessageDecoder : public StreamDecoder {
  public:
   MessageDecoder() { bytes_.Want(8); }
 
-  Status Take(std::string_view in, std::vector<raft::Message>* out) override {
-    while (bytes_.Take(&in)) {
+  Status Feed(std::string_view in, std::vector<raft::Message>* out) override {
+    while (bytes_.Feed(&in)) {
       if (std::exchange(in_length_, !in_length_)) {
         const uint64_t length = bytes_.number();
         if (length > kFrameBytesMax) {
@@ -118,8 +118,8 @@ class MsgAppV2Decoder : public StreamDecoder {
     bytes_.Want(1);
   }
 
-  Status Take(std::string_view in, std::vector<raft::Message>* out) override {
-    while (bytes_.Take(&in)) {
+  Status Feed(std::string_view in, std::vector<raft::Message>* out) override {
+    while (bytes_.Feed(&in)) {
       MS_RETURN_IF_ERROR(Piece(out));
     }
     return absl::OkStatus();
@@ -233,7 +233,7 @@ ByteCollector::~ByteCollector() {
   }
 }
 
-bool ByteCollector::Take(std::string_view* in) {
+bool ByteCollector::Feed(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
   if (n > 0 && !is_small() && (block_ == nullptr || block_->size() < got_ + n)) {
     // Large frames are allocated in steps, so that an announced length alone costs no memory.

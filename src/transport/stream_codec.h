@@ -43,7 +43,7 @@ class StreamDecoder {
  public:
   virtual ~StreamDecoder() = default;
   // Takes all of `bytes` and appends the messages that are complete. Link heartbeats are left out.
-  virtual Status Take(std::string_view bytes, std::vector<raft::Message>* out) = 0;
+  virtual Status Feed(std::string_view bytes, std::vector<raft::Message>* out) = 0;
 };
 // `local` and `remote` are the receiver and sender of messages whose frame omits them.
 std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
@@ -65,8 +65,8 @@ class ByteCollector {
     got_ = 0;
   }
   // Takes from the front of `in`. True once all are there.
-  bool Take(std::string_view* in);
-  // REQUIRES for the rest: Take() said true. A first byte, a big-endian number, or everything.
+  bool Feed(std::string_view* in);
+  // REQUIRES for the rest: Feed() said true. A first byte, a big-endian number, or everything.
   char first() const { return small_[0]; }
   uint64_t number() const;
   Buffer Finish();

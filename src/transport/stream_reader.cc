@@ -112,7 +112,7 @@ void StreamReader::OnBody(std::string_view bytes) {
     return;
   }
   std::vector<raft::Message> messages;
-  const Status status = decoder_->Take(bytes, &messages);
+  const Status status = decoder_->Feed(bytes, &messages);
   reader_events_.OnMessages(std::move(messages), bytes.size());
   if (!status.ok()) {
     Lost(std::string(Message(status)));

@@ -12,7 +12,7 @@ void Places::BeginSegment(uint64_t sequence, std::string name) {
   segments_.push_back({sequence, std::move(name)});
 }
 
-void Places::Note(Index index, uint64_t offset, uint32_t crc) {
+void Places::Record(Index index, uint64_t offset, uint32_t crc) {
   MutexLock lock(mu_);
   const bool follows = index == last_.Next();
   if (!follows) {

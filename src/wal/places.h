@@ -33,7 +33,7 @@ class Places {
   void BeginSegment(uint64_t sequence, std::string name);
   // The entry's frame begins at `offset`, where the running checksum is `crc`. An index that is
   // there already replaces that entry and all behind it; one that leaves a gap, everything.
-  void Note(Index index, uint64_t offset, uint32_t crc);
+  void Record(Index index, uint64_t offset, uint32_t crc);
   // Segments before `sequence` are gone.
   void Release(uint64_t sequence);
   void Clear();

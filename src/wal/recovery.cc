@@ -196,7 +196,7 @@ class Replay {
 // Reads the segments and holds them against the sync mark.
 class Recovery {
  public:
-  Recovery(FileSystem& fs, const std::string& dir, Index after, Options options)
+  Recovery(FileSystem& fs, const std::string& dir, Index after, LogOptions options)
       : fs_(fs), dir_(dir), after_(after), options_(std::move(options)), replay_(after) {}
 
   StatusOr<Recovered> Recover() {
@@ -316,7 +316,7 @@ class Recovery {
       MS_RETURN_IF_ERROR(frame.type == kCrc ? CheckChain(frame.crc)
                                             : replay_.Add(frame, {path_, end_}));
       if (frame.type == kEntry) {
-        places_->Note(replay_.last(), end_, crc_before);
+        places_->Record(replay_.last(), end_, crc_before);
       }
       if (end_ < synced && frames.offset() >= synced &&
           (frames.offset() != synced || crc_ != mark_->crc || replay_.last() != mark_->last ||
@@ -382,7 +382,7 @@ class Recovery {
   FileSystem& fs_;
   const std::string dir_;
   const Index after_;
-  const Options options_;
+  const LogOptions options_;
   bool skips_damage_ = false;
   std::vector<Segment> segments_;
   std::optional<SyncMark> mark_;
@@ -411,11 +411,17 @@ StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& d
   return out;
 }
 
-StatusOr<Recovered> Recover(FileSystem& fs, const std::string& dir, Index after, Options options) {
+StatusOr<Recovered> Recover(FileSystem& fs,
+                            const std::string& dir,
+                            Index after,
+                            LogOptions options) {
   return Recovery(fs, dir, after, std::move(options)).Recover();
 }
 
-StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, Options options) {
+StatusOr<Salvaged> Salvage(FileSystem& fs,
+                           const std::string& dir,
+                           Index after,
+                           LogOptions options) {
   return Recovery(fs, dir, after, std::move(options)).Salvage();
 }
 

@@ -42,7 +42,7 @@ namespace mainstay::wal {
 
 inline constexpr uint64_t kRecordBytesMax = 512 << 20;
 
-struct Options {
+struct LogOptions {
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
   // The newest so many segments stay although they are released; 0: all stay.
@@ -75,10 +75,13 @@ class Writer {
   static StatusOr<std::unique_ptr<Writer>> Create(FileSystem& fs,
                                                   std::string dir,
                                                   Metadata metadata,
-                                                  Options options);
+                                                  LogOptions options);
   // Replaces whatever `dir` holds by a log of `contents`, whose entries follow its snapshot. The
   // old segments are kept as *.damaged. A crash leaves the old log or the new one.
-  static Status Rebuild(FileSystem& fs, std::string dir, const Contents& contents, Options options);
+  static Status Rebuild(FileSystem& fs,
+                        std::string dir,
+                        const Contents& contents,
+                        LogOptions options);
   ~Writer();
 
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
@@ -100,7 +103,7 @@ class Writer {
   // Makes the next segment, zeroed to size, so that later syncs change no metadata. Failing is
   // harmless: the next cut makes the file itself and says why if it cannot.
   void PrepareNext();
-  // Removes segments that hold only entries below `index`, but for Options::segments_kept.
+  // Removes segments that hold only entries below `index`, but for LogOptions::segments_kept.
   Status Release(Index index);
   // Entries of [from, to), at most `bytes_max` of them but at least one. NotFound if `from` is not
   // in the log (any more). The cost is linear in the bytes returned. REQUIRES: they were synced.
@@ -109,7 +112,7 @@ class Writer {
 
  private:
   friend class Recovery;
-  Writer(FileSystem& fs, std::string dir, Metadata metadata, Options options);
+  Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions options);
   void Frame(int64_t type, std::string_view data, bool with_data);
   void FrameHead();
   void FrameState();
@@ -126,11 +129,11 @@ class Writer {
   FileSystem& fs_;
   const std::string dir_;
   const Metadata metadata_;
-  const Options options_;
+  const LogOptions options_;
 
   std::vector<Segment> segments_;  // oldest first; the last one is written
   std::unique_ptr<File> file_;
-  std::unique_ptr<File> mark_file_;  // null without Options::marks_dir
+  std::unique_ptr<File> mark_file_;  // null without LogOptions::marks_dir
   bool zeroed_ = false;              // the segment that is written came from PrepareNext()
   uint64_t offset_ = 0;              // end of what is in the file
   uint64_t synced_to_ = 0;           // end of what is durable in it
@@ -165,9 +168,12 @@ struct Salvaged : Contents {
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
 // Reads the entries behind `after` (all of them if the log begins later) and leaves the log ready
 // to be written on. Segments that end before `after` are not read.
-StatusOr<Recovered> Recover(FileSystem& fs, const std::string& dir, Index after, Options options);
+StatusOr<Recovered> Recover(FileSystem& fs,
+                            const std::string& dir,
+                            Index after,
+                            LogOptions options);
 // Reads the same entries as far as they are intact, and changes nothing. Damage among the entries
 // up to `after` is reported and skipped.
-StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, Options options);
+StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

@@ -25,7 +25,7 @@ std::string TempName(const std::string& dir, uint64_t sequence) {
 
 }  // namespace
 
-Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, Options options)
+Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions options)
     : fs_(fs),
       dir_(std::move(dir)),
       metadata_(metadata),
@@ -37,7 +37,7 @@ Writer::~Writer() = default;
 StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
                                                  std::string dir,
                                                  Metadata metadata,
-                                                 Options options) {
+                                                 LogOptions options) {
   MS_ASSIGN_OR_RETURN(const std::vector<Segment> found, ListSegments(fs, dir));
   if (!found.empty()) {
     return FailedPrecondition("wal: " + dir + " holds a log already");
@@ -52,7 +52,10 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
 
 // Recovery begins at the newest segment that reaches back far enough, so the new one hides all
 // others from the moment it has its name.
-Status Writer::Rebuild(FileSystem& fs, std::string dir, const Contents& contents, Options options) {
+Status Writer::Rebuild(FileSystem& fs,
+                       std::string dir,
+                       const Contents& contents,
+                       LogOptions options) {
   MS_RETURN_IF_ERROR(fs.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<Segment> old, ListSegments(fs, dir));
   const std::optional<SyncMark> mark = ReadSyncMark(fs, options.marks_dir);
@@ -167,7 +170,7 @@ Status Writer::Append(std::span<const raft::Entry> entries,
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
     MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // I2
-    places_->Note(entry.index, offset_ + pending_.size(), crc_);
+    places_->Record(entry.index, offset_ + pending_.size(), crc_);
     scratch_.resize(raft::EntrySize(entry));
     raft::PutEntry(scratch_.data(), entry);
     Frame(kEntry, scratch_, true);

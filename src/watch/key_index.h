@@ -61,14 +61,14 @@ class KeyIndex {
     if (range.kind == KeyRange::Kind::kSingle) {
       const auto at = singles_.find(range.key);
       MS_CHECK(at != singles_.end());
-      TakeOut(&at->second, slot);
+      EraseSlot(&at->second, slot);
       if (at->second.empty()) {
         singles_.erase(at);
       }
     } else {
       Node* node = Find(range);
       MS_CHECK(node != nullptr);
-      TakeOut(&node->entries, slot);
+      EraseSlot(&node->entries, slot);
       if (node->entries.empty()) {
         Erase(&root_, Bounds(range));
       }
@@ -221,7 +221,7 @@ class KeyIndex {
     Update(at->get());
   }
 
-  static void TakeOut(std::vector<Entry>* list, size_t slot) {
+  static void EraseSlot(std::vector<Entry>* list, size_t slot) {
     MS_CHECK_LT(slot, list->size());
     (*list)[slot] = list->back();
     if ((*list)[slot].slot != nullptr) {

@@ -20,7 +20,7 @@ class LogDir {
   LogDir(const LogDir&) = delete;
   LogDir& operator=(const LogDir&) = delete;
   ~LogDir() { std::filesystem::remove_all(path_); }
-  std::unique_ptr<Writer> NewLog(Options options) const {
+  std::unique_ptr<Writer> NewLog(LogOptions options) const {
     auto writer = Writer::Create(PosixFileSystem(), path_, {MemberId(1), ClusterId(1)}, options);
     MS_CHECK(writer.ok());
     return std::move(*writer);
@@ -63,7 +63,7 @@ void LogSync(benchmark::State& state) {
     MS_CHECK(writer->Sync().ok());
   };
   writer->PrepareNext();
-  write(EntryOf(Options().segment_bytes));  // fills the first segment, which nobody prepared
+  write(EntryOf(LogOptions().segment_bytes));  // fills the first segment, which nobody prepared
   const raft::Entry small = EntryOf(300);
   for (auto _ : state) {
     write(small);

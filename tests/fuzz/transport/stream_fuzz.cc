@@ -18,7 +18,7 @@ std::vector<raft::Message> Decode(StreamType type, std::string_view bytes, size_
   const auto decoder = NewStreamDecoder(type, MemberId(1), MemberId(2));
   std::vector<raft::Message> out;
   *good =
-      decoder->Take(bytes.substr(0, cut), &out).ok() && decoder->Take(bytes.substr(cut), &out).ok();
+      decoder->Feed(bytes.substr(0, cut), &out).ok() && decoder->Feed(bytes.substr(cut), &out).ok();
   return out;
 }
 

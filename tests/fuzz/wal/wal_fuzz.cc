@@ -17,7 +17,7 @@ namespace {
 
 constexpr char kDir[] = "/wal";
 constexpr char kPath[] = "/wal/0000000000000000-0000000000000000.wal";
-const Options kOptions{.segment_bytes = 4096, .marks_dir = "/member"};
+const LogOptions kOptions{.segment_bytes = 4096, .marks_dir = "/member"};
 
 std::string Framed(std::string_view bytes) {
   std::string out;

@@ -190,7 +190,7 @@ void Scenario::MakeCluster(const Command& command) {
   seed_ = command.Number("seed", 1);
   const ConfState conf{.voters = Ids(command.Text("voters", "")),
                        .learners = Ids(command.Text("learners", ""))};
-  Options options;
+  CoreOptions options;
   options.election_ticks = static_cast<int>(command.Number("election", 10));
   options.heartbeat_ticks = static_cast<int>(command.Number("heartbeat", 1));
   options.pre_vote = command.Text("pre-vote", "yes") == "yes";

@@ -15,7 +15,7 @@ RandomCluster::RandomCluster(uint64_t seed, const ClusterPlan& plan)
     first.voters.emplace_back(i);
   }
   for (size_t i = 1; i <= plan.member_count; ++i) {
-    Options options = plan.options;
+    CoreOptions options = plan.options;
     options.id = MemberId(i);
     // The first configuration stands at index 0 of everybody's log, as bootstrap entries would.
     members_.push_back(std::make_unique<TestMember>(options, first));

@@ -30,7 +30,7 @@ struct ClusterPlan {
   size_t member_count = 3;  // the others join later, if at all
   size_t steps = 1500;
   bool change_configs = false;
-  Options options;
+  CoreOptions options;
 };
 
 class RandomCluster {

@@ -18,7 +18,7 @@ ClusterPlan PlanFor(uint64_t seed) {
   plan.change_configs = random.Below(2) == 0;
   plan.member_count = 1 + random.Below(7);
   plan.voter_count = plan.change_configs ? 1 + random.Below(plan.member_count) : plan.member_count;
-  Options& options = plan.options;
+  CoreOptions& options = plan.options;
   options.election_ticks = 5 + static_cast<int>(random.Below(6));
   options.heartbeat_ticks = 1 + static_cast<int>(random.Below(2));
   options.pre_vote = random.Below(4) != 0;

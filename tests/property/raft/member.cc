@@ -55,7 +55,7 @@ uint64_t HashOf(uint64_t before, const Entry& entry) {
   return h;
 }
 
-TestMember::TestMember(const Options& options, const ConfState& conf) : options_(options) {
+TestMember::TestMember(const CoreOptions& options, const ConfState& conf) : options_(options) {
   store_.conf = conf;
   flushed_ = store_;
 }

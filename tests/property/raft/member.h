@@ -28,7 +28,7 @@ uint64_t HashOf(uint64_t before, const Entry& entry);
 class TestMember {
  public:
   // An empty disk and a store that knows the first configuration.
-  TestMember(const Options& options, const ConfState& conf);
+  TestMember(const CoreOptions& options, const ConfState& conf);
 
   // Puts a log on the disk of a member that is down.
   void SetDisk(const HardState& hard, std::vector<Entry> entries);
@@ -36,7 +36,7 @@ class TestMember {
   bool up() const { return core_ != nullptr; }
   Core& core() { return *core_; }
   MemberId id() const { return options_.id; }
-  Options& options() { return options_; }
+  CoreOptions& options() { return options_; }
 
   // Starts from disk and store. `omit_applied` leaves applied entries out of what recovery hands
   // over.
@@ -87,7 +87,7 @@ class TestMember {
   void WriteToDisk(const Write& write);
   void InstallSnapshot(const Snapshot& snapshot);
 
-  Options options_;
+  CoreOptions options_;
   std::unique_ptr<Core> core_;
   std::deque<Write> writes_;
   std::deque<Entry> apply_queue_;

@@ -41,8 +41,16 @@ TEST(RecentRecords, FindsEachOfTransactionsWithSeveral) {
   RecordCache cache(kBytesMax);
   Write(cache, 10, {1, 1, 3, 1, 2});
   Write(cache, 15, {4, 1});
-  for (const Revision revision : std::vector<Revision>{
-           {10, 0}, {11, 0}, {12, 0}, {12, 1}, {12, 2}, {13, 0}, {14, 1}, {15, 0}, {15, 3}, {16, 0}}) {
+  for (const Revision revision : std::vector<Revision>{{10, 0},
+                                                       {11, 0},
+                                                       {12, 0},
+                                                       {12, 1},
+                                                       {12, 2},
+                                                       {13, 0},
+                                                       {14, 1},
+                                                       {15, 0},
+                                                       {15, 3},
+                                                       {16, 0}}) {
     EXPECT_EQ(cache.recent().Get(revision).view(), TextOf(revision));
   }
   for (const Revision revision :
@@ -88,7 +96,7 @@ TEST(RecordCache, KeepsWhatWasReadAsItsOwn) {
   const Buffer read = cache.Get({1, 0});
   EXPECT_NE(read.data(), written.data());  // the block of its batch can go
   std::vector<Buffer> records(2);
-  cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLent);
+  cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
   EXPECT_EQ(records[0].data(), read.data());
   EXPECT_EQ(records[1].data(), cache.recent().Get({2, 0}).data());
 
@@ -110,7 +118,7 @@ TEST(RecordCache, GivesManyAtOnceInTheOrderAskedFor) {
   }
   for (int round = 0; round < 2; ++round) {  // from the recent ones, then from the cache
     std::vector<Buffer> records(wanted.size());
-    cache.GetAll(wanted, records.data(), RecordCache::Recent::kTaken);
+    cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);
     EXPECT_EQ(records[0].view(), "from the engine");
     EXPECT_TRUE(records[1].empty());
     for (size_t i = 2; i < wanted.size(); ++i) {

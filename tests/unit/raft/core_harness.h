@@ -21,7 +21,7 @@ struct CoreSetup {
   uint64_t vote = 0;
   uint64_t commit = 0;
   uint64_t applied = 0;
-  Options options = {};
+  CoreOptions options = {};
 };
 
 class CoreHarness {
@@ -34,7 +34,7 @@ class CoreHarness {
   void Settle() {
     while (core_.HasOutput()) {
       TakeOne();
-      while (disk_at_once && persisted_ < handed_out_) {
+      while (disk_at_once && persisted_ < apply_batches_) {
         core_.Persisted(++persisted_);
       }
       core_.CheckInvariants();
@@ -136,8 +136,8 @@ class CoreHarness {
   std::vector<Snapshot> snapshots;
 
  private:
-  static Options MakeOptions(const CoreSetup& setup) {
-    Options options = setup.options;
+  static CoreOptions MakeOptions(const CoreSetup& setup) {
+    CoreOptions options = setup.options;
     options.id = MemberId(setup.id);
     return options;
   }
@@ -163,8 +163,8 @@ class CoreHarness {
   void TakeOne() {
     Output out = core_.TakeOutput();
     if (out.persist_seq != 0) {
-      EXPECT_EQ(out.persist_seq, handed_out_ + 1);
-      handed_out_ = out.persist_seq;
+      EXPECT_EQ(out.persist_seq, apply_batches_ + 1);
+      apply_batches_ = out.persist_seq;
     }
     if (out.snapshot) {
       snapshots.push_back(*out.snapshot);
@@ -181,7 +181,7 @@ class CoreHarness {
   }
 
   Core core_;
-  uint64_t handed_out_ = 0;
+  uint64_t apply_batches_ = 0;
   uint64_t persisted_ = 0;
 };
 

@@ -111,7 +111,7 @@ TEST(CoreRecoveryTest, AStoreAheadOfTheLogStandsForIt) {
   state.conf_state.voters = {MemberId(1), MemberId(2), MemberId(3)};
   state.compacted = Id(4, 9);
   state.applied = Index(9);
-  Options options;
+  CoreOptions options;
   options.id = MemberId(1);
   Core core(options, state);
   core.CheckInvariants();
@@ -129,7 +129,7 @@ TEST(CoreRecoveryTest, EntriesAlreadyAppliedMayBeLeftOut) {
   state.term_starts = {Id(1, 1), Id(2, 3)};
   state.entries = {{.term = Term(3), .index = Index(5)}};
   state.applied = Index(4);
-  Options options;
+  CoreOptions options;
   options.id = MemberId(1);
   Core core(options, state);
   core.CheckInvariants();

@@ -10,8 +10,8 @@
 namespace mainstay::raft {
 namespace {
 
-Options Limits() {
-  Options options;
+CoreOptions Limits() {
+  CoreOptions options;
   options.id = MemberId(1);
   return options;
 }
@@ -29,7 +29,7 @@ std::vector<Entry> Entries(uint64_t first, std::initializer_list<uint64_t> terms
 Log Make(std::initializer_list<uint64_t> terms,
          uint64_t commit = 0,
          uint64_t applied = 0,
-         const Options& options = Limits()) {
+         const CoreOptions& options = Limits()) {
   InitialState initial;
   initial.hard_state.commit = Index(commit);
   initial.entries = Entries(1, terms);
@@ -98,8 +98,8 @@ TEST(LogTest, HintsSkipTermsThatCannotMatch) {
 TEST(LogTest, EntriesAreHandedToTheDiskOnce) {
   Log log = Make({});
   log.Append(Entries(1, {1, 1}));
-  EXPECT_EQ(log.TakeUnstaged().size(), 2u);
-  EXPECT_TRUE(log.TakeUnstaged().empty());
+  EXPECT_EQ(log.BeginPersist().size(), 2u);
+  EXPECT_TRUE(log.BeginPersist().empty());
   log.RecordWrite(1);
   EXPECT_EQ(log.persisted(), Index(0));
   log.Persisted(1);
@@ -109,10 +109,10 @@ TEST(LogTest, EntriesAreHandedToTheDiskOnce) {
 TEST(LogTest, AnOldWriteDoesNotStandForWhatReplacedIt) {
   Log log = Make({1});
   log.MaybeAppend(Id(1, 1), Entries(2, {1, 1}));
-  log.TakeUnstaged();
+  log.BeginPersist();
   log.RecordWrite(1);
   log.MaybeAppend(Id(1, 2), Entries(3, {2, 2}));  // replaces entry 3 while the write runs
-  log.TakeUnstaged();
+  log.BeginPersist();
   log.RecordWrite(2);
   log.Persisted(1);
   EXPECT_EQ(log.persisted(), Index(2));
@@ -123,58 +123,58 @@ TEST(LogTest, AnOldWriteDoesNotStandForWhatReplacedIt) {
 TEST(LogTest, ApplyWaitsForCommitAndForTheOwnDisk) {
   Log log = Make({});
   log.Append(Entries(1, {1, 1, 1}));
-  log.TakeUnstaged();
+  log.BeginPersist();
   log.RecordWrite(1);
   log.CommitTo(Index(2));
-  EXPECT_TRUE(log.TakeCommitted().empty());
+  EXPECT_TRUE(log.BeginApply().empty());
   log.Persisted(1);
-  EXPECT_EQ(log.TakeCommitted().size(), 2u);
-  EXPECT_TRUE(log.TakeCommitted().empty());
+  EXPECT_EQ(log.BeginApply().size(), 2u);
+  EXPECT_TRUE(log.BeginApply().empty());
 }
 
 TEST(LogTest, ApplyNeedNotWaitForTheDiskWhereThatIsAllowed) {
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.apply_before_persisted = true;
   Log log = Make({}, 0, 0, options);
   log.Append(Entries(1, {1}));
   log.CommitTo(Index(1));
-  EXPECT_EQ(log.TakeCommitted().size(), 1u);
+  EXPECT_EQ(log.BeginApply().size(), 1u);
 }
 
 TEST(LogTest, WhatApplyHoldsIsBounded) {
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.apply_bytes_max = 2 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 0, options);
-  EXPECT_EQ(log.TakeCommitted().size(), 2u);
+  EXPECT_EQ(log.BeginApply().size(), 2u);
   EXPECT_FALSE(log.has_committed());
   log.AppliedTo(Index(2));
-  EXPECT_EQ(log.TakeCommitted().size(), 2u);
+  EXPECT_EQ(log.BeginApply().size(), 2u);
 }
 
 TEST(LogTest, MemoryHoldsOnlyTheTailAndWhatDiskLacks) {
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.tail_bytes_max = 4 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 5, options);
   EXPECT_EQ(log.memory_begin(), Index(4));  // half of the bound
   log.Append(Entries(6, {2, 2, 2}));
-  log.TakeCommitted();
+  log.BeginApply();
   EXPECT_EQ(log.memory_begin(), Index(6));  // the new ones stay until disk and quorum have them
   EXPECT_EQ(log.TermAt(Index(1)), Term(1));
   log.CheckInvariants();
 }
 
 TEST(LogTest, ApplyAsksForWhatMemoryNoLongerHolds) {
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.tail_bytes_max = 0;
   options.apply_bytes_max = 4 * (Entry::kOverheadBytes + 1);
   Log log = Make({1, 1, 1, 1, 1}, 5, 0, options);
-  EXPECT_TRUE(log.TakeCommitted().empty());
+  EXPECT_TRUE(log.BeginApply().empty());
   const std::optional<LogRequest> request = log.NeededForApply(MemberId(1));
   ASSERT_TRUE(request);
   EXPECT_EQ(request->first, Index(1));
   EXPECT_EQ(request->end, Index(4));
-  log.HandLoaded(Entries(1, {1, 1}));
-  EXPECT_EQ(log.handed(), Index(2));
+  log.BeginApplyLoaded(Entries(1, {1, 1}));
+  EXPECT_EQ(log.applying(), Index(2));
   EXPECT_EQ(log.NeededForApply(MemberId(1))->first, Index(3));
 }
 
@@ -182,7 +182,7 @@ TEST(LogTest, ApplyAsksForWhatMemoryNoLongerHolds) {
 // all the time: it once went on reading for ever, and was a tail of the log behind all the while.
 TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
   constexpr size_t kCost = Entry::kOverheadBytes + 1;
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.tail_bytes_max = 8 * kCost;
   options.apply_bytes_max = 64 * kCost;
   Log log = Make({}, 0, 0, options);
@@ -191,18 +191,18 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
     for (uint64_t i = 0; i < count; ++i) {
       log.Append(Entries(1, {1}));
     }
-    log.TakeUnstaged();
+    log.BeginPersist();
     log.RecordWrite(++seq);
     log.Persisted(seq);
     log.CommitTo(log.last_index());
   };
   arrive(200);  // while the store stands still: its budget is handed out, the rest goes to disk
-  std::vector<Entry> handed = log.TakeCommitted();
+  std::vector<Entry> handed = log.BeginApply();
   EXPECT_EQ(handed.size(), 64u);
-  EXPECT_GT(log.memory_begin(), log.handed().Next());
+  EXPECT_GT(log.memory_begin(), log.applying().Next());
   int reads = 0;
-  while (log.handed() < log.last_index()) {
-    log.AppliedTo(log.handed());
+  while (log.applying() < log.last_index()) {
+    log.AppliedTo(log.applying());
     const std::optional<LogRequest> request = log.NeededForApply(MemberId(1));
     arrive(3);  // while the disk reads
     if (request) {
@@ -211,27 +211,27 @@ TEST(LogTest, ApplyCatchesUpWhileEntriesCome) {
       for (Index i = request->first; i < request->end && read.size() < 64; i = i.Next()) {
         read.push_back({.term = Term(1), .index = i, .data = Buffer::Copy("d")});
       }
-      log.HandLoaded(read);
+      log.BeginApplyLoaded(read);
     }
-    log.TakeCommitted();
+    log.BeginApply();
   }
   log.CheckInvariants();
 }
 
 // What a follower that was away has to reach while reading the leader's log back from disk.
 TEST(LogTest, TheBeginningInMemoryDoesNotMoveWithEachEntry) {
-  Options options = Limits();
+  CoreOptions options = Limits();
   options.tail_bytes_max = 100 * (Entry::kOverheadBytes + 1);
   Log log = Make({}, 0, 0, options);
   int moves = 0;
   for (uint64_t i = 1; i <= 1000; ++i) {
     const Index before = log.memory_begin();
     log.Append(Entries(i, {1}));
-    log.TakeUnstaged();
+    log.BeginPersist();
     log.RecordWrite(i);
     log.Persisted(i);
     log.CommitTo(Index(i));
-    log.TakeCommitted();
+    log.BeginApply();
     log.AppliedTo(Index(i));
     moves += log.memory_begin() != before ? 1 : 0;
   }
@@ -267,12 +267,12 @@ TEST(LogTest, KnowsOfUnappliedConfChanges) {
   change[0].type = EntryType::kConfChange;
   log.Append(std::move(change));
   EXPECT_FALSE(log.HasUnappliedConfChange());  // not committed
-  log.TakeUnstaged();
+  log.BeginPersist();
   log.RecordWrite(1);
   log.Persisted(1);
   log.CommitTo(Index(2));
   EXPECT_TRUE(log.HasUnappliedConfChange());
-  log.TakeCommitted();
+  log.BeginApply();
   log.AppliedTo(Index(2));
   EXPECT_FALSE(log.HasUnappliedConfChange());
 }
@@ -303,13 +303,13 @@ TEST(LogTest, TermLookupsAgreeWithAPlainList) {
           terms.resize(keep + 1);
           terms.insert(terms.end(), {term, term, term + 1});
         }
-        log.TakeUnstaged();
+        log.BeginPersist();
         log.RecordWrite(static_cast<uint64_t>(step));
         log.Persisted(static_cast<uint64_t>(step));
       } else {
         compacted += random.Below(terms.size() - compacted);
         log.CommitTo(Index(compacted));
-        log.TakeCommitted();
+        log.BeginApply();
         log.AppliedTo(Index(compacted));
         log.Compact(Index(compacted));
       }

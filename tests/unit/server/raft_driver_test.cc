@@ -34,7 +34,7 @@ class Answers : public ReplySink {
 class RaftDriverTest : public ::testing::Test {
  protected:
   void Make(std::vector<MemberId> voters) {
-    raft::Options core;
+    raft::CoreOptions core;
     core.id = kSelf;
     core.seed = 1;
     core.tail_bytes_max = tail_bytes_max_;

@@ -120,7 +120,7 @@ TEST(StreamCodecTest, WhatGoesInComesOutInAnyCut) {
       std::vector<Message> got;
       for (size_t at = 0; at < all.size();) {
         const size_t n = 1 + random.Below(round % 3 == 0 ? 3 : all.size());
-        ASSERT_TRUE(decoder->Take(std::string_view(all).substr(at, n), &got).ok());
+        ASSERT_TRUE(decoder->Feed(std::string_view(all).substr(at, n), &got).ok());
         at += n;
       }
       ASSERT_EQ(got, sent) << "round " << round;
@@ -131,7 +131,7 @@ TEST(StreamCodecTest, WhatGoesInComesOutInAnyCut) {
 TEST(StreamCodecTest, BadStreamsAreErrorsAndCostNoMemory) {
   std::vector<Message> got;
   const auto take = [&](StreamType type, std::string_view hex) {
-    return NewStreamDecoder(type, kLocal, kRemote)->Take(*Unhex(hex), &got).ok();
+    return NewStreamDecoder(type, kLocal, kRemote)->Feed(*Unhex(hex), &got).ok();
   };
   EXPECT_FALSE(take(StreamType::kMsgAppV2, "03"));
   EXPECT_FALSE(take(StreamType::kMsgAppV2,

@@ -20,7 +20,7 @@ using sim::Disk;
 using sim::Survival;
 
 constexpr char kDir[] = "/wal";
-const Options kOptions{.segment_bytes = 6 << 10, .marks_dir = "/member"};
+const LogOptions kOptions{.segment_bytes = 6 << 10, .marks_dir = "/member"};
 
 // What a log says: its entries and the hard state.
 struct State {
@@ -226,7 +226,7 @@ TEST(WalCrashMutationTest, WithoutSyncsAcknowledgedEntriesAreMissed) {
   Disk disk;
   SeededRandom random(1);
   ASSERT_TRUE(disk.MakeDirs(kDir).ok());
-  Options options = kOptions;
+  LogOptions options = kOptions;
   options.unsafe_no_fsync = true;
   auto writer = Writer::Create(disk, kDir, {MemberId(1), ClusterId(2)}, options).value();
   const raft::Entry entry{Term(1), Index(1), raft::EntryType::kNormal, Buffer::Copy("x")};

@@ -28,7 +28,7 @@ class WalTest : public testing::Test {
     dir_ = mkdtemp(name.data());
   }
   ~WalTest() override { std::filesystem::remove_all(dir_); }
-  std::unique_ptr<Writer> Make(Options options = {.segment_bytes = 64 << 10}) {
+  std::unique_ptr<Writer> Make(LogOptions options = {.segment_bytes = 64 << 10}) {
     options_ = options;
     return Writer::Create(fs_, dir_, {MemberId(0x1234), ClusterId(0x5678)}, options).value();
   }
@@ -51,7 +51,7 @@ class WalTest : public testing::Test {
   }
   FileSystem& fs_ = PosixFileSystem();
   std::string dir_;
-  Options options_;
+  LogOptions options_;
   Index last_;
 };
 
