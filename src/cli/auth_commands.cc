@@ -3,6 +3,8 @@
 #include <cctype>
 #include <iostream>
 
+#include "absl/strings/ascii.h"
+
 #include "cli/commands.h"
 #include "cli/session.h"
 #include "common/status.h"
@@ -19,9 +21,7 @@ int Ask(Invocation& in,
         const std::function<absl::StatusOr<Response>(client::Client&)>& ask,
         const std::function<Printed(const Printer&, const Response&)>& print) {
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<Response> response = ask(*to.client);
   return response.ok() ? Print(print(to.session.printer(), *response))
                        : Fail(kExitError, ErrorText(response.status()));
@@ -42,9 +42,7 @@ int RunEnable(Invocation& in) {
     return Fail(kExitBadArguments, "auth enable command does not accept any arguments");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const client::CallOptions timed = to.session.Timed();
   absl::Status status = to.client->AuthEnable(timed).status();
   if (Message(status) == "etcdserver: root user does not have root role") {
@@ -68,9 +66,7 @@ int RunDisable(Invocation& in) {
     return Fail(kExitBadArguments, "auth disable command does not accept any arguments");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->AuthDisable(to.session.Timed());
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));
@@ -153,9 +149,7 @@ int RunUserGet(Invocation& in) {
     return Fail(kExitBadArguments, "user get command requires user name as its argument");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const std::string& name = in.args[0];
   const auto response = to.client->UserGet(name);
   if (!response.ok()) {
@@ -176,9 +170,7 @@ int RunUserGet(Invocation& in) {
     if (!permissions.ok()) {
       return Fail(kExitError, ErrorText(permissions.status()));
     }
-    if (const int code = Print(to.session.printer().RoleGet(role, *permissions)); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(Print(to.session.printer().RoleGet(role, *permissions)));
   }
   return kExitOk;
 }
@@ -203,9 +195,7 @@ int RunPasswd(Invocation& in) {
     return Fail(kExitBadArguments, "user passwd command requires user name as its argument");
   }
   std::string password;
-  if (const int code = ReadNewPassword(in, in.args[0], password); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ReadNewPassword(in, in.args[0], password));
   return AskSimply<pb::AuthUserChangePasswordResponse>(
       in, [&](client::Client& client) { return client.UserChangePassword(in.args[0], password); },
       "Password updated\n");
@@ -300,18 +290,12 @@ int RunGrantPermission(Invocation& in) {
                 "role grant command requires role name, permission type, and key [endkey] as its "
                 "argument");
   }
-  std::string upper = in.args[1];
-  for (char& c : upper) {
-    c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  }
   authpb::Permission::Type type{};
-  if (!authpb::Permission::Type_Parse(upper, &type)) {
+  if (!authpb::Permission::Type_Parse(absl::AsciiStrToUpper(in.args[1]), &type)) {
     return Fail(kExitBadArguments, fmt::format("invalid permission type: {}", in.args[1]));
   }
   std::string key, end;
-  if (const int code = PermissionRange(in, 2, key, end); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(PermissionRange(in, 2, key, end));
   pb::AuthRoleGrantPermissionRequest request;
   request.set_name(in.args[0]);
   request.mutable_perm()->set_permtype(type);
@@ -329,9 +313,7 @@ int RunRevokePermission(Invocation& in) {
         "role revoke-permission command requires role name and key [endkey] as its argument");
   }
   std::string key, end;
-  if (const int code = PermissionRange(in, 1, key, end); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(PermissionRange(in, 1, key, end));
   pb::AuthRoleRevokePermissionRequest request;
   request.set_role(in.args[0]);
   request.set_key(key);

@@ -22,9 +22,7 @@ int TargetEndpoints(const Invocation& in, const Session& session, std::vector<st
     return kExitOk;
   }
   std::unique_ptr<client::Client> client;
-  if (const int code = session.Connect(client); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Connect(client));
   const auto members = client->MemberList(true, session.Timed());
   if (!members.ok()) {
     return Fail(kExitError,
@@ -79,12 +77,8 @@ EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) 
 int RunHealth(Invocation& in) {
   Session session;
   std::vector<std::string> endpoints;
-  if (const int code = session.Open(in); code != kExitOk) {
-    return code;
-  }
-  if (const int code = TargetEndpoints(in, session, endpoints); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
   std::vector<EndpointHealth> all(endpoints.size());
   {
     std::vector<std::jthread> checks;
@@ -96,9 +90,7 @@ int RunHealth(Invocation& in) {
   for (const EndpointHealth& health : all) {
     unhealthy |= !health.error.empty();
   }
-  if (const int code = Print(session.printer().Health(all)); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(Print(session.printer().Health(all)));
   return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
 }
 
@@ -107,17 +99,11 @@ int ForEachEndpoint(Invocation& in,
                     Session& session,
                     const std::function<void(const std::string&, client::Client&)>& ask) {
   std::vector<std::string> endpoints;
-  if (const int code = session.Open(in); code != kExitOk) {
-    return code;
-  }
-  if (const int code = TargetEndpoints(in, session, endpoints); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
   for (const std::string& endpoint : endpoints) {
     std::unique_ptr<client::Client> client;
-    if (const int code = session.Connect(endpoint, client); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
     ask(endpoint, *client);
   }
   return kExitOk;
@@ -192,9 +178,7 @@ int RunAlarm(Invocation& in, bool disarm) {
                 fmt::format("alarm {} command accepts no arguments", disarm ? "disarm" : "list"));
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   pb::AlarmRequest request;
   request.set_action(pb::AlarmRequest::GET);
   request.set_alarm(pb::NONE);
@@ -228,14 +212,10 @@ int RunMoveLeader(Invocation& in) {
     return Fail(kExitBadArguments, target.error);
   }
   Session session;
-  if (const int code = session.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Open(in));
   for (const std::string& endpoint : session.endpoints()) {
     std::unique_ptr<client::Client> client;
-    if (const int code = session.Connect(endpoint, client); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
     const auto status = client->Status(session.Timed());
     if (!status.ok()) {
       return Fail(kExitError, ErrorText(status.status()));
@@ -271,9 +251,7 @@ int RunDowngrade(Invocation& in,
     request.set_version(in.args[0]);
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->Downgrade(request, to.session.Timed());
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));

@@ -76,3 +76,11 @@ void Out(std::string_view text);
 void Err(std::string_view text);
 
 }  // namespace mainstay::cli
+
+// Returns the exit code of `step` from the calling function, unless it is kExitOk.
+#define MS_RETURN_IF_FAILED(step)                                                    \
+  do {                                                                               \
+    if (const int ms_exit_code = (step); ms_exit_code != ::mainstay::cli::kExitOk) { \
+      return ms_exit_code;                                                           \
+    }                                                                                \
+  } while (false)

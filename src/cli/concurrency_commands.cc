@@ -102,9 +102,7 @@ int RunLock(Invocation& in) {
   }
   SignalWait signals;
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   Ownership lock(*to.client);
   if (const absl::Status status = lock.StartSession(in.flags.Int("ttl")); !status.ok()) {
     return Fail(kExitError, ErrorText(status));
@@ -127,9 +125,7 @@ int RunLock(Invocation& in) {
     }
     return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
   }
-  if (const int code = ShowKey(*to.client, to.session.printer(), lock.key()); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ShowKey(*to.client, to.session.printer(), lock.key()));
   if (lock.WaitUntilLost()) {
     return Fail(kExitError, "session expired");
   }
@@ -140,9 +136,7 @@ int RunLock(Invocation& in) {
 int Campaign(Invocation& in) {
   SignalWait signals;
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   Ownership leadership(*to.client);
   if (const absl::Status status = leadership.StartSession(kElectionTtl); !status.ok()) {
     return Fail(kExitError, ErrorText(status));
@@ -151,10 +145,7 @@ int Campaign(Invocation& in) {
   if (const absl::Status status = leadership.Acquire(in.args[0], in.args[1]); !status.ok()) {
     return Fail(kExitError, ErrorText(status));
   }
-  if (const int code = ShowKey(*to.client, to.session.printer(), leadership.key());
-      code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ShowKey(*to.client, to.session.printer(), leadership.key()));
   if (leadership.WaitUntilLost()) {
     return Fail(kExitError, "elect: session expired");
   }
@@ -165,9 +156,7 @@ int Campaign(Invocation& in) {
 // The oldest key is the leader. It is printed whenever it or its value changes.
 int Observe(Invocation& in) {
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const std::string prefix = in.args[0] + "/";
   std::string last;
   int64_t revision = 0;
@@ -188,9 +177,7 @@ int Observe(Invocation& in) {
     last = now;
     return changed ? Print(to.session.printer().Get(*response)) : kExitOk;
   };
-  if (const int code = show(); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(show());
   client::WatchOptions options;
   options.key = prefix;
   options.range_end = client::PrefixEnd(prefix);
@@ -200,9 +187,7 @@ int Observe(Invocation& in) {
     if (answer->canceled) {
       break;
     }
-    if (const int code = show(); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(show());
   }
   return Fail(kExitError, "elect: observer lost");
 }

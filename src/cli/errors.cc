@@ -71,12 +71,6 @@ constexpr auto kKnownTexts = std::to_array<std::string_view>({
     "etcdserver: wrong downgrade target version format",
 });
 
-constexpr std::string_view kCodeNames[] = {
-    "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
-    "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
-    "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
-    "DataLoss", "Unauthenticated"};
-
 }  // namespace
 
 std::string ErrorText(const absl::Status& status) {
@@ -93,8 +87,7 @@ std::string ErrorText(const absl::Status& status) {
   if (status.code() == absl::StatusCode::kCancelled) {
     return "context canceled";
   }
-  return fmt::format("rpc error: code = {} desc = {}",
-                     kCodeNames[std::min<size_t>(static_cast<size_t>(status.code()), 16)], text);
+  return fmt::format("rpc error: code = {} desc = {}", CodeName(status.code()), text);
 }
 
 }  // namespace mainstay::cli

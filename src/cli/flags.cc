@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/go_text.h"
+#include "common/text.h"
 
 namespace mainstay::cli {
 namespace {
@@ -216,12 +217,9 @@ std::chrono::nanoseconds FlagSet::Duration(std::string_view name) const {
 }
 
 std::vector<std::string> FlagSet::Strings(std::string_view name) const {
-  std::vector<std::string> out;
-  std::string_view text = String(name);
-  while (!text.empty()) {
-    const size_t comma = std::min(text.find(','), text.size());
-    out.emplace_back(text.substr(0, comma));
-    text.remove_prefix(std::min(comma + 1, text.size()));
+  std::vector<std::string> out = Split(String(name), ',');
+  if (out.back().empty()) {
+    out.pop_back();
   }
   return out;
 }

@@ -1,138 +1,89 @@
 #include "cli/json.h"
 
 #include <fmt/format.h>
+#include <google/protobuf/text_format.h>
+
+#include <vector>
 
 #include "common/go_text.h"
+#include "common/text.h"
 
 namespace mainstay::cli {
 namespace {
 
 using google::protobuf::FieldDescriptor;
-using google::protobuf::Reflection;
 
-class GoJsonWriter {
- public:
-  explicit GoJsonWriter(bool hex_ids) : hex_ids_(hex_ids) {}
+std::string GoFields(const google::protobuf::Message& message, bool hex_ids);
 
-  std::string Object(const google::protobuf::Message& message) const {
-    return "{" + Fields(message) + "}";
+bool IsId(const FieldDescriptor& field) {
+  return field.name() == "cluster_id" || field.name() == "member_id" ||
+         field.full_name() == "etcdserverpb.Member.ID";
+}
+
+// The element `i` of a repeated field, or the value of another field for an `i` of -1.
+std::string GoValue(const google::protobuf::Message& message,
+                    const FieldDescriptor* field,
+                    int i,
+                    bool hex_ids) {
+  const google::protobuf::Reflection& r = *message.GetReflection();
+  if (hex_ids && IsId(*field)) {
+    return fmt::format("\"{:x}\"", r.GetUInt64(message, field));
   }
+  std::string text;
+  switch (field->cpp_type()) {
+    case FieldDescriptor::CPPTYPE_MESSAGE: {
+      const auto& inner =
+          i < 0 ? r.GetMessage(message, field) : r.GetRepeatedMessage(message, field, i);
+      return "{" + GoFields(inner, hex_ids) + "}";
+    }
+    case FieldDescriptor::CPPTYPE_STRING:
+      text = i < 0 ? r.GetString(message, field) : r.GetRepeatedString(message, field, i);
+      return field->type() == FieldDescriptor::TYPE_BYTES ? '"' + ToBase64(text) + '"'
+                                                          : JsonString(text);
+    case FieldDescriptor::CPPTYPE_ENUM:
+      return std::to_string(i < 0 ? r.GetEnumValue(message, field)
+                                  : r.GetRepeatedEnumValue(message, field, i));
+    default:  // Integers and booleans look the same in protobuf's text format.
+      google::protobuf::TextFormat::PrintFieldValueToString(message, field, i, &text);
+      return text;
+  }
+}
 
-  std::string Fields(const google::protobuf::Message& message) const {
-    const auto* descriptor = message.GetDescriptor();
-    const Reflection& reflection = *message.GetReflection();
-    std::string out;
-    for (int i = 0; i < descriptor->field_count(); ++i) {
-      const FieldDescriptor* field = descriptor->field(i);
-      const std::string value = Value(message, reflection, *field);
-      if (!value.empty()) {
-        out += (out.empty() ? "" : ",") + JsonString(field->name()) + ":" + value;
+std::string GoFields(const google::protobuf::Message& message, bool hex_ids) {
+  const google::protobuf::Descriptor& type = *message.GetDescriptor();
+  const google::protobuf::Reflection& r = *message.GetReflection();
+  std::vector<std::string> fields;
+  for (int f = 0; f < type.field_count(); ++f) {
+    const FieldDescriptor* const field = type.field(f);
+    if (field->is_repeated()) {
+      std::vector<std::string> items;
+      for (int i = 0; i < r.FieldSize(message, field); ++i) {
+        items.push_back(GoValue(message, field, i, hex_ids));
       }
-    }
-    // The one oneof that clients see is printed as Go's wrapper struct has it.
-    if (descriptor->full_name() == "etcdserverpb.ResponseOp") {
-      return "\"Response\":{" + out + "}";
-    }
-    return out;
-  }
-
- private:
-  bool IsHexId(const FieldDescriptor& field) const {
-    return hex_ids_ && (field.name() == "cluster_id" || field.name() == "member_id" ||
-                        field.full_name() == "etcdserverpb.Member.ID");
-  }
-
-  // Empty: the field is left out.
-  std::string Value(const google::protobuf::Message& message,
-                    const Reflection& reflection,
-                    const FieldDescriptor& field) const {
-    if (!field.is_repeated()) {
-      return Single(message, reflection, field);
-    }
-    const int count = reflection.FieldSize(message, &field);
-    if (count == 0) {
-      return "";
-    }
-    std::string out = "[";
-    for (int i = 0; i < count; ++i) {
-      out += (i == 0 ? "" : ",") + Element(message, reflection, field, i);
-    }
-    return out + "]";
-  }
-
-  std::string Single(const google::protobuf::Message& message,
-                     const Reflection& reflection,
-                     const FieldDescriptor& field) const {
-    switch (field.cpp_type()) {
-      case FieldDescriptor::CPPTYPE_MESSAGE:
-        if (!reflection.HasField(message, &field)) {
-          return "";
-        }
-        return Object(reflection.GetMessage(message, &field));
-      case FieldDescriptor::CPPTYPE_STRING:
-        return Text(field, reflection.GetString(message, &field));
-      case FieldDescriptor::CPPTYPE_BOOL:
-        return reflection.GetBool(message, &field) ? "true" : "";
-      case FieldDescriptor::CPPTYPE_INT64:
-        return NonZero(reflection.GetInt64(message, &field));
-      case FieldDescriptor::CPPTYPE_INT32:
-        return NonZero(reflection.GetInt32(message, &field));
-      case FieldDescriptor::CPPTYPE_UINT32:
-        return NonZero(reflection.GetUInt32(message, &field));
-      case FieldDescriptor::CPPTYPE_ENUM:
-        return NonZero(reflection.GetEnumValue(message, &field));
-      case FieldDescriptor::CPPTYPE_UINT64: {
-        const uint64_t value = reflection.GetUInt64(message, &field);
-        return IsHexId(field) ? fmt::format("\"{:x}\"", value) : NonZero(value);
+      if (!items.empty()) {
+        fields.push_back(JsonString(field->name()) + ":[" + Join(items, ",") + "]");
       }
-      default:
-        return "";
+    } else if (r.HasField(message, field) || (hex_ids && IsId(*field))) {
+      fields.push_back(JsonString(field->name()) + ":" + GoValue(message, field, -1, hex_ids));
     }
   }
-
-  std::string Element(const google::protobuf::Message& message,
-                      const Reflection& reflection,
-                      const FieldDescriptor& field,
-                      int i) const {
-    if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
-      return Object(reflection.GetRepeatedMessage(message, &field, i));
-    }
-    if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
-      const std::string text = reflection.GetRepeatedString(message, &field, i);
-      return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + ToBase64(text) + "\""
-                                                         : JsonString(text);
-    }
-    return fmt::format("{}", reflection.GetRepeatedUInt64(message, &field, i));
-  }
-
-  static std::string Text(const FieldDescriptor& field, const std::string& text) {
-    if (text.empty()) {
-      return "";
-    }
-    return field.type() == FieldDescriptor::TYPE_BYTES ? "\"" + ToBase64(text) + "\""
-                                                       : JsonString(text);
-  }
-
-  template <class T>
-  static std::string NonZero(T value) {
-    return value == 0 ? "" : fmt::format("{}", value);
-  }
-
-  const bool hex_ids_;
-};
+  // The one oneof that clients see is printed as Go's wrapper struct has it.
+  const bool wrapped = type.full_name() == "etcdserverpb.ResponseOp";
+  return wrapped ? "\"Response\":{" + Join(fields, ",") + "}" : Join(fields, ",");
+}
 
 }  // namespace
 
 std::string ToJson(const google::protobuf::Message& message) {
-  return GoJsonWriter(false).Object(message);
+  return "{" + GoFields(message, false) + "}";
 }
 
 std::string ToJsonWithHexIds(const google::protobuf::Message& message) {
-  return GoJsonWriter(true).Object(message);
+  return "{" + GoFields(message, true) + "}";
 }
 
 std::string JsonFields(const google::protobuf::Message& message) {
-  return GoJsonWriter(false).Fields(message);
+  return GoFields(message, false);
 }
 
 }  // namespace mainstay::cli

@@ -16,13 +16,9 @@ constexpr std::string_view kKvGroup = "Key-value commands";
 
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
-  if (const int code = MakeGet(in.flags, in.args, request); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(MakeGet(in.flags, in.args, request));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<pb::RangeResponse> response =
       in.flags.Bool("stream") ? to.client->RangeStream(request, to.session.Timed())
                               : to.client->Range(request, to.session.Timed());
@@ -46,13 +42,9 @@ int RunGet(Invocation& in) {
 
 int RunPut(Invocation& in) {
   pb::PutRequest request;
-  if (const int code = MakePut(in.flags, in.args, true, request); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(MakePut(in.flags, in.args, true, request));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<pb::PutResponse> response = to.client->Put(request, to.session.Timed());
   return response.ok() ? Print(to.session.printer().Put(*response))
                        : Fail(kExitError, ErrorText(response.status()));
@@ -60,13 +52,9 @@ int RunPut(Invocation& in) {
 
 int RunDelete(Invocation& in) {
   pb::DeleteRangeRequest request;
-  if (const int code = MakeDelete(in.flags, in.args, request); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(MakeDelete(in.flags, in.args, request));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->DeleteRange(request, to.session.Timed());
   return response.ok() ? to.session.ExitCode(Print(to.session.printer().Delete(*response)),
                                              response->deleted() == 0)
@@ -82,9 +70,7 @@ int RunCompaction(Invocation& in) {
     return Fail(kExitError, revision.error);
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   pb::CompactionRequest request;
   request.set_revision(revision.value);
   request.set_physical(in.flags.Bool("physical"));
@@ -165,9 +151,7 @@ int ReadOperations(google::protobuf::RepeatedPtrField<pb::RequestOp>& into) {
     if (const int code = ReadLine(line); code != kExitOk || line.empty()) {
       return code;
     }
-    if (const int code = ParseOperation(line, *into.Add()); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(ParseOperation(line, *into.Add()));
   }
 }
 
@@ -176,9 +160,7 @@ int RunTxn(Invocation& in) {
     return Fail(kExitBadArguments, "txn command does not accept argument");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto prompt = [&](std::string_view text) {
     if (in.flags.Bool("interactive")) {
       Out(text);
@@ -186,17 +168,11 @@ int RunTxn(Invocation& in) {
   };
   pb::TxnRequest request;
   prompt("compares:\n");
-  if (const int code = ReadComparisons(request); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ReadComparisons(request));
   prompt("success requests (get, put, del):\n");
-  if (const int code = ReadOperations(*request.mutable_success()); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ReadOperations(*request.mutable_success()));
   prompt("failure requests (get, put, del):\n");
-  if (const int code = ReadOperations(*request.mutable_failure()); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ReadOperations(*request.mutable_failure()));
   const auto response = to.client->Txn(request);
   return response.ok() ? to.session.ExitCode(Print(to.session.printer().Txn(*response)),
                                              !response->succeeded())

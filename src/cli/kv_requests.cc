@@ -158,18 +158,14 @@ int MakeGet(const FlagSet& flags, const std::vector<std::string>& args, pb::Rang
                 "`--keys-only` and `--count-only` cannot be set at the same time, choose one");
   }
   bool serializable = false;
-  if (const int code = ParseConsistency(flags.String("consistency"), serializable); code != 0) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseConsistency(flags.String("consistency"), serializable));
   if (args.size() > 1 && (flags.Bool("prefix") || flags.Bool("from-key"))) {
     return Fail(kExitBadArguments, kTooManyForRange);
   }
   request.set_serializable(serializable);
   request.set_limit(flags.Int("limit"));
   request.set_revision(std::max<int64_t>(flags.Int("rev"), 0));
-  if (const int code = SetSort(flags, request); code != 0) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(SetSort(flags, request));
   SetRange(flags, args, request);
   request.set_keys_only(flags.Bool("keys-only"));
   request.set_count_only(flags.Bool("count-only"));

@@ -25,9 +25,7 @@ int RunGrant(Invocation& in) {
     return Fail(kExitBadArguments, fmt::format("bad TTL ({})", ttl.error));
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseGrant(ttl.value, 0, to.session.Timed());
   return response.ok() ? Print(to.session.printer().LeaseGrant(*response))
                        : Fail(kExitError, fmt::format("failed to grant lease ({})",
@@ -40,12 +38,8 @@ int RunRevoke(Invocation& in) {
   }
   int64_t id = 0;
   Connected to;
-  if (const int code = ParseLease(in.args[0], id); code != kExitOk) {
-    return code;
-  }
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseRevoke(id, to.session.Timed());
   return response.ok() ? Print(to.session.printer().LeaseRevoke(id, *response))
                        : Fail(kExitError, fmt::format("failed to revoke lease ({})",
@@ -58,12 +52,8 @@ int RunTimeToLive(Invocation& in) {
   }
   int64_t id = 0;
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
-  if (const int code = ParseLease(in.args[0], id); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
+  MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
   const bool keys = in.flags.Bool("keys");
   const auto response = to.client->LeaseTimeToLive(id, keys);
   return response.ok()
@@ -74,9 +64,7 @@ int RunTimeToLive(Invocation& in) {
 
 int RunLeaseList(Invocation& in) {
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->LeaseList();
   return response.ok() ? Print(to.session.printer().LeaseList(*response))
                        : Fail(kExitBadConnection, ErrorText(response.status()));
@@ -87,13 +75,9 @@ int RunKeepAlive(Invocation& in) {
     return Fail(kExitBadArguments, "lease keep-alive command needs lease ID as argument");
   }
   int64_t id = 0;
-  if (const int code = ParseLease(in.args[0], id); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const Printer& printer = to.session.printer();
   if (in.flags.Bool("once")) {
     const auto response = to.client->LeaseKeepAliveOnce(id);
@@ -102,9 +86,7 @@ int RunKeepAlive(Invocation& in) {
   }
   const std::unique_ptr<client::LeaseKeeper> keeper = to.client->KeepAlive(id);
   while (const auto response = keeper->Next()) {
-    if (const int code = Print(printer.LeaseKeepAlive(*response)); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(Print(printer.LeaseKeepAlive(*response)));
   }
   if (!keeper->status().ok()) {
     Err(fmt::format("failed to keep the lease alive ({})\n", ErrorText(keeper->status())));

@@ -1,5 +1,7 @@
 #include <fmt/format.h>
 
+#include "absl/strings/match.h"
+
 #include "cli/commands.h"
 #include "cli/kv_requests.h"
 #include "cli/session.h"
@@ -11,13 +13,9 @@ namespace {
 
 int RunMemberList(Invocation& in) {
   bool serializable = false;
-  if (const int code = ParseConsistency(in.flags.String("consistency"), serializable); code != 0) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseConsistency(in.flags.String("consistency"), serializable));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->MemberList(!serializable, to.session.Timed());
   return response.ok() ? Print(to.session.printer().MemberList(*response))
                        : Fail(kExitError, ErrorText(response.status()));
@@ -48,11 +46,7 @@ int RunAdd(Invocation& in) {
   if (in.args.size() > 1) {
     std::string text = "too many arguments";
     for (const std::string& arg : in.args) {
-      std::string lower = arg.substr(0, 4);
-      for (char& c : lower) {
-        c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-      }
-      text += lower == "http" ? ", did you mean --peer-urls=" + arg : "";
+      text += absl::StartsWithIgnoreCase(arg, "http") ? ", did you mean --peer-urls=" + arg : "";
     }
     return Fail(kExitBadArguments, text);
   }
@@ -61,9 +55,7 @@ int RunAdd(Invocation& in) {
     return Fail(kExitBadArguments, "member peer urls not provided");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const auto response =
       to.client->MemberAdd(Split(urls, ','), in.flags.Bool("learner"), to.session.Timed());
   if (!response.ok()) {
@@ -107,42 +99,30 @@ int Answer(const Session& session,
 
 int RunRemove(Invocation& in) {
   uint64_t id = 0;
-  if (const int code = ParseMember(in, id); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseMember(in, id));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   return Answer(to.session, id, "removed from", to.client->MemberRemove(id, to.session.Timed()));
 }
 
 int RunUpdate(Invocation& in) {
   uint64_t id = 0;
-  if (const int code = ParseMember(in, id); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseMember(in, id));
   const std::string& urls = in.flags.String("peer-urls");
   if (urls.empty()) {
     return Fail(kExitBadArguments, "member peer urls not provided");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   return Answer(to.session, id, "updated in",
                 to.client->MemberUpdate(id, Split(urls, ','), to.session.Timed()));
 }
 
 int RunPromote(Invocation& in) {
   uint64_t id = 0;
-  if (const int code = ParseMember(in, id); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ParseMember(in, id));
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   return Answer(to.session, id, "promoted in", to.client->MemberPromote(id, to.session.Timed()));
 }
 

@@ -84,9 +84,7 @@ int RunSave(Invocation& in) {
     return Fail(kExitBadArguments, "snapshot save expects one argument <filename>");
   }
   Connected to;
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   const std::vector<std::string>& endpoints = to.session.endpoints();
   if (endpoints.size() != 1) {
     return Fail(kExitInterrupted,

@@ -5,6 +5,8 @@
 #include <cstdlib>
 #include <string_view>
 
+#include "common/text.h"
+
 namespace mainstay::cli {
 namespace {
 
@@ -28,14 +30,6 @@ std::string Title(std::string text) {
     c = c == '_' ? ' ' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
   }
   return text;
-}
-
-std::string WithoutPadding(std::string_view text) {
-  const size_t first = text.find_first_not_of(' ');
-  if (first == std::string_view::npos) {
-    return "";
-  }
-  return std::string(text.substr(first, text.find_last_not_of(' ') - first + 1));
 }
 
 std::string Line(const std::vector<size_t>& widths,
@@ -85,7 +79,7 @@ std::string RenderTable(const std::vector<std::string>& head,
   for (const std::vector<std::string>& row : rows) {
     std::vector<std::string> cells;
     for (const std::string& cell : row) {
-      cells.push_back(WithoutPadding(cell));
+      cells.emplace_back(Trim(cell));
     }
     table.push_back(std::move(cells));
   }

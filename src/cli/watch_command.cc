@@ -156,9 +156,7 @@ int PrintAnswers(client::Watch& watch,
     if (answer->IsProgress()) {
       Out(fmt::format("progress notify: {}\n", answer->header.revision()));
     }
-    if (const int code = Print(printer.Watch(*answer)); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(Print(printer.Watch(*answer)));
     if (exec.empty()) {
       continue;
     }
@@ -198,9 +196,7 @@ class Interactive {
   int Run() {
     std::string line;
     while (std::getline(std::cin, line) && !std::cin.eof()) {
-      if (const int code = Handle(line); code != kExitOk) {
-        return code;
-      }
+      MS_RETURN_IF_FAILED(Handle(line));
     }
     return Fail(kExitInvalidInput, "error reading watch request line: EOF");
   }
@@ -276,9 +272,7 @@ int RunWatch(Invocation& in) {
   }
   Connected to;
   if (in.flags.Bool("interactive")) {
-    if (const int code = to.Open(in); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(to.Open(in));
     return Interactive(*to.client, to.session.printer(), env_key, env_end).Run();
   }
   WatchPlan plan;
@@ -286,18 +280,14 @@ int RunWatch(Invocation& in) {
       !error.empty()) {
     return Fail(kExitBadArguments, error);
   }
-  if (const int code = to.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(to.Open(in));
   client::WatchOptions options;
   if (const std::string error = MakeOptions(plan, in.flags, options); !error.empty()) {
     return Fail(kExitBadArguments, error);
   }
   const std::unique_ptr<client::Watch> watch = to.client->StartWatch(std::move(options));
   Mutex output;
-  if (const int code = PrintAnswers(*watch, to.session.printer(), plan.exec, output); code != 0) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(PrintAnswers(*watch, to.session.printer(), plan.exec, output));
   return Fail(kExitInterrupted, "watch is canceled by the server");
 }
 

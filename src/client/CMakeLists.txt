@@ -1,5 +1,5 @@
 # The client library; its public headers are in include/mainstay. Only this, src/cli and the tests use gRPC C++.
 mainstay_library(client
-  SRCS client.cc client_auth.cc lease_keeper.cc transport.cc watch.cc
+  SRCS client.cc lease_keeper.cc transport.cc watch.cc
   DEPS common x509 proto_grpc
   LIBS absl::status absl::statusor)

@@ -10,8 +10,8 @@ namespace {
 
 enum class Kind { kRepeatable, kOnce };
 
-// Runs `method` of `Service`'s stub with `request`.
-template <class Service, class Request, class Response, class Stub>
+// Runs `method` of a stub with `request`.
+template <class Request, class Response, class Stub>
 absl::StatusOr<Response> Run(Transport& transport,
                              Kind kind,
                              const CallOptions& call,
@@ -23,8 +23,7 @@ absl::StatusOr<Response> Run(Transport& transport,
   const absl::Status status = transport.Unary(
       kind == Kind::kRepeatable, call,
       [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
-        auto stub = Service::NewStub(channel);
-        return (*stub.*method)(&context, request, &response);
+        return (Stub(channel).*method)(&context, request, &response);
       });
   if (!status.ok()) {
     return status;
@@ -106,7 +105,7 @@ absl::StatusOr<int64_t> Client::Delete(std::string_view key, std::string_view ra
 }
 
 absl::StatusOr<pb::RangeResponse> Client::Range(const pb::RangeRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kRepeatable, call, request, &pb::KV::Stub::Range);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::KV::Stub::Range);
 }
 
 absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& request,
@@ -130,21 +129,21 @@ absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& re
 }
 
 absl::StatusOr<pb::PutResponse> Client::Put(const pb::PutRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Put);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Put);
 }
 
 absl::StatusOr<pb::DeleteRangeResponse> Client::DeleteRange(const pb::DeleteRangeRequest& request,
                                                             CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::DeleteRange);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::DeleteRange);
 }
 
 absl::StatusOr<pb::TxnResponse> Client::Txn(const pb::TxnRequest& request, CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Txn);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Txn);
 }
 
 absl::StatusOr<pb::CompactionResponse> Client::Compact(const pb::CompactionRequest& request,
                                                        CallOptions call) {
-  return Run<pb::KV>(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Compact);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Compact);
 }
 
 std::unique_ptr<Watch> Client::StartWatch(WatchOptions options) {
@@ -157,15 +156,13 @@ absl::StatusOr<pb::LeaseGrantResponse> Client::LeaseGrant(int64_t ttl_s,
   pb::LeaseGrantRequest request;
   request.set_ttl(ttl_s);
   request.set_id(id);
-  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
-                        &pb::Lease::Stub::LeaseGrant);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseGrant);
 }
 
 absl::StatusOr<pb::LeaseRevokeResponse> Client::LeaseRevoke(int64_t id, CallOptions call) {
   pb::LeaseRevokeRequest request;
   request.set_id(id);
-  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
-                        &pb::Lease::Stub::LeaseRevoke);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseRevoke);
 }
 
 absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
@@ -174,13 +171,12 @@ absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
   pb::LeaseTimeToLiveRequest request;
   request.set_id(id);
   request.set_keys(keys);
-  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, request,
-                        &pb::Lease::Stub::LeaseTimeToLive);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseTimeToLive);
 }
 
 absl::StatusOr<pb::LeaseLeasesResponse> Client::LeaseList(CallOptions call) {
-  return Run<pb::Lease>(*transport_, Kind::kRepeatable, call, pb::LeaseLeasesRequest(),
-                        &pb::Lease::Stub::LeaseLeases);
+  return Run(*transport_, Kind::kRepeatable, call, pb::LeaseLeasesRequest(),
+             &pb::Lease::Stub::LeaseLeases);
 }
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id,
@@ -214,8 +210,7 @@ std::unique_ptr<LeaseKeeper> Client::KeepAlive(int64_t id) {
 absl::StatusOr<pb::MemberListResponse> Client::MemberList(bool linearizable, CallOptions call) {
   pb::MemberListRequest request;
   request.set_linearizable(linearizable);
-  return Run<pb::Cluster>(*transport_, Kind::kRepeatable, call, request,
-                          &pb::Cluster::Stub::MemberList);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Cluster::Stub::MemberList);
 }
 
 absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::string>& peer_urls,
@@ -226,14 +221,13 @@ absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::s
     request.add_peerurls(url);
   }
   request.set_islearner(learner);
-  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberAdd);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberAdd);
 }
 
 absl::StatusOr<pb::MemberRemoveResponse> Client::MemberRemove(uint64_t id, CallOptions call) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
-  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
-                          &pb::Cluster::Stub::MemberRemove);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberRemove);
 }
 
 absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
@@ -243,50 +237,44 @@ absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
   for (const std::string& url : peer_urls) {
     request.add_peerurls(url);
   }
-  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
-                          &pb::Cluster::Stub::MemberUpdate);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberUpdate);
 }
 
 absl::StatusOr<pb::MemberPromoteResponse> Client::MemberPromote(uint64_t id, CallOptions call) {
   pb::MemberPromoteRequest request;
   request.set_id(id);
-  return Run<pb::Cluster>(*transport_, Kind::kOnce, call, request,
-                          &pb::Cluster::Stub::MemberPromote);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberPromote);
 }
 
 absl::StatusOr<pb::StatusResponse> Client::Status(CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, pb::StatusRequest(),
-                              &pb::Maintenance::Stub::Status);
+  return Run(*transport_, Kind::kRepeatable, call, pb::StatusRequest(),
+             &pb::Maintenance::Stub::Status);
 }
 
 absl::StatusOr<pb::AlarmResponse> Client::Alarm(const pb::AlarmRequest& request, CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
-                              &pb::Maintenance::Stub::Alarm);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::Alarm);
 }
 
 absl::StatusOr<pb::DefragmentResponse> Client::Defragment(CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kOnce, call, pb::DefragmentRequest(),
-                              &pb::Maintenance::Stub::Defragment);
+  return Run(*transport_, Kind::kOnce, call, pb::DefragmentRequest(),
+             &pb::Maintenance::Stub::Defragment);
 }
 
 absl::StatusOr<pb::HashKVResponse> Client::HashKv(int64_t revision, CallOptions call) {
   pb::HashKVRequest request;
   request.set_revision(revision);
-  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
-                              &pb::Maintenance::Stub::HashKV);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::HashKV);
 }
 
 absl::StatusOr<pb::MoveLeaderResponse> Client::MoveLeader(uint64_t target, CallOptions call) {
   pb::MoveLeaderRequest request;
   request.set_targetid(target);
-  return Run<pb::Maintenance>(*transport_, Kind::kRepeatable, call, request,
-                              &pb::Maintenance::Stub::MoveLeader);
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::MoveLeader);
 }
 
 absl::StatusOr<pb::DowngradeResponse> Client::Downgrade(const pb::DowngradeRequest& request,
                                                         CallOptions call) {
-  return Run<pb::Maintenance>(*transport_, Kind::kOnce, call, request,
-                              &pb::Maintenance::Stub::Downgrade);
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Maintenance::Stub::Downgrade);
 }
 
 absl::StatusOr<SnapshotInfo> Client::Snapshot(
@@ -321,6 +309,103 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
     return status;
   }
   return info;
+}
+
+absl::StatusOr<pb::AuthEnableResponse> Client::AuthEnable(CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, pb::AuthEnableRequest(), &pb::Auth::Stub::AuthEnable);
+}
+
+absl::StatusOr<pb::AuthDisableResponse> Client::AuthDisable(CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, pb::AuthDisableRequest(),
+             &pb::Auth::Stub::AuthDisable);
+}
+
+absl::StatusOr<pb::AuthStatusResponse> Client::AuthStatus(CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, pb::AuthStatusRequest(),
+             &pb::Auth::Stub::AuthStatus);
+}
+
+absl::StatusOr<pb::AuthUserAddResponse> Client::UserAdd(const pb::AuthUserAddRequest& request,
+                                                        CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserAdd);
+}
+
+absl::StatusOr<pb::AuthUserGetResponse> Client::UserGet(std::string_view name, CallOptions call) {
+  pb::AuthUserGetRequest request;
+  request.set_name(std::string(name));
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Auth::Stub::UserGet);
+}
+
+absl::StatusOr<pb::AuthUserListResponse> Client::UserList(CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, pb::AuthUserListRequest(),
+             &pb::Auth::Stub::UserList);
+}
+
+absl::StatusOr<pb::AuthUserDeleteResponse> Client::UserDelete(std::string_view name,
+                                                              CallOptions call) {
+  pb::AuthUserDeleteRequest request;
+  request.set_name(std::string(name));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserDelete);
+}
+
+absl::StatusOr<pb::AuthUserChangePasswordResponse> Client::UserChangePassword(
+    std::string_view name, std::string_view password, CallOptions call) {
+  pb::AuthUserChangePasswordRequest request;
+  request.set_name(std::string(name));
+  request.set_password(std::string(password));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserChangePassword);
+}
+
+absl::StatusOr<pb::AuthUserGrantRoleResponse> Client::UserGrantRole(std::string_view user,
+                                                                    std::string_view role,
+                                                                    CallOptions call) {
+  pb::AuthUserGrantRoleRequest request;
+  request.set_user(std::string(user));
+  request.set_role(std::string(role));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserGrantRole);
+}
+
+absl::StatusOr<pb::AuthUserRevokeRoleResponse> Client::UserRevokeRole(std::string_view user,
+                                                                      std::string_view role,
+                                                                      CallOptions call) {
+  pb::AuthUserRevokeRoleRequest request;
+  request.set_name(std::string(user));
+  request.set_role(std::string(role));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserRevokeRole);
+}
+
+absl::StatusOr<pb::AuthRoleAddResponse> Client::RoleAdd(std::string_view role, CallOptions call) {
+  pb::AuthRoleAddRequest request;
+  request.set_name(std::string(role));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleAdd);
+}
+
+absl::StatusOr<pb::AuthRoleGetResponse> Client::RoleGet(std::string_view role, CallOptions call) {
+  pb::AuthRoleGetRequest request;
+  request.set_role(std::string(role));
+  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Auth::Stub::RoleGet);
+}
+
+absl::StatusOr<pb::AuthRoleListResponse> Client::RoleList(CallOptions call) {
+  return Run(*transport_, Kind::kRepeatable, call, pb::AuthRoleListRequest(),
+             &pb::Auth::Stub::RoleList);
+}
+
+absl::StatusOr<pb::AuthRoleDeleteResponse> Client::RoleDelete(std::string_view role,
+                                                              CallOptions call) {
+  pb::AuthRoleDeleteRequest request;
+  request.set_role(std::string(role));
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleDelete);
+}
+
+absl::StatusOr<pb::AuthRoleGrantPermissionResponse> Client::RoleGrantPermission(
+    const pb::AuthRoleGrantPermissionRequest& request, CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleGrantPermission);
+}
+
+absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermission(
+    const pb::AuthRoleRevokePermissionRequest& request, CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
 }
 
 }  // namespace mainstay::client

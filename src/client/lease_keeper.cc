@@ -1,9 +1,9 @@
 #include "mainstay/lease_keeper.h"
 
-#include <deque>
 #include <thread>
 #include <utility>
 
+#include "client/answer_queue.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
@@ -23,70 +23,28 @@ class LeaseKeeper::Impl {
       : transport_(std::move(transport)), lease_(lease), thread_([this] { Run(); }) {}
 
   ~Impl() {
-    Stop();
+    answers_.Stop();
     thread_.join();
   }
 
-  std::optional<etcdserverpb::LeaseKeepAliveResponse> Next(std::chrono::nanoseconds timeout) {
-    MutexLock lock(mu_);
-    const auto ready = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
-      return !answers_.empty() || ended_ || stopped_;
-    };
-    if (timeout.count() == 0) {
-      changed_.wait(mu_, ready);
-    } else {
-      changed_.wait_for(mu_, timeout, ready);
-    }
-    if (answers_.empty()) {
-      return std::nullopt;
-    }
-    etcdserverpb::LeaseKeepAliveResponse answer = std::move(answers_.front());
-    answers_.pop_front();
-    return answer;
-  }
-
-  bool done() {
-    MutexLock lock(mu_);
-    return (ended_ || stopped_) && answers_.empty();
-  }
+  AnswerQueue<etcdserverpb::LeaseKeepAliveResponse>& answers() { return answers_; }
 
   absl::Status status() {
     MutexLock lock(mu_);
     return status_;
   }
 
-  void Stop() {
-    MutexLock lock(mu_);
-    stopped_ = true;
-    if (context_ != nullptr) {
-      context_->TryCancel();
-    }
-    changed_.notify_all();
-  }
-
  private:
-  bool stopped() {
-    MutexLock lock(mu_);
-    return stopped_;
-  }
-
-  // Returns false when stopped.
-  bool Pause(std::chrono::nanoseconds pause) {
-    MutexLock lock(mu_);
-    return !changed_.wait_for(mu_, pause,
-                              [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return stopped_; });
-  }
-
   void Run() {
     alive_until_ = Transport::Clock::now() + kFirstAnswerTimeout;
-    while (!stopped() && !finished_) {
+    while (!answers_.stopped() && !finished_) {
       const std::shared_ptr<grpc::Channel> channel =
-          transport_->Connected(alive_until_, [this] { return stopped(); });
+          transport_->Connected(alive_until_, [this] { return answers_.stopped(); });
       if (channel == nullptr) {
         break;
       }
       const grpc::Status status = RunStream(channel);
-      if (finished_ || stopped()) {
+      if (finished_ || answers_.stopped()) {
         break;
       }
       if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
@@ -95,24 +53,18 @@ class LeaseKeeper::Impl {
         status_ = std::move(reopen);
         break;
       }
-      if (Transport::Clock::now() >= alive_until_ || !Pause(kReopenPause)) {
+      if (Transport::Clock::now() >= alive_until_ || !answers_.Pause(kReopenPause)) {
         break;
       }
     }
-    MutexLock lock(mu_);
-    ended_ = true;
-    changed_.notify_all();
+    answers_.Stop();
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     transport_->Prepare(context, Transport::TimePoint::max(), true);
-    {
-      MutexLock lock(mu_);
-      if (stopped_) {
-        return grpc::Status::CANCELLED;
-      }
-      context_ = &context;
+    if (!answers_.SetCall(&context)) {
+      return grpc::Status::CANCELLED;
     }
     auto stub = etcdserverpb::Lease::NewStub(channel);
     auto stream = stub->LeaseKeepAlive(&context);
@@ -127,8 +79,8 @@ class LeaseKeeper::Impl {
       const std::chrono::seconds ttl(response.ttl());
       alive_until_ = Transport::Clock::now() + ttl;
       refusals_ = 0;
-      Push(response);
-      if (!Pause(std::chrono::nanoseconds(ttl) / 3)) {
+      answers_.Push(response);
+      if (!answers_.Pause(std::chrono::nanoseconds(ttl) / 3)) {
         break;
       }
     }
@@ -136,18 +88,8 @@ class LeaseKeeper::Impl {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
-    MutexLock lock(mu_);
-    context_ = nullptr;
+    answers_.SetCall(nullptr);
     return status;
-  }
-
-  void Push(const etcdserverpb::LeaseKeepAliveResponse& answer) {
-    MutexLock lock(mu_);
-    if (answers_.size() == kAnswersMax) {
-      answers_.pop_front();
-    }
-    answers_.push_back(answer);
-    changed_.notify_all();
   }
 
   const std::shared_ptr<Transport> transport_;
@@ -158,13 +100,9 @@ class LeaseKeeper::Impl {
   int refusals_ = 0;
   Transport::TimePoint alive_until_;
 
+  AnswerQueue<etcdserverpb::LeaseKeepAliveResponse> answers_{kAnswersMax, WhenFull::kDropOldest};
   Mutex mu_;
-  CondVar changed_;
-  std::deque<etcdserverpb::LeaseKeepAliveResponse> answers_ ABSL_GUARDED_BY(mu_);
   absl::Status status_ ABSL_GUARDED_BY(mu_);
-  bool stopped_ ABSL_GUARDED_BY(mu_) = false;
-  bool ended_ ABSL_GUARDED_BY(mu_) = false;
-  grpc::ClientContext* context_ ABSL_GUARDED_BY(mu_) = nullptr;
 
   std::thread thread_;  // last: it uses all of the above
 };
@@ -175,16 +113,16 @@ LeaseKeeper::~LeaseKeeper() = default;
 
 std::optional<etcdserverpb::LeaseKeepAliveResponse> LeaseKeeper::Next(
     std::chrono::nanoseconds timeout) {
-  return impl_->Next(timeout);
+  return impl_->answers().Next(timeout);
 }
 bool LeaseKeeper::done() const {
-  return impl_->done();
+  return impl_->answers().done();
 }
 absl::Status LeaseKeeper::status() const {
   return impl_->status();
 }
 void LeaseKeeper::Stop() {
-  impl_->Stop();
+  impl_->answers().Stop();
 }
 
 }  // namespace mainstay::client

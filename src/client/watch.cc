@@ -1,9 +1,9 @@
 #include "mainstay/watch.h"
 
-#include <deque>
 #include <thread>
 #include <utility>
 
+#include "client/answer_queue.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
@@ -23,33 +23,11 @@ class Watch::Impl {
         thread_([this] { Run(); }) {}
 
   ~Impl() {
-    Cancel();
+    answers_.Stop();
     thread_.join();
   }
 
-  std::optional<WatchAnswer> Next(std::chrono::nanoseconds timeout) {
-    MutexLock lock(mu_);
-    const auto ready = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
-      return !answers_.empty() || ended_ || stopped_;
-    };
-    if (timeout.count() == 0) {
-      changed_.wait(mu_, ready);
-    } else {
-      changed_.wait_for(mu_, timeout, ready);
-    }
-    if (answers_.empty()) {
-      return std::nullopt;
-    }
-    WatchAnswer answer = std::move(answers_.front());
-    answers_.pop_front();
-    changed_.notify_all();
-    return answer;
-  }
-
-  bool done() {
-    MutexLock lock(mu_);
-    return (ended_ || stopped_) && answers_.empty();
-  }
+  AnswerQueue<WatchAnswer>& answers() { return answers_; }
 
   void RequestProgress() {
     // write_mu_ guards the stream's write side. The reader thread writes only the create request,
@@ -62,22 +40,8 @@ class Watch::Impl {
     WriteProgress();
   }
 
-  void Cancel() {
-    MutexLock lock(mu_);
-    stopped_ = true;
-    if (context_ != nullptr) {
-      context_->TryCancel();
-    }
-    changed_.notify_all();
-  }
-
  private:
   using Stream = grpc::ClientReaderWriter<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse>;
-
-  bool stopped() {
-    MutexLock lock(mu_);
-    return stopped_;
-  }
 
   void WriteProgress() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_) {
     etcdserverpb::WatchRequest request;
@@ -87,14 +51,14 @@ class Watch::Impl {
   }
 
   void Run() {
-    while (!stopped()) {
+    while (!answers_.stopped()) {
       const std::shared_ptr<grpc::Channel> channel =
-          transport_->Connected(Transport::TimePoint::max(), [this] { return stopped(); });
+          transport_->Connected(Transport::TimePoint::max(), [this] { return answers_.stopped(); });
       if (channel == nullptr) {
         break;
       }
       const grpc::Status status = RunStream(channel);
-      if (finished_ || stopped()) {
+      if (finished_ || answers_.stopped()) {
         break;
       }
       if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
@@ -105,24 +69,16 @@ class Watch::Impl {
         End(std::move(last));
         break;
       }
-      MutexLock lock(mu_);
-      changed_.wait_for(mu_, kResumePause,
-                        [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return stopped_; });
+      answers_.Pause(kResumePause);
     }
-    MutexLock lock(mu_);
-    ended_ = true;
-    changed_.notify_all();
+    answers_.Stop();
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     transport_->Prepare(context, Transport::TimePoint::max(), options_.require_leader);
-    {
-      MutexLock lock(mu_);
-      if (stopped_) {
-        return grpc::Status::CANCELLED;
-      }
-      context_ = &context;
+    if (!answers_.SetCall(&context)) {
+      return grpc::Status::CANCELLED;
     }
     auto stub = etcdserverpb::Watch::NewStub(channel);
     std::unique_ptr<Stream> stream = stub->Watch(&context);
@@ -146,8 +102,7 @@ class Watch::Impl {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
-    MutexLock lock(mu_);
-    context_ = nullptr;
+    answers_.SetCall(nullptr);
     return refusal.empty() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, refusal);
   }
 
@@ -205,7 +160,7 @@ class Watch::Impl {
     next_revision_ = answer.events.empty()
                          ? std::max(next_revision_, response.header().revision() + 1)
                          : answer.events.back().kv().mod_revision() + 1;
-    Push(std::move(answer));
+    answers_.Push(std::move(answer));
   }
 
   void Canceled(const etcdserverpb::WatchResponse& response) {
@@ -228,16 +183,7 @@ class Watch::Impl {
 
   void End(WatchAnswer answer) {
     finished_ = true;
-    Push(std::move(answer));
-  }
-
-  void Push(WatchAnswer answer) {
-    MutexLock lock(mu_);
-    changed_.wait(mu_, [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
-      return answers_.size() < options_.pending_max || stopped_;
-    });
-    answers_.push_back(std::move(answer));
-    changed_.notify_all();
+    answers_.Push(std::move(answer));
   }
 
   const std::shared_ptr<Transport> transport_;
@@ -253,13 +199,7 @@ class Watch::Impl {
   Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;  // null until created
   bool progress_wanted_ ABSL_GUARDED_BY(write_mu_) = false;
 
-  Mutex mu_;
-  CondVar changed_;
-  std::deque<WatchAnswer> answers_ ABSL_GUARDED_BY(mu_);
-  bool stopped_ ABSL_GUARDED_BY(mu_) = false;
-  bool ended_ ABSL_GUARDED_BY(mu_) = false;
-  grpc::ClientContext* context_ ABSL_GUARDED_BY(mu_) = nullptr;  // of the open stream
-
+  AnswerQueue<WatchAnswer> answers_{options_.pending_max, WhenFull::kWait};
   std::thread thread_;  // last: it uses all of the above
 };
 
@@ -268,16 +208,16 @@ Watch::Watch(std::shared_ptr<Transport> transport, WatchOptions options)
 Watch::~Watch() = default;
 
 std::optional<WatchAnswer> Watch::Next(std::chrono::nanoseconds timeout) {
-  return impl_->Next(timeout);
+  return impl_->answers().Next(timeout);
 }
 bool Watch::done() const {
-  return impl_->done();
+  return impl_->answers().done();
 }
 void Watch::RequestProgress() {
   impl_->RequestProgress();
 }
 void Watch::Cancel() {
-  impl_->Cancel();
+  impl_->answers().Stop();
 }
 
 }  // namespace mainstay::client

@@ -46,6 +46,9 @@ inline std::string_view Message(const Status& s) {
   return FromAbsl(s.message());
 }
 
+// The name of a gRPC code as Go spells it: "OK", "Canceled", "InvalidArgument".
+std::string_view CodeName(absl::StatusCode code);
+
 // The failed system call as a Status: "open /x: Permission denied". ENOENT is NotFound, ENOSPC and
 // EDQUOT are ResourceExhausted, EEXIST is AlreadyExists, all else Internal.
 Status ErrnoStatus(std::string_view what, int errno_value);

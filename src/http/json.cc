@@ -44,9 +44,7 @@ StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json) 
     document = splitter.End();
   }
   if (document.has_value()) {
-    if (const Status status = DecodeJson(*document, message.get()); !status.ok()) {
-      return status;
-    }
+    MS_RETURN_IF_ERROR(DecodeJson(*document, message.get()));
   } else if (!splitter.error().empty()) {
     return InvalidArgument(splitter.error());
   } else if (splitter.pending()) {

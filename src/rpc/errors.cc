@@ -1,6 +1,6 @@
 #include "rpc/errors.h"
 
-#include <array>
+#include <iterator>
 
 #include "common/check.h"
 
@@ -137,19 +137,7 @@ const Row& ErrorRow(Error error) {
   return kRows[i];
 }
 
-constexpr std::array<std::string_view, kCodeCount> kCodeNames = {
-    "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
-    "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
-    "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
-    "DataLoss", "Unauthenticated"};
-
 }  // namespace
-
-std::string_view CodeName(Code code) {
-  const auto i = static_cast<size_t>(code);
-  MS_CHECK_LT(i, kCodeNames.size());
-  return kCodeNames[i];
-}
 
 Code ErrorCode(Error error) {
   return ErrorRow(error).code;

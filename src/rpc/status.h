@@ -4,16 +4,13 @@
 #include <string>
 #include <string_view>
 
-#include "absl/status/status.h"
+#include "common/status.h"
 
 namespace mainstay::rpc {
 
 // Abseil's status codes are those of gRPC, with the same numbers.
 using Code = absl::StatusCode;
 inline constexpr int kCodeCount = 17;
-
-// "OK", "Canceled", "InvalidArgument": as metrics' label grpc_code spells it.
-std::string_view CodeName(Code code);
 
 struct GrpcStatus {
   Code code = Code::kOk;
