@@ -63,6 +63,8 @@ struct Options {
   bool force_new_cluster = false;
   // A member that has lost part of its log votes at once. Acknowledged writes may be lost.
   bool force_vote = false;
+  // As leader, raises the cluster version beyond the one it found. Older etcds can then not return.
+  bool raise_cluster_version = false;
   std::vector<std::string> advertise_client_urls;
 
   std::chrono::milliseconds heartbeat{100};
