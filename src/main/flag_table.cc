@@ -554,7 +554,12 @@ void AddSettings(const Config& config, LogLine& line) {
     } else if (row.value.is_list) {
       line.Raw(row.name, text.empty()
                              ? "[]"
-                             : "[" + absl::StrJoin(SplitComma(text), ",", AppendJsonString) + "]");
+                             : "[" +
+                                   absl::StrJoin(SplitComma(text), ",",
+                                                 [](std::string* to, const std::string& item) {
+                                                   AppendJsonString(to, item);
+                                                 }) +
+                                   "]");
     } else {
       line.Str(row.name, text);
     }

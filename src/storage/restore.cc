@@ -9,6 +9,7 @@
 
 #include "backend/backend.h"
 #include "common/coding.h"
+#include "common/go_text.h"
 #include "common/log.h"
 #include "membership/rows.h"
 #include "snapshot/import.h"
