@@ -1,7 +1,6 @@
 // Goal: no content of a snapshot file makes its reader crash, loop or read outside of it.
-// Method: libFuzzer on a file in memory. The meta pages' checksums are set right when the first
-// byte asks for it, so
-//         that the fuzzer gets behind them; the page size is then the smallest.
+// Method: libFuzzer on a file in memory. With an odd first byte the rest is the file. Otherwise the
+//         rest is the pages from the root on, and two valid meta pages are put in front of it.
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -18,13 +17,11 @@ namespace {
 constexpr char kPath[] = "/snap/db";
 
 void MakeMeta(std::string* bytes) {
-  const size_t pages = bytes->size() / kPageBytesMin;
-  if (pages < 3) {
-    return;
-  }
+  const size_t pages = 3 + bytes->size() / kPageBytesMin;
+  bytes->insert(0, 2 * kPageBytesMin, '\0');
+  bytes->resize(pages * kPageBytesMin);
   for (uint64_t id = 0; id < 2; ++id) {
     char* page = bytes->data() + id * kPageBytesMin;
-    std::memset(page, 0, kHeaderBytes + kMetaBytes);
     char* meta = page + kHeaderBytes;
     const uint64_t high_water = pages;
     const uint64_t root = 2;
