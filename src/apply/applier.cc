@@ -7,9 +7,7 @@
 #include "common/check.h"
 #include "common/fault_injection.h"
 #include "common/log.h"
-#include "request/proposal.h"
-#include "request/quota.h"
-#include "storage/conf_state_json.h"
+#include "request/request_kinds.h"
 
 namespace mainstay::server {
 namespace {
@@ -24,23 +22,22 @@ constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(
 
 Applier::Applier(Params params)
     : p_(std::move(params)),
-      lease_lookup_(p_.lessor),
       metrics_(p_.metrics),
       backend_(p_.stores.backend()),
       last_(p_.applied),
       written_(p_.applied),
       hash_(backend_->applied()),
       conf_state_(p_.conf_state),
-      compacting_(p_.store.compacting()),
+      compacting_(p_.state.store.compacting()),
       pinned_applied_(p_.applied),
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
   p_.shared.applied_index.store(last_.index.value());
   p_.shared.applied_term.store(last_.term.value());
-  p_.shared.store_used_bytes.store(p_.store.published_logical_bytes());
-  p_.shared.revision.store(p_.store.revision());
+  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.shared.revision.store(p_.state.store.revision());
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
-  metrics_.keys.Set(static_cast<double>(p_.store.key_count()));
+  metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
   OnClusterChanged();
   term_starts_[last_.index.value()] = last_.term;
   conf_history_[last_.index.value()] = pinned_conf_;
@@ -53,8 +50,9 @@ MonoTime Applier::NextWake() const {
 // With one request in flight, running apply on the calling thread saves a wake-up. With more, every
 // thread is busy anyway. The engine may still block.
 Cost Applier::cost() const {
-  return p_.inbox.size() <= 1 && p_.shared.proposals_waiting.load() == 0 ? Cost::kMayBlock
-                                                                         : Cost::kUnbounded;
+  return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
+             ? Cost::kMayBlock
+             : Cost::kUnbounded;
 }
 
 // Applies one batch at most, because its answers may wait for this call to return.
@@ -63,7 +61,7 @@ bool Applier::RunOnce() {
     return false;
   }
   bool any = conf_wait_ && FinishConf();
-  if (p_.inbox.PopAll(&popped_)) {
+  if (p_.shared.apply_queue.PopAll(&popped_)) {
     std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
     popped_.clear();
     any = true;
@@ -118,23 +116,23 @@ void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
 void Applier::HandleLeadership(bool leads, Term term) {
   leads_term_ = leads ? term : Term(0);
   if (!leads) {
-    p_.lessor.Demote();
+    p_.state.lessor.Demote();
   }
 }
 
 // The leader's empty entry of its term: everything that earlier terms decided is applied now, so
 // deadlines may start. The leader before may have answered renewals until it notices: they count.
 void Applier::StartOfTerm(Term term) {
-  if (term == leads_term_ && p_.lessor.primary_term() != std::optional(term)) {
+  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term)) {
     const lease::Time grace = saw_other_voters_ ? p_.options.deposed_leader_max() : lease::Time(0);
-    p_.lessor.Promote(term, grace, p_.clock.Now());
+    p_.state.lessor.Promote(term, grace, p_.clock.Now());
   }
 }
 
 void Applier::HandleEntry(ApplyItem&& item) {
   MS_CHECK_EQ(item.entry.index, last_.index.Next());
   if (batch_entries_ == 0) {
-    p_.store.KeepEvents(p_.hub.listens());
+    p_.state.store.KeepEvents(p_.hub.listens());
   }
   const size_t changes_before = batch_.count();
   if (item.entry.is_conf_change()) {
@@ -142,10 +140,11 @@ void Applier::HandleEntry(ApplyItem&& item) {
     BeginConf(std::move(item));
     return;
   }
+  bool forget_hash = false;
   if (item.entry.data.empty()) {
     StartOfTerm(item.entry.term);
   } else {
-    ApplyRequest(item);
+    forget_hash = ApplyRequest(item);
   }
   if (p_.shared.fatal.raised()) {
     return;  // not applied: a newer version resumes at this entry
@@ -153,28 +152,49 @@ void Applier::HandleEntry(ApplyItem&& item) {
   last_ = item.entry.id();
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
-  if (std::exchange(forget_hash_, false)) {
+  if (forget_hash) {
     hash_.Forget();
   }
 }
 
-void Applier::ApplyRequest(ApplyItem& item) {
+// Skipping the entry would leave this member with another state than those that understand it.
+void Applier::StopAt(ApplyItem& item, Status why) {
+  p_.shared.fatal.Raise(std::move(why));
+  if (item.waiter) {
+    item.waiter->responder.Send(Error::kStopped);
+  }
+}
+
+bool Applier::ApplyRequest(ApplyItem& item) {
   const MonoTime start = p_.clock.Now();
+  const Index index = item.entry.index;
   DecodedEntry entry;
   const bool decoded = DecodeEntry(item.entry.data.view(), &entry);
-  if (item.waiter && item.waiter->kind != entry.kind) {
-    // Another member used our request's id. Its result is not what the client waits for.
-    answers_.push_back({*item.waiter, Reply{.error = Error::kTimeout}});
-    item.waiter.reset();
+  if (decoded && !entry.supported) {
+    StopAt(item, FailedPrecondition("log entry " + std::to_string(index.value()) +
+                                    " carries request field " + std::to_string(entry.kind) +
+                                    ", which this version cannot apply; start a version that can"));
+    return false;
   }
-  bool later = false;
-  Reply reply = decoded ? Dispatch(entry, &later, item) : Malformed(entry);
-  if (p_.shared.fatal.raised()) {
-    return;
-  }
+  ApplyEffects effects;
+  Reply reply =
+      decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
   const auto took = p_.clock.Now() - start;
+  if (effects.over_quota && !p_.state.alarms.no_space()) {
+    p_.raise_no_space();
+  }
+  if (effects.cluster_changed) {
+    OnClusterChanged();
+  }
+  if (effects.compaction) {
+    compactions_begun_.push_back(*std::move(effects.compaction));
+    metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
+    if (!std::exchange(compacting_, p_.state.store.compacting())) {
+      compaction_began_ = start;
+    }
+  }
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
-  metrics_.Count(p_.store.DrainCounts());
+  metrics_.Count(p_.state.store.DrainCounts());
   if (took > p_.options.warning_apply_duration) {
     metrics_.slow_applies.Add();
     MS_LOG(kWarn, "apply request took too long")
@@ -184,65 +204,16 @@ void Applier::ApplyRequest(ApplyItem& item) {
         .Unsigned("index", item.entry.index.value())
         .Unsigned("size", item.entry.data.size());
   }
-  if (!item.waiter || later) {
-    return;
+  if (item.waiter) {
+    if (item.waiter->kind != entry.kind) {
+      // Another member used our request's id. Its result is not what the client waits for.
+      reply = {.error = Error::kTimeout};
+    }
+    reply.raft_term = item.entry.term.value();
+    (effects.awaits_removal ? physical_waiting_ : answers_)
+        .push_back({*std::move(item.waiter), std::move(reply)});
   }
-  reply.raft_term = item.entry.term.value();
-  answers_.push_back({*item.waiter, std::move(reply)});
-}
-
-// Refuses a change of keys or leases that an alarm forbids. Uses replicated state only.
-Error Applier::Forbidden(uint32_t kind, std::string_view request) const {
-  if (p_.alarms.corrupt()) {
-    return Error::kCorrupt;
-  }
-  return p_.alarms.no_space() && RequestCost(kind, request) > 0 ? Error::kNoSpace : Error::kOk;
-}
-
-Reply Applier::Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item) {
-  if (!entry.supported) {
-    // Skipping it would leave this member with another state than those that know the request.
-    p_.shared.fatal.Raise(
-        FailedPrecondition("log entry " + std::to_string(item.entry.index.value()) +
-                           " carries request field " + std::to_string(entry.kind) +
-                           ", which this version cannot apply; start a version that can"));
-    return {};
-  }
-  const RequestScope scope = FindRequestKind(entry.kind)->scope;
-  const Error forbidden =
-      scope == RequestScope::kKeys ? Forbidden(entry.kind, entry.request) : Error::kOk;
-  if (forbidden != Error::kOk || scope == RequestScope::kNothing) {
-    Reply reply;
-    reply.error = forbidden;
-    reply.revision = p_.store.revision();
-    return reply;
-  }
-  switch (static_cast<RequestKind>(entry.kind)) {
-    case RequestKind::kPut:
-    case RequestKind::kDeleteRange:
-    case RequestKind::kTxn:
-    case RequestKind::kLeaseGrant:
-      return ApplyWithQuota(entry);
-    case RequestKind::kCompaction:
-      return ApplyCompaction(entry, later, item);
-    case RequestKind::kLeaseRevoke:
-      return ApplyLeaseRevoke(entry);
-    case RequestKind::kAlarm:
-      return ApplyAlarm(entry);
-    case RequestKind::kLeaseCheckpoint:
-      return ApplyLeaseCheckpoint(entry);
-    case RequestKind::kClusterVersionSet:
-      return ApplyClusterVersion(entry);
-    case RequestKind::kClusterMemberAttrSet:
-      return ApplyMemberAttributes(entry);
-    case RequestKind::kDowngradeInfoSet:
-      return ApplyDowngradeInfo(entry);
-    case RequestKind::kAuthenticate:
-      return ApplyLogin(entry, item.entry.index);
-    default:
-      MS_CHECK(scope == RequestScope::kAuth);
-      return ApplyAuth(entry);
-  }
+  return effects.corruption_cleared;
 }
 
 // ---- the end of a batch
@@ -274,8 +245,8 @@ bool Applier::Write(raft::EntryId at) {
 void Applier::Publish() {
   {
     MutexLock lock(pin_mu_);
-    p_.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
-      p_.hub.Publish(std::move(events), p_.store.revision());
+    p_.state.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
+      p_.hub.Publish(std::move(events), p_.state.store.revision());
     });
     pinned_applied_ = last_;
     pinned_hash_ = hash_;
@@ -289,7 +260,7 @@ void Applier::Publish() {
     }
   }
   for (CompactionBegun& begun : compactions_begun_) {
-    begun.after = p_.store.View();
+    begun.after = p_.state.store.View();
     p_.compaction_begun(std::move(begun));
   }
   compactions_begun_.clear();
@@ -297,8 +268,8 @@ void Applier::Publish() {
 }
 
 void Applier::Announce() {
-  p_.shared.store_used_bytes.store(p_.store.published_logical_bytes());
-  p_.shared.revision.store(p_.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
+  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
@@ -307,7 +278,7 @@ void Applier::Announce() {
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
   p_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
-  metrics_.keys.Set(static_cast<double>(p_.store.key_count()));
+  metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
 }
 
 void Applier::AnswerBatch() {
@@ -315,7 +286,7 @@ void Applier::AnswerBatch() {
       physical_waiting_.empty()) {
     return;
   }
-  if (!physical_waiting_.empty() && !p_.store.compacting()) {
+  if (!physical_waiting_.empty() && !p_.state.store.compacting()) {
     std::move(physical_waiting_.begin(), physical_waiting_.end(), std::back_inserter(answers_));
     physical_waiting_.clear();
   }
@@ -323,7 +294,7 @@ void Applier::AnswerBatch() {
   for (Answer& answer : answers_) {
     metrics_.ObserveRequest(answer.waiter.kind, answer.reply.error == Error::kOk,
                             Seconds(now - answer.waiter.started));
-    replier_.Deliver(answer.waiter.reply_to, std::move(answer.reply));
+    replies_.Add(answer.waiter.responder, std::move(answer.reply));
   }
   answers_.clear();
   AnswerReads(reads_ready_);
@@ -331,7 +302,7 @@ void Applier::AnswerBatch() {
     AnswerReads(reads_waiting_.begin()->second);
     reads_waiting_.erase(reads_waiting_.begin());
   }
-  replier_.Flush();
+  replies_.Flush();
 }
 
 void Applier::AnswerReads(std::vector<PendingRead>& reads) {
@@ -339,11 +310,11 @@ void Applier::AnswerReads(std::vector<PendingRead>& reads) {
     return;
   }
   p_.shared.reads_pending.fetch_sub(reads.size());
-  for (const PendingRead& read : reads) {
+  for (PendingRead& read : reads) {
     Reply reply;
-    reply.revision = p_.store.revision();
+    reply.revision = p_.state.store.revision();
     reply.raft_term = last_.term.value();
-    replier_.Deliver(read.reply_to, std::move(reply));
+    replies_.Add(read.responder, std::move(reply));
   }
   reads.clear();
 }
@@ -351,9 +322,9 @@ void Applier::AnswerReads(std::vector<PendingRead>& reads) {
 // ---- compaction
 
 void Applier::CompactStep(MonoTime now) {
-  const int64_t removed_before = p_.store.rows_removed();
-  const bool done_something = p_.store.CompactSome(batch_);
-  metrics_.compaction_keys.Add(static_cast<double>(p_.store.rows_removed() - removed_before));
+  const int64_t removed_before = p_.state.store.rows_removed();
+  const bool done_something = p_.state.store.CompactSome(batch_);
+  metrics_.compaction_keys.Add(static_cast<double>(p_.state.store.rows_removed() - removed_before));
   if (done_something) {
     if (!Write(written_)) {
       return;
@@ -369,7 +340,7 @@ void Applier::CompactStep(MonoTime now) {
   } else {
     next_compaction_step_ = end + kCompactionRetry;
   }
-  compacting_ = p_.store.compacting();
+  compacting_ = p_.state.store.compacting();
   if (!compacting_) {
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
@@ -380,13 +351,14 @@ void Applier::CompactStep(MonoTime now) {
 
 // ---- other threads
 
-Applier::Pinned Applier::Pin() const {
+PinnedState Applier::Pin() const {
   while (true) {
     {
       MutexLock lock(pin_mu_);
       const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
-      Pinned out{p_.store.View(),   pinned_applied_, pinned_conf_,
-                 p_.cluster.view(), backend,         backend->NewSnapshot()};
+      PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
+                      *pinned_conf_,         p_.state.cluster.view(), backend,
+                      backend->NewSnapshot()};
       // A batch that is in the engine but not published yet would show in the rows alone.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
@@ -419,29 +391,29 @@ HashSamples Applier::hash_samples() const {
 }
 
 void Applier::OnClusterChanged() {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
-  const membership::Member* self = view->Find(p_.self);
+  const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
+  const membership::Member* self = view->Find(p_.state.self);
   saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
-  p_.shared.is_learner.store(self != nullptr && self->is_learner);
-  metrics_.ShowCluster(view, p_.self);
+  is_learner_.store(self != nullptr && self->is_learner);
+  metrics_.ShowCluster(view, p_.state.self);
   metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
 }
 
 void Applier::FailAll(Error error) {
-  p_.inbox.PopAll(&popped_);
+  p_.shared.apply_queue.PopAll(&popped_);
   std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
-  for (const ApplyItem& item : pending_) {
+  for (ApplyItem& item : pending_) {
     if (item.waiter) {
-      replier_.Fail(item.waiter->reply_to, error);
+      replies_.Add(item.waiter->responder, error);
     }
     if (item.reads) {
-      reads_waiting_.emplace(0, item.reads->reads);
+      reads_waiting_.emplace(0, std::move(item.reads->reads));
     }
   }
   pending_.clear();
   parked_.clear();
   if (conf_wait_ && conf_wait_->item.waiter) {
-    replier_.Fail(conf_wait_->item.waiter->reply_to, error);
+    replies_.Add(conf_wait_->item.waiter->responder, error);
   }
   conf_wait_.reset();
   FailWaiting(error);
@@ -449,22 +421,22 @@ void Applier::FailAll(Error error) {
 
 // Those whose turn in the log has come, or is not needed.
 void Applier::FailWaiting(Error error) {
-  for (const std::vector<Answer>* answers : {&answers_, &physical_waiting_}) {
-    for (const Answer& answer : *answers) {
-      replier_.Fail(answer.waiter.reply_to, error);
+  for (std::vector<Answer>* answers : {&answers_, &physical_waiting_}) {
+    for (Answer& answer : *answers) {
+      replies_.Add(answer.waiter.responder, error);
     }
   }
   answers_.clear();
   physical_waiting_.clear();
   reads_waiting_.emplace(0, std::move(reads_ready_));
   for (auto& [index, reads] : reads_waiting_) {
-    for (const PendingRead& read : reads) {
-      replier_.Fail(read.reply_to, error);
+    for (PendingRead& read : reads) {
+      replies_.Add(read.responder, error);
     }
     p_.shared.reads_pending.fetch_sub(reads.size());
   }
   reads_waiting_.clear();
-  replier_.Flush();
+  replies_.Flush();
 }
 
 }  // namespace mainstay::server

@@ -9,8 +9,8 @@
 //                answers.
 //             I4 every kind of entry moves the applied index in the store, with or without a change
 //                (case C48).
-// Threads     RunOnce(), NextWake(): "apply". Pin(), hash_samples(): any. FailAll(): the owner,
-//             when no thread runs this task.
+// Threads     RunOnce(), NextWake(): "apply". FailAll(): the owner, when no thread runs this task.
+//             All else: any.
 // Errors      A malformed entry has no effect. A request that this version does not know, or a
 //             failing backend, is fatal: nothing after it is applied. While
 //             a faulty store is replaced nothing is applied either, and waiters fail: entries
@@ -19,6 +19,7 @@
 //             at most a fifth of the time.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <functional>
 #include <map>
@@ -29,21 +30,12 @@
 #include "apply/apply_metrics.h"
 #include "apply/compaction_hashes.h"
 #include "apply/state_hash.h"
-#include "backend/backend.h"
+#include "apply/state_machine.h"
 #include "common/metrics.h"
-#include "env/clock.h"
 #include "env/executor.h"
-#include "lease/lessor.h"
-#include "membership/cluster.h"
-#include "mvcc/store.h"
 #include "replication/raft_driver.h"
-#include "request/alarms.h"
-#include "request/authorize.h"
-#include "request/entry_codec.h"
-#include "request/logins.h"
-#include "request/queues.h"
-#include "request/replier.h"
 #include "request/shared_state.h"
+#include "storage/pinned_state.h"
 #include "storage/store_registry.h"
 #include "watch/hub.h"
 
@@ -56,18 +48,10 @@ class Applier : public Task {
     Clock& clock;
     MetricRegistry& metrics;
     SharedState& shared;
-    ApplyQueue& inbox;
     RaftDriver& driver;
     StoreRegistry& stores;
-    mvcc::Store& store;
-    lease::Lessor& lessor;
-    membership::Cluster& cluster;
-    Alarms& alarms;
+    StateMachine state;
     watch::Hub& hub;
-    auth::Store& users;
-    Logins& logins;
-    const Authorizer& authorizer;
-    MemberId self;
     raft::EntryId applied;       // found in the store
     raft::ConfState conf_state;  // at `applied`
     std::function<void()> raise_no_space;
@@ -84,16 +68,8 @@ class Applier : public Task {
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
   Cost cost() const override;
 
-  // The state at one applied index, everything in it fitting together.
-  struct Pinned {
-    mvcc::ReadView view;
-    raft::EntryId applied;
-    std::shared_ptr<const raft::ConfState> conf_state;
-    std::shared_ptr<const membership::View> members;
-    std::shared_ptr<const backend::Backend> backend;  // before `rows`, which borrow it
-    std::shared_ptr<const backend::Snapshot> rows;
-  };
-  Pinned Pin() const;
+  PinnedState Pin() const;
+  bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
   // Term and configuration at an index between the one given last and the applied one; nullopt if a
   // snapshot has replaced the store since. Any thread, but one at a time.
   std::optional<raft::SnapshotMeta> MetaAt(Index index);
@@ -126,40 +102,9 @@ class Applier : public Task {
   void HandleLeadership(bool leads, Term term);
   void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
-  void ApplyRequest(ApplyItem& item);
-  Reply Dispatch(const DecodedEntry& entry, bool* later, const ApplyItem& item);
-  Error Forbidden(uint32_t kind, std::string_view request) const;
-
-  // applier_requests.cc: one per kind.
-  Reply ApplyWithQuota(const DecodedEntry& entry);
-  Reply ApplyPut(const DecodedEntry& entry);
-  Reply ApplyDeleteRange(const DecodedEntry& entry);
-  Reply ApplyTxn(const DecodedEntry& entry);
-  Reply ApplyCompaction(const DecodedEntry& entry, bool* later, const ApplyItem& item);
-  Reply ApplyLeaseGrant(const DecodedEntry& entry);
-  Reply ApplyLeaseRevoke(const DecodedEntry& entry);
-  Reply ApplyLeaseCheckpoint(const DecodedEntry& entry);
-  Reply ApplyAlarm(const DecodedEntry& entry);
-  Reply ApplyClusterVersion(const DecodedEntry& entry);
-  Reply ApplyMemberAttributes(const DecodedEntry& entry);
-  Reply ApplyDowngradeInfo(const DecodedEntry& entry);
-  Error MayApply(const DecodedEntry& entry, std::span<const Operation> operations) const;
-  template <class Request>
-  Error MayApplyAll(const DecodedEntry& entry, const Request& request) const {
-    if (!p_.authorizer.enabled()) {
-      return Error::kOk;
-    }
-    std::vector<Operation> operations;
-    Flatten(request, &operations);
-    return MayApply(entry, operations);
-  }
-  void ReattachLeasedKeys();
-  Reply Malformed(const DecodedEntry& entry);
-  mvcc::WriteContext Context() { return {batch_, lease_lookup_, lease_changes_}; }
-
-  // applier_auth.cc
-  Reply ApplyLogin(const DecodedEntry& entry, Index index);
-  Reply ApplyAuth(const DecodedEntry& entry);
+  // True if the state hash starts over after this entry.
+  bool ApplyRequest(ApplyItem& item);
+  void StopAt(ApplyItem& item, Status why);
 
   // applier_conf.cc
   void BeginConf(ApplyItem&& item);
@@ -184,18 +129,9 @@ class Applier : public Task {
   // Updates everything derived from the membership, after a start, an entry or a snapshot.
   void OnClusterChanged();
 
-  class LeaseAdapter : public mvcc::LeaseLookup {
-   public:
-    explicit LeaseAdapter(const lease::Lessor& lessor) : lessor_(lessor) {}
-    bool Exists(LeaseId id) const override { return lessor_.Exists(id); }
-
-   private:
-    const lease::Lessor& lessor_;
-  };
-
   // ---- constant, or self-locking
   Params p_;
-  const LeaseAdapter lease_lookup_;
+  std::atomic<bool> is_learner_{false};
   ApplyMetrics metrics_;
 
   // ---- "apply"
@@ -206,13 +142,11 @@ class Applier : public Task {
   raft::EntryId last_;             // the last entry processed, committed to the backend or not
   raft::EntryId written_;          // the last one in the backend
   StateHash hash_;                 // at last_
-  bool forget_hash_ = false;       // with the entry that is being applied
   std::deque<ApplyItem> parked_;   // entries behind last_, while a store is awaited
   Term leads_term_;                // 0 = this member does not lead
   bool saw_other_voters_ = false;  // since the start; if not, no other leader can be running
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
-  std::vector<mvcc::LeaseChange> lease_changes_;
   std::vector<Answer> answers_;
   std::vector<PendingRead> reads_ready_;
   std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // by index
@@ -223,7 +157,7 @@ class Applier : public Task {
   MonoTime compaction_began_{0};
   std::vector<CompactionBegun> compactions_begun_;  // in the running batch
   bool compacting_ = false;
-  Replier replier_;
+  ReplyBatch replies_;
 
   // ---- guarded
   mutable Mutex pin_mu_;

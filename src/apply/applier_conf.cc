@@ -15,8 +15,7 @@ namespace mainstay::server {
 void Applier::BeginConf(ApplyItem&& item) {
   StatusOr<raft::ConfChangeV2> effect = raft::DecodeChangeOf(item.entry);
   if (!effect.ok()) {
-    p_.shared.fatal.Raise(effect.status());
-    return;
+    return StopAt(item, effect.status());
   }
   ConfWait& wait = conf_wait_.emplace(ConfWait{});
   wait.item = std::move(item);
@@ -29,7 +28,7 @@ void Applier::BeginConf(ApplyItem&& item) {
     wait.change.type = static_cast<membership::ChangeType>(change->type);
     wait.change.id = change->node_id;
     wait.change.context = change->context.view();
-    wait.refusal = p_.cluster.Validate(wait.change);
+    wait.refusal = p_.state.cluster.Validate(wait.change);
     if (wait.refusal != Error::kOk) {
       effect->changes.front().node_id = raft::kNoMember;
     }
@@ -39,32 +38,34 @@ void Applier::BeginConf(ApplyItem&& item) {
 }
 
 bool Applier::FinishConf() {
-  std::optional<StatusOr<raft::ConfState>> answer = p_.driver.TakeConfAnswer();
-  if (!answer) {
+  if (!p_.driver.ConsumeConfigured()) {
     return false;
   }
   ConfWait wait = *std::move(conf_wait_);
   conf_wait_.reset();
   // The store's own configuration, at this entry. The core's may be ahead of it: that of a snapshot
   // that has come and is not installed here yet.
-  *answer = raft::ChangeConfState(conf_state_, wait.effect);
+  const StatusOr<raft::ConfState> state = raft::ChangeConfState(conf_state_, wait.effect);
   const size_t changes_before = batch_.count();
-  if (answer->ok() && wait.refusal == Error::kOk) {
-    ApplyMembership(wait, **answer);
-  } else if (!answer->ok()) {
+  if (state.ok() && wait.refusal == Error::kOk) {
+    ApplyMembership(wait, *state);
+  } else if (!state.ok()) {
     MS_LOG(kWarn, "configuration change does not fit and has no effect")
         .Unsigned("index", wait.item.entry.index.value())
-        .Error(Message(answer->status()));
+        .Error(Message(state.status()));
   }
   last_ = wait.item.entry.id();
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    reply.error = answer->ok() ? wait.refusal : Error::kInternal;
+    reply.error = state.ok() ? wait.refusal : Error::kInternal;
+    if (wait.item.waiter->kind != 0) {
+      reply.error = Error::kTimeout;  // another member used the id of one of our requests
+    }
     reply.raft_term = last_.term.value();
-    reply.body = MembersResult{wait.change.id, p_.cluster.view()};
-    answers_.push_back({*wait.item.waiter, std::move(reply)});
+    reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};
+    answers_.push_back({*std::move(wait.item.waiter), std::move(reply)});
   }
   Commit();
   return true;
@@ -72,21 +73,21 @@ bool Applier::FinishConf() {
 
 void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
   if (wait.has_change) {
-    p_.cluster.Apply(wait.change, batch_);
+    p_.state.cluster.Apply(wait.change, batch_);
     if (wait.change.type == membership::ChangeType::kRemoveNode) {
-      p_.alarms.DropMember(wait.change.id, batch_);
+      p_.state.alarms.DropMember(wait.change.id, batch_);
     }
-    const std::shared_ptr<const membership::View> view = p_.cluster.view();
+    const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
     const membership::Member* member = view->Find(wait.change.id);
     MS_LOG(kInfo, wait.change.type == membership::ChangeType::kRemoveNode ? "removed member"
                                                                           : "added member")
         .Hex("cluster-id", view->cluster_id.value())
-        .Hex("local-member-id", p_.self.value())
+        .Hex("local-member-id", p_.state.self.value())
         .Hex("peer-id", wait.change.id.value())
         .Bool("is-learner", member != nullptr && member->is_learner);
   }
   if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode &&
-      wait.change.id == p_.self) {
+      wait.change.id == p_.state.self) {
     p_.removed();
   }
   OnClusterChanged();

@@ -24,7 +24,7 @@ bool Applier::Park() {
     switch (item.kind) {
       case ApplyItem::Kind::kEntry:
         if (item.waiter) {
-          replier_.Fail(item.waiter->reply_to, Error::kTimeout);
+          replies_.Add(item.waiter->responder, Error::kTimeout);
           item.waiter.reset();
         }
         parked_.push_back(std::move(item));
@@ -75,16 +75,16 @@ void Applier::Install(PreparedStore& prepared) {
     MutexLock lock(pin_mu_);
     // Permissions go first, so that old ones never grant access to new data. Tokens are dropped,
     // because the snapshot may skip an entry that revoked one.
-    p_.users.Adopt(std::move(prepared.users));
-    p_.logins.Clear();
+    p_.state.users.Adopt(std::move(prepared.users));
+    p_.state.logins.Clear();
     // The hub learns the revision first, as in Publish(), so that a watch created after a read
     // starts behind it. Watchers continue from their cursors in the new store's history.
-    std::unique_ptr<mvcc::Store> old = p_.store.Exchange(
+    std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
     p_.stores.Replace(prepared.dir, backend_, std::move(old));
-    p_.lessor.Adopt(*prepared.lessor);
-    p_.cluster.Adopt(*prepared.cluster->view());
+    p_.state.lessor.Adopt(*prepared.lessor);
+    p_.state.cluster.Adopt(*prepared.cluster->view());
     pinned_applied_ = meta.id();
     hash_ = pinned_hash_ = StateHash(backend_->applied());
     pinned_conf_ = std::make_shared<raft::ConfState>(meta.conf_state);
@@ -92,11 +92,11 @@ void Applier::Install(PreparedStore& prepared) {
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
   if (was_faulty && p_.shared.repair.store_diverged()) {
-    p_.hub.CancelAllAsCompacted(p_.store.revision());
+    p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }
-  p_.alarms.Clear();
+  p_.state.alarms.Clear();
   for (const std::string& key : prepared.alarm_keys) {
-    if (const Status status = p_.alarms.Load(key); !status.ok()) {
+    if (const Status status = p_.state.alarms.Load(key); !status.ok()) {
       p_.shared.fatal.Raise(status);
       return;
     }
@@ -104,7 +104,7 @@ void Applier::Install(PreparedStore& prepared) {
   last_ = written_ = meta.id();
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
-  compacting_ = p_.store.compacting();
+  compacting_ = p_.state.store.compacting();
   OnClusterChanged();
   p_.members_changed();
   Announce();
@@ -117,7 +117,7 @@ void Applier::Install(PreparedStore& prepared) {
   p_.shared.timer.Wake();
   MS_LOG(kInfo, "applied snapshot")
       .Unsigned("applied-index", last_.index.value())
-      .Num("revision", p_.store.revision());
+      .Num("revision", p_.state.store.revision());
 }
 
 }  // namespace mainstay::server

@@ -3,7 +3,7 @@
 // be compared.
 //
 // Role        Filled by a job after each compaction that the applier starts; asked by
-//             Member::HashKv().
+//             StoreJobs::HashKv().
 // Invariants  Holds the newest kKept compactions by revision. Of one process: gone after a restart,
 //             as etcd's.
 // Threads     Any.

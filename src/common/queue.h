@@ -75,14 +75,19 @@ class BoundedQueue {
     items_.swap(*out);
     return !out->empty();
   }
+  // From now on the queue counts as full, so that the consumer's next PopAll() can be its last.
+  void Close() {
+    MutexLock lock(mu_);
+    count_max_ = 0;
+  }
   size_t size() const {
     MutexLock lock(mu_);
     return items_.size();
   }
 
  private:
-  const size_t count_max_;
   mutable Mutex mu_;
+  size_t count_max_ ABSL_GUARDED_BY(mu_);
   std::vector<T> items_ ABSL_GUARDED_BY(mu_);
 };
 

@@ -37,14 +37,9 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   if (server.ReadBarrierInline()) {
     return done("");
   }
-  auto shared = std::make_shared<Done>(std::move(done));
-  const server::ReplyTo to = loop.Await([shared](server::Reply&& reply) {
-    (*shared)(reply.error == Error::kOk ? std::string_view() : rpc::ErrorText(reply.error));
-  });
-  if (const Error error = server.ReadBarrier(to); error != Error::kOk) {
-    loop.Forget(to);
-    (*shared)(rpc::ErrorText(error));
-  }
+  server.ReadBarrier(loop.Await([done = std::move(done)](server::Reply&& reply) mutable {
+    done(reply.error == Error::kOk ? std::string_view() : rpc::ErrorText(reply.error));
+  }));
 }
 
 // A reason that is known before asking; empty if there is none.

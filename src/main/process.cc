@@ -141,9 +141,13 @@ void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
         .Num("current-db-size-in-use-bytes", status.db_size_in_use_bytes)
         .Unsigned("bootstrap-defrag-threshold-bytes", threshold_bytes)
         .Str("bootstrap-defrag-threshold", HumanBytes(threshold_bytes));
-  } else if (const Error error = server.Defragment({}); error != Error::kOk) {
-    MS_LOG(kWarn, "failed to defragment").Error(rpc::ErrorText(error));
+    return;
   }
+  server.Defragment(server::Responder::Calling([](const server::Reply& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kWarn, "failed to defragment").Error(rpc::ErrorText(reply.error));
+    }
+  }));
 }
 
 class Process {

@@ -61,7 +61,7 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  return p_.peers != nullptr && p_.shared.is_leader.load();
+  return p_.peers != nullptr && p_.shared.leadership.leads();
 }
 
 void CorruptionMonitor::Tick(MonoTime now) {

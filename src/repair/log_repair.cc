@@ -38,7 +38,7 @@ void LogRepair::Begin(const std::string& fault) {
 }
 
 void LogRepair::Tick(MonoTime now) {
-  if (p_.shared.repair.log() == LogPhase::kMissing && p_.shared.leader.load() == 0 &&
+  if (p_.shared.repair.log() == LogPhase::kMissing && !p_.shared.leadership.has_leader() &&
       now >= next_warning_) {
     next_warning_ = now + kLogWarningInterval;
     MS_LOG(kWarn, "waiting for the other members to elect a leader without this one")

@@ -208,7 +208,7 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
   MS_LOG(kError, "members hold different states, and there is no majority that agrees")
       .Unsigned("members", cluster.members.size())
       .Str("since", where);
-  if (undecided_.fetch_add(1) + 1 >= kUndecidedMax && p_.shared.is_leader.load() &&
+  if (undecided_.fetch_add(1) + 1 >= kUndecidedMax && p_.shared.leadership.leads() &&
       !p_.alarm_raised()) {
     undecided_.store(0);
     p_.raise_alarm(MemberId(0));
@@ -248,7 +248,7 @@ void StoreRepair::HandOverLeadership() {
   }
   const bool may_go_on =
       p_.shared.repair.store_diverged() && hand_overs_.fetch_add(1) < kHandOversMax;
-  if (!p_.shared.is_leader.load() || !may_go_on) {
+  if (!p_.shared.leadership.leads() || !may_go_on) {
     return StopLeading();
   }
   handing_over_.store(true);
@@ -304,7 +304,7 @@ void StoreRepair::AskForStore(MonoTime now) {
     return;
   }
   // A store that merely could not be opened is given up only when another one is to be had.
-  if (!marked_.load() && p_.shared.leader.load() != 0) {
+  if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
   if (next_ask_ == MonoTime{0}) {
@@ -318,7 +318,7 @@ void StoreRepair::AskForStore(MonoTime now) {
   }
   next_ask_ = now + kAskAgain;
   std::vector<MemberId> helpers = Others();
-  if (p_.shared.leader.load() == 0 || helpers.empty()) {
+  if (!p_.shared.leadership.has_leader() || helpers.empty()) {
     if (now >= next_warning_) {
       next_warning_ = now + kWarnAgain;
       MS_LOG(kWarn,
@@ -328,7 +328,7 @@ void StoreRepair::AskForStore(MonoTime now) {
     return;  // the next tick may know one
   }
   // The leader first. It may be younger than what was noted of the members: then any of them.
-  const auto leader = std::find(helpers.begin(), helpers.end(), MemberId(p_.shared.leader.load()));
+  const auto leader = std::find(helpers.begin(), helpers.end(), p_.shared.leadership.leader());
   std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];
   transport::Call call{.method = "POST", .path = kStorePath};

@@ -8,6 +8,7 @@
 #include "common/log.h"
 #include "common/utf8.h"
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "raft/codec.h"
 #include "request/alarms.h"
 #include "request/entry_codec.h"
 #include "request/quota.h"
@@ -20,9 +21,9 @@ constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 
 }  // namespace
 
-Error Proposer::CheckQuota(uint32_t kind, std::string_view request) {
-  if (!RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(), kind,
-                        request)) {
+Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
+  if (!RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(),
+                        static_cast<uint32_t>(kind), request)) {
     return Error::kOk;
   }
   RaiseNoSpace();
@@ -42,16 +43,21 @@ void Proposer::RaiseNoSpace() {
       .Hex("local-member-id", p_.self.value())
       .Num("quota-size-bytes", p_.options.quota_bytes())
       .Num("store-used-bytes", p_.shared.store_used_bytes.load());
-  Proposal proposal;
-  proposal.kind = RequestKind::kAlarm;
-  proposal.request = EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true);
-  // Refused only when nothing is taken at all; the next request over the quota tries again.
-  (void)ProposeOwn(std::move(proposal));
+  // If this fails, the next request over the quota tries again.
+  ProposeOwn(RequestKind::kAlarm,
+             EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
+}
+
+Error Proposer::Serving() const {
+  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+    return Error::kStopped;
+  }
+  return p_.shared.repair.store_ok() ? Error::kOk : Error::kStoreFault;
 }
 
 Error Proposer::Admit(const Proposal& proposal) {
-  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
-    return Error::kStopped;
+  if (const Error error = Serving(); error != Error::kOk) {
+    return error;
   }
   // Applied first: read in this order, the difference is never too large.
   const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
@@ -59,7 +65,7 @@ Error Proposer::Admit(const Proposal& proposal) {
   if (committed > applied + kApplyLagMax) {
     return Error::kTooManyRequests;
   }
-  return CheckQuota(static_cast<uint32_t>(proposal.kind), proposal.request.view());
+  return CheckQuota(proposal.kind, proposal.request.view());
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
@@ -71,17 +77,15 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
     etcdserverpb::LeaseGrantRequest grant;
     MS_CHECK(wire::Parse(proposal.request.view(), &grant));
     if (grant.id() == 0) {
-      grant.set_id(p_.ids.NextLease().value());
+      grant.set_id(ids_.NextLease().value());
       proposal.request = wire::Serialize(grant);
     }
   }
   PendingProposal out;
-  out.waiter.id = p_.ids.Next();
+  out.waiter.id = ids_.Next();
   out.waiter.kind = static_cast<uint32_t>(proposal.kind);
   out.waiter.started = now;
-  out.waiter.deadline =
-      proposal.deadline == MonoTime{0} ? now + p_.options.request_timeout() : proposal.deadline;
-  out.waiter.reply_to = proposal.reply_to;
+  out.waiter.deadline = now + p_.options.request_timeout();
   EntryHeader header;
   header.id = out.waiter.id;
   header.username = proposal.info.username;
@@ -95,49 +99,72 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.wall_time_ns = p_.clock.WallNow().count();
   header.proposer = p_.self.value();
   out.data = EncodeEntry(header, out.waiter.kind, proposal.request.view());
+  out.waiter.responder = std::move(proposal.responder);
   return out;
 }
 
-void Proposer::Propose(std::span<Proposal> batch, std::span<Error> outcomes) {
-  MS_CHECK_EQ(batch.size(), outcomes.size());
+void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = p_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
-  absl::InlinedVector<size_t, 8> places;
-  for (size_t i = 0; i < batch.size(); ++i) {
-    outcomes[i] = Admit(batch[i]);
-    if (outcomes[i] != Error::kOk) {
-      continue;
-    }
-    ErrorOr<PendingProposal> prepared = Prepare(batch[i], now);
-    outcomes[i] = prepared.error();
-    if (prepared.ok()) {
+  for (Proposal& proposal : batch) {
+    if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
+      proposal.responder.Send(refusal);
+    } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
+      proposal.responder.Send(prepared.error());
+    } else {
       ready.push_back(*std::move(prepared));
-      places.push_back(i);
     }
   }
-  if (ready.empty()) {
-    return;
-  }
-  const size_t taken = p_.driver.Propose({ready.data(), ready.size()});
-  for (size_t i = taken; i < ready.size(); ++i) {
-    outcomes[places[i]] = Error::kTooManyRequests;
-  }
+  p_.driver.proposals().Submit({ready.data(), ready.size()});
 }
 
-Error Proposer::ProposeOwn(Proposal proposal, Term only_term) {
-  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
-    return Error::kStopped;
+void Proposer::ReadBarrier(Responder responder) {
+  if (const Error error = Serving(); error != Error::kOk) {
+    return responder.Send(error);
   }
+  p_.driver.reads().Submit(std::move(responder));
+}
+
+void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) {
+  Proposal proposal{.kind = kind, .request = std::move(request), .responder = std::move(responder)};
   if (p_.authorizer.enabled()) {
     proposal.info.username = auth::kRoot;
     proposal.info.auth_revision = p_.authorizer.revision();
   }
   ErrorOr<PendingProposal> prepared = Prepare(proposal, p_.clock.Now());
   if (!prepared.ok()) {
-    return prepared.error();
+    return proposal.responder.Send(prepared.error());
   }
   prepared->only_term = only_term;
-  return p_.driver.Propose({&*prepared, 1}) == 1 ? Error::kOk : Error::kTooManyRequests;
+  SubmitOwn(*std::move(prepared));
+}
+
+void Proposer::ProposeConfChange(raft::ConfChange change, Responder responder) {
+  change.id = ids_.Next();
+  const MonoTime now = p_.clock.Now();
+  SubmitOwn({raft::EntryType::kConfChange,
+             raft::EncodeConfChange(change),
+             {.id = change.id,
+              .started = now,
+              .deadline = now + kMemberChangeTimeMax,
+              .responder = std::move(responder)}});
+}
+
+void Proposer::SubmitOwn(PendingProposal proposal) {
+  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+    return proposal.waiter.responder.Send(Error::kStopped);
+  }
+  p_.driver.proposals().Submit({&proposal, 1});
+}
+
+void Proposer::TransferLeadership(MemberId to,
+                                  std::chrono::nanoseconds timeout,
+                                  Responder responder) {
+  p_.driver.transfers().Submit(to, timeout, std::move(responder));
+}
+
+void Proposer::CheckLearner(MemberId learner, Responder responder) {
+  p_.driver.CheckLearner(learner, std::move(responder));
 }
 
 }  // namespace mainstay::server

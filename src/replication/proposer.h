@@ -1,51 +1,60 @@
-// server::Proposer: what stands between a client's request and the "raft" inbox: may it come in at
-// all, what is it called, and its bytes for the log.
+// server::Proposer: the way into "raft". It admits a request, gives it an id and a deadline, and
+// encodes its entry.
 //
 // Threads  Any.
-// Errors   kStopped, kTooManyRequests (apply lags behind, or the inbox is full), kNoSpace,
-//          kRequestTooLarge: refused, no reply follows.
+// Errors   Answered at once, and never proposed: kStopped, kStoreFault, kTooManyRequests (apply lags
+//          behind), kNoSpace, kRequestTooLarge.
 #pragma once
 
+#include <atomic>
 #include <span>
 #include <string_view>
 
-#include "common/error.h"
+#include "replication/consensus.h"
 #include "replication/raft_driver.h"
 #include "request/authorize.h"
 #include "request/proposal.h"
 #include "request/request_ids.h"
-#include "request/shared_state.h"
 
 namespace mainstay::server {
 
-class Proposer {
+class Proposer final : public Consensus {
  public:
   struct Params {
     const Options& options;
     Clock& clock;
     SharedState& shared;
     RaftDriver& driver;
-    RequestIds& ids;
     const Authorizer& authorizer;
     MemberId self;
   };
-  explicit Proposer(Params params) : p_(params) {}
+  explicit Proposer(Params params) : p_(params), ids_(p_.self, p_.clock.WallNow()) {}
 
   // As Server::Propose().
-  void Propose(std::span<Proposal> batch, std::span<Error> outcomes);
+  void Propose(std::span<Proposal> batch);
   // Raises the NOSPACE alarm when it refuses.
-  Error CheckQuota(uint32_t kind, std::string_view request);
-  // What the member itself proposes: neither quota nor lag stop it, and it may do everything (case
-  // C30). `only_term`: see PendingProposal.
-  Error ProposeOwn(Proposal proposal, Term only_term = Term(0));
-  // Proposes ACTIVATE NOSPACE for this member; at most one such proposal per second.
+  Error CheckQuota(RequestKind kind, std::string_view request);
+  // Proposes ACTIVATE NOSPACE for this member, once a second at most.
   void RaiseNoSpace();
 
- private:
-  Error Admit(const Proposal& proposal);
-  ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
+  void ReadBarrier(Responder responder) override;
+  void ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) override;
+  void ProposeConfChange(raft::ConfChange change, Responder responder) override;
+  void TransferLeadership(MemberId to,
+                          std::chrono::nanoseconds timeout,
+                          Responder responder) override;
+  void CheckLearner(MemberId learner, Responder responder) override;
 
-  Params p_;
+ private:
+  // kOk while clients are served.
+  Error Serving() const;
+  Error Admit(const Proposal& proposal);
+  // Takes the proposal's responder if it succeeds.
+  ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
+  void SubmitOwn(PendingProposal proposal);
+
+  const Params p_;
+  RequestIds ids_;
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };
 

@@ -65,7 +65,7 @@ void SnapshotReceiver::Load(Arrival arrival) {
     busy_.store(false);
     done(absl::OkStatus());
   };
-  p_.driver.InstallSnapshot(std::move(incoming));
+  p_.driver.snapshots().Install(std::move(incoming));
 }
 
 }  // namespace mainstay::server

@@ -73,7 +73,7 @@ void SnapshotSender::RequestStore(MemberId peer, Index at) {
 
 void SnapshotSender::SendOrMake(std::optional<OutgoingSnapshot> ready) {
   if (ready) {
-    p_.driver.SendSnapshot(*std::move(ready));
+    p_.driver.snapshots().Send(*std::move(ready));
   } else if (!p_.pool.TrySubmit([this] { Make(); })) {
     Finish(ResourceExhausted("the pool is full"), {}, nullptr);
   }
@@ -159,9 +159,9 @@ void SnapshotSender::Finish(Status status,
     }
     peers.erase(named, peers.end());
     if (!for_store.empty()) {
-      p_.driver.SendSnapshot({std::move(for_store), meta, file, true});
+      p_.driver.snapshots().Send({std::move(for_store), meta, file, true});
     }
-    p_.driver.SendSnapshot({std::move(peers), meta, std::move(file)});
+    p_.driver.snapshots().Send({std::move(peers), meta, std::move(file)});
     return;
   }
   MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again").Error(Message(status));

@@ -45,12 +45,13 @@ Status WalTask::Install(const WalItem::Install& install, const raft::HardState& 
 
 // With one write in flight, syncing on the calling thread saves a wake-up.
 Cost WalTask::cost() const {
-  return p_.inbox.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1 ? Cost::kMayBlock
-                                                                                 : Cost::kUnbounded;
+  return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
+             ? Cost::kMayBlock
+             : Cost::kUnbounded;
 }
 
 bool WalTask::RunOnce() {
-  if (p_.shared.fatal.raised() || !p_.inbox.PopAll(&popped_)) {
+  if (p_.shared.fatal.raised() || !p_.shared.wal_queue.PopAll(&popped_)) {
     return false;
   }
   uint64_t seq = 0;
@@ -76,7 +77,7 @@ bool WalTask::RunOnce() {
     p_.shared.fatal.Raise(status);
     return false;
   }
-  p_.shared.log_bytes.fetch_add(bytes, std::memory_order_relaxed);
+  log_bytes_.fetch_add(bytes, std::memory_order_relaxed);
   if (seq != 0) {
     p_.shared.persisted_seq.store(seq, std::memory_order_release);
     p_.shared.raft.Wake();

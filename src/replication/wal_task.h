@@ -10,6 +10,8 @@
 //             unknown.
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <string>
 #include <utility>
 #include <vector>
@@ -28,7 +30,6 @@ class WalTask : public Task {
  public:
   struct Params {
     SharedState& shared;
-    WalQueue& inbox;
     DurableLog& log;
     FileSystem& files;
     std::string member_dir;
@@ -37,6 +38,8 @@ class WalTask : public Task {
   bool RunOnce() override;
   bool HasMore() const override { return false; }
   Cost cost() const override;
+  // Bytes of entries written since the start. Any thread.
+  uint64_t log_bytes() const { return log_bytes_.load(); }
 
  private:
   Status Write(const WalItem& item, bool* must_sync);
@@ -44,6 +47,7 @@ class WalTask : public Task {
 
   Params p_;
   std::vector<WalItem> popped_;
+  std::atomic<uint64_t> log_bytes_{0};
 };
 
 }  // namespace mainstay::server

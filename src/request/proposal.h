@@ -5,9 +5,8 @@
 #include <string>
 
 #include "common/buffer.h"
-#include "env/clock.h"
-#include "request/reply_to.h"
 #include "request/request_kinds.h"
+#include "request/responder.h"
 
 namespace mainstay::server {
 
@@ -23,11 +22,8 @@ struct Proposal {
   // The request message, validated and in canonical form (wire/schema.h). The proposer gives a
   // LeaseGrant with ID 0 its id and changes nothing else.
   Buffer request;
-  RequestInfo info;
-  // When the server gives up; MonoTime{0} = now + request_timeout(). A caller with a shorter
-  // deadline of its own answers its client itself and drops the late reply.
-  MonoTime deadline{0};
-  ReplyTo reply_to;
+  RequestInfo info = {};
+  Responder responder = {};
 };
 
 }  // namespace mainstay::server

@@ -17,7 +17,7 @@
 #include "env/spooled_file.h"
 #include "raft/output.h"
 #include "raft/types.h"
-#include "request/reply_to.h"
+#include "request/responder.h"
 #include "request/wait_table.h"
 
 namespace mainstay::server {
@@ -25,26 +25,22 @@ namespace mainstay::server {
 struct PreparedStore;  // snapshot_image.h
 
 // ---- any thread -> "raft"
-// --------------------------------------------------------------------------------------- When
-// full: Error::kTooManyRequests to the client.
+// When full: Error::kTooManyRequests to the client.
 struct PendingProposal {
   raft::EntryType type = raft::EntryType::kNormal;
   Buffer data;
-  Waiter waiter;
+  Waiter waiter;  // id 0: no request on this member waits for this proposal
   // Not 0: only as the leader of this term; else refused with kNotLeader. Fences what a leader
   // decides on its own, as the end of a lease: a deposed one's decision must not reach the log by
   // way of its successor.
-  Term only_term;
+  Term only_term = {};
 };
-using ProposalQueue = BoundedQueue<PendingProposal>;
 
 // When full: Error::kTooManyRequests to the client.
 struct PendingRead {
-  ReplyTo reply_to;
-  MonoTime started{0};
+  Responder responder = {};
   MonoTime deadline{0};
 };
-using ReadQueue = BoundedQueue<PendingRead>;
 
 // An image for followers, ready to be sent.
 struct OutgoingSnapshot {

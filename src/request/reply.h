@@ -1,6 +1,4 @@
-// What the server answers and how the answer finds its way back: ReplyTo names a slot of the
-// caller, ReplySink is the small interface through which the caller gets it. No closure per
-// request: a put costs two integers.
+// What the server answers. A Responder (responder.h) carries it back to the caller.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +10,7 @@
 #include "common/error.h"
 #include "common/types.h"
 #include "mvcc/request.h"
-#include "request/reply_to.h"
+#include "request/responder.h"
 
 namespace mainstay::membership {
 struct View;
@@ -86,19 +84,6 @@ struct Reply {
   int64_t revision = 0;    // for the header: the write's revision, or else the current one
   uint64_t raft_term = 0;  // term of the last applied entry when the answer was made
   ReplyBody body = {};
-};
-
-// Receives answers.
-// Threads  Deliver(), Flush(): "apply", "raft", "timer" and bg-N, at the same time. Neither may
-// block.
-class ReplySink {
- public:
-  virtual ~ReplySink() = default;
-  // `a` and `b` as given in ReplyTo. Called exactly once for each request that was taken, never for
-  // a refused one.
-  virtual void Deliver(uint64_t a, uint64_t b, Reply&& reply) = 0;
-  // Ends a batch of answers and wakes the receiver once.
-  virtual void Flush() = 0;
 };
 
 }  // namespace mainstay::server

@@ -1,5 +1,5 @@
-// What the tasks of one member tell each other beside their queues: single numbers that one of them
-// writes and all may read, wake-ups, and the one way to say "this member must not go on".
+// What the tasks of one member share: their queues and wake-ups, how far each has come, and the one
+// way to say "this member must not go on".
 #pragma once
 
 #include <atomic>
@@ -13,6 +13,8 @@
 #include "common/status.h"
 #include "env/clock.h"
 #include "env/executor.h"
+#include "request/leadership.h"
+#include "request/queues.h"
 #include "request/repair_state.h"
 
 namespace mainstay::server {
@@ -85,36 +87,32 @@ class Fatal {
 };
 
 struct SharedState {
+  // True if the published view shows every acknowledged write, so that a read needs no barrier.
+  bool ViewIsLinearizable() const {
+    const uint64_t from = leadership.sole_voter_from().value();
+    return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
+  }
+
   // ---- written by "raft"
+  Leadership leadership;
   std::atomic<uint64_t> commit_index{0};
-  std::atomic<uint64_t> leader{0};              // 0 = none known
-  std::atomic<int64_t> leaderless_since_ns{0};  // while `leader` is 0
-  std::atomic<uint64_t> term{0};
-  std::atomic<bool> is_leader{false};
-  // 0, or: this member is the sole voter and leads, and a view at or behind this index shows every
-  // acknowledged write.
-  std::atomic<uint64_t> inline_reads_from{0};
   std::atomic<uint64_t> proposals_waiting{0};  // taken, and not committed yet
-  std::atomic<int64_t> last_tick_ns{0};
-  // This member was stopped for a while: until then its leadership may be a thing of the past.
-  std::atomic<int64_t> leadership_unconfirmed_until_ns{0};
-  std::atomic<uint64_t> installs{0};      // leader's snapshots that became the store; by "apply"
-  std::atomic<bool> disk_stalled{false};  // a sync has not come back for an election timeout
   // ---- written by "wal"
   std::atomic<uint64_t> persisted_seq{0};
-  std::atomic<uint64_t> log_bytes{0};  // of entries, since the start
   // ---- written by "apply"
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};
   std::atomic<int64_t> revision{1};          // of the published view
   std::atomic<int64_t> store_used_bytes{0};  // what the quota measures
-  std::atomic<bool> is_learner{false};
-  std::atomic<int64_t> removed_at_ns{0};  // when this member's own removal was applied; 0 = never
+  std::atomic<uint64_t> installs{0};         // snapshots that became the store
   // ---- written by the threads that admit or answer a read barrier
   std::atomic<uint64_t> reads_pending{0};
   // ---- written by the owner
   std::atomic<bool> accepting{false};
 
+  // Both are bounded by what the core hands out; these limits are only a safety net.
+  WalQueue wal_queue{1 << 20};
+  ApplyQueue apply_queue{1 << 22};
   Waker raft;
   Waker wal;
   Waker apply;

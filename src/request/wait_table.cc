@@ -1,15 +1,18 @@
 #include "request/wait_table.h"
 
 #include <algorithm>
+#include <utility>
+
+#include "common/check.h"
 
 namespace mainstay::server {
 
-void WaitTable::Add(const Waiter& waiter) {
-  by_id_.insert_or_assign(waiter.id, waiter);
-  if (waiter.deadline == kNever) {
+void WaitTable::Add(Waiter waiter) {
+  const Due due{waiter.deadline, waiter.id};
+  MS_CHECK(by_id_.try_emplace(due.id, std::move(waiter)).second);
+  if (due.deadline == kNever) {
     return;
   }
-  const Due due{waiter.deadline, waiter.id};
   if (in_order_.empty() || in_order_.back().deadline <= due.deadline) {
     in_order_.push_back(due);
   } else {
@@ -22,7 +25,7 @@ std::optional<Waiter> WaitTable::Take(uint64_t id) {
   if (it == by_id_.end()) {
     return std::nullopt;
   }
-  Waiter waiter = it->second;
+  Waiter waiter = std::move(it->second);
   by_id_.erase(it);
   DropSettledHeads();
   return waiter;
@@ -54,35 +57,25 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
     const uint64_t id = from_order ? in_order_.front().id : out_of_order_.top().id;
     // Take() also drops this head, since its request is then settled.
     if (std::optional<Waiter> waiter = Take(id)) {
-      out->push_back(*waiter);
+      out->push_back(*std::move(waiter));
     } else {
       DropSettledHeads();
     }
   }
 }
 
-void WaitTable::TakeAll(std::vector<Waiter>* out) {
-  for (auto& [id, waiter] : by_id_) {
-    out->push_back(waiter);
-  }
-  // The map's order changes from start to start; answers should not.
-  std::sort(out->begin(), out->end(), [](const Waiter& a, const Waiter& b) { return a.id < b.id; });
-  by_id_.clear();
-  in_order_.clear();
-  out_of_order_ = {};
-}
-
 void WaitTable::TakeStartedBefore(MonoTime time, std::vector<Waiter>* out) {
-  const size_t first = out->size();
-  absl::erase_if(by_id_, [&](const auto& entry) {
-    if (entry.second.started >= time) {
-      return false;
+  std::vector<uint64_t> ids;
+  for (const auto& [id, waiter] : by_id_) {
+    if (waiter.started < time) {
+      ids.push_back(id);
     }
-    out->push_back(entry.second);
-    return true;
-  });
-  std::sort(out->begin() + static_cast<std::ptrdiff_t>(first), out->end(),
-            [](const Waiter& a, const Waiter& b) { return a.id < b.id; });
+  }
+  // The map's order changes from start to start; the order of answers must not.
+  std::sort(ids.begin(), ids.end());
+  for (const uint64_t id : ids) {
+    out->push_back(*Take(id));
+  }
 }
 
 }  // namespace mainstay::server

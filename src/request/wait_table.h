@@ -15,7 +15,7 @@
 #include "absl/container/flat_hash_map.h"
 
 #include "env/clock.h"
-#include "request/reply_to.h"
+#include "request/responder.h"
 
 namespace mainstay::server {
 
@@ -24,17 +24,18 @@ struct Waiter {
   uint32_t kind = 0;  // field number of InternalRaftRequest; 0 = a configuration change
   MonoTime started{0};
   MonoTime deadline = kNever;
-  ReplyTo reply_to;
+  Responder responder = {};
 };
 
 class WaitTable {
  public:
-  void Add(const Waiter& waiter);
+  // REQUIRES: its id is not in the table.
+  void Add(Waiter waiter);
   // Nullopt if the request has no waiter on this member.
   std::optional<Waiter> Take(uint64_t id);
   // Takes out those whose deadline has come, earliest first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
-  void TakeAll(std::vector<Waiter>* out);
+  void TakeAll(std::vector<Waiter>* out) { TakeStartedBefore(kNever, out); }
   // Takes out those that began before `time`, by id. Looks at all.
   void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
   // Not after the earliest deadline; kNever if there is none.

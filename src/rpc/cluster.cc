@@ -37,19 +37,15 @@ void Change(const CallPtr& call, server::MemberChange change) {
   if (!Permitted(call, server::Access::kAdmin)) {
     return;
   }
-  AskServer(
-      call,
-      [change = std::move(change)](server::Server& server, const server::ReplyTo& to) {
-        return server.ChangeMembers(change, to);
-      },
-      [](const CallPtr& c, server::Reply&& r) {
-        const auto& result = std::get<server::MembersResult>(r.body);
-        auto response = WithMembers<Response>(c, *result.members);
-        if constexpr (std::is_same_v<Response, etcdserverpb::MemberAddResponse>) {
-          Fill(response.mutable_member(), *result.members->Find(result.changed));
-        }
-        ReplyWith(c, response);
-      });
+  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+    const auto& result = std::get<server::MembersResult>(r.body);
+    auto response = WithMembers<Response>(c, *result.members);
+    if constexpr (std::is_same_v<Response, etcdserverpb::MemberAddResponse>) {
+      Fill(response.mutable_member(), *result.members->Find(result.changed));
+    }
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).ChangeMembers(std::move(change), RespondTo(call, answer));
 }
 
 std::vector<std::string> ToList(const google::protobuf::RepeatedPtrField<std::string>& urls) {

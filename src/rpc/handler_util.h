@@ -61,7 +61,23 @@ bool MayDo(const CallPtr& call, const Request& request) {
   return Permitted(call, operations);
 }
 
-// Queues a write. `then` sees kOk answers only; errors go to the client.
+// Sends an error to the client, and gives any other reply to `then` unless the call has ended.
+template <class Then>
+Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
+  return [call, then = std::move(then)](server::Reply&& reply) mutable {
+    if (reply.error != Error::kOk) {
+      FinishError(call, reply.error);
+    } else if (!call->ended()) {
+      then(call, std::move(reply));
+    }
+  };
+}
+template <class Then>
+server::Responder RespondTo(const CallPtr& call, Then then) {
+  return call->loop().Await(OnSuccess(call, std::move(then)));
+}
+
+// Queues a write. `then` is as for OnSuccess().
 template <class Then>
 void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, Then then) {
   ErrorOr<server::RequestInfo> who = WhoAsks(*call);
@@ -72,13 +88,7 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
-  call->loop().Propose(std::move(proposal), [call, then](server::Reply&& reply) {
-    if (reply.error != Error::kOk) {
-      FinishError(call, reply.error);
-    } else if (!call->ended()) {
-      then(call, std::move(reply));
-    }
-  });
+  call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)));
 }
 
 // Waits until a view of this member is linearizable; errors go to the client. Runs `then` at once
@@ -90,18 +100,8 @@ void AfterBarrier(const CallPtr& call, Then then) {
     then();
     return;
   }
-  const server::ReplyTo to =
-      call->loop().Await([call, then = std::move(then)](server::Reply&& reply) mutable {
-        if (reply.error != Error::kOk) {
-          FinishError(call, reply.error);
-        } else if (!call->ended()) {
-          then();
-        }
-      });
-  if (const Error error = server.ReadBarrier(to); error != Error::kOk) {
-    call->loop().Forget(to);
-    FinishError(call, error);
-  }
+  server.ReadBarrier(RespondTo(
+      call, [then = std::move(then)](const CallPtr&, server::Reply&&) mutable { then(); }));
 }
 
 // Runs `work` on the pool and `then` on the loop; a full pool is the client's kTooManyRequests.
@@ -115,23 +115,6 @@ void InPool(const CallPtr& call, Work work, Then then) {
       });
   if (!taken) {
     FinishError(call, Error::kTooManyRequests);
-  }
-}
-
-// The server's answer that is there already, or comes later; errors go to the client.
-template <class Ask, class Then>
-void AskServer(const CallPtr& call, Ask ask, Then then) {
-  const auto answer = [call, then](server::Reply&& reply) {
-    if (reply.error != Error::kOk) {
-      FinishError(call, reply.error);
-    } else if (!call->ended()) {
-      then(call, std::move(reply));
-    }
-  };
-  const server::ReplyTo to = call->loop().Await(answer);
-  if (std::optional<server::Reply> now = ask(ServerOf(*call), to)) {
-    call->loop().Forget(to);
-    answer(std::move(*now));
   }
 }
 

@@ -78,18 +78,14 @@ void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
     }
   }
   // A round that begins now waits for all that was committed, and `revision` was.
-  const server::ReplyTo to =
+  server.ReadBarrier(
       call->loop().Await([call, then = std::move(then)](server::Reply&& reply) mutable {
         if (reply.error != Error::kOk) {
           FinishInner(call, reply.error);
         } else if (!call->ended()) {
           then(ServerOf(*call).View());
         }
-      });
-  if (const Error error = server.ReadBarrier(to); error != Error::kOk) {
-    call->loop().Forget(to);
-    FinishInner(call, error);
-  }
+      }));
 }
 
 StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,

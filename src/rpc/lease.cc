@@ -70,27 +70,16 @@ class KeepAliveHandler : public StreamHandler {
     }
     // Sampled before renewing: a client never sees a success at or after the lease's end.
     const int64_t revision = ServerOf(call_).View().revision();
-    AskServer(
-        call_.shared_from_this(),
-        [id](server::Server& server, const server::ReplyTo& to) {
-          return server.LeaseRenew(id, to);
-        },
-        [this, id, revision](const CallPtr& call, server::Reply&& reply) {
-          Answer(*call, id, revision, reply);
-        });
+    const auto answer = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
+      Answer(*call, id, revision, reply);
+    };
+    ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), answer));
   }
   void Answer(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
     const int64_t ttl_s = std::get<server::LeaseRenewResult>(reply.body).ttl_s;
     call.Send(EncodeLease(MakeHeader(call, revision), id, ttl_s, &call.loop().arena()));
     busy_ = false;
-    if (!pending_.empty() || half_closed_) {
-      // Not from here: an answer that was at hand would nest once per request.
-      call.loop().Post([this, self = call.shared_from_this()] {
-        if (!self->ended()) {
-          Next();
-        }
-      });
-    }
+    Next();
   }
 
   Call& call_;
@@ -150,24 +139,20 @@ void TimeToLive(const CallPtr& call, Buffer request) {
     return;
   }
   const LeaseId id(asked.id());
-  AskServer(
-      call,
-      [id, keys = asked.keys()](server::Server& server, const server::ReplyTo& to) {
-        return server.LeaseTimeToLive(id, keys, to);
-      },
-      [id](const CallPtr& c, server::Reply&& r) {
-        const auto& result = std::get<server::LeaseTimeToLiveResult>(r.body);
-        if (!MayReadKeys(c, result.keys)) {
-          return;
-        }
-        etcdserverpb::LeaseTimeToLiveResponse response;
-        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-        response.set_id(id.value());
-        response.set_ttl(result.ttl_s);
-        response.set_grantedttl(result.granted_ttl_s);
-        response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
-        ReplyWith(c, response);
-      });
+  const auto answer = [id](const CallPtr& c, server::Reply&& r) {
+    const auto& result = std::get<server::LeaseTimeToLiveResult>(r.body);
+    if (!MayReadKeys(c, result.keys)) {
+      return;
+    }
+    etcdserverpb::LeaseTimeToLiveResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+    response.set_id(id.value());
+    response.set_ttl(result.ttl_s);
+    response.set_grantedttl(result.granted_ttl_s);
+    response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).LeaseTimeToLive(id, asked.keys(), RespondTo(call, answer));
 }
 
 void Leases(const CallPtr& call, Buffer /*request*/) {

@@ -24,41 +24,25 @@ Loop::Loop(Services& services, LoopHost& host)
 
 Loop::~Loop() {
   *alive_ = false;
+  server::ReplyBatch unsent;  // never flushed: no call is left to wake
+  for (server::Proposal& proposal : proposals_) {
+    unsent.Add(proposal.responder, Error::kStopped);
+  }
 }
 
-server::ReplyTo Loop::Await(ReplyFn then) {
-  return {.sink = this, .a = replies_.Add(std::move(then))};
+server::Responder Loop::Await(ReplyFn then) {
+  return {this, replies_.Add(std::move(then))};
 }
 
 void Loop::Propose(server::Proposal proposal, ReplyFn then) {
-  proposal.reply_to = Await(std::move(then));
+  proposal.responder = Await(std::move(then));
   proposals_.push_back(std::move(proposal));
 }
 
 void Loop::OnBatchEnd() {
-  if (proposals_.empty()) {
-    return;
-  }
-  std::vector<server::Proposal> batch = std::exchange(proposals_, {});
-  std::vector<uint64_t> slots;
-  slots.reserve(batch.size());
-  for (const server::Proposal& proposal : batch) {
-    slots.push_back(proposal.reply_to.a);
-  }
-  outcomes_.assign(batch.size(), Error::kOk);
-  services_.server().Propose(batch, outcomes_);
-  // An answer may make a handler propose again: that goes into the next batch.
-  const std::vector<Error> outcomes = outcomes_;
-  for (size_t i = 0; i < outcomes.size(); ++i) {
-    if (outcomes[i] != Error::kOk) {
-      server::Reply refused;
-      refused.error = outcomes[i];
-      Answer(slots[i], std::move(refused));
-    }
-  }
-  batch.clear();
-  if (proposals_.empty()) {
-    proposals_ = std::move(batch);  // keeps its memory
+  if (!proposals_.empty()) {
+    services_.server().Propose(proposals_);
+    proposals_.clear();
   }
 }
 
@@ -97,9 +81,9 @@ void Loop::Post(WorkFn work) {
   });
 }
 
-void Loop::Deliver(uint64_t a, uint64_t /*b*/, server::Reply&& reply) {
+void Loop::Deliver(uint64_t slot, server::Reply&& reply) {
   MutexLock lock(mu_);
-  delivered_.push_back({a, std::move(reply)});
+  delivered_.push_back({slot, std::move(reply)});
 }
 
 void Loop::Flush() {
@@ -131,7 +115,9 @@ void Loop::DrainAnswers() {
     delivered.swap(delivered_);
   }
   for (Delivered& d : delivered) {
-    Answer(d.slot, std::move(d.reply));
+    if (ReplyFn then = replies_.Take(d.slot)) {
+      then(std::move(d.reply));
+    }
   }
 }
 
@@ -143,12 +129,6 @@ void Loop::DrainWork() {
   }
   for (WorkFn& work : posted) {
     work();
-  }
-}
-
-void Loop::Answer(uint64_t slot, server::Reply&& reply) {
-  if (ReplyFn then = replies_.Take(slot)) {
-    then(std::move(reply));
   }
 }
 

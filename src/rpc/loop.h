@@ -101,10 +101,8 @@ class Loop : public server::ReplySink {
   // For heads of messages and small bodies.
   BufferArena& arena() { return arena_; }
 
-  // Where an answer finds `then`.
-  server::ReplyTo Await(ReplyFn then);
-  // The request was refused: its answer will not come.
-  void Forget(const server::ReplyTo& to) { replies_.Take(to.a); }
+  // `then` runs on the loop, never from inside the call that is given the responder.
+  server::Responder Await(ReplyFn then);
   // Queues a write for OnBatchEnd(). `then` hears the answer, or the refusal as a Reply.
   void Propose(server::Proposal proposal, ReplyFn then);
   // The transport calls this once all input and all posted work of a wake-up was handled.
@@ -119,7 +117,7 @@ class Loop : public server::ReplySink {
   void Post(WorkFn work);
 
   // ---- server::ReplySink
-  void Deliver(uint64_t a, uint64_t b, server::Reply&& reply) override;
+  void Deliver(uint64_t slot, server::Reply&& reply) override;
   void Flush() override;
 
   // Streams with `hasleader` metadata end when no leader was known at three looks in a row, one
@@ -136,7 +134,6 @@ class Loop : public server::ReplySink {
   };
   void DrainAnswers();
   void DrainWork();
-  void Answer(uint64_t slot, server::Reply&& reply);
   void LookForLeader();
 
   Services& services_;
@@ -145,7 +142,6 @@ class Loop : public server::ReplySink {
   SlotTable<ReplyFn> replies_;
   SlotTable<WorkFn> works_;
   std::vector<server::Proposal> proposals_;
-  std::vector<Error> outcomes_;
   absl::flat_hash_map<std::string, Counter*> client_requests_[2];
   std::vector<std::weak_ptr<Call>> need_leader_;
   int leaderless_looks_ = 0;

@@ -15,22 +15,6 @@ etcdserverpb::AlarmType ToProto(server::AlarmType type) {
   return static_cast<etcdserverpb::AlarmType>(type);
 }
 
-// A server's job that answers later; errors go to the client.
-template <class Start, class Then>
-void AwaitJob(const CallPtr& call, Start start, Then then) {
-  const server::ReplyTo to = call->loop().Await([call, then](server::Reply&& reply) {
-    if (reply.error != Error::kOk) {
-      FinishError(call, reply.error);
-    } else if (!call->ended()) {
-      then(call, std::move(reply));
-    }
-  });
-  if (const Error error = start(ServerOf(*call), to); error != Error::kOk) {
-    call->loop().Forget(to);
-    FinishError(call, error);
-  }
-}
-
 std::string AlarmLine(const server::AlarmMember& alarm) {
   return "memberID:" + std::to_string(alarm.member.value()) +
          " alarm:" + server::AlarmName(alarm.type);
@@ -105,23 +89,21 @@ void Defragment(const CallPtr& call, Buffer /*request*/) {
   if (!Permitted(call, Access::kAdmin)) {
     return;
   }
-  AwaitJob(
-      call, [](server::Server& server, const server::ReplyTo& to) { return server.Defragment(to); },
-      [](const CallPtr& c, server::Reply&&) { c->Reply({}); });
+  const auto answer = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  ServerOf(*call).Defragment(RespondTo(call, answer));
 }
 
 void Hash(const CallPtr& call, Buffer /*request*/) {
   if (!Permitted(call, Access::kAdmin)) {
     return;
   }
-  AwaitJob(
-      call, [](server::Server& server, const server::ReplyTo& to) { return server.Hash(to); },
-      [](const CallPtr& c, server::Reply&& r) {
-        etcdserverpb::HashResponse response;
-        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-        response.set_hash(std::get<server::HashResult>(r.body).hash);
-        ReplyWith(c, response);
-      });
+  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+    etcdserverpb::HashResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+    response.set_hash(std::get<server::HashResult>(r.body).hash);
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).Hash(RespondTo(call, answer));
 }
 
 void HashKv(const CallPtr& call, Buffer request) {
@@ -129,20 +111,16 @@ void HashKv(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &hash) || !Permitted(call, Access::kAdmin)) {
     return;
   }
-  AwaitJob(
-      call,
-      [revision = hash.revision()](server::Server& server, const server::ReplyTo& to) {
-        return server.HashKv(revision, to);
-      },
-      [](const CallPtr& c, server::Reply&& r) {
-        const auto& result = std::get<server::HashKvResult>(r.body);
-        etcdserverpb::HashKVResponse response;
-        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-        response.set_hash(result.hash);
-        response.set_compact_revision(result.compact_revision);
-        response.set_hash_revision(result.hash_revision);
-        ReplyWith(c, response);
-      });
+  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+    const auto& result = std::get<server::HashKvResult>(r.body);
+    etcdserverpb::HashKVResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+    response.set_hash(result.hash);
+    response.set_compact_revision(result.compact_revision);
+    response.set_hash_revision(result.hash_revision);
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).HashKv(hash.revision(), RespondTo(call, answer));
 }
 
 void MoveLeader(const CallPtr& call, Buffer request) {
@@ -150,12 +128,8 @@ void MoveLeader(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &move) || !Permitted(call, Access::kAdmin)) {
     return;
   }
-  AskServer(
-      call,
-      [target = MemberId(move.targetid())](server::Server& server, const server::ReplyTo& to) {
-        return server.MoveLeader(target, to);
-      },
-      [](const CallPtr& c, server::Reply&&) { c->Reply({}); });
+  const auto answer = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  ServerOf(*call).MoveLeader(MemberId(move.targetid()), RespondTo(call, answer));
 }
 
 void Downgrade(const CallPtr& call, Buffer request) {
@@ -168,19 +142,15 @@ void Downgrade(const CallPtr& call, Buffer request) {
     return FinishError(call, Error::kUnknownMethod);
   }
   const auto action = static_cast<Action>(downgrade.action());
-  AskServer(
-      call,
-      [action, version = downgrade.version()](server::Server& server, const server::ReplyTo& to) {
-        return server.Downgrade(action, version, to);
-      },
-      [](const CallPtr& c, server::Reply&& r) {
-        etcdserverpb::DowngradeResponse response;
-        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-        if (const auto* result = std::get_if<server::DowngradeResult>(&r.body)) {
-          response.set_version(result->version);
-        }
-        ReplyWith(c, response);
-      });
+  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+    etcdserverpb::DowngradeResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+    if (const auto* result = std::get_if<server::DowngradeResult>(&r.body)) {
+      response.set_version(result->version);
+    }
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).Downgrade(action, downgrade.version(), RespondTo(call, answer));
 }
 
 }  // namespace mainstay::rpc::maintenance

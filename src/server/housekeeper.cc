@@ -27,9 +27,6 @@ constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 // about.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
-// The raft thread is late by more ticks than this: its view of who leads may be old
-// (operations 4.2).
-constexpr int kTicksLateMax = 3;
 constexpr size_t kAnswersMax = 65536;
 
 // What a removed member still does for the others: tell them that its removal is committed (etcd's
@@ -69,11 +66,6 @@ Housekeeper::Housekeeper(Params params)
 
 // ---- answers
 
-void Housekeeper::Deliver(uint64_t a, uint64_t b, Reply&& reply) {
-  // Bounded by what is outstanding, which this task bounds itself.
-  answers_.Push({static_cast<Duty>(a), b, reply.error});
-}
-
 bool Housekeeper::DrainAnswers(MonoTime now) {
   if (!answers_.PopAll(&popped_)) {
     return false;
@@ -96,10 +88,10 @@ void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
   outstanding_[slot] = false;
   retry_at_[slot] = answer.error == Error::kOk ? MonoTime{0} : now + kRetry;
   if (answer.duty == Duty::kCompact) {
-    compactor_.Done(static_cast<int64_t>(answer.b),
+    compactor_.Done(answer.revision,
                     answer.error == Error::kOk || answer.error == Error::kCompacted, now);
     MS_LOG(kInfo, "completed auto compaction")
-        .Unsigned("revision", answer.b)
+        .Num("revision", answer.revision)
         .Bool("success", answer.error == Error::kOk);
   }
   if (answer.duty == Duty::kPublish && answer.error == Error::kOk && !ready()) {
@@ -115,7 +107,7 @@ void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
     }
     // At once, since the member may be killed within the second: what was replayed is flushed, and
     // the members are noted beside the store.
-    p_.maintain();
+    Maintain();
     for (auto& call : then) {
       call();
     }
@@ -134,7 +126,7 @@ void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
 }
 
 bool Housekeeper::ProposeDuty(
-    Duty duty, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term) {
+    Duty duty, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term) {
   const auto slot = static_cast<size_t>(duty);
   if (duty != Duty::kRevoke && duty != Duty::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
@@ -142,19 +134,35 @@ bool Housekeeper::ProposeDuty(
     }
     outstanding_[slot] = true;
   }
-  Proposal proposal;
-  proposal.kind = kind;
-  proposal.request = std::move(request);
-  proposal.reply_to = {this, static_cast<uint64_t>(duty), b};
-  if (MS_FAULT(kRevokeUnfenced)) {
-    only_term = Term(0);
-  }
-  if (p_.proposer.ProposeOwn(std::move(proposal), only_term) != Error::kOk) {
-    outstanding_[slot] = false;
-    retry_at_[slot] = now + kRetry;
-    return false;
-  }
+  const auto done = [this, duty, revision](const Reply& reply) {
+    answers_.Push({duty, revision, reply.error});  // bounded by what is outstanding
+    p_.shared.timer.Wake();
+  };
+  p_.consensus.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
+                          Responder::Calling(done));
   return true;
+}
+
+void Housekeeper::OnRemoved() {
+  MonoTime never = kNever;
+  if (ends_at_.compare_exchange_strong(never, p_.clock.Now() + kLifeAfterRemoval)) {
+    MS_LOG(kWarn, "this member was removed from the cluster; it ends in a moment")
+        .Hex("local-member-id", p_.self.value());
+  }
+}
+
+void Housekeeper::Maintain() {
+  p_.maintain();
+  const HealthInfo health = p_.health();
+  if (std::exchange(was_serving_, health.serving) && !health.serving) {
+    MS_LOG(kWarn, "this member cannot serve; its clients are told to go elsewhere")
+        .Bool("has-leader", health.has_leader)
+        .Bool("disk-stalled", health.disk_stalled)
+        .Bool("store-faulty", health.store_faulty);
+    if (not_serving_) {
+      not_serving_();
+    }
+  }
 }
 
 // ---- the round
@@ -168,8 +176,7 @@ bool Housekeeper::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now
 }
 
 bool Housekeeper::LeadsFor(MonoTime now) const {
-  const MonoTime last_tick{p_.shared.last_tick_ns.load()};
-  return p_.shared.is_leader.load() && now - last_tick <= kTicksLateMax * p_.options.heartbeat;
+  return p_.shared.leadership.leads() && p_.shared.leadership.Ticking(now);
 }
 
 bool Housekeeper::RunOnce() {
@@ -177,15 +184,14 @@ bool Housekeeper::RunOnce() {
     return false;
   }
   const MonoTime now = p_.clock.Now();
-  if (const MonoTime removed{p_.shared.removed_at_ns.load()};
-      removed != MonoTime{0} && now - removed >= kLifeAfterRemoval) {
+  if (now >= ends_at_.load()) {
     p_.shared.fatal.Raise(RemovedFromCluster());
     return false;
   }
   bool any = DrainAnswers(now);
   any = p_.leader_calls.Run(now) || any;
   Publish(now);
-  if (p_.shared.leader.load() != 0) {
+  if (p_.shared.leadership.has_leader()) {
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, kLeaseRound, now)) {
@@ -205,7 +211,7 @@ bool Housekeeper::RunOnce() {
     any = true;
   }
   if (Due(&next_maintenance_, kMaintenance, now)) {
-    p_.maintain();
+    Maintain();
     any = true;
   }
   return any;
@@ -227,11 +233,11 @@ MonoTime Housekeeper::NextWake() const {
 // A forwarded proposal can be lost without notice: on a link, with its leader, or inside a snapshot.
 // Publishing twice is harmless, so a follower repeats it until one of the attempts is applied.
 void Housekeeper::Publish(MonoTime now) {
-  if (ready() || p_.shared.leader.load() == 0 || !p_.may_publish()) {
+  if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish()) {
     publish_ = {};
     return;
   }
-  const uint64_t term = p_.shared.term.load();
+  const uint64_t term = p_.shared.leadership.term().value();
   const uint64_t installs = p_.shared.installs.load(std::memory_order_acquire);
   if (term != publish_.term || installs != publish_.installs) {
     publish_ = {
@@ -240,16 +246,16 @@ void Housekeeper::Publish(MonoTime now) {
   if (now < publish_.repeat_at) {
     return;
   }
-  const bool taken = ProposeDuty(Duty::kPublish, RequestKind::kClusterMemberAttrSet,
-                                 AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+  ProposeDuty(Duty::kPublish, RequestKind::kClusterMemberAttrSet,
+              AttributesRequest(p_.self, p_.options), 0, now, Term(0));
   publish_.pause =
       std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
-  publish_.repeat_at = taken && p_.shared.is_leader.load() ? kNever : now + publish_.pause;
+  publish_.repeat_at = p_.shared.leadership.leads() ? kNever : now + publish_.pause;
 }
 
 void Housekeeper::DecideVersion(MonoTime now) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
-  if (!p_.shared.is_leader.load() || Outstanding(Duty::kVersion) ||
+  if (!p_.shared.leadership.leads() || Outstanding(Duty::kVersion) ||
       cluster->Find(p_.self) == nullptr) {
     return;
   }
@@ -260,7 +266,7 @@ void Housekeeper::DecideVersion(MonoTime now) {
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
   if (ProposeDuty(Duty::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
-                  Term(p_.shared.term.load()))) {
+                  p_.shared.leadership.term())) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
                       : "updating cluster version using v3 API")
@@ -307,15 +313,15 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
 
 void Housekeeper::Compact(MonoTime now) {
   const std::optional<int64_t> target =
-      compactor_.Tick(now, p_.revision(), p_.shared.is_leader.load());
+      compactor_.Tick(now, p_.shared.revision.load(), p_.shared.leadership.leads());
   if (!target) {
     return;
   }
   MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
   etcdserverpb::CompactionRequest request;
   request.set_revision(*target);
-  if (!ProposeDuty(Duty::kCompact, RequestKind::kCompaction, wire::Serialize(request),
-                   static_cast<uint64_t>(*target), now, Term(0))) {
+  if (!ProposeDuty(Duty::kCompact, RequestKind::kCompaction, wire::Serialize(request), *target, now,
+                   Term(0))) {
     compactor_.Done(*target, false, now);
   }
 }

@@ -3,8 +3,7 @@
 // leases.
 //
 // Role        Decides by clock and proposes; nothing here changes state but through the log.
-// Threads     RunOnce(), NextWake(): "timer". Deliver(), Flush(): the tasks that answer. ready(),
-//             OnReady(): any.
+// Threads     RunOnce(), NextWake(): "timer". OnNotServing(): before the start. All else: any.
 // Limits      One proposal of a kind outstanding; lease revocations as many as a round may take
 //             (lease::Lessor::expired_batch_max()).
 #pragma once
@@ -21,30 +20,30 @@
 #include "env/executor.h"
 #include "lease/lessor.h"
 #include "membership/cluster.h"
-#include "replication/proposer.h"
+#include "replication/consensus.h"
 #include "request/alarms.h"
 #include "server/auto_compactor.h"
 #include "server/leader_calls.h"
+#include "server/server.h"
 #include "server/version_monitor.h"
 
 namespace mainstay::server {
 
-class Housekeeper : public Task, public ReplySink {
+class Housekeeper : public Task {
  public:
   struct Params {
     const Options& options;
     Clock& clock;
     MetricRegistry& metrics;
     SharedState& shared;
-    Proposer& proposer;
-    RaftDriver& driver;
+    Consensus& consensus;
     lease::Lessor& lessor;
     membership::Cluster& cluster;
     Alarms& alarms;
     LeaderCalls& leader_calls;
     transport::Peers* peers;
     MemberId self;
-    std::function<int64_t()> revision;  // the store's, now
+    std::function<HealthInfo()> health;
     std::function<void()> maintain;     // flush and log release; called about once a second
     std::function<bool()> may_publish;  // false: something still has to be looked at first
   };
@@ -52,20 +51,21 @@ class Housekeeper : public Task, public ReplySink {
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
-  void Deliver(uint64_t a, uint64_t b, Reply&& reply) override;
-  void Flush() override { p_.shared.timer.Wake(); }
 
   bool ready() const { return ready_.load(std::memory_order_acquire); }
   // Calls `then` once: when the member has published itself, or at once if it has.
   void OnReady(absl::AnyInvocable<void()> then);
+  // As Server::OnNotServing().
+  void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
+  // This member was removed from the cluster. It ends a moment later.
+  void OnRemoved();
 
  private:
-  // Which proposal an answer belongs to: ReplyTo::a.
   enum class Duty : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
-  static constexpr size_t kErrandCount = 6;
+  static constexpr size_t kDutyCount = 6;
   struct Answer {
     Duty duty;
-    uint64_t b;
+    int64_t revision;  // of kCompact
     Error error;
   };
   // The latest proposal of this member's attributes.
@@ -79,6 +79,7 @@ class Housekeeper : public Task, public ReplySink {
   bool DrainAnswers(MonoTime now);
   void OnDutyDone(const Answer& answer, MonoTime now);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
+  void Maintain();
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
   void EndLeases(MonoTime now);
@@ -87,19 +88,20 @@ class Housekeeper : public Task, public ReplySink {
   void WatchSpace(MonoTime now);
   // True if taken; then OnDutyDone() follows. Only kRevoke and kPublish may be outstanding twice.
   bool ProposeDuty(
-      Duty duty, RequestKind kind, Buffer request, uint64_t b, MonoTime now, Term only_term);
+      Duty duty, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
   bool Outstanding(Duty duty) const { return outstanding_[static_cast<size_t>(duty)]; }
   bool LeadsFor(MonoTime now) const;
 
   Params p_;
   BoundedQueue<Answer> answers_;
   std::atomic<bool> ready_{false};
+  std::atomic<MonoTime> ends_at_{kNever};
   Mutex mu_;
   std::vector<absl::AnyInvocable<void()>> on_ready_ ABSL_GUARDED_BY(mu_);
 
   // ---- "timer"
-  bool outstanding_[kErrandCount] = {};
-  MonoTime retry_at_[kErrandCount] = {};
+  bool outstanding_[kDutyCount] = {};
+  MonoTime retry_at_[kDutyCount] = {};
   PublishAttempt publish_;
   AutoCompactor compactor_;
   VersionMonitor versions_;
@@ -109,6 +111,8 @@ class Housekeeper : public Task, public ReplySink {
   MonoTime next_maintenance_{0};
   MonoTime low_since_ = kNever;  // usage is well below the quota since then
   std::vector<Answer> popped_;
+  absl::AnyInvocable<void()> not_serving_;
+  bool was_serving_ = false;
   Counter& leases_expired_;
 };
 

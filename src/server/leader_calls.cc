@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "raft/types.h"
-#include "request/jobs.h"
 
 namespace mainstay::server {
 namespace {
@@ -16,35 +15,36 @@ constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
 
-bool LeaderCalls::Ask(Question question) {
-  if (p_.peers == nullptr) {
-    return false;
+void LeaderCalls::Ask(Question question, Responder responder) {
+  if (!p_.shared.accepting.load() || p_.peers == nullptr) {
+    return responder.Send(p_.shared.accepting.load() ? Error::kNoLeader : Error::kStopped);
   }
   const MonoTime now = p_.clock.Now();
-  const MemberId leader(p_.shared.leader.load());
+  const MemberId leader = p_.shared.leadership.leader();
   Due due{};
   {
     MutexLock lock(mu_);
-    if (open_.size() >= kQuestionsMax) {
-      return false;
-    }
-    due.id = next_id_++;
-    Open& open = open_[due.id];
-    open.question = std::make_shared<Question>(std::move(question));
-    open.deadline = now + p_.options.request_timeout();
-    if (leader != raft::kNoMember && leader != p_.self) {
-      due = Take(due.id, open, leader, now);
+    if (open_.size() < kQuestionsMax) {
+      due.id = next_id_++;
+      Open& open = open_[due.id];
+      open.question = std::make_shared<Question>(std::move(question));
+      open.responder = std::move(responder);
+      open.deadline = now + p_.options.request_timeout();
+      if (leader != raft::kNoMember && leader != p_.self) {
+        due = MarkAsked(due.id, open, leader, now);
+      }
     }
   }
-  if (due.question != nullptr) {
+  if (due.id == 0) {
+    responder.Send(Error::kTooManyRequests);
+  } else if (due.question != nullptr) {
     Send(due, leader);
   } else if (leader == p_.self) {
     p_.shared.timer.Wake();
   }
-  return true;
 }
 
-LeaderCalls::Due LeaderCalls::Take(uint64_t id, Open& open, MemberId leader, MonoTime now) {
+LeaderCalls::Due LeaderCalls::MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now) {
   open.asked = leader;
   open.again_at = now + kApplyWaitMax + p_.options.election_timeout;
   return {id, open.question};
@@ -70,6 +70,7 @@ void LeaderCalls::OnAnswer(uint64_t id,
     question = at->second.question;
   }
   std::optional<Reply> reply = answer.ok() ? question->read(*answer) : std::nullopt;
+  Responder responder;
   {
     MutexLock lock(mu_);
     const auto at = open_.find(id);
@@ -77,36 +78,36 @@ void LeaderCalls::OnAnswer(uint64_t id,
       return;
     }
     if (reply) {
+      responder = std::move(at->second.responder);
       open_.erase(at);
     } else if (at->second.asked == from) {
       at->second.again_at = p_.clock.Now() + kPause;
     }
   }
   if (reply) {
-    Answer(question->reply_to, *std::move(reply));
+    responder.Send(*std::move(reply));
   } else {
     p_.shared.timer.Wake();
   }
 }
 
 bool LeaderCalls::Run(MonoTime now) {
-  const MemberId leader(p_.shared.leader.load());
+  const MemberId leader = p_.shared.leadership.leader();
   std::vector<Due> to_send;
-  std::vector<std::shared_ptr<Question>> own;
-  std::vector<std::shared_ptr<Question>> late;
+  std::vector<Responder> ended;
   {
     MutexLock lock(mu_);
     for (auto at = open_.begin(); at != open_.end();) {
       Open& open = at->second;
       if (open.deadline <= now || leader == p_.self) {
-        (leader == p_.self ? own : late).push_back(std::move(open.question));
+        ended.push_back(std::move(open.responder));
         at = open_.erase(at);
         continue;
       }
       if (leader == raft::kNoMember) {
         open.asked = raft::kNoMember;  // the next one is asked at once, also if it is the same
       } else if (open.asked != leader || open.again_at <= now) {
-        to_send.push_back(Take(at->first, open, leader, now));
+        to_send.push_back(MarkAsked(at->first, open, leader, now));
       }
       ++at;
     }
@@ -114,17 +115,15 @@ bool LeaderCalls::Run(MonoTime now) {
   for (const Due& due : to_send) {
     Send(due, leader);
   }
-  for (const std::shared_ptr<Question>& question : own) {
-    question->here();
+  const Error late = leader == raft::kNoMember ? Error::kNoLeader : Error::kTimeout;
+  for (Responder& responder : ended) {
+    responder.Send(leader == p_.self ? Error::kLeaderChanged : late);
   }
-  for (const std::shared_ptr<Question>& question : late) {
-    AnswerError(question->reply_to, leader == raft::kNoMember ? Error::kNoLeader : Error::kTimeout);
-  }
-  return !to_send.empty() || !own.empty() || !late.empty();
+  return !to_send.empty() || !ended.empty();
 }
 
 MonoTime LeaderCalls::NextWake() const {
-  const bool leader_known = p_.shared.leader.load() != 0;
+  const bool leader_known = p_.shared.leadership.has_leader();
   MonoTime next = kNever;
   MutexLock lock(mu_);
   for (const auto& [id, open] : open_) {
@@ -139,8 +138,8 @@ void LeaderCalls::FailAll(Error error) {
     MutexLock lock(mu_);
     left.swap(open_);
   }
-  for (const auto& [id, open] : left) {
-    AnswerError(open.question->reply_to, error);
+  for (auto& [id, open] : left) {
+    open.responder.Send(error);
   }
 }
 

@@ -1,13 +1,14 @@
 // server::LeaderCalls: questions that only the leader can answer, asked of it over the links when
 // they reach another member: keep-alives, times to live, promotions.
 //
-// Role        Fed by Member. A question goes to the leader at once, to its successor as soon as
+// Role        A question goes to the leader at once, to its successor as soon as
 //             that is known, and again after a moment where no answer came; the first usable answer
 //             counts. So all of them may be carried out twice.
 // Invariants  Each question that was taken is answered once.
 // Threads     Ask(): any. Run(), NextWake(): "timer". FailAll(): the owner, after the links
 //             stopped.
 // Errors      At its deadline: kNoLeader where none is known, else kTimeout.
+//             kLeaderChanged: this member leads by now, so the caller must answer the question itself.
 // Limits      kQuestionsMax at a time, each for Options::request_timeout() at most.
 #pragma once
 
@@ -17,8 +18,6 @@
 #include <memory>
 #include <optional>
 #include <vector>
-
-#include "absl/functional/any_invocable.h"
 
 #include "common/mutex.h"
 #include "env/clock.h"
@@ -44,12 +43,8 @@ class LeaderCalls {
     transport::Call call;
     // What an answer of the leader means; nullopt: ask again. Pure; any thread.
     std::function<std::optional<Reply>(const transport::CallAnswer&)> read;
-    // This member leads by now: the question is its own, and so is the answer.
-    absl::AnyInvocable<void()> here;
-    ReplyTo reply_to;
   };
-  // False: there are no links, or too many questions wait.
-  [[nodiscard]] bool Ask(Question question);
+  void Ask(Question question, Responder responder);
   bool Run(MonoTime now);
   MonoTime NextWake() const;
   void FailAll(Error error);
@@ -59,6 +54,7 @@ class LeaderCalls {
  private:
   struct Open {
     std::shared_ptr<Question> question;
+    Responder responder;
     MonoTime deadline{0};
     MonoTime again_at{0};
     MemberId asked;  // the leader that has the question; 0 = none
@@ -68,7 +64,7 @@ class LeaderCalls {
     std::shared_ptr<Question> question;
   };
   // Marks the question as with `leader`.
-  Due Take(uint64_t id, Open& open, MemberId leader, MonoTime now);
+  Due MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now);
   void Send(const Due& due, MemberId leader);
   void OnAnswer(uint64_t id, MemberId from, const StatusOr<transport::CallAnswer>& answer);
 

@@ -11,17 +11,8 @@
 namespace mainstay::server {
 namespace {
 
-// Both are bounded by what the core hands out; these are nets below it.
-constexpr size_t kWalItemsMax = 1 << 20;
-constexpr size_t kApplyItemsMax = 1 << 22;
-// A flush is asked for when this much would have to be replayed, or after this time at the latest.
-constexpr uint64_t kUnflushedBytesMax = 64 << 20;
-// A start that replayed more than so many entries is followed by a flush: a member that is killed
-// again and again must not replay a log that grows with each start.
-constexpr uint64_t kReplayedUnflushedMax = 1000;
 // As for streams with `hasleader` metadata.
 constexpr int kLeaderlessTimeouts = 3;
-constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // Rounds that Stop() gives the tasks to finish what is under way.
 constexpr int kDrainRoundsMax = 10000;
 // A stop takes no longer for it.
@@ -35,6 +26,16 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   return out;
 }
 
+Responder AsHashAnswer(CorruptionMonitor::HashThen then) {
+  return Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
+    HashAnswer answer{.error = reply.error, .revision = reply.revision};
+    if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
+      answer.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
+    }
+    then(answer);
+  });
+}
+
 }  // namespace
 
 Member::Member(Options options, Environment env, BootResult boot)
@@ -43,9 +44,6 @@ Member::Member(Options options, Environment env, BootResult boot)
       stores_(env_.files, {boot.dir.store, std::move(boot.backend), nullptr}),
       boot_(std::move(boot)),
       cluster_id_(boot_.cluster->view()->cluster_id),
-      wal_queue_(kWalItemsMax),
-      apply_queue_(kApplyItemsMax),
-      ids_(boot_.self, env_.clock.WallNow()),
       logins_(options_, *boot_.users, env_.clock, env_.random),
       authorizer_(*boot_.users, *boot_.lessor),
       history_([this] { return boot_.store->View(); }),
@@ -64,7 +62,6 @@ Member::Member(Options options, Environment env, BootResult boot)
                  .clock = env_.clock,
                  .shared = shared_,
                  .driver = driver_,
-                 .ids = ids_,
                  .authorizer = authorizer_,
                  .self = boot_.self}),
       leader_calls_({.options = options_,
@@ -73,32 +70,28 @@ Member::Member(Options options, Environment env, BootResult boot)
                      .peers = env_.peers,
                      .self = boot_.self}),
       wal_task_({.shared = shared_,
-                 .inbox = wal_queue_,
                  .log = *boot_.log,
                  .files = env_.files,
                  .member_dir = boot_.dir.member}),
       applier_(ApplierParams()),
       housekeeper_(HousekeeperParams()),
-      jobs_(env_.upkeep_pool),
+      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, env_.upkeep_pool}),
+      upkeep_(UpkeepParams(), boot_.initial, env_.clock.Now()),
+      leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
+      membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
+                   leader_calls_, env_.peers, boot_.self}),
       snapshot_sender_(SenderParams()),
       snapshot_receiver_(ReceiverParams()),
-      peer_calls_(*this),
-      log_repair_(LogRepairParams()),
+      repairs_{LogRepair(LogRepairParams()), CorruptionMonitor(CorruptionParams()),
+               StoreRepair(StoreRepairParams())},
       peer_host_({.driver = driver_,
                   .snapshots_out = snapshot_sender_,
                   .snapshots_in = snapshot_receiver_,
-                  .calls = peer_calls_,
-                  .log_repair = log_repair_,
+                  .calls = PeerCalls(*this),
+                  .log_repair = repairs_.log,
                   .shared = shared_,
                   .cluster = *boot_.cluster,
-                  .removed = [this] { OnOwnRemoval(); }}),
-      corruption_(CorruptionParams()),
-      store_repair_(StoreRepairParams()),
-      marked_(boot_.initial.compacted.index),
-      replay_end_(boot_.initial.entries.empty() ? boot_.applied.index
-                                                : boot_.initial.entries.back().index),
-      flush_asked_(boot_.applied.index),
-      flush_at_(env_.clock.Now()),
+                  .removed = [this] { housekeeper_.OnRemoved(); }}),
       metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
   // The driver has its own copy of the entries.
   boot_.initial.entries.clear();
@@ -116,34 +109,31 @@ RaftDriver::Params Member::DriverParams() {
           .clock = env_.clock,
           .metrics = env_.metrics,
           .shared = shared_,
-          .wal = wal_queue_,
-          .apply = apply_queue_,
           .log = *boot_.log,
           .pool = pool_,
           .peers = env_.peers,
           .core = CoreOptions(),
           .initial = boot_.initial,
           .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); },
-          .on_conflict = [this](raft::Conflict found) { return log_repair_.OnConflict(found); }};
+          .on_conflict = [this](raft::Conflict found) { return repairs_.log.OnConflict(found); }};
 }
 
 Housekeeper::Params Member::HousekeeperParams() {
-  return {
-      .options = options_,
-      .clock = env_.clock,
-      .metrics = env_.metrics,
-      .shared = shared_,
-      .proposer = proposer_,
-      .driver = driver_,
-      .lessor = *boot_.lessor,
-      .cluster = *boot_.cluster,
-      .alarms = *boot_.alarms,
-      .leader_calls = leader_calls_,
-      .peers = env_.peers,
-      .self = boot_.self,
-      .revision = [this] { return shared_.revision.load(); },
-      .maintain = [this] { Maintain(); },
-      .may_publish = [this] { return corruption_.start_checked() && !log_repair_.looks_new(); }};
+  return {.options = options_,
+          .clock = env_.clock,
+          .metrics = env_.metrics,
+          .shared = shared_,
+          .consensus = proposer_,
+          .lessor = *boot_.lessor,
+          .cluster = *boot_.cluster,
+          .alarms = *boot_.alarms,
+          .leader_calls = leader_calls_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .health = [this] { return GetHealth(); },
+          .maintain = [this] { Maintain(); },
+          .may_publish =
+              [this] { return repairs_.corruption.start_checked() && !repairs_.log.looks_new(); }};
 }
 
 SnapshotSender::Params Member::SenderParams() {
@@ -153,7 +143,7 @@ SnapshotSender::Params Member::SenderParams() {
           .driver = driver_,
           .spool_dir = boot_.dir.spool,
           .pin = [this] { return PinState(); },
-          .log_bytes = [this] { return shared_.log_bytes.load(); },
+          .log_bytes = [this] { return wal_task_.log_bytes(); },
           .limits = {}};
 }
 
@@ -171,35 +161,98 @@ SnapshotReceiver::Params Member::ReceiverParams() {
 }
 
 Applier::Params Member::ApplierParams() {
+  return {
+      .options = options_,
+      .clock = env_.clock,
+      .metrics = env_.metrics,
+      .shared = shared_,
+      .driver = driver_,
+      .stores = stores_,
+      .state = {*boot_.store, *boot_.lessor, *boot_.cluster, *boot_.alarms, *boot_.users, logins_,
+                authorizer_, boot_.self, options_.quota_bytes()},
+      .hub = hub_,
+      .applied = boot_.applied,
+      .conf_state = boot_.initial.conf_state,
+      .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
+      .compaction_begun = [this](CompactionBegun begun) { jobs_.HashCompaction(std::move(begun)); },
+      .members_changed =
+          [this] {
+            if (env_.peers != nullptr) {
+              env_.peers->SetMembers(PeerMembers());
+            }
+          },
+      .removed = [this] { housekeeper_.OnRemoved(); },
+      .store_failed = [this](const Status& status) { repairs_.store.MustEnd(status); },
+      .faulty_store_replaced = [this] { jobs_.compaction_hashes().Clear(); }};
+}
+
+StoreUpkeep::Params Member::UpkeepParams() {
   return {.options = options_,
-          .clock = env_.clock,
-          .metrics = env_.metrics,
           .shared = shared_,
-          .inbox = apply_queue_,
-          .driver = driver_,
           .stores = stores_,
-          .store = *boot_.store,
-          .lessor = *boot_.lessor,
-          .cluster = *boot_.cluster,
-          .alarms = *boot_.alarms,
-          .hub = hub_,
-          .users = *boot_.users,
-          .logins = logins_,
-          .authorizer = authorizer_,
+          .pool = upkeep_pool_,
+          .meta_at = [this](Index index) { return applier_.MetaAt(index); },
+          .hold_from = [this] { return snapshot_sender_.HoldFrom(); },
+          .compact_log = [this](Index index) { driver_.CompactLog(index); }};
+}
+
+CorruptionMonitor::Params Member::CorruptionParams() {
+  return {
+      .options = options_,
+      .clock = env_.clock,
+      .shared = shared_,
+      .cluster = *boot_.cluster,
+      .peers = env_.peers,
+      .self = boot_.self,
+      .was_initialised = boot_.was_initialised,
+      .hash =
+          [this](int64_t revision, CorruptionMonitor::HashThen then) {
+            HashKv(revision, AsHashAnswer(std::move(then)));
+          },
+      .compactions = [this] { return jobs_.compaction_hashes().All(); },
+      .barrier =
+          [this](absl::AnyInvocable<void(bool)> then) {
+            ReadBarrier(Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
+              then(reply.error == Error::kOk);
+            }));
+          },
+      .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); },
+      .diverged = [this](const std::string& reason) { repairs_.store.Diverged(reason); }};
+}
+
+LogRepair::Params Member::LogRepairParams() {
+  const raft::InitialState& log = boot_.initial;
+  const Term last = log.entries.empty() ? log.compacted.term : log.entries.back().term;
+  return {.metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .peers = env_.peers,
           .self = boot_.self,
-          .applied = boot_.applied,
-          .conf_state = boot_.initial.conf_state,
-          .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
-          .compaction_begun = [this](CompactionBegun begun) { HashCompaction(std::move(begun)); },
-          .members_changed =
-              [this] {
-                if (env_.peers != nullptr) {
-                  env_.peers->SetMembers(PeerMembers());
-                }
-              },
-          .removed = [this] { OnOwnRemoval(); },
-          .store_failed = [this](const Status& status) { store_repair_.MustEnd(status); },
-          .faulty_store_replaced = [this] { compaction_hashes_.Clear(); }};
+          .member_dir = boot_.dir.member,
+          .fault = boot_.log_fault,
+          .last_term = last,
+          .force_vote = options_.force_vote};
+}
+
+StoreRepair::Params Member::StoreRepairParams() {
+  return {.clock = env_.clock,
+          .metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .cluster = *boot_.cluster,
+          .stores = stores_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .fault = boot_.store_fault,
+          .ready = [this] { return ready(); },
+          .facts = [this] { return Facts(); },
+          .receiving = [this] { return snapshot_receiver_.busy(); },
+          .hand_over = [this](absl::AnyInvocable<void(bool)> done) { HandOver(std::move(done)); },
+          .alarm_raised = [this] { return boot_.alarms->corrupt(); },
+          .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
 }
 
 transport::Members Member::PeerMembers() const {
@@ -248,8 +301,7 @@ raft::CoreOptions Member::CoreOptions() const {
 // ---- life
 
 void Member::Start() {
-  MS_CHECK(!started_);
-  started_ = true;
+  MS_CHECK(tasks_.empty() && !stopped_);
   MS_LOG(kInfo, "starting etcd server")
       .Hex("local-member-id", boot_.self.value())
       .Str("local-server-version", kServerVersion)
@@ -259,14 +311,10 @@ void Member::Start() {
   if (env_.peers != nullptr) {
     env_.peers->Start(peer_host_, cluster_id_, boot_.self, PeerMembers());
   }
-  apply_handle_ = env_.executor.Start("apply", applier_);
-  shared_.apply.Open(*apply_handle_);
-  wal_handle_ = env_.executor.Start("wal", wal_task_);
-  shared_.wal.Open(*wal_handle_);
-  raft_handle_ = env_.executor.Start("raft", driver_);
-  shared_.raft.Open(*raft_handle_);
-  timer_handle_ = env_.executor.Start("timer", housekeeper_);
-  shared_.timer.Open(*timer_handle_);
+  shared_.apply.Open(*tasks_.emplace_back(env_.executor.Start("apply", applier_)));
+  shared_.wal.Open(*tasks_.emplace_back(env_.executor.Start("wal", wal_task_)));
+  shared_.raft.Open(*tasks_.emplace_back(env_.executor.Start("raft", driver_)));
+  shared_.timer.Open(*tasks_.emplace_back(env_.executor.Start("timer", housekeeper_)));
   // Wake-ups from before a task had its handle were lost.
   shared_.apply.Wake();
   shared_.wal.Wake();
@@ -280,25 +328,25 @@ void Member::Stop() {
   }
   stopped_ = true;
   shared_.accepting.store(false, std::memory_order_release);
-  if (started_ && env_.peers != nullptr) {
+  const bool started = !tasks_.empty();
+  if (started && env_.peers != nullptr) {
     env_.peers->Stop();
   }
   for (Waker* waker : {&shared_.timer, &shared_.raft, &shared_.wal, &shared_.apply}) {
     waker->Close();
   }
-  timer_handle_.reset();
-  raft_handle_.reset();
-  wal_handle_.reset();
-  apply_handle_.reset();
+  while (!tasks_.empty()) {
+    tasks_.pop_back();
+  }
   // No thread runs the tasks now: this one finishes what was under way, in their place.
-  bool busy = started_;
+  bool busy = started;
   for (int round = 0; busy && round < kDrainRoundsMax; ++round) {
     busy = driver_.RunOnce();
     busy = wal_task_.RunOnce() || busy;
     busy = applier_.RunOnce() || busy;
   }
   leader_calls_.FailAll(Error::kStopped);
-  stops_.store(true);  // a defragmentation under way ends
+  boot_.lessor->Demote();  // answers the renewals that wait for a revocation
   jobs_.Stop();
   driver_.FailAll(Error::kStopped);
   applier_.FailAll(Error::kStopped);
@@ -328,100 +376,41 @@ void Member::SaveIndex() {
   }
 }
 
-// ---- maintenance of the disk ("timer")
+// ---- upkeep and repair
 
 void Member::Maintain() {
   const MonoTime now = env_.clock.Now();
   stores_.Reap(upkeep_pool_);
-  store_repair_.Tick(now);
-  log_repair_.Tick(now);
-  NoteHealth();
+  repairs_.store.Tick(now);
+  repairs_.log.Tick(now);
   if (!store_ok()) {
     return;  // the log must reach back to the store that is to come
   }
-  MaybeFlush(now);
-  MaybeTuneStore();
-  MaybeReleaseLog();
-  corruption_.Tick(now);
+  upkeep_.Tick(now);
+  repairs_.corruption.Tick(now);
 }
 
-void Member::NoteHealth() {
-  const bool serving = GetHealth().serving;
-  if (std::exchange(was_serving_, serving) && !serving) {
-    MS_LOG(kWarn, "this member cannot serve; its clients are told to go elsewhere")
-        .Bool("has-leader", has_leader())
-        .Bool("disk-stalled", shared_.disk_stalled.load())
-        .Bool("store-faulty", !store_ok());
-    if (not_serving_) {
-      not_serving_();
+void Member::RaiseCorruptAlarm(MemberId member) {
+  const auto done = [member](const Reply& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kError, "failed to raise the CORRUPT alarm; the next check will find it again")
+          .Hex("corrupted-member-id", member.value());
     }
-  }
+  };
+  proposer_.ProposeOwn(RequestKind::kAlarm,
+                       EncodeAlarmRequest({member, AlarmType::kCorrupt}, /*active=*/true), Term(0),
+                       Responder::Calling(done));
 }
 
-void Member::MaybeFlush(MonoTime now) {
-  const Index applied(shared_.applied_index.load());
-  const std::shared_ptr<backend::Backend> backend = stores_.backend();
-  const Index flushed = backend->flushed_applied_index();
-  if (applied <= flushed) {
-    flush_at_ = now;
-    return;
+bool Member::GiveStore(const StoreRequest& request) {
+  if (shared_.applied_index.load() < request.at.value()) {
+    return false;
   }
-  bool replayed = false;
-  if (!replay_flushed_ && applied >= replay_end_) {
-    replay_flushed_ = true;
-    replayed = replay_end_ > boot_.applied.index + kReplayedUnflushedMax;
-  }
-  const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax && flush_asked_ <= flushed;
-  if (much || replayed || now - flush_at_ >= kUnflushedTimeMax) {
-    flush_at_ = now;
-    flush_asked_ = applied;
-    backend->RequestFlush();
-  }
-}
-
-void Member::MaybeTuneStore() {
-  std::shared_ptr<backend::Backend> backend = stores_.backend();
-  if (backend->WantsTuning() &&
-      !upkeep_pool_.TrySubmit([backend = std::move(backend)] { backend->Tune(); })) {
-    MS_LOG(kWarn, "the store is not tuned now: the pool is full");
-  }
-}
-
-// The store holds the log up to the flushed index: mark it, then let go of what no follower would
-// ask for.
-void Member::MaybeReleaseLog() {
-  const Index flushed = stores_.backend()->flushed_applied_index();
-  if (flushed < marked_ + options_.snapshot_count) {
-    return;
-  }
-  WalItem item;
-  item.snapshot_mark = applier_.MetaAt(flushed);
-  if (!item.snapshot_mark) {
-    return;  // a snapshot has just taken the store's place
-  }
-  item.must_sync = true;
-  if (flushed.value() > options_.snapshot_catchup_entries) {
-    item.release_below = flushed - options_.snapshot_catchup_entries;
-    // A follower that installs a snapshot goes on behind it.
-    if (const std::optional<Index> held = snapshot_sender_.HoldFrom()) {
-      item.release_below = std::min(item.release_below, *held);
-    }
-    driver_.CompactLog(item.release_below);
-  }
-  marked_ = flushed;
-  wal_queue_.Push(std::move(item));
-  shared_.wal.Wake();
+  snapshot_sender_.RequestStore(request.member, request.at);
+  return true;
 }
 
 // ---- what others see
-
-Reply Member::NewReply(Error error) const {
-  Reply reply;
-  reply.error = error;
-  reply.revision = shared_.revision.load(std::memory_order_acquire);
-  reply.raft_term = shared_.applied_term.load(std::memory_order_acquire);
-  return reply;
-}
 
 HeaderInfo Member::Header() const {
   return {cluster_id_, boot_.self, shared_.applied_term.load(std::memory_order_acquire)};
@@ -450,13 +439,13 @@ MemberStatus Member::GetStatus() const {
   status.db_size_in_use_bytes = DbSizeInUse();
   status.db_size_bytes = DbSize();
   status.db_size_quota_bytes = options_.quota_bytes();
-  status.leader = MemberId(shared_.leader.load());
+  status.leader = shared_.leadership.leader();
   status.raft_index = shared_.commit_index.load();
   status.raft_applied_index = shared_.applied_index.load();
   status.raft_term = shared_.applied_term.load();
   status.is_learner = is_learner();
   status.cluster_version = cluster->cluster_version;
-  // Both are set by the same entry, so that they never differ for long (applier_requests.cc).
+  // Both are set by the same entry, so that they never differ for long (apply/state_machine.cc).
   status.storage_version = cluster->cluster_version;
   status.downgrade_target = cluster->downgrade.enabled ? cluster->downgrade.target_version : "";
   status.alarms = boot_.alarms->Get(AlarmType::kNone);
@@ -468,62 +457,24 @@ HealthInfo Member::GetHealth() const {
   HealthInfo health;
   health.ready = ready();
   health.has_leader = has_leader();
-  health.is_leader = shared_.is_leader.load();
+  health.is_leader = shared_.leadership.leads();
   health.is_learner = is_learner();
-  health.defragmenting = defragmenting_.load() > 0;
+  health.defragmenting = jobs_.defragmenting();
   health.fatal = shared_.fatal.raised();
-  health.disk_stalled = shared_.disk_stalled.load();
+  health.disk_stalled = driver_.disk_stalled();
   health.store_faulty = !store_ok();
   health.log_incomplete = shared_.repair.log() != LogPhase::kWhole;
-  const std::chrono::nanoseconds leaderless(env_.clock.Now().count() -
-                                            shared_.leaderless_since_ns.load());
-  health.serving =
-      !health.fatal && !health.disk_stalled && !health.store_faulty &&
-      (health.has_leader || leaderless < kLeaderlessTimeouts * options_.election_timeout);
+  const std::chrono::nanoseconds leaderless = shared_.leadership.LeaderlessFor(env_.clock.Now());
+  health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
+                   leaderless < kLeaderlessTimeouts * options_.election_timeout;
   health.alarms = boot_.alarms->Get(AlarmType::kNone);
   return health;
 }
 
-bool Member::ReadBarrierInline() const {
-  const uint64_t from = shared_.inline_reads_from.load(std::memory_order_acquire);
-  return from != 0 && store_ok() && shared_.applied_index.load(std::memory_order_acquire) >= from;
-}
-
-void Member::Propose(std::span<Proposal> batch, std::span<Error> outcomes) {
-  if (!store_ok()) {
-    std::fill(outcomes.begin(), outcomes.end(), Error::kStoreFault);
-    return;
-  }
-  proposer_.Propose(batch, outcomes);
-}
-
-Error Member::ReadBarrier(ReplyTo reply_to, MonoTime deadline) {
-  if (!shared_.accepting.load(std::memory_order_acquire)) {
-    return Error::kStopped;
-  }
-  if (!store_ok()) {
-    return Error::kStoreFault;
-  }
-  if (shared_.reads_pending.fetch_add(1) >= kReadsPendingMax) {
-    shared_.reads_pending.fetch_sub(1);
-    return Error::kTooManyRequests;
-  }
-  const MonoTime now = env_.clock.Now();
-  if (deadline == MonoTime{0}) {
-    deadline = now + options_.request_timeout();
-  }
-  if (!driver_.Read({reply_to, now, deadline})) {
-    shared_.reads_pending.fetch_sub(1);
-    return Error::kTooManyRequests;
-  }
-  return Error::kOk;
-}
-
-PinnedState Member::PinState() const {
-  Applier::Pinned pinned = applier_.Pin();
-  return {std::move(pinned.view), pinned.applied.index,      pinned.applied.term,
-          *pinned.conf_state,     std::move(pinned.members), std::move(pinned.backend),
-          std::move(pinned.rows)};
+void Member::CheckInvariants() const {
+  boot_.store->CheckInvariants();
+  boot_.lessor->CheckInvariants();
+  hub_.CheckInvariants();
 }
 
 // ---- opening

@@ -7,23 +7,7 @@
 namespace mainstay::server {
 
 MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_bytes, Sources sources)
-    : defrag_inflight(r.AddGauge(
-          "etcd_disk_defrag_inflight",
-          "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
-      learners_promoted(r.AddCounter(
-          "etcd_server_learner_promote_successes",
-          "The total number of successful learner promotions while this member is leader.")),
-      defrag_seconds(r.AddHistogram("etcd_disk_backend_defrag_duration_seconds",
-                                    "The latency distribution of backend defragmentation.",
-                                    ExponentialBuckets(0.1, 2, 13))),
-      hash_seconds(r.AddHistogram("etcd_mvcc_hash_duration_seconds",
-                                  "The latency distribution of storage hash operation.",
-                                  ExponentialBuckets(0.01, 2, 15))),
-      hash_rev_seconds(
-          r.AddHistogram("etcd_mvcc_hash_rev_duration_seconds",
-                         "The latency distribution of storage hash by revision operation.",
-                         ExponentialBuckets(0.01, 2, 15))),
-      registry_(r) {
+    : registry_(r) {
   r.AddGauge("etcd_server_id",
              "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
              {{"server_id", HexId(self.value())}})
@@ -49,18 +33,6 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
 
 // What etcd shows and a member of one, or one without bbolt files, never moves: dashboards expect
 // the series.
-void MemberMetrics::CountPromotion(std::string_view failure) {
-  if (failure.empty()) {
-    return learners_promoted.Add();
-  }
-  registry_
-      .AddCounter("etcd_server_learner_promote_failures",
-                  "The total number of failed learner promotions (likely learner not ready) while "
-                  "this member is leader.",
-                  {{"Reason", std::string(failure)}})
-      .Add();
-}
-
 void MemberMetrics::AddUnmoved() {
   const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
   // All of a stream's messages go one way here; rpc shows that one under the watch stream's name.

@@ -4,7 +4,6 @@
 
 #include <functional>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "common/metrics.h"
@@ -27,15 +26,6 @@ class MemberMetrics {
   MemberMetrics(const MemberMetrics&) = delete;
   MemberMetrics& operator=(const MemberMetrics&) = delete;
   ~MemberMetrics();
-
-  // Why it failed; empty: it did not.
-  void CountPromotion(std::string_view failure);
-
-  Gauge& defrag_inflight;
-  Counter& learners_promoted;
-  Histogram& defrag_seconds;
-  Histogram& hash_seconds;
-  Histogram& hash_rev_seconds;
 
  private:
   void AddUnmoved();

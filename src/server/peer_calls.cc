@@ -115,6 +115,13 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   return outer.SerializeAsString();
 }
 
+// `write` turns the member's reply into the answer for its peer.
+template <class Write>
+Responder AnswerWith(PeerCalls::Done done, Write write) {
+  return Responder::Calling(
+      [done = std::move(done), write](const Reply& reply) mutable { done(write(reply)); });
+}
+
 struct Path {
   std::string_view path;
   std::string_view method;
@@ -148,20 +155,6 @@ std::optional<Reply> ReadPromoteAnswer(const CallAnswer& answer) {
     }
   }
   return std::nullopt;
-}
-
-template <class Start, class Write>
-void PeerCalls::Await(Done done, Start start, Write write) {
-  auto shared = std::make_shared<Done>(std::move(done));
-  const ReplyTo to =
-      member_.deferred().Add([shared, write](const Reply& reply) { (*shared)(write(reply)); });
-  if (to.sink == nullptr) {
-    return (*shared)(TextAnswer(kHttpInternalError, "too many requests"));
-  }
-  if (std::optional<Reply> now = start(to)) {
-    member_.deferred().Forget(to);
-    (*shared)(write(*now));
-  }
 }
 
 void PeerCalls::Answer(const transport::Call& call, Done done) {
@@ -225,18 +218,14 @@ void PeerCalls::Promote(std::string_view text, Done done) {
   if (error != std::errc() || end != text.data() + text.size()) {
     return done(TextAnswer(kHttpNotFound, "member " + std::string(text) + " not found in cluster"));
   }
-  Await(
-      std::move(done),
-      [this, id](const ReplyTo& to) {
-        return member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(id)},
-                                     to);
-      },
-      [](const Reply& reply) -> CallAnswer {
-        if (reply.error != Error::kOk) {
-          return PromoteError(reply.error);
-        }
-        return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
-      });
+  const auto write = [](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return PromoteError(reply.error);
+    }
+    return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
+  };
+  member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(id)},
+                        AnswerWith(std::move(done), write));
 }
 
 void PeerCalls::HashKv(std::string_view body, Done done) {
@@ -245,16 +234,11 @@ void PeerCalls::HashKv(std::string_view body, Done done) {
   if (!json.ok()) {
     return done(Unreadable());
   }
-  Await(
-      std::move(done),
-      [this, revision](const ReplyTo& to) -> std::optional<Reply> {
-        const Error refused = member_.HashKv(static_cast<int64_t>(revision), to);
-        return refused == Error::kOk ? std::nullopt : std::optional(Reply{.error = refused});
-      },
-      [](const Reply& reply) -> CallAnswer {
-        return reply.error == Error::kOk ? CallAnswer{kHttpOk, kJson, HashJson(reply)}
-                                         : HashError(reply.error);
-      });
+  const auto write = [](const Reply& reply) -> CallAnswer {
+    return reply.error == Error::kOk ? CallAnswer{kHttpOk, kJson, HashJson(reply)}
+                                     : HashError(reply.error);
+  };
+  member_.HashKv(static_cast<int64_t>(revision), AnswerWith(std::move(done), write));
 }
 
 void PeerCalls::Renew(std::string_view body, Done done) {
@@ -263,21 +247,20 @@ void PeerCalls::Renew(std::string_view body, Done done) {
     return done(Unreadable());
   }
   const LeaseId id(request.id());
-  Await(
-      std::move(done), [this, id](const ReplyTo& to) { return member_.LeaseRenewHere(id, to); },
-      [id](const Reply& reply) -> CallAnswer {
-        if (reply.error != Error::kOk) {
-          return LeaseError(reply.error);
-        }
-        const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
-        if (ttl_s == 0) {
-          return TextAnswer(kHttpNotFound, "lease not found");
-        }
-        etcdserverpb::LeaseKeepAliveResponse response;
-        response.set_id(id.value());
-        response.set_ttl(ttl_s);
-        return {kHttpOk, kProtobuf, response.SerializeAsString()};
-      });
+  const auto write = [id](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return LeaseError(reply.error);
+    }
+    const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
+    if (ttl_s == 0) {
+      return TextAnswer(kHttpNotFound, "lease not found");
+    }
+    etcdserverpb::LeaseKeepAliveResponse response;
+    response.set_id(id.value());
+    response.set_ttl(ttl_s);
+    return {kHttpOk, kProtobuf, response.SerializeAsString()};
+  };
+  member_.lease_router().Renew(id, LeaseRouter::From::kMember, AnswerWith(std::move(done), write));
 }
 
 void PeerCalls::TimeToLive(std::string_view body, Done done) {
@@ -287,20 +270,19 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
-  Await(
-      std::move(done),
-      [this, id, keys](const ReplyTo& to) { return member_.LeaseTimeToLiveHere(id, keys, to); },
-      [id](const Reply& reply) -> CallAnswer {
-        if (reply.error == Error::kLeaderChanged) {
-          return TextAnswer(kHttpInternalError, "not a primary lessor");
-        }
-        if (reply.error != Error::kOk) {
-          return LeaseError(reply.error);
-        }
-        const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-        return result.ttl_s < 0 ? TextAnswer(kHttpNotFound, "lease not found")
-                                : CallAnswer{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
-      });
+  const auto write = [id](const Reply& reply) -> CallAnswer {
+    if (reply.error == Error::kLeaderChanged) {
+      return TextAnswer(kHttpInternalError, "not a primary lessor");
+    }
+    if (reply.error != Error::kOk) {
+      return LeaseError(reply.error);
+    }
+    const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
+    return result.ttl_s < 0 ? TextAnswer(kHttpNotFound, "lease not found")
+                            : CallAnswer{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
+  };
+  member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
+                                    AnswerWith(std::move(done), write));
 }
 
 CallAnswer PeerCalls::GiveStore(std::string_view body) {
@@ -313,19 +295,14 @@ CallAnswer PeerCalls::GiveStore(std::string_view body) {
 }
 
 void PeerCalls::DowngradeEnabled(Done done) {
-  Await(
-      std::move(done),
-      [this](const ReplyTo& to) -> std::optional<Reply> {
-        const Error refused = member_.ReadBarrier(to, MonoTime{0});
-        return refused == Error::kOk ? std::nullopt : std::optional(Reply{.error = refused});
-      },
-      [this](const Reply& reply) -> CallAnswer {
-        if (reply.error != Error::kOk) {
-          return TextAnswer(kHttpInternalError,
-                            "failed linearized read: etcdserver: request timed out");
-        }
-        return {kHttpOk, "text/plain", member_.Members()->downgrade.enabled ? "true" : "false"};
-      });
+  const auto write = [&member = member_](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return TextAnswer(kHttpInternalError,
+                        "failed linearized read: etcdserver: request timed out");
+    }
+    return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};
+  };
+  member_.ReadBarrier(AnswerWith(std::move(done), write));
 }
 
 }  // namespace mainstay::server

@@ -47,9 +47,6 @@ class PeerCalls {
   void DowngradeEnabled(Done done);
   transport::CallAnswer GiveStore(std::string_view body);
   std::string VersionJson() const;
-  // `start` gets where to send a Reply, or gives one at once; `write` makes the answer of it.
-  template <class Start, class Write>
-  void Await(Done done, Start start, Write write);
 
   Member& member_;
 };

@@ -25,7 +25,7 @@ class PeerHost : public transport::Host {
     RaftDriver& driver;
     SnapshotSender& snapshots_out;
     SnapshotReceiver& snapshots_in;
-    PeerCalls& calls;
+    PeerCalls calls;
     LogRepair& log_repair;
     const SharedState& shared;
     const membership::Cluster& cluster;

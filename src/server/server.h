@@ -2,12 +2,12 @@
 // watches, and is all that rpc and http see of them.
 //
 // Role        Above it rpc, http and main; below it every other folder. A write goes Propose() ->
-//             RaftDriver ("raft") -> WalTask ("wal") -> Applier ("apply") -> ReplySink.
+//             RaftDriver ("raft") -> WalTask ("wal") -> Applier ("apply") -> Responder.
 // Invariants  I1 an acknowledged write is in the synced log of a majority and in the published
 //                view.
-//             I2 views only move forward; View() taken after a Deliver() shows what that answer
+//             I2 views only move forward; View() taken after an answer shows what that answer
 //                reports.
-//             I3 every request that was taken is answered exactly once, at the latest after
+//             I3 every request is answered exactly once, at the latest after
 //                request_timeout() (but for those that ask for no deadline), or by Stop() with
 //                kStopped.
 //             I4 what apply does depends on the entry and the state before it only: times, ids and
@@ -123,7 +123,7 @@ class Server {
   virtual void Stop() = 0;
 
   // ---- state of the member
-  // -------------------------------------------------------------------------------------- True
+  // True
   // once this member has published its name and client URLs through the log: clients may be served.
   virtual bool ready() const = 0;
   // Called once, on thread "apply" (or at once if ready already). Must not block.
@@ -145,19 +145,15 @@ class Server {
   virtual bool store_ok() const = 0;
   virtual const Options& options() const = 0;
 
+  // For tests: checks store, leases and watchers. REQUIRES: no task is running.
+  virtual void CheckInvariants() const = 0;
+
   // ---- writes
-  // outcomes[i] == kOk: taken, exactly one reply follows. Otherwise proposal i was refused and no
-  // reply follows: kTooManyRequests (apply lags, or the inbox is full), kRequestTooLarge, kNoSpace
-  // (the alarm is being raised), kStopped. Without a leader proposals are taken and wait: kNoLeader
-  // once a leader that was there is gone for an election timeout, else kContextDeadlineExceeded.
-  // Takes proposals that arrived together in one go: one lock, one wake-up. REQUIRES:
-  // outcomes.size() == batch.size().
-  virtual void Propose(std::span<Proposal> batch, std::span<Error> outcomes) = 0;
-  Error Propose(Proposal proposal) {
-    Error outcome = Error::kOk;
-    Propose({&proposal, 1}, {&outcome, 1});
-    return outcome;
-  }
+  // Takes proposals that arrived together with one lock and one wake-up. Refuses at once with
+  // kTooManyRequests (apply lags, or the inbox is full), kRequestTooLarge, kNoSpace (the alarm is
+  // being raised) or kStopped. Without a leader proposals wait, and fail with kNoLeader once a known
+  // leader has been gone for an election timeout, else with kContextDeadlineExceeded.
+  virtual void Propose(std::span<Proposal> batch) = 0;
   // Costs kNoSpace-relevant bytes only for put, txn and lease grant. rpc calls it before its own
   // checks, since etcd tests the quota first. Raises the alarm when it refuses.
   virtual Error CheckQuota(RequestKind kind, std::string_view request) = 0;
@@ -169,11 +165,9 @@ class Server {
   // linearizable read needs no barrier. Holds while this member is the sole voter and has applied
   // an entry of its own term.
   virtual bool ReadBarrierInline() const = 0;
-  // A Reply without body when a View() taken then is linearizable. kOk: taken. Refused:
-  // kTooManyRequests, kStopped. Replies: kOk, kTimeout, kLeaderChanged, kStopped. deadline{0} = now
-  // + request_timeout().
-  virtual Error ReadBarrier(ReplyTo reply_to, MonoTime deadline) = 0;
-  Error ReadBarrier(ReplyTo reply_to) { return ReadBarrier(reply_to, MonoTime{0}); }
+  // Answers kOk when a View() taken then is linearizable. Errors: kTooManyRequests, kTimeout,
+  // kNoLeader, kLeaderChanged, kStopped.
+  virtual void ReadBarrier(Responder responder) = 0;
 
   // ---- authorisation
   // The one decision about who may do what: asked here for reads, and again when a write is
@@ -187,12 +181,10 @@ class Server {
   }
 
   // ---- leases (grant and revoke are proposals)
-  // -------------------------------------------------------------------- The answer, if it can be
-  // given at once (the usual case on the leader); otherwise one reply follows. Body
-  // LeaseRenewResult. Errors: kNoLeader, kTimeout, kNotPrimaryLessor.
-  virtual std::optional<Reply> LeaseRenew(LeaseId id, ReplyTo reply_to) = 0;
+  // Body LeaseRenewResult. Errors: kNoLeader, kTimeout, kNotPrimaryLessor.
+  virtual void LeaseRenew(LeaseId id, Responder responder) = 0;
   // Body LeaseTimeToLiveResult. Errors: kNoLeader, kTimeout, kLeaderChanged.
-  virtual std::optional<Reply> LeaseTimeToLive(LeaseId id, bool keys, ReplyTo reply_to) = 0;
+  virtual void LeaseTimeToLive(LeaseId id, bool keys, Responder responder) = 0;
   // Local and not linearizable. On the leader by remaining time.
   virtual std::vector<LeaseId> Leases() const = 0;
   // Keys attached to a lease, for permission checks.
@@ -207,27 +199,24 @@ class Server {
   // kMemberExist, kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady; with
   // Options::strict_reconfig_check also kMemberNotEnoughStarted and kUnhealthy; and those of a
   // write. A leader that is to go hands over first. Waits for at most kMemberChangeTimeMax.
-  virtual std::optional<Reply> ChangeMembers(MemberChange change, ReplyTo reply_to) = 0;
+  virtual void ChangeMembers(MemberChange change, Responder responder) = 0;
 
   // ---- maintenance (long work runs on Environment::upkeep_pool)
-  // ------------------------------------------------------------ Taken (kOk) or refused with
-  // kTooManyRequests, kStopped; then one reply.
-  virtual Error Defragment(ReplyTo reply_to) = 0;
-  virtual Error Hash(ReplyTo reply_to) = 0;  // body HashResult
-  virtual Error HashKv(int64_t revision,
-                       ReplyTo reply_to) = 0;  // body HashKvResult; kCompacted, kFutureRev
-  virtual PinnedState PinState() const = 0;    // for Maintenance.Snapshot
+  // Errors: kTooManyRequests, kStopped, kInternal.
+  virtual void Defragment(Responder responder) = 0;
+  virtual void Hash(Responder responder) = 0;  // body HashResult
+  virtual void HashKv(int64_t revision,
+                      Responder responder) = 0;  // body HashKvResult; kCompacted, kFutureRev
+  virtual PinnedState PinState() const = 0;      // for Maintenance.Snapshot
   // kOk at once if `target` is this member and it leads; otherwise once `target` leads. kNotLeader,
   // kBadLeaderTransferee, kLeaderTransferTimeout (it did not take over within an election timeout).
-  virtual std::optional<Reply> MoveLeader(MemberId target, ReplyTo reply_to) = 0;
+  virtual void MoveLeader(MemberId target, Responder responder) = 0;
   // Before an orderly stop, while clients are still served: if this member leads others, the
   // fittest voter takes over. `done` once, from inside this call or on thread "raft", within two
   // election timeouts; must not block. True: this member does not lead others now.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
-  virtual std::optional<Reply> Downgrade(DowngradeAction action,
-                                         std::string_view version,
-                                         ReplyTo reply_to) = 0;
+  virtual void Downgrade(DowngradeAction action, std::string_view version, Responder responder) = 0;
 };
 
 }  // namespace mainstay::server

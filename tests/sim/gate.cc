@@ -6,26 +6,11 @@
 
 namespace mainstay::sim {
 
-class Gate::Sink : public server::ReplySink {
- public:
-  explicit Sink(Gate& gate) : gate_(gate) {}
-  void Deliver(uint64_t call, uint64_t barrier, server::Reply&& reply) override {
-    gate_.Arrive(call, std::move(reply), barrier != 0);
-  }
-  void Flush() override {}
-
- private:
-  Gate& gate_;
-};
-
-Gate::Gate(World& world, std::vector<std::unique_ptr<Node>>& nodes)
-    : world_(world), nodes_(nodes), sink_(std::make_unique<Sink>(*this)) {
+Gate::Gate(World& world, std::vector<std::unique_ptr<Node>>& nodes) : world_(world), nodes_(nodes) {
   for (const std::unique_ptr<Node>& node : nodes_) {
     node->OnEnd([this, number = node->number()](bool reset) { Break(number, reset); });
   }
 }
-
-Gate::~Gate() = default;
 
 server::Server* Gate::Serving(int node, uint64_t life) const {
   Node& at = *nodes_[static_cast<size_t>(node)];
@@ -56,6 +41,7 @@ void Gate::Begin(int node,
       Refuse(call, Error::kNotSupportedForLearner);
     } else {
       start(call, *server);
+      refusable_ = 0;
     }
   });
 }
@@ -108,6 +94,12 @@ void Gate::Break(int node, bool reset) {
   }
 }
 
+server::Responder Gate::ResponderOf(uint64_t call, bool barrier) {
+  return server::Responder::Calling([this, call, barrier](server::Reply&& reply) {
+    call == refusable_ ? Refuse(call, reply.error) : Arrive(call, std::move(reply), barrier);
+  });
+}
+
 // On a task of the member: what goes on, goes on elsewhere.
 void Gate::Arrive(uint64_t call, server::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
@@ -128,10 +120,9 @@ void Gate::Write(
           server::Proposal proposal;
           proposal.kind = kind;
           proposal.request = Buffer::Copy(calls_.at(call).request);
-          proposal.reply_to = {sink_.get(), call, 0};
-          if (const Error error = server.Propose(std::move(proposal)); error != Error::kOk) {
-            Refuse(call, error);
-          }
+          proposal.responder = ResponderOf(call);
+          refusable_ = call;
+          server.Propose({&proposal, 1});
         });
 }
 
@@ -145,9 +136,8 @@ void Gate::Range(int node, std::string request, Span patience, Done done) {
           if (range.serializable || server.ReadBarrierInline()) {
             return Serve(call);
           }
-          if (const Error error = server.ReadBarrier({sink_.get(), call, 1}); error != Error::kOk) {
-            Refuse(call, error);
-          }
+          refusable_ = call;
+          server.ReadBarrier(ResponderOf(call, /*barrier=*/true));
         });
 }
 
@@ -175,45 +165,31 @@ void Gate::Serve(uint64_t call) {
 }
 
 void Gate::KeepAlive(int node, LeaseId lease, Span patience, Done done) {
-  Begin(
-      node, false, patience, "", std::move(done),
-      [this, lease](uint64_t call, server::Server& server) {
-        if (std::optional<server::Reply> reply = server.LeaseRenew(lease, {sink_.get(), call, 0})) {
-          Respond(
-              call,
-              {.error = reply->error, .revision = reply->revision, .body = std::move(reply->body)});
-        }
-      });
+  Begin(node, false, patience, "", std::move(done),
+        [this, lease](uint64_t call, server::Server& server) {
+          server.LeaseRenew(lease, ResponderOf(call));
+        });
 }
 
 void Gate::ChangeMembers(int node, server::MemberChange change, Span patience, Done done) {
   Begin(node, false, patience, "", std::move(done),
         [this, change = std::move(change)](uint64_t call, server::Server& server) {
-          if (std::optional<server::Reply> reply =
-                  server.ChangeMembers(change, {sink_.get(), call, 0})) {
-            Respond(call, {.error = reply->error,
-                           .revision = reply->revision,
-                           .body = std::move(reply->body)});
-          }
+          server.ChangeMembers(change, ResponderOf(call));
         });
 }
 
 void Gate::MoveLeader(int node, MemberId to, Span patience, Done done) {
   Begin(node, false, patience, "", std::move(done),
         [this, to](uint64_t call, server::Server& server) {
-          if (std::optional<server::Reply> reply = server.MoveLeader(to, {sink_.get(), call, 0})) {
-            Respond(call, {.error = reply->error, .revision = reply->revision});
-          }
+          server.MoveLeader(to, ResponderOf(call));
         });
 }
 
 void Gate::HashKv(int node, int64_t revision, Span patience, Done done) {
   Begin(node, false, patience, "", std::move(done),
         [this, revision](uint64_t call, server::Server& server) {
-          if (const Error error = server.HashKv(revision, {sink_.get(), call, 0});
-              error != Error::kOk) {
-            Refuse(call, error);
-          }
+          refusable_ = call;
+          server.HashKv(revision, ResponderOf(call));
         });
 }
 

@@ -38,7 +38,6 @@ class Gate {
   using Done = absl::AnyInvocable<void(Answer)>;
 
   Gate(World& world, std::vector<std::unique_ptr<Node>>& nodes);
-  ~Gate();
 
   // `done` is called once, `patience` from now at the latest.
   void Write(int node, server::RequestKind kind, std::string request, Span patience, Done done);
@@ -62,7 +61,6 @@ class Gate {
   const Node& node(int number) const { return *nodes_[static_cast<size_t>(number)]; }
 
  private:
-  class Sink;
   struct Call {
     int node;
     uint64_t life;
@@ -78,6 +76,7 @@ class Gate {
              std::string request,
              Done done,
              std::function<void(uint64_t call, server::Server&)> start);
+  server::Responder ResponderOf(uint64_t call, bool barrier = false);
   void Arrive(uint64_t call, server::Reply&& reply, bool barrier);
   void Serve(uint64_t call);
   // The answer leaves the member.
@@ -88,7 +87,7 @@ class Gate {
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;
-  const std::unique_ptr<Sink> sink_;
+  uint64_t refusable_ = 0;  // an answer to this call means that it was never taken
   uint64_t next_call_ = 1;
   std::map<uint64_t, Call> calls_;
   Span delay_min_ = std::chrono::microseconds(50);

@@ -103,6 +103,7 @@ void Node::Replace(server::JoinedCluster cluster) {
 
 void Node::End(bool crash, bool reset) {
   MS_CHECK(running());
+  life_->server->CheckInvariants();
   if (on_end_) {
     on_end_(reset);
   }

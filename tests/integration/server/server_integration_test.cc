@@ -21,7 +21,7 @@ using std::chrono::seconds;
 
 class WaitingSink : public ReplySink {
  public:
-  void Deliver(uint64_t a, uint64_t, Reply&& reply) override {
+  void Deliver(uint64_t a, Reply&& reply) override {
     std::lock_guard lock(mu_);
     replies_[a] = std::move(reply);
   }
@@ -96,8 +96,8 @@ class ServerIntegrationTest : public ::testing::Test {
     Proposal proposal;
     proposal.kind = RequestKind::kPut;
     proposal.request = Buffer::Copy(put.SerializeAsString());
-    proposal.reply_to = {&sink_, call, 0};
-    EXPECT_EQ(server_->Propose(std::move(proposal)), Error::kOk);
+    proposal.responder = {&sink_, call};
+    server_->Propose({&proposal, 1});
     return sink_.Wait(call);
   }
   std::string Get(const std::string& key) {

@@ -1,13 +1,11 @@
-mainstay_test(server_codec_test SRCS entry_codec_test.cc rows_test.cc DEPS server proto)
-mainstay_test(server_auto_compactor_test SRCS auto_compactor_test.cc DEPS server)
-mainstay_test(server_corruption_test SRCS corruption_test.cc DEPS server)
-mainstay_test(server_version_test SRCS version_test.cc DEPS server)
-mainstay_test(server_wait_table_test SRCS wait_table_test.cc DEPS server)
-mainstay_test(server_data_dir_test SRCS data_dir_test.cc repair_state_test.cc DEPS storage)
-mainstay_test(server_raft_driver_test SRCS raft_driver_test.cc DEPS server)
-mainstay_test(server_member_test SRCS member_put_test.cc member_requests_test.cc DEPS server proto)
-mainstay_test(server_install_test SRCS install_test.cc DEPS server proto sim_disk)
-mainstay_test(server_state_hash_test SRCS state_hash_test.cc DEPS server)
-mainstay_test(server_store_repair_test SRCS store_repair_test.cc DEPS server proto sim_disk)
-mainstay_test(server_cluster_test SRCS cluster_cases_test.cc cluster_test.cc cluster_members_test.cc cluster_leases_test.cc cluster_wire_test.cc DEPS server proto)
+# The parts of request, storage, replication, apply, repair and server, each alone.
+mainstay_test(server_parts_test
+  SRCS auto_compactor_test.cc corruption_test.cc data_dir_test.cc entry_codec_test.cc parts_test.cc raft_driver_test.cc
+       repair_state_test.cc rows_test.cc state_hash_test.cc version_test.cc wait_table_test.cc
+  DEPS server proto)
+# Whole members, alone and in clusters.
+mainstay_test(server_member_test
+  SRCS cluster_cases_test.cc cluster_leases_test.cc cluster_members_test.cc cluster_test.cc cluster_wire_test.cc
+       install_test.cc member_put_test.cc member_requests_test.cc store_repair_test.cc
+  DEPS server proto sim_disk TIMEOUT 300)
 mainstay_test(server_boot_test SRCS boot_test.cc initial_cluster_test.cc restore_test.cc DEPS server proto sim_disk)

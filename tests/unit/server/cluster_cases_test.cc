@@ -17,10 +17,7 @@ class ClusterCasesTest : public ClusterTest {
     ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }
   uint32_t HashOf(int i) {
-    const Reply reply = Await(Begin([&](ReplyTo to) {
-      EXPECT_EQ(At(i).HashKv(0, to), Error::kOk);
-      return std::nullopt;
-    }));
+    const Reply reply = Await(Begin([&](Responder to) { At(i).HashKv(0, std::move(to)); }));
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<HashKvResult>(reply.body).hash;
   }

@@ -243,8 +243,8 @@ class ClusterTest : public ::testing::Test {
     Proposal proposal;
     proposal.kind = kind;
     proposal.request = Buffer::Copy(bytes);
-    proposal.reply_to = {&sink_, call, 0};
-    EXPECT_EQ(At(i).Propose(std::move(proposal)), Error::kOk);
+    proposal.responder = {&sink_, call};
+    At(i).Propose({&proposal, 1});
     return call;
   }
   uint64_t StartPut(int i, std::string key, std::string value, int64_t lease = 0) {
@@ -257,9 +257,7 @@ class ClusterTest : public ::testing::Test {
   template <class Ask>
   uint64_t Begin(Ask ask) {
     const uint64_t call = next_call_++;
-    if (std::optional<Reply> now = ask(ReplyTo{&sink_, call, 0})) {
-      sink_.Deliver(call, 0, *std::move(now));
-    }
+    ask(Responder(&sink_, call));
     return call;
   }
   bool Answered(uint64_t call) { return sink_.replies.contains(call); }
@@ -280,10 +278,11 @@ class ClusterTest : public ::testing::Test {
     return Await(Propose(i, RequestKind::kLeaseGrant, request.SerializeAsString()));
   }
   uint64_t StartRenew(int i, int64_t id) {
-    return Begin([&](ReplyTo to) { return At(i).LeaseRenew(LeaseId(id), to); });
+    return Begin([&](Responder to) { At(i).LeaseRenew(LeaseId(id), std::move(to)); });
   }
   Reply Change(int i, MemberChange change) {
-    return Await(Begin([&](ReplyTo to) { return At(i).ChangeMembers(std::move(change), to); }));
+    return Await(
+        Begin([&](Responder to) { At(i).ChangeMembers(std::move(change), std::move(to)); }));
   }
   std::string Get(int i, const std::string& key) {
     const mvcc::ReadView view = At(i).View();

@@ -22,8 +22,8 @@ class ClusterLeasesTest : public ClusterTest {
     return std::get<LeaseRenewResult>(reply.body).ttl_s;
   }
   LeaseTimeToLiveResult TimeToLive(int i, int64_t id, bool keys = false) {
-    const Reply reply =
-        Await(Begin([&](ReplyTo to) { return At(i).LeaseTimeToLive(LeaseId(id), keys, to); }));
+    const Reply reply = Await(
+        Begin([&](Responder to) { At(i).LeaseTimeToLive(LeaseId(id), keys, std::move(to)); }));
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<LeaseTimeToLiveResult>(reply.body);
   }

@@ -154,9 +154,9 @@ TEST_F(ClusterMembersTest, LeaderThatIsRemovedHandsOverFirst) {
     Begin3();
     const int old = Leader();
     const int other = Follower();
-    const uint64_t removal = Begin([&](ReplyTo to) {
-      return At(ask_the_leader ? old : other)
-          .ChangeMembers({.kind = Kind::kRemove, .id = IdOf(old)}, to);
+    const uint64_t removal = Begin([&](Responder to) {
+      At(ask_the_leader ? old : other)
+          .ChangeMembers({.kind = Kind::kRemove, .id = IdOf(old)}, std::move(to));
     });
     // Less than an election timeout for all of it.
     EXPECT_EQ(Await(removal, milliseconds(500)).error, Error::kOk);
@@ -199,9 +199,9 @@ TEST_F(ClusterMembersTest, TwoChangesAtOnceBothComeThrough) {
   Begin3();
   std::vector<uint64_t> calls;
   for (int i = 1; i <= 3; ++i) {
-    calls.push_back(Begin([&](ReplyTo to) {
-      return At(i).ChangeMembers(
-          {.kind = Kind::kUpdate, .id = IdOf(i), .peer_urls = {PeerUrl(10 + i)}}, to);
+    calls.push_back(Begin([&](Responder to) {
+      At(i).ChangeMembers({.kind = Kind::kUpdate, .id = IdOf(i), .peer_urls = {PeerUrl(10 + i)}},
+                          std::move(to));
     }));
   }
   for (const uint64_t call : calls) {
@@ -297,8 +297,9 @@ class PeerCallsTest : public ClusterMembersTest {
  protected:
   transport::CallAnswer Call(int i, transport::Call call) {
     std::optional<transport::CallAnswer> answer;
-    static_cast<Member&>(At(i)).peer_calls().Answer(
-        call, [&](transport::CallAnswer a) { answer = std::move(a); });
+    PeerCalls(static_cast<Member&>(At(i))).Answer(call, [&](transport::CallAnswer a) {
+      answer = std::move(a);
+    });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return answer.has_value(); }));
     return *std::move(answer);
   }

@@ -22,10 +22,7 @@ TEST_F(ClusterTest, EveryMemberTakesWritesAndLinearizableReads) {
     const std::string value = "by " + std::to_string(i);
     EXPECT_EQ(Put(i, "k", value).error, Error::kOk);
     for (int reader = 1; reader <= 3; ++reader) {
-      const uint64_t read = Begin([&](ReplyTo to) {
-        EXPECT_EQ(At(reader).ReadBarrier(to), Error::kOk);
-        return std::nullopt;
-      });
+      const uint64_t read = Begin([&](Responder to) { At(reader).ReadBarrier(std::move(to)); });
       EXPECT_EQ(Await(read).error, Error::kOk);
       EXPECT_EQ(Get(reader, "k"), value);
     }
@@ -40,10 +37,7 @@ TEST_F(ClusterTest, WithoutAMajorityReadsAndWritesEndByNameAndStaleReadsGoOn) {
   network_.Isolate(IdOf(1));
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
   const uint64_t write = StartPut(1, "k", "w");
-  const uint64_t read = Begin([&](ReplyTo to) {
-    EXPECT_EQ(At(1).ReadBarrier(to), Error::kOk);
-    return std::nullopt;
-  });
+  const uint64_t read = Begin([&](Responder to) { At(1).ReadBarrier(std::move(to)); });
   // An election timeout, not etcd's seven seconds: a kube-apiserver whose connection ends here
   // stood still for them.
   Pass(seconds(1) + std::chrono::milliseconds(200));
@@ -92,7 +86,7 @@ TEST_F(ClusterTest, LeadershipMovesToWhoIsNamedAndNobodyElse) {
   const int old = Leader();
   const int next = Follower();
   const auto move = [&](int asked, MemberId to) {
-    return Await(Begin([&](ReplyTo reply) { return At(asked).MoveLeader(to, reply); })).error;
+    return Await(Begin([&](Responder reply) { At(asked).MoveLeader(to, std::move(reply)); })).error;
   };
   EXPECT_EQ(move(next, IdOf(next)), Error::kNotLeader);
   EXPECT_EQ(move(old, MemberId(12345)), Error::kBadLeaderTransferee);
@@ -110,7 +104,7 @@ TEST_F(ClusterTest, ASuccessorThatDoesNotTakeOverIsReportedAndTheLeaderServesOn)
   const int frozen = Follower();
   Freeze(frozen);
   const uint64_t move =
-      Begin([&](ReplyTo reply) { return At(leader).MoveLeader(IdOf(frozen), reply); });
+      Begin([&](Responder reply) { At(leader).MoveLeader(IdOf(frozen), std::move(reply)); });
   Run();
   const uint64_t write = StartPut(leader, "k", "v");
   Run();

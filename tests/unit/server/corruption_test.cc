@@ -61,7 +61,7 @@ class CorruptionMonitorTest : public ::testing::Test {
  protected:
   void SetUp() override {
     shared_.accepting.store(true);
-    shared_.is_leader.store(true);
+    shared_.leadership.Set(MemberId(1), Term(1), true, {});
     for (uint64_t id = 1; id <= 3; ++id) {
       const std::string context = "{\"id\":" + std::to_string(id) + ",\"peerURLs\":[\"http://h" +
                                   std::to_string(id) + ":1\"],\"name\":\"m\"}";
@@ -136,7 +136,7 @@ TEST_F(CorruptionMonitorTest, PeriodicCheckHoldsOnlyComparableHashesAgainstEachO
 TEST_F(CorruptionMonitorTest, FollowersCheckNobody) {
   options_.corrupt_check_time = seconds(60);
   options_.compact_hash_check = true;
-  shared_.is_leader.store(false);
+  shared_.leadership.Set(MemberId(2), Term(2), false, {});
   CorruptionMonitor monitor = Make();
   Later(monitor);
   EXPECT_TRUE(peers_.asked.empty());

@@ -23,7 +23,7 @@ namespace mainstay::server {
 
 class TestSink : public ReplySink {
  public:
-  void Deliver(uint64_t a, uint64_t, Reply&& reply) override {
+  void Deliver(uint64_t a, Reply&& reply) override {
     EXPECT_FALSE(replies.contains(a)) << "answered twice: " << a;
     replies[a] = std::move(reply);
     order.push_back(a);
@@ -129,8 +129,9 @@ class MemberTest : public ::testing::Test {
     Proposal proposal;
     proposal.kind = kind;
     proposal.request = Buffer::Copy(bytes);
-    proposal.reply_to = {&sink_, call, 0};
-    const Error outcome = server_->Propose(std::move(proposal));
+    proposal.responder = {&sink_, call};
+    server_->Propose({&proposal, 1});
+    const Error outcome = sink_.replies.contains(call) ? Take(call).error : Error::kOk;
     if (refused != nullptr) {
       *refused = outcome;
     } else {
@@ -227,7 +228,6 @@ class MemberTest : public ::testing::Test {
     }
     return keys;
   }
-  Member& member() { return static_cast<Member&>(*server_); }
 
   std::string root_;
   Options options_;

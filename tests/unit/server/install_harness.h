@@ -236,12 +236,12 @@ class WatchSink : public watch::StreamSink {
   bool failed = false;
 };
 
-class ClusterTest : public ::testing::Test {
+class DiskClusterTest : public ::testing::Test {
  protected:
   static constexpr std::chrono::milliseconds kStep{100};
 
   struct Node : public ReplySink {
-    void Deliver(uint64_t a, uint64_t, Reply&& reply) override { replies[a] = std::move(reply); }
+    void Deliver(uint64_t a, Reply&& reply) override { replies[a] = std::move(reply); }
     void Flush() override {}
 
     sim::Disk disk;
@@ -341,8 +341,8 @@ class ClusterTest : public ::testing::Test {
     Proposal proposal;
     proposal.kind = kind;
     proposal.request = Buffer::Copy(bytes);
-    proposal.reply_to = {nodes_[i].get(), call, 0};
-    EXPECT_EQ(At(i).Propose(std::move(proposal)), Error::kOk);
+    proposal.responder = {nodes_[i].get(), call};
+    At(i).Propose({&proposal, 1});
     return Await(i, call);
   }
   Reply Await(size_t i, uint64_t call) {
@@ -364,7 +364,7 @@ class ClusterTest : public ::testing::Test {
   }
   HashKvResult HashKv(size_t i) {
     const uint64_t call = next_call_++;
-    EXPECT_EQ(At(i).HashKv(0, {nodes_[i].get(), call, 0}), Error::kOk);
+    At(i).HashKv(0, {nodes_[i].get(), call});
     const Reply reply = Await(i, call);
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<HashKvResult>(reply.body);

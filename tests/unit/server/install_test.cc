@@ -13,7 +13,7 @@ namespace {
 
 using std::chrono::seconds;
 
-class InstallTest : public ClusterTest {
+class InstallTest : public DiskClusterTest {
  protected:
   static std::string CompactBytes(int64_t revision) {
     etcdserverpb::CompactionRequest request;
@@ -117,7 +117,7 @@ TEST_F(InstallTest, TwoSnapshotsAndADefragmentationInAShortTime) {
     const size_t leader = *Leader();
     net_.Heal();
     net_.on_snapshot = [&](MemberId) {
-      EXPECT_EQ(At(lagging).Defragment({nodes_[lagging].get(), next_call_++, 0}), Error::kOk);
+      At(lagging).Defragment({nodes_[lagging].get(), next_call_++});
     };
     if (round == 1) {
       // Its successor sends one of its own.
@@ -156,7 +156,7 @@ TEST_F(InstallTest, ChangesOfTheClusterAreInside) {
   add.peer_urls = {"http://127.0.0.1:9999"};
   add.is_learner = true;
   const uint64_t call = next_call_++;
-  ASSERT_FALSE(At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call, 0}));
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
   ASSERT_EQ(Await(leader, call).error, Error::kOk);
   EXPECT_EQ(At(leader).Members()->members.size(), 4u);
   LeaveBehind(lagging);
@@ -184,7 +184,7 @@ TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
   add.kind = MemberChange::Kind::kAdd;
   add.peer_urls = {"http://127.0.0.1:9999"};
   const uint64_t call = next_call_++;
-  ASSERT_FALSE(At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call, 0}));
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
   ASSERT_EQ(Await(leader, call).error, Error::kOk);
   JoinedCluster join{At(leader).Header().cluster_id, MemberId(0), {}};
   for (const auto& [id, member] : At(leader).Members()->members) {

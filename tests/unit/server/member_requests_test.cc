@@ -72,7 +72,7 @@ TEST_F(MemberRequestsTest, HashAtACompactionIsTheOneOfBeforeIt) {
   Start();
   const auto hash = [&](int64_t revision) {
     const uint64_t call = next_call_++;
-    EXPECT_EQ(server_->HashKv(revision, {&sink_, call, 0}), Error::kOk);
+    server_->HashKv(revision, {&sink_, call});
     Run();
     const auto result = std::get<HashKvResult>(Take(call).body);
     return std::tuple(result.hash, result.compact_revision, result.hash_revision);
@@ -130,7 +130,7 @@ TEST_F(MemberRequestsTest, WhatChangesNothingIsPassedOver) {
 TEST_F(MemberRequestsTest, LinearizableReadWaitsForAnEntryOfTheTerm) {
   Start();
   EXPECT_TRUE(server_->ReadBarrierInline());
-  EXPECT_EQ(server_->ReadBarrier({&sink_, 500, 0}), Error::kOk);
+  server_->ReadBarrier({&sink_, 500});
   Run();
   EXPECT_EQ(Take(500).error, Error::kOk);
   Crash();
@@ -151,7 +151,8 @@ TEST_F(MemberRequestsTest, StopAnswersWhatWaitsAndRefusesTheRest) {
   Error refused = Error::kOk;
   Propose(RequestKind::kPut, PutBytes("k", "v"), &refused);
   EXPECT_EQ(refused, Error::kStopped);
-  EXPECT_EQ(server_->ReadBarrier({&sink_, 900, 0}), Error::kStopped);
+  server_->ReadBarrier({&sink_, 900});
+  EXPECT_EQ(Take(900).error, Error::kStopped);
 }
 
 // ---- compaction
@@ -287,9 +288,9 @@ TEST_F(MemberRequestsTest, C25NegativeLeaseIdsSurviveARestart) {
   EXPECT_EQ(std::get<LeaseGrantResult>(Grant(0, 5).body).ttl_s, 2) << "raised to the minimum";
   EXPECT_EQ(Put("k", "v", -1).error, Error::kOk);
   CrashAndRestart();
-  const std::optional<Reply> left = server_->LeaseTimeToLive(LeaseId(-1), true, {&sink_, 700, 0});
-  ASSERT_TRUE(left.has_value());
-  const auto& ttl = std::get<LeaseTimeToLiveResult>(left->body);
+  server_->LeaseTimeToLive(LeaseId(-1), true, {&sink_, 700});
+  const Reply left = Take(700);
+  const auto& ttl = std::get<LeaseTimeToLiveResult>(left.body);
   EXPECT_EQ(ttl.granted_ttl_s, 100);
   EXPECT_EQ(ttl.keys, std::vector<std::string>{"k"});
   EXPECT_EQ(server_->Leases().size(), 3u);
@@ -304,27 +305,27 @@ TEST_F(MemberRequestsTest, LeaseLivesAsLongAsItIsKeptAlive) {
   Put("k", "v", lease);
   for (int i = 0; i < 10; ++i) {
     Pass(seconds(3));
-    const std::optional<Reply> kept = server_->LeaseRenew(LeaseId(lease), {&sink_, 800, 0});
-    ASSERT_TRUE(kept.has_value());
-    EXPECT_EQ(std::get<LeaseRenewResult>(kept->body).ttl_s, 5);
+    server_->LeaseRenew(LeaseId(lease), {&sink_, 800});
+    const Reply kept = Take(800);
+    EXPECT_EQ(std::get<LeaseRenewResult>(kept.body).ttl_s, 5);
   }
   EXPECT_EQ(Get("k"), "v");
   const int64_t before = Revision();
   Pass(seconds(8));
   EXPECT_EQ(Get("k"), "<none>");
   EXPECT_EQ(Revision(), before + 1);
-  const std::optional<Reply> gone = server_->LeaseRenew(LeaseId(lease), {&sink_, 801, 0});
-  ASSERT_TRUE(gone.has_value());
-  EXPECT_EQ(gone->error, Error::kOk);
-  EXPECT_EQ(std::get<LeaseRenewResult>(gone->body).ttl_s, 0);
+  server_->LeaseRenew(LeaseId(lease), {&sink_, 801});
+  const Reply gone = Take(801);
+  EXPECT_EQ(gone.error, Error::kOk);
+  EXPECT_EQ(std::get<LeaseRenewResult>(gone.body).ttl_s, 0);
 }
 
 TEST_F(MemberRequestsTest, UnknownLeaseHasNoTimeToLive) {
   Start();
-  const std::optional<Reply> reply = server_->LeaseTimeToLive(LeaseId(42), false, {&sink_, 1, 0});
-  ASSERT_TRUE(reply.has_value());
-  EXPECT_EQ(reply->error, Error::kOk);
-  EXPECT_EQ(std::get<LeaseTimeToLiveResult>(reply->body).ttl_s, -1);
+  server_->LeaseTimeToLive(LeaseId(42), false, {&sink_, 1});
+  const Reply reply = Take(1);
+  EXPECT_EQ(reply.error, Error::kOk);
+  EXPECT_EQ(std::get<LeaseTimeToLiveResult>(reply.body).ttl_s, -1);
 }
 
 // ---- alarms and quota
@@ -468,11 +469,13 @@ TEST_F(MemberTest, M44RenewalAfterACheckpointSurvivesARestart) {
   Start();
   ASSERT_EQ(Grant(400, 7).error, Error::kOk);
   Pass(std::chrono::seconds(310));
-  ASSERT_FALSE(server_->LeaseRenew(LeaseId(7), {&sink_, 1000, 0}).has_value());
+  server_->LeaseRenew(LeaseId(7), {&sink_, 1000});
+  ASSERT_FALSE(sink_.replies.contains(1000));
   Run();
   EXPECT_EQ(std::get<LeaseRenewResult>(Take(1000).body).ttl_s, 400);
   CrashAndRestart();
-  const Reply left = server_->LeaseTimeToLive(LeaseId(7), false, {}).value();
+  server_->LeaseTimeToLive(LeaseId(7), false, {&sink_, 1001});
+  const Reply left = Take(1001);
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 400);
 }
 
@@ -482,7 +485,8 @@ TEST_F(MemberTest, M45LeaseEndsOneTtlAfterTheLastStart) {
   ASSERT_EQ(Put("k", "v", 7).error, Error::kOk);
   Pass(std::chrono::seconds(4));
   CrashAndRestart();
-  const Reply left = server_->LeaseTimeToLive(LeaseId(7), false, {}).value();
+  server_->LeaseTimeToLive(LeaseId(7), false, {&sink_, 1001});
+  const Reply left = Take(1001);
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 12);
   Pass(std::chrono::milliseconds(11900));
   EXPECT_EQ(Get("k"), "v");

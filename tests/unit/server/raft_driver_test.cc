@@ -8,7 +8,9 @@
 #include <map>
 
 #include "raft/codec.h"
+#include "replication/snapshot_image.h"
 #include "request/entry_codec.h"
+#include "request/reply.h"
 #include "tests/support/manual_executor.h"
 #include "tests/unit/server/memory_log.h"
 
@@ -18,16 +20,18 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr MemberId kSelf{7};
+constexpr MemberId kDriven{7};
 
 class Answers : public ReplySink {
  public:
-  void Deliver(uint64_t a, uint64_t, Reply&& reply) override {
+  void Deliver(uint64_t a, Reply&& reply) override {
     EXPECT_FALSE(by_call.contains(a)) << "answered twice: " << a;
     by_call[a] = reply.error;
+    last = a;
   }
   void Flush() override { ++flushes; }
   std::map<uint64_t, Error> by_call;
+  uint64_t last = 0;
   int flushes = 0;
 };
 
@@ -35,14 +39,14 @@ class RaftDriverTest : public ::testing::Test {
  protected:
   void Make(std::vector<MemberId> voters) {
     raft::CoreOptions core;
-    core.id = kSelf;
+    core.id = kDriven;
     core.seed = 1;
     core.tail_bytes_max = tail_bytes_max_;
     core.apply_bytes_max = apply_bytes_max_;
     raft::InitialState initial;
     initial.conf_state.voters = std::move(voters);
-    driver_ = std::make_unique<RaftDriver>(RaftDriver::Params{
-        options_, clock_, metrics_, shared_, wal_, apply_, log_, pool_, nullptr, core, initial});
+    driver_ = std::make_unique<RaftDriver>(RaftDriver::Params{options_, clock_, metrics_, shared_,
+                                                              log_, pool_, nullptr, core, initial});
   }
 
   void Run() {
@@ -52,7 +56,7 @@ class RaftDriverTest : public ::testing::Test {
   // The disk acknowledges everything it was given.
   void Persist() {
     std::vector<WalItem> items;
-    wal_.PopAll(&items);
+    shared_.wal_queue.PopAll(&items);
     for (const WalItem& item : items) {
       EXPECT_TRUE(log_.Append(item.entries, item.hard_state).ok());
       EXPECT_TRUE(log_.Sync().ok());
@@ -63,7 +67,7 @@ class RaftDriverTest : public ::testing::Test {
   // The store applies everything it was given.
   std::vector<ApplyItem> Apply() {
     std::vector<ApplyItem> items;
-    apply_.PopAll(&items);
+    shared_.apply_queue.PopAll(&items);
     for (const ApplyItem& item : items) {
       if (item.kind == ApplyItem::Kind::kEntry) {
         shared_.applied_index.store(item.entry.index.value());
@@ -72,13 +76,18 @@ class RaftDriverTest : public ::testing::Test {
     Run();
     return items;
   }
+  // Answers the entry's waiter, as apply would, and returns the call that got the answer.
+  uint64_t Answer(ApplyItem& item) {
+    item.waiter.value().responder.Send(Error::kOk);
+    return answers_.last;
+  }
   void Lead() {
     Run();
     for (int i = 0; i < 5; ++i) {
       Persist();
       Apply();
     }
-    ASSERT_TRUE(shared_.is_leader.load());
+    ASSERT_TRUE(shared_.leadership.leads());
   }
   PendingProposal Request(uint64_t call) {
     PendingProposal p;
@@ -86,7 +95,7 @@ class RaftDriverTest : public ::testing::Test {
     p.waiter.kind = 4;
     p.waiter.started = clock_.Now();
     p.waiter.deadline = clock_.Now() + options_.request_timeout();
-    p.waiter.reply_to = {&answers_, call, 0};
+    p.waiter.responder = {&answers_, call};
     EntryHeader header;
     header.id = p.waiter.id;
     p.data = EncodeEntry(header, 4, "x");
@@ -94,13 +103,9 @@ class RaftDriverTest : public ::testing::Test {
   }
   void Propose(uint64_t call) {
     PendingProposal p = Request(call);
-    ASSERT_EQ(driver_->Propose({&p, 1}), 1u);
+    driver_->proposals().Submit({&p, 1});
   }
-  void Read(uint64_t call) {
-    shared_.reads_pending.fetch_add(1);
-    ASSERT_TRUE(driver_->Read(
-        {{&answers_, call, 0}, clock_.Now(), clock_.Now() + options_.request_timeout()}));
-  }
+  void Read(uint64_t call) { driver_->reads().Submit({&answers_, call}); }
   void Pass(std::chrono::nanoseconds span) {
     for (std::chrono::nanoseconds t{0}; t < span; t += options_.heartbeat) {
       clock_.Advance(options_.heartbeat);
@@ -112,8 +117,6 @@ class RaftDriverTest : public ::testing::Test {
   testing::FakeClock clock_;
   MetricRegistry metrics_;
   SharedState shared_;
-  WalQueue wal_{1 << 20};
-  ApplyQueue apply_{1 << 20};
   Answers answers_;
   std::unique_ptr<RaftDriver> driver_;
   LogDisk disk_;
@@ -124,29 +127,29 @@ class RaftDriverTest : public ::testing::Test {
 };
 
 TEST_F(RaftDriverTest, SoleVoterLeadsWithoutWaitingForATimeout) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
-  EXPECT_EQ(shared_.leader.load(), kSelf.value());
+  EXPECT_EQ(shared_.leadership.leader().value(), kDriven.value());
   EXPECT_EQ(shared_.commit_index.load(), 1u) << "the empty entry of its term";
 }
 
 TEST_F(RaftDriverTest, ProposalReachesApplyWithItsWaiterOnlyAfterTheSync) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   Propose(1);
   Run();
   EXPECT_TRUE(Apply().empty()) << "not on disk yet, so not committed";
   Persist();
-  const std::vector<ApplyItem> items = Apply();
+  std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u);
   ASSERT_TRUE(items[0].waiter.has_value());
-  EXPECT_EQ(items[0].waiter->reply_to.a, 1u);
-  EXPECT_EQ(PeekRequestId(items[0].entry.data.view()), 1001u);
   EXPECT_TRUE(answers_.by_call.empty()) << "answering is apply's";
+  EXPECT_EQ(Answer(items[0]), 1u);
+  EXPECT_EQ(PeekRequestId(items[0].entry.data.view()), 1001u);
 }
 
 TEST_F(RaftDriverTest, ProposalsKeepTheirOrder) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   for (uint64_t call = 1; call <= 100; ++call) {
     Propose(call);
@@ -156,16 +159,16 @@ TEST_F(RaftDriverTest, ProposalsKeepTheirOrder) {
   }
   Run();
   Persist();
-  const std::vector<ApplyItem> items = Apply();
+  std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 100u);
   for (uint64_t i = 0; i < 100; ++i) {
-    EXPECT_EQ(items[i].waiter->reply_to.a, i + 1);
+    EXPECT_EQ(Answer(items[i]), i + 1);
     EXPECT_EQ(items[i].entry.index.value(), 2 + i);
   }
 }
 
 TEST_F(RaftDriverTest, WithoutALeaderProposalsWaitAndThenSayDeadlineExceeded) {
-  Make({kSelf, MemberId(8), MemberId(9)});
+  Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   Propose(1);
   Pass(options_.request_timeout() - milliseconds(200));
@@ -175,38 +178,38 @@ TEST_F(RaftDriverTest, WithoutALeaderProposalsWaitAndThenSayDeadlineExceeded) {
 }
 
 TEST_F(RaftDriverTest, AcceptedButNeverDurableSaysTimeout) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   Propose(1);
   Pass(options_.request_timeout() + milliseconds(200));
   EXPECT_EQ(answers_.by_call[1], Error::kTimeout);
   Persist();
-  const std::vector<ApplyItem> items = Apply();
+  std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u) << "it may still be applied";
   EXPECT_FALSE(items[0].waiter.has_value()) << "but it is not answered again";
 }
 
 TEST_F(RaftDriverTest, ProposalJustBeforeALeadIsBlamedOnTheLostLeader) {
-  Make({kSelf});
+  Make({kDriven});
   options_.initial_election_tick_advance = false;
   PendingProposal early = Request(1);
   early.waiter.deadline = clock_.Now() + seconds(60);
-  ASSERT_EQ(driver_->Propose({&early, 1}), 1u);
+  driver_->proposals().Submit({&early, 1});
   // A sole voter that has to wait for its election timeout; then its disk hangs.
   Pass(milliseconds(1500));
-  for (int i = 0; i < 30 && !shared_.is_leader.load(); ++i) {
+  for (int i = 0; i < 30 && !shared_.leadership.leads(); ++i) {
     Pass(milliseconds(100));
     Persist();
   }
-  ASSERT_TRUE(shared_.is_leader.load());
+  ASSERT_TRUE(shared_.leadership.leads());
   Pass(seconds(61));
   EXPECT_EQ(answers_.by_call[1], Error::kTimeoutDueToLeaderFail);
 }
 
 TEST_F(RaftDriverTest, FencedProposalIsRefusedInAnotherTerm) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
-  const Term term(shared_.term.load());
+  const Term term(shared_.leadership.term().value());
   PendingProposal stale = Request(1);
   stale.only_term = term.Next();
   PendingProposal fresh = Request(2);
@@ -214,30 +217,33 @@ TEST_F(RaftDriverTest, FencedProposalIsRefusedInAnotherTerm) {
   std::vector<PendingProposal> both;
   both.push_back(std::move(stale));
   both.push_back(std::move(fresh));
-  ASSERT_EQ(driver_->Propose(both), 2u);
+  driver_->proposals().Submit(both);
   Run();
   EXPECT_EQ(answers_.by_call[1], Error::kNotLeader);
   Persist();
-  const std::vector<ApplyItem> items = Apply();
+  std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u);
-  EXPECT_EQ(items[0].waiter->reply_to.a, 2u);
+  EXPECT_EQ(Answer(items[0]), 2u);
 }
 
 TEST_F(RaftDriverTest, ReadsOfOneRoundReachApplyTogether) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   Read(1);
   Read(2);
   Run();
-  const std::vector<ApplyItem> items = Apply();
+  std::vector<ApplyItem> items = Apply();
   ASSERT_EQ(items.size(), 1u);
   ASSERT_EQ(items[0].kind, ApplyItem::Kind::kReads);
   EXPECT_EQ(items[0].reads->index.value(), shared_.commit_index.load());
   EXPECT_EQ(items[0].reads->reads.size(), 2u);
+  for (PendingRead& read : items[0].reads->reads) {
+    read.responder.Send(Error::kOk);
+  }
 }
 
 TEST_F(RaftDriverTest, ReadsWithoutALeaderTimeOut) {
-  Make({kSelf, MemberId(8), MemberId(9)});
+  Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   Read(1);
   Pass(options_.request_timeout() + milliseconds(300));
@@ -246,15 +252,15 @@ TEST_F(RaftDriverTest, ReadsWithoutALeaderTimeOut) {
 }
 
 TEST_F(RaftDriverTest, InlineReadsBeginWithTheFirstEntryOfTheTerm) {
-  Make({kSelf});
+  Make({kDriven});
   Run();
-  EXPECT_EQ(shared_.inline_reads_from.load(), 0u);
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
   Lead();
-  EXPECT_EQ(shared_.inline_reads_from.load(), 1u);
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 1u);
 }
 
 TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   raft::ConfChange add;
   add.id = 5;
@@ -264,36 +270,37 @@ TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
   p.type = raft::EntryType::kConfChange;
   p.data = raft::EncodeConfChange(add);
   p.waiter.id = 5;
-  p.waiter.reply_to = {&answers_, 9, 0};
-  ASSERT_EQ(driver_->Propose({&p, 1}), 1u);
+  p.waiter.responder = {&answers_, 9};
+  driver_->proposals().Submit({&p, 1});
   Run();
   Persist();
   std::vector<ApplyItem> items;
-  apply_.PopAll(&items);
+  shared_.apply_queue.PopAll(&items);
   ASSERT_EQ(items.size(), 1u);
-  EXPECT_EQ(items[0].waiter->reply_to.a, 9u);
+  EXPECT_EQ(Answer(items[0]), 9u);
   driver_->Configure({raft::ToV2(add), items[0].entry.index});
   Run();
-  std::optional<StatusOr<raft::ConfState>> answer = driver_->TakeConfAnswer();
-  ASSERT_TRUE(answer.has_value());
-  ASSERT_TRUE(answer->ok());
-  EXPECT_EQ((*answer)->voters, (std::vector<MemberId>{kSelf, MemberId(8)}));
-  EXPECT_EQ(shared_.inline_reads_from.load(), 0u);
+  EXPECT_TRUE(driver_->ConsumeConfigured());
+  EXPECT_FALSE(driver_->ConsumeConfigured());
+  driver_->CheckLearner(MemberId(8), {&answers_, 10});
+  Run();
+  EXPECT_EQ(answers_.by_call.at(10), Error::kLearnerNotReady) << "the core knows the new member";
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
 }
 
 TEST_F(RaftDriverTest, PauseOfTheProcessIsNotMadeUpForInTicks) {
-  Make({kSelf, MemberId(8), MemberId(9)});
+  Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   clock_.Advance(seconds(100));
   Run();
   std::vector<WalItem> items;
-  wal_.PopAll(&items);
+  shared_.wal_queue.PopAll(&items);
   EXPECT_TRUE(items.empty()) << "one late tick is no reason to campaign";
   EXPECT_EQ(driver_->NextWake(), clock_.Now() + options_.heartbeat);
 }
 
 TEST_F(RaftDriverTest, StoppingAnswersEverythingThatWaits) {
-  Make({kSelf, MemberId(8), MemberId(9)});
+  Make({kDriven, MemberId(8), MemberId(9)});
   Run();
   Propose(1);
   Run();
@@ -310,7 +317,7 @@ TEST_F(RaftDriverTest, StoppingAnswersEverythingThatWaits) {
 TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
   tail_bytes_max_ = 500;
   apply_bytes_max_ = 500;
-  Make({kSelf});
+  Make({kDriven});
   Lead();
   for (uint64_t call = 1; call <= 200; ++call) {
     Propose(call);
@@ -319,10 +326,10 @@ TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
   Persist();
   uint64_t next = 2;
   for (int round = 0; round < 1000 && next < 202; ++round) {
-    for (const ApplyItem& item : Apply()) {
+    for (ApplyItem& item : Apply()) {
       EXPECT_EQ(item.entry.index.value(), next++);
       ASSERT_TRUE(item.waiter.has_value());
-      EXPECT_EQ(PeekRequestId(item.entry.data.view()), item.waiter->id);
+      EXPECT_EQ(PeekRequestId(item.entry.data.view()), 1000 + Answer(item));
     }
     pool_.Run();
     Run();
@@ -331,9 +338,61 @@ TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
 }
 
 TEST_F(RaftDriverTest, FullInboxTakesAsManyAsFit) {
-  Make({kSelf});
+  Make({kDriven});
   std::vector<PendingProposal> many(kProposalsPendingMax + 10);
-  EXPECT_EQ(driver_->Propose(many), kProposalsPendingMax);
+  many.back() = Request(1);
+  driver_->proposals().Submit(many);
+  EXPECT_EQ(driver_->proposals().inbox_size(), kProposalsPendingMax);
+  EXPECT_EQ(answers_.by_call.at(1), Error::kTooManyRequests);
+}
+
+TEST_F(RaftDriverTest, RequestsThatRaceWithTheStopAreAnsweredToo) {
+  Make({kDriven});
+  driver_->FailAll(Error::kStopped);
+  Propose(1);
+  Read(2);
+  driver_->transfers().Submit(kDriven, seconds(1), {&answers_, 3});
+  driver_->CheckLearner(kDriven, {&answers_, 4});
+  EXPECT_EQ(answers_.by_call.size(), 4u);
+}
+
+TEST_F(RaftDriverTest, TransfersThatCannotBeginSayWhy) {
+  Make({kDriven});
+  auto transfer = [this, call = uint64_t{0}](MemberId to) mutable {
+    driver_->transfers().Submit(to, seconds(1), {&answers_, ++call});
+    Run();
+    return answers_.by_call.at(call);
+  };
+  EXPECT_EQ(transfer(MemberId(8)), Error::kNotLeader);
+  Lead();
+  EXPECT_EQ(transfer(kDriven), Error::kOk);
+  EXPECT_EQ(transfer(MemberId(8)), Error::kBadLeaderTransferee);
+  EXPECT_EQ(transfer(raft::kNoMember), Error::kUnhealthy);
+}
+
+TEST_F(RaftDriverTest, SnapshotReachesApplyOnlyAfterTheLogHasSwitchedToIt) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  const auto install = [this] {
+    IncomingSnapshot incoming;
+    incoming.prepared = std::make_shared<PreparedStore>();
+    incoming.prepared->meta.conf_state.voters = {kDriven, MemberId(8), MemberId(9)};
+    incoming.prepared->meta.index = Index(50);
+    incoming.prepared->meta.term = incoming.message.term = Term(2);
+    incoming.message.type = raft::MessageType::kSnap;
+    incoming.message.from = MemberId(8);
+    incoming.message.to = kDriven;
+    incoming.message.snapshot = raft::Snapshot{.meta = incoming.prepared->meta};
+    std::optional<bool> taken;
+    incoming.decided = [&](std::shared_ptr<PreparedStore> unwanted) { taken = !unwanted; };
+    driver_->snapshots().Install(std::move(incoming));
+    Run();
+    return taken;
+  };
+  EXPECT_EQ(install(), true);
+  EXPECT_TRUE(Apply().empty());
+  Persist();
+  EXPECT_EQ(Apply().at(0).kind, ApplyItem::Kind::kInstall);
+  EXPECT_EQ(install(), false) << "a store that is not needed comes back";
 }
 
 }  // namespace

@@ -15,7 +15,7 @@ namespace {
 
 using std::chrono::seconds;
 
-class StoreRepairTest : public ClusterTest {
+class StoreRepairTest : public DiskClusterTest {
  protected:
   void StartAllAnswering() {
     StartAll();
@@ -81,8 +81,9 @@ class StoreRepairTest : public ClusterTest {
     Proposal proposal;
     proposal.kind = RequestKind::kPut;
     proposal.request = Buffer::Copy(put.SerializeAsString());
-    proposal.reply_to = {nodes_[i].get(), next_call_++, 0};
-    return At(i).Propose(std::move(proposal));
+    proposal.responder = {nodes_[i].get(), next_call_};
+    At(i).Propose({&proposal, 1});
+    return Await(i, next_call_++).error;
   }
   Error Disarm(size_t i) {
     etcdserverpb::AlarmRequest request;
@@ -124,7 +125,8 @@ TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
   Pass(seconds(3));
   ASSERT_TRUE(Faulty(bad));
   EXPECT_EQ(TryPut(bad), Error::kStoreFault);
-  EXPECT_EQ(At(bad).ReadBarrier({nodes_[bad].get(), next_call_++, 0}), Error::kStoreFault);
+  At(bad).ReadBarrier({nodes_[bad].get(), next_call_});
+  EXPECT_EQ(Await(bad, next_call_++).error, Error::kStoreFault);
   EXPECT_FALSE(At(bad).GetHealth().serving);
   EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
 
@@ -215,7 +217,7 @@ TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {
   const uint64_t call = next_call_++;
   const size_t leader = *Leader();
   if (leader != bad) {
-    ASSERT_FALSE(At(leader).MoveLeader(Id(bad), {nodes_[leader].get(), call, 0}));
+    At(leader).MoveLeader(Id(bad), {nodes_[leader].get(), call});
     ASSERT_EQ(Await(leader, call).error, Error::kOk);
   }
   const uint64_t term = At(bad).GetStatus().raft_term;
@@ -308,7 +310,7 @@ TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   add.is_learner = true;
   const uint64_t call = next_call_++;
   const size_t leader = *Leader();
-  ASSERT_FALSE(At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call, 0}));
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
   ASSERT_EQ(Await(leader, call).error, Error::kOk);
   net_.Cut(Id(3 - bad - leader));
   Put(leader, "meanwhile", "v");
@@ -327,7 +329,7 @@ TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
   ExpectHealthy();
   // It can lead again.
   const uint64_t move = next_call_++;
-  ASSERT_FALSE(At(*Leader()).MoveLeader(Id(bad), {nodes_[*Leader()].get(), move, 0}));
+  At(*Leader()).MoveLeader(Id(bad), {nodes_[*Leader()].get(), move});
   Pass(seconds(2));
   EXPECT_EQ(Leader(), bad);
 }

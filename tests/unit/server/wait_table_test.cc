@@ -37,7 +37,7 @@ TEST(WaitTableTest, ExpiresInDeadlineOrderWhateverTheOrderOfArrival) {
   table.Add(At(4, 20));
   Waiter patient = At(5, 0);
   patient.deadline = kNever;
-  table.Add(patient);
+  table.Add(std::move(patient));
   EXPECT_EQ(table.next_deadline(), MonoTime{10});
   std::vector<Waiter> expired;
   table.TakeExpired(MonoTime{30}, &expired);

@@ -1,0 +1,59 @@
+// The replicated state machine: what each kind of request does to the state. etcd's members do the
+// same with the same entries.
+//
+// Invariants  I1 the rows that a request writes depend only on its entry and on the state before it.
+// Threads     "apply".
+// Errors      In the reply. A malformed request has no effect and is answered with kInternal.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "apply/compaction_hashes.h"
+#include "backend/backend.h"
+#include "env/clock.h"
+#include "lease/lessor.h"
+#include "membership/cluster.h"
+#include "mvcc/store.h"
+#include "request/alarms.h"
+#include "request/authorize.h"
+#include "request/entry_codec.h"
+#include "request/logins.h"
+#include "request/reply.h"
+
+namespace mainstay::server {
+
+// What the request means for the Applier, beside its rows and its reply.
+struct ApplyEffects {
+  bool over_quota = false;
+  bool cluster_changed = false;
+  bool corruption_cleared = false;  // by the operator: earlier differences no longer count
+  bool awaits_removal = false;      // the reply waits until the compacted rows are gone
+  std::optional<CompactionBegun> compaction;
+};
+
+struct StateMachine {
+  // Adds the request's rows to `batch`. `now` only starts the deadlines of leases.
+  // REQUIRES: entry.supported.
+  Reply Apply(const DecodedEntry& entry,
+              Index index,
+              MonoTime now,
+              backend::WriteBatch& batch,
+              ApplyEffects* effects) const;
+
+  mvcc::Store& store;
+  lease::Lessor& lessor;
+  membership::Cluster& cluster;
+  Alarms& alarms;
+  auth::Store& users;
+  Logins& logins;
+  const Authorizer& authorizer;
+  MemberId self;
+  int64_t quota_bytes;
+};
+
+// The log's checksums held, so every member has these bytes and skips them. Stopping instead would
+// stop the whole cluster, again at every start.
+Reply SkipMalformed(const DecodedEntry& entry, Index index);
+
+}  // namespace mainstay::server

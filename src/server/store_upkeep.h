@@ -1,0 +1,45 @@
+// server::StoreUpkeep: decides when the store is flushed, and releases the log that it then holds.
+//
+// Invariants  I1 the log is released only below what the store has flushed, and never where a
+//                follower that installs a snapshot will need it.
+// Threads     "timer", about once a second, while the store is sound.
+#pragma once
+
+#include <functional>
+#include <optional>
+
+#include "env/executor.h"
+#include "request/options.h"
+#include "request/shared_state.h"
+#include "storage/store_registry.h"
+
+namespace mainstay::server {
+
+class StoreUpkeep {
+ public:
+  struct Params {
+    const Options& options;
+    SharedState& shared;
+    StoreRegistry& stores;
+    WorkPool& pool;
+    std::function<std::optional<raft::SnapshotMeta>(Index)> meta_at;  // Applier::MetaAt()
+    std::function<std::optional<Index>()> hold_from;                  // SnapshotSender::HoldFrom()
+    std::function<void(Index)> compact_log;                           // RaftDriver::CompactLog()
+  };
+  // `log` is what the start has found.
+  StoreUpkeep(Params params, const raft::InitialState& log, MonoTime now);
+  void Tick(MonoTime now);
+
+ private:
+  void MaybeFlush(MonoTime now);
+  void MaybeTuneStore();
+  void MaybeReleaseLog();
+
+  const Params p_;
+  Index marked_;       // the log's newest snapshot mark
+  Index flush_asked_;  // what was applied when the last flush was asked for
+  MonoTime flush_at_;
+  std::optional<Index> long_replay_end_;  // a flush follows when this is applied
+};
+
+}  // namespace mainstay::server
