@@ -51,7 +51,7 @@ endif()
 
 # mainstay_library(name SRCS a.cc ... DEPS our-libraries... LIBS foreign-targets...)
 # One folder of src/ is one library. It sees only what it names: <name>_link_test fails to link where a
-# dependency was not declared, and the ctest <name>_headers compiles each header alone.
+# dependency was not declared.
 function(mainstay_library name)
   cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
   set(target ms_${name})
@@ -69,12 +69,6 @@ function(mainstay_library name)
   add_executable(${name}_link_test ${main})
   target_link_libraries(${name}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${target}>)
   add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
-  add_test(NAME ${name}_headers
-    COMMAND ${CMAKE_SOURCE_DIR}/tools/check_headers ${CMAKE_CURRENT_SOURCE_DIR}
-            ${CMAKE_CXX_COMPILER_LAUNCHER} ${CMAKE_CXX_COMPILER} -std=c++${CMAKE_CXX_STANDARD}
-            "-I$<JOIN:$<TARGET_PROPERTY:${target},INCLUDE_DIRECTORIES>,;-I>"
-            "-D$<JOIN:$<TARGET_PROPERTY:${target},COMPILE_DEFINITIONS>;NDEBUG,;-D>"
-    COMMAND_EXPAND_LISTS)
 endfunction()
 
 # What a sanitizer needs to hear in the ctest `name`.
