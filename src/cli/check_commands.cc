@@ -139,9 +139,7 @@ int CleanUp(const Invocation& in,
     for (const std::string& endpoint : session.endpoints()) {
       Out(fmt::format("Defragmenting {}\n", GoQuote(endpoint)));
       std::unique_ptr<client::Client> one;
-      if (const int code = session.Connect(endpoint, one); code != kExitOk) {
-        return code;
-      }
+      MS_RETURN_IF_FAILED(session.Connect(endpoint, one));
       if (const auto done = one->Defragment(timed); !done.ok()) {
         return Fail(kExitError, ErrorText(done.status()));
       }
@@ -224,9 +222,7 @@ int OpenWriters(const Session& session,
                 std::vector<std::unique_ptr<client::Client>>& into) {
   into.resize(static_cast<size_t>(count));
   for (auto& client : into) {
-    if (const int code = session.Connect(client); code != kExitOk) {
-      return code;
-    }
+    MS_RETURN_IF_FAILED(session.Connect(client));
   }
   return kExitOk;
 }
@@ -239,16 +235,10 @@ int RunPerf(Invocation& in) {
   }
   Session session;
   std::vector<std::unique_ptr<client::Client>> clients;
-  if (const int code = session.Open(in); code != kExitOk) {
-    return code;
-  }
-  if (const int code = OpenWriters(session, load->clients, clients); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(OpenWriters(session, load->clients, clients));
   const std::string& prefix = in.flags.String("prefix");
-  if (const int code = RefuseExistingKeys(*clients[0], prefix); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
   Results results;
   const auto start = SteadyClock::now();
   Pace pace(load->writes_per_s, start + kDuration, std::numeric_limits<int64_t>::max());
@@ -264,9 +254,7 @@ int RunPerf(Invocation& in) {
     writers.clear();
     seconds = SteadyClock::now() - start;
   }
-  if (const int code = CleanUp(in, session, *clients[0], prefix); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(CleanUp(in, session, *clients[0], prefix));
   const bool ok = Judge(results, *load, seconds.count());
   Out(ok ? "PASS\n" : "FAIL\n");
   return ok ? kExitOk : kExitError;
@@ -303,16 +291,10 @@ int RunDatascale(Invocation& in) {
   }
   Session session;
   std::vector<std::unique_ptr<client::Client>> clients;
-  if (const int code = session.Open(in); code != kExitOk) {
-    return code;
-  }
-  if (const int code = OpenWriters(session, load->clients, clients); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(OpenWriters(session, load->clients, clients));
   const std::string& prefix = in.flags.String("prefix");
-  if (const int code = RefuseExistingKeys(*clients[0], prefix); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
   const auto measure = [&](std::string_view when) {
     const double bytes = ResidentBytes(session.endpoints()[0]);
     if (bytes == 0) {
@@ -342,9 +324,7 @@ int RunDatascale(Invocation& in) {
   if (after == 0) {
     return kExitError;
   }
-  if (const int code = CleanUp(in, session, *clients[0], prefix); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(CleanUp(in, session, *clients[0], prefix));
   if (!PrintErrors(results)) {
     return kExitError;
   }

@@ -128,14 +128,9 @@ int RunMakeMirror(Invocation& in) {
         "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
   Connected source;
-  if (const int code = source.Open(in); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(source.Open(in));
   std::unique_ptr<client::Client> destination;
-  if (const int code = source.session.ConnectDestination(in.flags, in.args[0], destination);
-      code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(source.session.ConnectDestination(in.flags, in.args[0], destination));
   PrefixMirror mirror(in.flags, *source.client, *destination);
   return Fail(kExitError, ErrorText(mirror.Run(in.flags.Int("rev"))));
 }

@@ -74,9 +74,7 @@ std::optional<Format> ParseFormat(std::string_view name) {
 }
 
 Printed Printer::Unsupported() const {
-  return {.out = {},
-          .err = {},
-          .code = 4,
+  return {.code = 4,
           .error = fmt::format("{} not supported as output format",
                                kFormatNames[static_cast<size_t>(format_)])};
 }
@@ -84,27 +82,18 @@ Printed Printer::Unsupported() const {
 Printed Printer::Render(const google::protobuf::Message& message,
                         const Text& simple,
                         const Text& fields) const {
-  Printed printed;
   switch (format_) {
     case Format::kSimple:
-      printed.out = simple();
-      return printed;
+      return {.out = simple()};
     case Format::kJson:
-      printed.out = ToJson(message) + "\n";
-      return printed;
+      return {.out = ToJson(message) + "\n"};
     case Format::kProtobuf:
-      printed.out = message.SerializeAsString();
-      return printed;
+      return {.out = message.SerializeAsString()};
     case Format::kFields:
-      if (fields == nullptr) {
-        return Unsupported();
-      }
-      printed.out = fields();
-      return printed;
-    case Format::kTable:
+      return fields != nullptr ? Printed{.out = fields()} : Unsupported();
+    default:
       return Unsupported();
   }
-  return printed;
 }
 
 std::string Printer::MemberId(uint64_t id) const {
@@ -297,9 +286,7 @@ Printed Printer::Watch(const client::WatchAnswer& answer) const {
 
 Printed Printer::Member(const google::protobuf::Message& response, std::string simple) const {
   if (format_ == Format::kJson && hex_) {
-    Printed printed;
-    printed.out = ToJsonWithHexIds(response) + "\n";
-    return printed;
+    return {.out = ToJsonWithHexIds(response) + "\n"};
   }
   return Plain(response, std::move(simple));
 }
@@ -318,9 +305,22 @@ Printed Printer::HeaderOnly(const google::protobuf::Message& response,
 
 Printed Printer::Tabular(const std::vector<std::string>& head,
                          const std::vector<std::vector<std::string>>& rows) const {
-  Printed printed;
-  printed.out = RenderTable(head, rows, TableStyleFromEnvironment());
-  return printed;
+  return {.out = RenderTable(head, rows, TableStyleFromEnvironment())};
+}
+
+Printed Printer::Render(const EndpointAnswers& answers) const {
+  switch (format_) {
+    case Format::kSimple:
+      return {.out = Rows(answers.rows)};
+    case Format::kTable:
+      return Tabular(answers.head, answers.rows);
+    case Format::kJson:
+      return {.out = answers.json.empty() ? "null\n" : "[" + Join(answers.json, ",") + "]\n"};
+    case Format::kFields:
+      return {.out = answers.fields};
+    default:
+      return Unsupported();
+  }
 }
 
 Printed Printer::MemberList(const pb::MemberListResponse& response) const {

@@ -98,6 +98,14 @@ class Printer {
   std::string GetFields(const pb::RangeResponse& response) const;
   std::string TxnFields(const pb::TxnResponse& response) const;
   std::string StatusFields(const EndpointStatus& endpoint) const;
+  // The answers of several endpoints, in each form that can be printed.
+  struct EndpointAnswers {
+    std::vector<std::string> head;
+    std::vector<std::vector<std::string>> rows{};
+    std::vector<std::string> json{};
+    std::string fields{};
+  };
+  Printed Render(const EndpointAnswers& answers) const;
   Printed Tabular(const std::vector<std::string>& head,
                   const std::vector<std::vector<std::string>>& rows) const;
 

@@ -8,29 +8,6 @@
 namespace mainstay::cli {
 namespace {
 
-using Table = std::vector<std::vector<std::string>>;
-
-std::string Lines(const Table& rows) {
-  std::string out;
-  for (const std::vector<std::string>& row : rows) {
-    out += fmt::format("{}\n", fmt::join(row, ", "));
-  }
-  return out;
-}
-
-template <class T>
-std::string JsonList(const std::vector<T>& items,
-                     const std::function<std::string(const T&)>& item) {
-  if (items.empty()) {
-    return "null\n";
-  }
-  std::string out;
-  for (const T& each : items) {
-    out += (out.empty() ? "" : ",") + item(each);
-  }
-  return "[" + out + "]\n";
-}
-
 std::vector<std::string> StatusRow(const EndpointStatus& endpoint) {
   const pb::StatusResponse& s = endpoint.status;
   const int64_t used = s.dbsize() > 0 ? s.dbsizeinuse() * 100 / s.dbsize() : 100;
@@ -55,43 +32,25 @@ std::vector<std::string> StatusRow(const EndpointStatus& endpoint) {
 }  // namespace
 
 Printed Printer::Health(const std::vector<EndpointHealth>& endpoints) const {
-  Printed printed;
-  Table rows;
+  EndpointAnswers answers{.head = {"endpoint", "health", "took", "error"}};
+  Printed simple;
   for (const EndpointHealth& e : endpoints) {
-    rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
-  }
-  switch (format_) {
-    case Format::kTable:
-      return Tabular({"endpoint", "health", "took", "error"}, rows);
-    case Format::kProtobuf:
-      return Unsupported();
-    case Format::kJson:
-      printed.out = JsonList<EndpointHealth>(endpoints, [](const EndpointHealth& e) {
-        return fmt::format("{{\"endpoint\":{},\"health\":{},\"took\":{}{}}}",
-                           JsonString(e.endpoint), e.healthy, JsonString(e.took),
-                           e.error.empty() ? "" : ",\"error\":" + JsonString(e.error));
-      });
-      return printed;
-    case Format::kFields:
-      for (const EndpointHealth& e : endpoints) {
-        printed.out +=
-            fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
-                        GoQuote(e.endpoint), e.healthy, e.took, e.error);
-      }
-      return printed;
-    case Format::kSimple:
-      break;
-  }
-  for (const EndpointHealth& e : endpoints) {
+    answers.rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
+    answers.json.push_back(fmt::format(R"({{"endpoint":{},"health":{},"took":{}{}}})",
+                                       JsonString(e.endpoint), e.healthy, JsonString(e.took),
+                                       e.error.empty() ? "" : ",\"error\":" + JsonString(e.error)));
+    answers.fields +=
+        fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
+                    GoQuote(e.endpoint), e.healthy, e.took, e.error);
     if (e.error.empty()) {
-      printed.out += fmt::format("{} is healthy: successfully committed proposal: took = {}\n",
-                                 e.endpoint, e.took);
+      simple.out += fmt::format("{} is healthy: successfully committed proposal: took = {}\n",
+                                e.endpoint, e.took);
     } else {
-      printed.err +=
+      simple.err +=
           fmt::format("{} is unhealthy: failed to commit proposal: {}\n", e.endpoint, e.error);
     }
   }
-  return printed;
+  return format_ == Format::kSimple ? simple : Render(answers);
 }
 
 std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
@@ -118,68 +77,31 @@ std::string Printer::StatusFields(const EndpointStatus& endpoint) const {
 }
 
 Printed Printer::Statuses(const std::vector<EndpointStatus>& endpoints) const {
-  Printed printed;
-  Table rows;
-  for (const EndpointStatus& endpoint : endpoints) {
-    rows.push_back(StatusRow(endpoint));
+  EndpointAnswers answers{.head = {"endpoint", "ID", "version", "storage version", "db size",
+                                   "in use", "percentage not in use", "quota", "is leader",
+                                   "is learner", "raft term", "raft index", "raft applied index",
+                                   "errors", "downgrade target version", "downgrade enabled"}};
+  for (const EndpointStatus& e : endpoints) {
+    answers.rows.push_back(StatusRow(e));
+    answers.json.push_back(
+        fmt::format(R"({{"Endpoint":{},"Status":{}}})", JsonString(e.endpoint), ToJson(e.status)));
+    answers.fields += StatusFields(e);
   }
-  switch (format_) {
-    case Format::kTable:
-      return Tabular(
-          {"endpoint", "ID", "version", "storage version", "db size", "in use",
-           "percentage not in use", "quota", "is leader", "is learner", "raft term", "raft index",
-           "raft applied index", "errors", "downgrade target version", "downgrade enabled"},
-          rows);
-    case Format::kProtobuf:
-      return Unsupported();
-    case Format::kJson:
-      printed.out = JsonList<EndpointStatus>(endpoints, [](const EndpointStatus& e) {
-        return fmt::format("{{\"Endpoint\":{},\"Status\":{}}}", JsonString(e.endpoint),
-                           ToJson(e.status));
-      });
-      return printed;
-    case Format::kFields:
-      for (const EndpointStatus& endpoint : endpoints) {
-        printed.out += StatusFields(endpoint);
-      }
-      return printed;
-    case Format::kSimple:
-      break;
-  }
-  printed.out = Lines(rows);
-  return printed;
+  return Render(answers);
 }
 
 Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
-  Printed printed;
-  Table rows;
+  EndpointAnswers answers{.head = {"endpoint", "hash", "hash_revision"}};
   for (const EndpointHash& e : endpoints) {
-    rows.push_back(
+    answers.rows.push_back(
         {e.endpoint, std::to_string(e.hash.hash()), std::to_string(e.hash.hash_revision())});
+    answers.json.push_back(
+        fmt::format(R"({{"Endpoint":{},"HashKV":{}}})", JsonString(e.endpoint), ToJson(e.hash)));
+    answers.fields += Header(e.hash.header());
+    answers.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
+                                  GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
   }
-  switch (format_) {
-    case Format::kTable:
-      return Tabular({"endpoint", "hash", "hash_revision"}, rows);
-    case Format::kProtobuf:
-      return Unsupported();
-    case Format::kJson:
-      printed.out = JsonList<EndpointHash>(endpoints, [](const EndpointHash& e) {
-        return fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", JsonString(e.endpoint),
-                           ToJson(e.hash));
-      });
-      return printed;
-    case Format::kFields:
-      for (const EndpointHash& e : endpoints) {
-        printed.out += Header(e.hash.header());
-        printed.out += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
-                                   GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
-      }
-      return printed;
-    case Format::kSimple:
-      break;
-  }
-  printed.out = Lines(rows);
-  return printed;
+  return Render(answers);
 }
 
 }  // namespace mainstay::cli

@@ -15,10 +15,8 @@ uint64_t Bits(int64_t id) {
 
 // `rest` follows the header's fields in one flat object.
 Printed FlatJson(const pb::ResponseHeader& header, const std::string& rest) {
-  Printed printed;
   const std::string fields = JsonFields(header);
-  printed.out = "{" + fields + (fields.empty() ? "" : ",") + rest + "}\n";
-  return printed;
+  return {.out = "{" + fields + (fields.empty() ? "" : ",") + rest + "}\n"};
 }
 
 }  // namespace

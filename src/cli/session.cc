@@ -217,9 +217,7 @@ int Session::Open(Invocation& invocation) {
   if (invocation.command->name == "watch") {
     extra = {"WATCH_KEY", "WATCH_RANGE_END"};
   }
-  if (const int code = ApplyEnvironment(invocation, extra); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ApplyEnvironment(invocation, extra));
   const FlagSet& flags = invocation.flags;
   if (flags.Bool("debug")) {
     for (const FlagSpec& flag : invocation.inherited) {
@@ -254,9 +252,7 @@ int Session::Open(Invocation& invocation) {
   if (const int64_t bytes = flags.Int("max-recv-bytes"); bytes > 0) {
     options_.receive_bytes_max = static_cast<int>(std::min<int64_t>(bytes, INT32_MAX));
   }
-  if (const int code = ReadTls(flags); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(ReadTls(flags));
   options_.token = flags.String("auth-jwt-token");
   if (options_.token.empty()) {
     SetUser(flags.String("user"), flags.String("password"), "Password: ");
@@ -301,9 +297,7 @@ int Session::ConnectDestination(const FlagSet& flags,
   tls.ca_file = flags.String("dest-cacert");
   tls.enabled =
       !tls.cert_file.empty() || !tls.ca_file.empty() || !flags.Bool("dest-insecure-transport");
-  if (const int code = CheckKeyPairFlags(tls); code != kExitOk) {
-    return code;
-  }
+  MS_RETURN_IF_FAILED(CheckKeyPairFlags(tls));
   other.options_.token.clear();
   other.SetUser(flags.String("dest-user"), flags.String("dest-password"), "Destination Password: ");
   return other.Connect(endpoint, into);

@@ -552,14 +552,9 @@ void AddSettings(const Config& config, LogLine& line) {
     } else if (row.is_switch() || row.value.type == FlagValue::Type::kNumber) {
       line.Raw(row.name, text);
     } else if (row.value.is_list) {
-      line.Raw(row.name, text.empty()
-                             ? "[]"
-                             : "[" +
-                                   absl::StrJoin(SplitComma(text), ",",
-                                                 [](std::string* to, const std::string& item) {
-                                                   AppendJsonString(to, item);
-                                                 }) +
-                                   "]");
+      const auto quote = [](std::string* to, const std::string& s) { AppendJsonString(to, s); };
+      const std::string items = text.empty() ? "" : absl::StrJoin(SplitComma(text), ",", quote);
+      line.Raw(row.name, "[" + items + "]");
     } else {
       line.Str(row.name, text);
     }

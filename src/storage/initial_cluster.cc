@@ -12,15 +12,11 @@ namespace mainstay::server {
 namespace {
 
 // A member may start before its name is in DNS.
-constexpr std::chrono::nanoseconds kPatience = std::chrono::seconds(30);
+constexpr std::chrono::nanoseconds kResolveTimeout = std::chrono::seconds(30);
 
 // ["a" "b"], as Go prints a list.
 std::string Quoted(const std::vector<std::string>& urls) {
-  std::string out;
-  for (const std::string& url : urls) {
-    out += fmt::format("{}\"{}\"", out.empty() ? "" : " ", url);
-  }
-  return "[" + out + "]";
+  return urls.empty() ? "[]" : fmt::format("[\"{}\"]", fmt::join(urls, "\" \""));
 }
 
 // The URL with its host as an address. Sockets and "localhost" stay as they are.
@@ -33,7 +29,7 @@ StatusOr<std::string> Resolve(const std::string& url, NameService& names) {
   if (host_port.starts_with("localhost:")) {
     return url;
   }
-  const StatusOr<std::string> address = names.Address(host_port, kPatience);
+  const StatusOr<std::string> address = names.Address(host_port, kResolveTimeout);
   if (!address.ok()) {
     return InvalidArgument(
         fmt::format("failed to resolve \"{}\" ({})", url, Message(address.status())));
