@@ -8,6 +8,7 @@
 #include "common/fault_injection.h"
 #include "common/log.h"
 #include "request/request_kinds.h"
+#include "wire/describe.h"
 
 namespace mainstay::server {
 namespace {
@@ -196,15 +197,10 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
   metrics_.Count(p_.state.store.DrainCounts());
   if (took > p_.options.warning_apply_duration) {
-    metrics_.slow_applies.Add();
-    MS_LOG(kWarn, "apply request took too long")
-        .Duration("took", took)
-        .Duration("expected-duration", p_.options.warning_apply_duration)
-        .Str("request", RequestTypeName(entry.kind))
-        .Unsigned("index", item.entry.index.value())
-        .Unsigned("size", item.entry.data.size());
+    WarnOfSlowApply(entry, index, took);
   }
   if (item.waiter) {
+    reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
       // Another member used our request's id. Its result is not what the client waits for.
       reply = {.error = Error::kTimeout};
@@ -214,6 +210,30 @@ bool Applier::ApplyRequest(ApplyItem& item) {
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
   return effects.corruption_cleared;
+}
+
+void Applier::WarnOfSlowApply(const DecodedEntry& entry,
+                              Index index,
+                              std::chrono::nanoseconds took) {
+  constexpr size_t kNameBytesMax = 64;
+  metrics_.slow_applies.Add();
+  const std::optional<uint64_t> suppressed = metrics_.slow_lines.Admit(p_.clock.Now(), took);
+  if (!suppressed) {
+    return;
+  }
+  const wire::Schema* const schema = EntrySchema().Child(entry.kind);
+  MS_LOG(kWarn, "apply request took too long")
+      .Duration("took", took)
+      .Duration("expected-duration", p_.options.warning_apply_duration)
+      .Str("prefix", "")
+      .Str("request", schema != nullptr ? wire::Describe(*schema, entry.request) : "")
+      .Str("method", RequestTypeName(entry.kind))
+      .Unsigned("size", entry.request.size())
+      .Str("remote", entry.header.client_address.substr(0, kNameBytesMax))
+      .Str("user", entry.header.username.substr(0, kNameBytesMax))
+      .Num("revision", p_.state.store.revision())
+      .Unsigned("index", index.value())
+      .Unsigned("suppressed-lines", *suppressed);
 }
 
 // ---- the end of a batch
@@ -294,6 +314,7 @@ void Applier::AnswerBatch() {
   for (Answer& answer : answers_) {
     metrics_.ObserveRequest(answer.waiter.kind, answer.reply.error == Error::kOk,
                             Seconds(now - answer.waiter.started));
+    answer.reply.times.answered = now;
     replies_.Add(answer.waiter.responder, std::move(answer.reply));
   }
   answers_.clear();
@@ -341,6 +362,11 @@ void Applier::CompactStep(MonoTime now) {
     next_compaction_step_ = end + kCompactionRetry;
   }
   compacting_ = p_.state.store.compacting();
+  if (const int64_t limit = p_.options.compaction_batch_limit;
+      compacting_ && p_.state.store.rows_removed() / limit != removed_before / limit) {
+    next_compaction_step_ =
+        std::max(next_compaction_step_, end + p_.options.compaction_sleep_interval);
+  }
   if (!compacting_) {
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(

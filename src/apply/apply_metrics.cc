@@ -20,6 +20,7 @@ ApplyMetrics::ApplyMetrics(MetricRegistry& r)
       slow_applies(r.AddCounter(
           "etcd_server_slow_apply_total",
           "The total number of slow apply requests (likely overloaded from slow disk).")),
+      slow_lines(r),
       backend_commit(r.AddHistogram("etcd_disk_backend_commit_duration_seconds",
                                     "The latency distributions of commit called by backend.",
                                     ExponentialBuckets(0.001, 2, 14))),

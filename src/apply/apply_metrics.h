@@ -11,6 +11,7 @@
 #include "membership/cluster.h"
 #include "mvcc/store.h"
 #include "request/request_kinds.h"
+#include "request/slow_line_limit.h"
 
 namespace mainstay::server {
 
@@ -30,6 +31,7 @@ class ApplyMetrics {
   Gauge& applied_total;
   Gauge& is_learner;
   Counter& slow_applies;
+  SlowLineLimit slow_lines;
   Histogram& backend_commit;
   // Counts one request's operations as etcd does: as a txn where there was more than one.
   void Count(const mvcc::Store::Counts& counts);

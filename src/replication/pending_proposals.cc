@@ -61,7 +61,9 @@ bool PendingProposals::Run() {
     if (outcome != raft::ProposeOutcome::kAccepted && outcome != raft::ProposeOutcome::kForwarded) {
       break;
     }
+    const MonoTime now = c_.clock.Now();
     for (PendingProposal& proposal : next) {
+      proposal.waiter.appended = now;
       Await(proposal);
     }
     rest = rest.subspan(next.size());

@@ -409,6 +409,7 @@ void RaftDriver::HandlePersist(raft::Output& output) {
 void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
   Leadership& leadership = c_.shared.leadership;
   const bool leads_alone = leadership.leads() && SoleVoter();
+  const MonoTime now = c_.clock.Now();
   for (raft::Entry& entry : committed) {
     if (leads_alone && leadership.sole_voter_from() == Index(0) &&
         entry.term == leadership.term()) {
@@ -416,6 +417,9 @@ void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
     }
     ApplyItem& item = c_.to_apply.emplace_back();
     item.waiter = proposals_.OnCommitted(entry);
+    if (item.waiter) {
+      item.waiter->committed = now;
+    }
     item.entry = std::move(entry);
   }
   proposals_.Retry();

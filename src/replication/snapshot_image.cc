@@ -29,7 +29,9 @@ Status Fill(const PrepareParams& params, const std::string& image, PreparedStore
                     std::to_string(out->meta.index.value()));
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));
-  MS_ASSIGN_OR_RETURN(out->store, mvcc::Store::Open(*out->backend, {}));
+  MS_ASSIGN_OR_RETURN(
+      out->store, mvcc::Store::Open(*out->backend, {.compaction_batch = static_cast<size_t>(
+                                                        params.options.compaction_batch_limit)}));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));

@@ -83,6 +83,9 @@ struct Options {
   uint64_t max_wals = 5;  // segments that stay although the store has their entries; 0 = all
   bool unsafe_no_fsync = false;
 
+  // A compaction pauses for at least the interval each time that it has removed so many revisions.
+  int64_t compaction_batch_limit = 1000;
+  std::chrono::nanoseconds compaction_sleep_interval{0};
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;
   std::chrono::nanoseconds auto_compaction_retention{0};  // kPeriodic
   int64_t auto_compaction_revisions = 0;                  // kRevision

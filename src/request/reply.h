@@ -1,6 +1,7 @@
 // What the server answers. A Responder (responder.h) carries it back to the caller.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -9,6 +10,7 @@
 
 #include "common/error.h"
 #include "common/types.h"
+#include "env/clock.h"
 #include "mvcc/request.h"
 #include "request/responder.h"
 
@@ -78,12 +80,22 @@ using ReplyBody =
                  DowngradeResult,
                  MembersResult>;
 
+// When a write passed each stage, for the log of slow requests. Other replies have no `apply_began`.
+struct WriteTimes {
+  MonoTime appended{0};  // to the log, or sent to the leader
+  MonoTime committed{0};
+  MonoTime apply_began{0};
+  std::chrono::nanoseconds apply_took{0};  // for this entry alone
+  MonoTime answered{0};                    // after its batch was stored
+};
+
 // One answer. Encoding it into a response message is rpc's work, on the loop's thread.
 struct Reply {
   Error error = Error::kOk;
   int64_t revision = 0;    // for the header: the write's revision, or else the current one
   uint64_t raft_term = 0;  // term of the last applied entry when the answer was made
   ReplyBody body = {};
+  WriteTimes times = {};
 };
 
 }  // namespace mainstay::server

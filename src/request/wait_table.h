@@ -25,6 +25,7 @@ struct Waiter {
   MonoTime started{0};
   MonoTime deadline = kNever;
   Responder responder = {};
+  MonoTime appended{0}, committed{0};  // as in WriteTimes
 };
 
 class WaitTable {

@@ -91,9 +91,10 @@ Status OpenBackend(const BootContext& boot, BootResult& out) {
 
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
   MS_ASSIGN_OR_RETURN(
-      out.store,
-      mvcc::Store::Open(*out.backend,
-                        {.saved_index = {&boot.env.files, out.dir.store + kSavedIndexFile}}));
+      out.store, mvcc::Store::Open(
+                     *out.backend,
+                     {.compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
+                      .saved_index = {&boot.env.files, out.dir.store + kSavedIndexFile}}));
   return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 

@@ -1,4 +1,4 @@
 mainstay_library(wire
-  SRCS parse.cc schema.cc
+  SRCS describe.cc parse.cc schema.cc
   DEPS common
   LIBS ms_proto absl::inlined_vector)
