@@ -35,7 +35,9 @@ class GatewaySink;
 class GatewayCall : public rpc::Call {
  public:
   GatewayCall(rpc::Loop& loop, const rpc::Method& method, ExchangePtr exchange)
-      : Call(loop, method), exchange_(std::move(exchange)) {}
+      : Call(
+            loop, method, exchange->stream().peer().address, exchange->stream().peer().common_name),
+        exchange_(std::move(exchange)) {}
 
   std::optional<std::string_view> Metadata(std::string_view key) const override;
   std::string_view client_address() const override {
@@ -89,6 +91,9 @@ class GatewayCall : public rpc::Call {
     if (method().type != MethodType::kUnary) {
       return EndStream(status);
     }
+    // Making the JSON counts as sending.
+    trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
+                loop().services().clock().Now());
     BufferChain answer = std::exchange(answer_, {});
     if (!status.ok()) {
       return RespondStatus(*exchange_, status.code, status.message);
@@ -274,6 +279,8 @@ class GatewaySink : public net::StreamSink {
                                                  std::to_string(receive_bytes_max_) + ")"});
   }
   void Message(std::string_view json) {
+    const rpc::CallPtr call = call_;
+    const rpc::Call::Work work(*call);
     fed_ = true;
     StatusOr<std::string> bytes = JsonToBytes(call_->method().request_type, json);
     if (!bytes.ok()) {

@@ -79,6 +79,8 @@ struct Config {
   uint64_t bcrypt_cost = 10;
   uint64_t auth_token_ttl_s = 300;
   bool enable_pprof = false;
+  Ns warning_unary_request_duration = std::chrono::milliseconds(300);
+  Ns client_cost_log_interval = std::chrono::minutes(1);
   std::string metrics = "basic";
   std::string logger = "zap";
   std::vector<std::string> log_outputs{"default"};

@@ -92,6 +92,9 @@ rpc::ServicesOptions RpcOptions(const Config& config) {
   rpc::ServicesOptions out;
   out.txn_ops_max = config.max_txn_ops;
   out.request_bytes_max = config.member.max_request_bytes;
+  out.log = {.slow_request = config.warning_unary_request_duration,
+             .slow_read = config.member.warning_apply_duration,
+             .cost_interval = config.client_cost_log_interval};
   out.extensive_metrics = config.metrics == "extensive";
   out.client_certificates = config.client_tls.client_cert_auth;
   return out;

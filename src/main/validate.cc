@@ -188,6 +188,11 @@ std::string CheckLogging(const Config& c) {
   if (!c.log_format.empty() && c.log_format != "json" && c.log_format != "console") {
     return fmt::format("unknown log format: {}, supported values json, console", c.log_format);
   }
+  if (const Config::Ns interval = c.client_cost_log_interval;
+      interval.count() != 0 &&
+      (interval < std::chrono::seconds(1) || interval > std::chrono::hours(24))) {
+    return "--client-cost-log-interval must be 0, or between 1s and 24h";
+  }
   if (c.enable_log_rotation) {
     const auto files = std::count_if(c.log_outputs.begin(), c.log_outputs.end(), [](auto& name) {
       return name != "default" && name != "stderr" && name != "stdout" && name != "systemd/journal";
@@ -323,6 +328,15 @@ void FillDefaults(Config* c, Notes* notes) {
   if (c->log_outputs.empty()) {
     c->log_outputs = {"default"};
   }
+  if (c->warning_unary_request_duration.count() == 0) {
+    c->warning_unary_request_duration = Config().warning_unary_request_duration;
+  }
+  if (c->member.compaction_batch_limit <= 0) {
+    c->member.compaction_batch_limit = server::Options().compaction_batch_limit;
+  }
+  // The bound keeps the end of a pause within the clock's range.
+  c->member.compaction_sleep_interval =
+      std::min<Config::Ns>(c->member.compaction_sleep_interval, std::chrono::years(1));
   if (c->member.snapshot_count == 0) {
     c->member.snapshot_count = 10000;
   }

@@ -7,6 +7,7 @@
 #include "rpc/loop.h"
 #include "rpc/method.h"
 #include "rpc/services.h"
+#include "wire/describe.h"
 #include "wire/parse.h"
 
 namespace mainstay::rpc {
@@ -38,8 +39,38 @@ GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
 
 }  // namespace
 
-Call::Call(Loop& loop, const Method& method)
-    : loop_(loop), method_(method), started_(loop.services().clock().Now()) {}
+Call::Work::Work(Call& call) : call_(call) {
+  if (!std::exchange(call.working_, true)) {
+    began_ = call.loop_.services().clock().Now();
+    call.trace_.Lap(std::exchange(call.trace_.waits_for, CallPhase::kOther), began_);
+  }
+}
+
+Call::Work::~Work() {
+  if (began_ == kNever) {
+    return;
+  }
+  call_.working_ = false;
+  Services& services = call_.loop_.services();
+  CallTrace& trace = call_.trace_;
+  const MonoTime now = services.clock().Now();
+  trace.Lap(trace.works_on, now);
+  trace.uncharged.busy += now - began_;
+  // A stream may go on for days, so it is charged as it goes.
+  if (call_.ended_ || call_.handler_ != nullptr) {
+    call_.loop_.Charge(call_);
+  }
+  if (call_.ended_ && !std::exchange(call_.logged_, true)) {
+    services.request_log().OnCallEnded(call_.method_, trace);
+    trace.request = {};
+  }
+}
+
+Call::Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name)
+    : loop_(loop), method_(method), trace_(loop.host().woke_at()) {
+  trace_.subject.address.Set(address);
+  trace_.subject.user.Set(common_name);
+}
 
 Call::~Call() = default;
 
@@ -78,12 +109,25 @@ bool Call::RefusedAsTooLarge(uint64_t bytes) {
   return true;
 }
 
+void Call::CountSent(uint64_t bytes) {
+  Count(method_.metrics.sent);
+  Count(loop_.services().metrics().sent_bytes, static_cast<double>(bytes));
+  ++trace_.uncharged.responses;
+  trace_.response_bytes += bytes;
+}
+
+// A call that may last long must not hold on to its connection's input.
+void Call::ReleaseRequest() {
+  trace_.description =
+      wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
+}
+
 void Call::Send(BufferChain message) {
   if (ended_ || RefusedAsTooLarge(message.size())) {
     return;
   }
-  Count(method_.metrics.sent);
-  Count(loop_.services().metrics().sent_bytes, static_cast<double>(message.size()));
+  CountSent(message.size());
+  trace_.uncharged.sent_bytes += message.size();
   DoSend(std::move(message));
 }
 
@@ -91,13 +135,14 @@ void Call::SendBegin(uint64_t length) {
   if (ended_ || RefusedAsTooLarge(length)) {
     return;
   }
-  Count(method_.metrics.sent);
-  Count(loop_.services().metrics().sent_bytes, static_cast<double>(length));
+  CountSent(length);
+  ReleaseRequest();
   DoSendBegin(length);
 }
 
 void Call::SendPart(BufferChain part) {
   if (!ended_) {
+    trace_.uncharged.sent_bytes += part.size();
     DoSendPart(std::move(part));
   }
 }
@@ -113,6 +158,7 @@ void Call::Finish(GrpcStatus status) {
   }
   // The transport may drop its share of this call while it writes the status.
   const CallPtr self = shared_from_this();
+  const Work work(*this);
   End(status.code);
   DoFinish(status);
 }
@@ -122,6 +168,7 @@ void Call::FinishUnread(GrpcStatus status) {
     return;
   }
   const CallPtr self = shared_from_this();
+  const Work work(*this);
   End(status.code);
   DoFinishUnread(status);
 }
@@ -136,6 +183,10 @@ void Call::Incoming(Buffer message) {
   if (method_.type != MethodType::kBidiStream && std::exchange(started_request_, true)) {
     return;
   }
+  const Work work(*this);
+  ++trace_.uncharged.requests;
+  trace_.uncharged.received_bytes += message.size();
+  trace_.request_bytes += message.size();
   const wire::Form form = method_.request_schema->Inspect(message.view());
   if (!wire::Readable(form)) {
     GrpcStatus status = UnreadableStatus(form, method_.type);
@@ -146,6 +197,12 @@ void Call::Incoming(Buffer message) {
   }
   if (form == wire::Form::kIrregular) {
     message = wire::Canonicalize(*method_.request_schema, message.view());
+  }
+  if (method_.type != MethodType::kBidiStream) {
+    trace_.request = message;
+  }
+  if (method_.type == MethodType::kServerStream || method_.waits_for_others) {
+    ReleaseRequest();
   }
   if (method_.type == MethodType::kUnary) {
     method_.unary(self, std::move(message));
@@ -178,12 +235,14 @@ void Call::Written(size_t bytes) {
 void Call::Gone(Code code) {
   if (!ended_) {
     const CallPtr self = shared_from_this();
+    const Work work(*this);
     End(code);
   }
 }
 
 void Call::End(Code code) {
   ended_ = true;
+  trace_.code = code;
   for (const uint64_t timer : {deadline_timer_, handler_timer_}) {
     if (timer != 0) {
       loop_.host().Cancel(timer);
@@ -191,7 +250,7 @@ void Call::End(Code code) {
   }
   Count(method_.metrics.handled[static_cast<size_t>(code)]);
   if (method_.metrics.seconds != nullptr) {
-    const std::chrono::duration<double> took = loop_.services().clock().Now() - started_;
+    const std::chrono::duration<double> took = loop_.services().clock().Now() - started();
     method_.metrics.seconds->Observe(took.count());
   }
   // A handler often ends its own call: it must outlive the method of it that runs, and the call the

@@ -19,6 +19,7 @@
 #include "common/buffer.h"
 #include "env/clock.h"
 #include "net/answer_memory.h"
+#include "rpc/call_trace.h"
 #include "rpc/status.h"
 
 namespace mainstay::rpc {
@@ -44,7 +45,22 @@ class StreamHandler {
 
 class Call : public std::enable_shared_from_this<Call> {
  public:
-  Call(Loop& loop, const Method& method);
+  // Measures the loop's work for a call, which must outlive it. Of nested ones the outermost
+  // counts. When that one ends, a call that has ended is charged to its client and logged.
+  class Work {
+   public:
+    explicit Work(Call& call);
+    Work(const Work&) = delete;
+    Work& operator=(const Work&) = delete;
+    ~Work();
+
+   private:
+    Call& call_;
+    MonoTime began_ = kNever;  // stays kNever in a nested one
+  };
+
+  // `common_name` is that of the client's certificate, and is used only in the log.
+  Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name);
   Call(const Call&) = delete;
   Call& operator=(const Call&) = delete;
   virtual ~Call();
@@ -81,7 +97,8 @@ class Call : public std::enable_shared_from_this<Call> {
   bool ended() const { return ended_; }
   Loop& loop() { return loop_; }
   const Method& method() const { return method_; }
-  MonoTime started() const { return started_; }
+  MonoTime started() const { return trace_.began; }
+  CallTrace& trace() const { return trace_; }
   void set_handler(std::unique_ptr<StreamHandler> handler);
 
   // ---- the transport
@@ -104,14 +121,18 @@ class Call : public std::enable_shared_from_this<Call> {
 
  private:
   void End(Code code);
+  void CountSent(uint64_t bytes);
+  void ReleaseRequest();
 
   Loop& loop_;
   const Method& method_;
-  const MonoTime started_;
+  mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // 0 means none
   bool started_request_ = false;
   bool ended_ = false;
+  bool working_ = false;
+  bool logged_ = false;
   friend class Services;
 };
 

@@ -9,7 +9,7 @@ namespace {
 class WireCall : public Call {
  public:
   WireCall(Loop& loop, const Method& method, net::GrpcCall& wire)
-      : Call(loop, method), wire_(&wire) {}
+      : Call(loop, method, wire.peer().address, wire.peer().common_name), wire_(&wire) {}
 
   std::optional<std::string_view> Metadata(std::string_view key) const override {
     if (wire_ == nullptr) {

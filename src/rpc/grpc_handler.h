@@ -28,6 +28,7 @@ class NetLoop : public LoopHost {
   void PostShort(absl::AnyInvocable<void()> work) override { loop_.PostShort(std::move(work)); }
   uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) override;
   void Cancel(uint64_t timer) override;
+  MonoTime woke_at() const override { return loop_.now(); }
 
  private:
   net::Loop& loop_;

@@ -3,6 +3,7 @@
 namespace mainstay::rpc {
 
 Header MakeHeader(const Call& call, int64_t revision) {
+  call.trace().revision = revision;
   const server::HeaderInfo info = ServerOf(call).Header();
   return {.cluster_id = info.cluster_id.value(),
           .member_id = info.member_id.value(),
@@ -18,6 +19,18 @@ Header MakeHeader(const Call& call, const server::Reply& reply) {
 
 Header MakeCurrentHeader(const Call& call) {
   return MakeHeader(call, ServerOf(call).View().revision());
+}
+
+void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
+  if (times.apply_began == MonoTime{0}) {
+    return;
+  }
+  trace.Lap(CallPhase::kQueue, times.appended);
+  trace.Lap(CallPhase::kLogSync, times.committed);
+  trace.Lap(CallPhase::kQueue, times.apply_began);
+  trace.Lap(CallPhase::kApply, times.answered);
+  trace.waits_for = CallPhase::kQueue;
+  trace.uncharged.busy += times.apply_took;
 }
 
 void FinishMalformed(const CallPtr& call) {
@@ -52,6 +65,9 @@ ErrorOr<server::RequestInfo> WhoAsks(const Call& call) {
     }
     if (const Error error = server.logins().Identify(credentials, &who); error != Error::kOk) {
       return error;
+    }
+    if (!who.username.empty()) {
+      call.trace().subject.user.Set(who.username);
     }
   }
   return who;

@@ -61,10 +61,15 @@ bool MayDo(const CallPtr& call, const Request& request) {
   return Permitted(call, operations);
 }
 
+// Tells the trace where a write spent its time.
+void TraceWrite(CallTrace& trace, const server::WriteTimes& times);
+
 // Sends an error to the client, and gives any other reply to `then` unless the call has ended.
 template <class Then>
 Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
   return [call, then = std::move(then)](server::Reply&& reply) mutable {
+    TraceWrite(call->trace(), reply.times);
+    const Call::Work work(*call);
     if (reply.error != Error::kOk) {
       FinishError(call, reply.error);
     } else if (!call->ended()) {
@@ -88,6 +93,7 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
+  call->trace().waits_for = CallPhase::kLogSync;
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)));
 }
 
@@ -100,6 +106,7 @@ void AfterBarrier(const CallPtr& call, Then then) {
     then();
     return;
   }
+  call->trace().waits_for = CallPhase::kReadIndex;
   server.ReadBarrier(RespondTo(
       call, [then = std::move(then)](const CallPtr&, server::Reply&&) mutable { then(); }));
 }
@@ -107,12 +114,14 @@ void AfterBarrier(const CallPtr& call, Then then) {
 // Runs `work` on the pool and `then` on the loop; a full pool is the client's kTooManyRequests.
 template <class Work, class Then>
 void InPool(const CallPtr& call, Work work, Then then) {
-  const bool taken =
-      call->loop().RunInPool(std::move(work), [call, then = std::move(then)]() mutable {
+  const bool taken = call->loop().RunInPool(
+      std::move(work),
+      [call, then = std::move(then)]() mutable {
         if (!call->ended()) {
           then();
         }
-      });
+      },
+      call);
   if (!taken) {
     FinishError(call, Error::kTooManyRequests);
   }

@@ -57,7 +57,12 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
       Hear(std::move(item));
     }
     if (count > 0) {
-      const std::chrono::duration<double> took = clock.Now() - began;
+      const std::chrono::nanoseconds busy = clock.Now() - began;
+      if (stream_ != nullptr) {
+        call_.trace().uncharged.busy += busy;
+        loop_.Charge(call_);
+      }
+      const std::chrono::duration<double> took = busy;
       const ServicesMetrics& metrics = loop_.services().metrics();
       metrics.watch_send_events->Observe(took.count());
       metrics.watch_send_per_event->Observe(took.count() / static_cast<double>(count));

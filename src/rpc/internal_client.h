@@ -58,12 +58,14 @@ StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
 // As InPool().
 template <class Work, class Then>
 void InPoolInner(const CallPtr& call, Work work, Then then) {
-  const bool taken =
-      call->loop().RunInPool(std::move(work), [call, then = std::move(then)]() mutable {
+  const bool taken = call->loop().RunInPool(
+      std::move(work),
+      [call, then = std::move(then)]() mutable {
         if (!call->ended()) {
           then();
         }
-      });
+      },
+      call);
   if (!taken) {
     FinishInner(call, Error::kTooManyRequests);
   }

@@ -11,6 +11,25 @@ namespace {
 
 using server::RequestKind;
 
+void AddTxnKeys(const mvcc::TxnRequest& txn, CallSubject& subject) {
+  for (const mvcc::Compare& compare : txn.compare) {
+    subject.AddKeys(compare.key, compare.range_end);
+  }
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      if (const auto* range = std::get_if<mvcc::RangeRequest>(&op.request)) {
+        subject.AddKeys(range->key, range->range_end);
+      } else if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
+        subject.AddKeys(put->key, {});
+      } else if (const auto* del = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
+        subject.AddKeys(del->key, del->range_end);
+      } else if (const auto* inner = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+        AddTxnKeys(**inner, subject);
+      }
+    }
+  }
+}
+
 void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   txn->view = ServerOf(*call).View();
   if (!MayDo(call, txn->request)) {
@@ -33,8 +52,10 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   const Source source = txn->AnswersWithoutDisk() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasRoom(source)) {
     txn->view = {};  // A view that waits would hold up compactions.
+    call->trace().waits_for = CallPhase::kSending;
     call->memory().WhenRoom([call, txn] {
       if (!call->ended()) {
+        const Call::Work work(*call);
         ServeReadTxn(call, txn);
       }
     });
@@ -66,6 +87,7 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
   }
   const auto status = std::make_shared<mainstay::Status>();
   const ServicesOptions& options = call->loop().services().options();
+  call->trace().works_on = CallPhase::kRead;
   const bool taken = call->loop().RunInPool(
       [result, status, whole_max = options.whole_answer_bytes_max,
        answer_max = options.response_bytes_max] {
@@ -79,7 +101,8 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
           return FinishBroken(call, *status);
         }
         AnswerTxn(call, header, *result, Error::kTimeout);
-      });
+      },
+      call);
   if (!taken) {
     FinishError(call, Error::kTimeout);
   }
@@ -100,6 +123,8 @@ void Put(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckPut(put); error != Error::kOk) {
     return FinishError(call, error);
   }
+  call->trace().subject.AddKeys(put.key, {});
+  call->trace().request_count = 1;
   ProposeFor(call, RequestKind::kPut, std::move(request), [](const CallPtr& c, server::Reply&& r) {
     c->Reply(EncodePut(MakeHeader(*c, r), std::get<mvcc::PutResult>(r.body), &c->loop().arena()));
   });
@@ -113,9 +138,11 @@ void DeleteRange(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckDeleteRange(del); error != Error::kOk) {
     return FinishError(call, error);
   }
+  call->trace().subject.AddKeys(del.key, del.range_end);
   ProposeFor(call, RequestKind::kDeleteRange, std::move(request),
              [](const CallPtr& c, server::Reply&& r) {
                const auto& result = std::get<mvcc::DeleteResult>(r.body);
+               c->trace().response_count = result.deleted;
                if (!c->RefusedAsTooLarge(mvcc::BytesOf(result.prev_kvs))) {
                  c->Reply(EncodeDelete(MakeHeader(*c, r), result, &c->loop().arena()));
                }
@@ -135,7 +162,9 @@ void Txn(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckTxn(txn->request, ops_max); error != Error::kOk) {
     return FinishError(call, error);
   }
+  AddTxnKeys(txn->request, call->trace().subject);
   if (mvcc::IsReadOnly(txn->request)) {
+    call->trace().SetReadOnly("read-only txn ");
     txn->bytes = std::move(request);
     return StartReadTxn(call, std::move(txn));
   }

@@ -1,5 +1,6 @@
 #include "rpc/loop.h"
 
+#include <algorithm>
 #include <span>
 #include <utility>
 
@@ -46,24 +47,66 @@ void Loop::OnBatchEnd() {
   }
 }
 
-bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then) {
-  return RunInPool(services_.pool(), std::move(work), std::move(then));
+bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
+  return RunInPool(services_.pool(), std::move(work), std::move(then), std::move(call));
 }
 
-bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then) {
-  const uint64_t slot = works_.Add(std::move(then));
-  const bool taken = pool.TrySubmit([this, slot, work = std::move(work)]() mutable {
+bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
+  CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;  // The slot keeps it alive.
+  if (trace != nullptr) {
+    const Call::Work submitting(*call);  // An earlier wait, as for a lock, ends here.
+    trace->waits_for = trace->works_on;  // in case the call ends before the work does
+  }
+  const uint64_t slot = works_.Add({std::move(then), std::move(call)});
+  const bool taken = pool.TrySubmit([this, slot, trace, work = std::move(work)]() mutable {
+    const MonoTime began = services_.clock().Now();
     work();
-    Post([this, slot] {
-      if (WorkFn fn = works_.Take(slot)) {
-        fn();
-      }
-    });
+    if (trace != nullptr) {
+      trace->pool_began.store(began, std::memory_order_relaxed);
+      trace->pool_took.store(services_.clock().Now() - began, std::memory_order_relaxed);
+    }
+    Post([this, slot] { ContinueAfterPool(slot); });
   });
   if (!taken) {
     works_.Take(slot);
   }
   return taken;
+}
+
+void Loop::ContinueAfterPool(uint64_t slot) {
+  AfterPool next = works_.Take(slot);
+  if (next.call == nullptr) {
+    return next.then();
+  }
+  CallTrace& trace = next.call->trace();
+  const MonoTime began = trace.pool_began.load(std::memory_order_relaxed);
+  const std::chrono::nanoseconds took = trace.pool_took.load(std::memory_order_relaxed);
+  trace.Lap(CallPhase::kQueue, began);
+  trace.Lap(trace.works_on, began + took);
+  trace.uncharged.busy += took;
+  trace.waits_for = CallPhase::kQueue;
+  const Call::Work work(*next.call);
+  next.then();
+}
+
+void Loop::Charge(const Call& call) {
+  if (services_.options().log.cost_interval.count() == 0) {
+    return;
+  }
+  if (costs_.empty()) {
+    host_.After(services_.request_log().UntilIntervalEnds(), [this] { HandInCosts(); });
+  }
+  costs_.Charge(call.method().path, call.trace().subject,
+                std::exchange(call.trace().uncharged, {}));
+}
+
+// A loop that is later than the others by more than this wait gets a line of its own.
+void Loop::HandInCosts() {
+  const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
+                                                       std::chrono::seconds(1));
+  if (RequestLog& log = services_.request_log(); log.HandIn(costs_.Drain())) {
+    host_.After(wait, [&log] { log.LogCosts(); });
+  }
 }
 
 void Loop::Post(WorkFn work) {

@@ -31,6 +31,7 @@
 #include "request/proposal.h"
 #include "request/reply.h"
 #include "rpc/call.h"
+#include "rpc/cost_table.h"
 
 namespace mainstay::rpc {
 
@@ -47,6 +48,8 @@ class LoopHost {
   virtual uint64_t After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) = 0;
   // Does nothing if the timer has run. The loop's thread.
   virtual void Cancel(uint64_t timer) = 0;
+  // When the current wake-up began. The loop's thread.
+  virtual MonoTime woke_at() const = 0;
 };
 
 // Functions that wait for an answer each, found again by a number that is never used twice.
@@ -110,8 +113,17 @@ class Loop : public server::ReplySink {
 
   // Runs `work` on the pool (Services::pool() if none is named), then `then` on the loop. `then`
   // stays here meanwhile: what it holds never leaves the loop's thread. False: the pool is full.
-  [[nodiscard]] bool RunInPool(absl::AnyInvocable<void()> work, WorkFn then);
-  [[nodiscard]] bool RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then);
+  // The time of both counts for `call`, if there is one.
+  [[nodiscard]] bool RunInPool(absl::AnyInvocable<void()> work,
+                               WorkFn then,
+                               CallPtr call = nullptr);
+  [[nodiscard]] bool RunInPool(WorkPool& pool,
+                               absl::AnyInvocable<void()> work,
+                               WorkFn then,
+                               CallPtr call = nullptr);
+
+  // Adds what the call has used since the last time to its client's cost.
+  void Charge(const Call& call);
 
   // Any thread: `work` on the loop's thread, joined with other posts of the same moment.
   void Post(WorkFn work);
@@ -132,6 +144,12 @@ class Loop : public server::ReplySink {
     uint64_t slot;
     server::Reply reply;
   };
+  struct AfterPool {
+    WorkFn then;
+    CallPtr call;
+  };
+  void ContinueAfterPool(uint64_t slot);
+  void HandInCosts();
   void DrainAnswers();
   void DrainWork();
   void LookForLeader();
@@ -140,7 +158,8 @@ class Loop : public server::ReplySink {
   LoopHost& host_;
   BufferArena arena_;
   SlotTable<ReplyFn> replies_;
-  SlotTable<WorkFn> works_;
+  SlotTable<AfterPool> works_;
+  CostTable costs_;
   std::vector<server::Proposal> proposals_;
   absl::flat_hash_map<std::string, Counter*> client_requests_[2];
   std::vector<std::weak_ptr<Call>> need_leader_;

@@ -46,6 +46,7 @@ struct Method {
   bool served_without_store = false;  // also while Server::store_ok() is false
   // Stays out of the metrics until first used (Lock, Election), as in etcd.
   bool metrics_on_use = false;
+  bool waits_for_others = false;  // for other clients, without a limit
 
   std::string path = {};  // "/etcdserverpb.KV/Range"
   const wire::Schema* request_schema = nullptr;

@@ -204,6 +204,7 @@ void AddLockAndElection(std::vector<Method>* to) {
                         std::string_view response, UnaryFn fn, std::string_view route) {
     Method method{service, name, kUnary, request, response, fn, nullptr, {route}};
     method.metrics_on_use = true;
+    method.waits_for_others = name == "Lock" || name == "Campaign";
     to->push_back(std::move(method));
   };
   add(kLock, "Lock", "v3lockpb.LockRequest", "v3lockpb.LockResponse", lock::Lock, "/v3/lock/lock");

@@ -30,13 +30,15 @@ void PasswordQueue::Start(Job job) {
   }
   Loop& loop = job.call->loop();
   const CallPtr call = job.call;
-  const bool taken =
-      loop.RunInPool(std::move(job.work), [this, call, then = std::move(job.then)]() mutable {
+  const bool taken = loop.RunInPool(
+      std::move(job.work),
+      [this, call, then = std::move(job.then)]() mutable {
         Next();
         if (!call->ended()) {
           then();
         }
-      });
+      },
+      call);
   if (!taken) {
     FinishError(call, Error::kTooManyRequests);
     Next();

@@ -42,6 +42,11 @@ struct RangeJob {
 };
 using JobPtr = std::shared_ptr<RangeJob>;
 
+void TraceRange(CallTrace& trace, const mvcc::RangeRequest& range) {
+  trace.SetReadOnly("read-only range ");
+  trace.subject.AddKeys(range.key, range.range_end);
+}
+
 // True if the job failed; the call has ended then.
 bool Failed(const CallPtr& call, const RangeJob& job) {
   if (!job.status.ok()) {
@@ -52,6 +57,7 @@ bool Failed(const CallPtr& call, const RangeJob& job) {
     FinishError(call, job.error);
     return true;
   }
+  call->trace().response_count = job.cursor->count();
   return false;
 }
 
@@ -133,6 +139,7 @@ void ServeInline(const CallPtr& call, const mvcc::ReadView& view, const mvcc::Ra
   } else if (!found->ok()) {
     FinishError(call, found->error());
   } else {
+    call->trace().response_count = (**found).count;
     call->Reply(EncodeRange(MakeHeader(*call, (**found).revision), **found, &call->loop().arena()));
   }
 }
@@ -146,8 +153,10 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   using Source = net::AnswerMemory::Source;
   const Source source = view.AnswersWithoutDisk(range) ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasRoom(source)) {
+    call->trace().waits_for = CallPhase::kSending;
     return call->memory().WhenRoom([call, bytes, range] {
       if (!call->ended()) {
+        const Call::Work work(*call);
         Serve(call, bytes, range);
       }
     });
@@ -186,6 +195,7 @@ class RangeStreamHandler : public StreamHandler {
     if (!mvcc::DecodeRange(message.view(), &range)) {
       return FinishMalformed(call);
     }
+    TraceRange(call->trace(), range);
     if (const Error error = CheckStream(range); error != Error::kOk) {
       return FinishError(call, error);
     }
@@ -279,6 +289,7 @@ void Range(const CallPtr& call, Buffer request) {
   if (!mvcc::DecodeRange(request.view(), &range)) {
     return FinishMalformed(call);
   }
+  TraceRange(call->trace(), range);
   if (!range.serializable && ServerOf(*call).is_learner()) {
     return FinishError(call, Error::kNotSupportedForLearner);
   }

@@ -65,9 +65,11 @@ void ResponseStreamer::Kick() {
   if (running_ || awaits_room_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
     return;
   }
+  const Call::Work work(call_);
   net::AnswerMemory& memory = call_.memory();
   if (!memory.HasRoom(net::AnswerMemory::Source::kDisk)) {
     awaits_room_ = true;
+    call_.trace().waits_for = CallPhase::kSending;
     return memory.WhenRoom([weak = std::weak_ptr<Shared>(shared_)] {
       const std::shared_ptr<Shared> shared = weak.lock();
       if (shared != nullptr && shared->owner != nullptr) {
@@ -78,13 +80,15 @@ void ResponseStreamer::Kick() {
   }
   memory.Expect(ahead_max / 2);
   running_ = true;
+  call_.trace().works_on = CallPhase::kRead;
   const bool taken = call_.loop().RunInPool(
       pool_, [shared = shared_] { shared->step = shared->produce(); },
       [shared = shared_] {
         if (shared->owner != nullptr) {
           shared->owner->OnStep();
         }
-      });
+      },
+      call_.shared_from_this());
   if (!taken) {
     done_ = true;
     call_.Finish(ToStatus(Error::kTooManyRequests));
@@ -93,6 +97,7 @@ void ResponseStreamer::Kick() {
 
 void ResponseStreamer::OnStep() {
   running_ = false;
+  call_.trace().waits_for = CallPhase::kSending;
   Step step = std::exchange(shared_->step, {});
   done_ = step.done;  // before sending: what is written at once must not start another step
   for (BufferChain& part : step.parts) {

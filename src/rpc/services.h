@@ -28,6 +28,7 @@
 #include "rpc/loop.h"
 #include "rpc/method.h"
 #include "rpc/password_queue.h"
+#include "rpc/request_log.h"
 #include "server/server.h"
 
 namespace mainstay::rpc {
@@ -56,6 +57,7 @@ struct ServicesOptions {
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;
   size_t slow_progress_bytes_min = 8 << 20;  // in a period
+  RequestLogOptions log{};
 };
 
 // Instruments that are no method's own.
@@ -113,6 +115,7 @@ class Services {
   const ServicesOptions& options() const { return p_.options; }
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
   ServicesMetrics& metrics() { return metrics_; }
+  RequestLog& request_log() { return request_log_; }
   PasswordQueue& passwords() { return passwords_; }
   void ObserveRead(ReadType type, bool success, MonoTime started);
   // The right to make a snapshot, until the last copy goes (any thread); null if all are given
@@ -134,6 +137,7 @@ class Services {
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
   ServicesMetrics metrics_;
   PasswordQueue passwords_;
+  RequestLog request_log_{p_.options.log, p_.clock, p_.metrics};
   Counter* ranges_ = nullptr;
   Histogram* range_seconds_[2] = {};
   Histogram* read_seconds_[static_cast<size_t>(ReadType::kCount)][2] = {};

@@ -99,6 +99,7 @@ void AnswerTxn(const CallPtr& call,
                const Header& header,
                const mvcc::TxnResult& result,
                Error if_slow) {
+  call->trace().request_count = std::ssize(result.responses);
   if (call->RefusedAsTooLarge(result.record_bytes)) {
     return;
   }

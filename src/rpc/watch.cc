@@ -63,6 +63,7 @@ class WatchHandler : public StreamHandler, public HubListener {
         return;
       case etcdserverpb::WatchRequest::kCreateRequest: {
         watch::CreateRequest create = ToCreateRequest(std::move(*request.mutable_create_request()));
+        call_.trace().subject.AddKeys(create.key, create.range_end);
         create.refused = Refusal(create);
         taken = stream_.Create(std::move(create));
         break;

@@ -41,6 +41,17 @@ class Texts(OperatorTest):
         member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
         self.assertEqual({line['flag'] for line in lines(member, 'this flag has no effect in Mainstay')}, set(flags))
 
+    def test_a_restart_finishes_an_interrupted_compaction(self):
+        member = self.member('--compaction-batch-limit=1', '--compaction-sleep-interval=1h')
+        for i in range(10):
+            member.put({'key': str(i)})
+        member.call('kv/compaction', {'revision': 5})
+        until(lambda: b'db_compaction_keys_total 3' in self.get(member, '/metrics')[1], member.log)
+        member.stop()
+        self.assertNotIn('finished scheduled compaction', member.log())
+        member.start()
+        self.assertEqual(await_line(member, 'finished scheduled compaction')['compact-revision'], 5)
+
     def test_a_restore_names_its_members(self):
         member = self.member()
         work = member.cluster.work
