@@ -8,6 +8,7 @@
 #include "common/fault_injection.h"
 #include "common/log.h"
 #include "request/request_kinds.h"
+#include "storage/etcd_v2.h"
 #include "wire/describe.h"
 
 namespace mainstay::server {
@@ -170,7 +171,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   const MonoTime start = p_.clock.Now();
   const Index index = item.entry.index;
   DecodedEntry entry;
-  const bool decoded = DecodeEntry(item.entry.data.view(), &entry);
+  const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
   if (decoded && !entry.supported) {
     StopAt(item, FailedPrecondition("log entry " + std::to_string(index.value()) +
                                     " carries request field " + std::to_string(entry.kind) +

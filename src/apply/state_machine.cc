@@ -265,6 +265,8 @@ class Execution : private mvcc::LeaseLookup {
         .Str("cluster-version", MajorMinor(request.ver()));
     if (AtLeast36(request.ver())) {
       backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, request.ver());
+    } else if (AtLeast36(s_.cluster.view()->cluster_version)) {
+      backend::DeleteRow(batch_, kMetaBucket, kStorageVersionKey);  // a downgrade to 3.5
     }
     s_.cluster.SetClusterVersion(request.ver(), batch_);
     effects_.cluster_changed = true;

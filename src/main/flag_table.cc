@@ -117,6 +117,9 @@ std::string SetStreams(Config& c, std::string_view v) {
              ? "strconv.ParseUint: parsing " + GoQuote(v) + ": value out of range"
              : parsed.error;
 }
+std::string CheckProxyIsOff(Config&, std::string_view v) {
+  return v == "off" ? "" : "the v2 proxy is not supported";
+}
 std::string SetCors(Config& c, std::string_view v) {
   c.cors = {"*"};
   return v == "*" ? std::string() : ParseUrls(v, &c.cors);
@@ -315,6 +318,11 @@ const FlagRow kClusteringFlags[] = {
      .value = Into(&Config::auto_compaction_retention),
      .help = "History to keep: a duration, hours or a number of revisions (0: no automatic "
              "compaction)."},
+    // The next two are flags of etcd 3.5 that many units and manifests still carry.
+    {.name = "enable-v2", .value = Discard<bool>(), .no_effect = "there is no v2 API"},
+    {.name = "proxy",
+     .value = ReadWith(Discard<std::string>("off"), CheckProxyIsOff),
+     .no_effect = "there is no v2 proxy"},
     {.name = "v2-deprecation",
      .value = OneOf(&Config::v2_deprecation,
                     {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
@@ -501,6 +509,9 @@ const FlagRow kUnsafeFlags[] = {
     {.name = "force-vote",
      .value = Into(&server::Options::force_vote),
      .help = "Let a member that lost part of its log vote at once. May lose acknowledged writes."},
+    {.name = "raise-cluster-version",
+     .value = Into(&server::Options::raise_cluster_version),
+     .help = "Raise a cluster version of 3.5 or 3.6 when this member leads and all members can."},
     {.name = "unsafe-no-fsync",
      .value = Into(&server::Options::unsafe_no_fsync),
      .help = "Do not wait for the disk. Loses data at a crash."},

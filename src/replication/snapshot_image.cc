@@ -2,18 +2,22 @@
 
 #include <utility>
 
-#include "common/coding.h"
 #include "common/log.h"
+#include "request/version.h"
 #include "snapshot/export.h"
 #include "snapshot/import.h"
 #include "storage/conf_state_json.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_v2.h"
 #include "storage/side_state.h"
 
 namespace mainstay::server {
 namespace {
 
-Status Fill(const PrepareParams& params, const std::string& image, PreparedStore* out) {
+Status Fill(const PrepareParams& params,
+            const std::string& image,
+            std::string_view v2_store,
+            PreparedStore* out) {
   MS_ASSIGN_OR_RETURN(out->backend, params.open_backend(out->dir));
   snapshot::ImportOptions import;
   // The message's term, which the log will know: images of before etcd 3.5 bear none. And its
@@ -27,6 +31,11 @@ Status Fill(const PrepareParams& params, const std::string& image, PreparedStore
     return DataLoss("the snapshot's image is of index " +
                     std::to_string(imported.image_mark.index.value()) + ", its message of index " +
                     std::to_string(out->meta.index.value()));
+  }
+  // etcd 3.5 goes by the members in its v2 store. Those in its database may be stale.
+  if (imported.storage_version.empty() && !v2_store.empty()) {
+    MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store));
+    MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));
   MS_ASSIGN_OR_RETURN(
@@ -53,26 +62,8 @@ class PinnedImage : public ByteStream {
   const std::unique_ptr<ByteStream> image_;  // goes first
 };
 
-// What an image has beside the keys.
 StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
-  snapshot::BucketRows rows;
-  for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
-                                        "lease", "members", "members_removed", "meta"}) {
-    MS_RETURN_IF_ERROR(backend::ForEachRow(*state.backend, state.rows.get(), bucket,
-                                           [&](std::string_view key, std::string_view value) {
-                                             rows[std::string(bucket)].emplace(key, value);
-                                             return absl::OkStatus();
-                                           }));
-  }
-  std::string index;
-  AppendBE64(&index, state.applied_index.value());
-  std::string term;
-  AppendBE64(&term, state.applied_term.value());
-  rows["meta"]["consistent_index"] = index;
-  rows["meta"]["term"] = term;
-  // Mainstay's own marks are nothing that etcd's tools know.
-  std::erase_if(rows["meta"], [](const auto& row) { return row.first.starts_with("mainstay"); });
-  return rows;
+  return LoadImageRows(*state.backend, state.rows.get(), {state.applied_term, state.applied_index});
 }
 
 }  // namespace
@@ -91,13 +82,23 @@ Status ExportSnapshot(const PinnedState& state, FileSystem& files, const std::st
   return snapshot::ExportImage(state.view, std::move(rows), files, path);
 }
 
+StatusOr<Buffer> SnapshotData(const PinnedState& state) {
+  // From the rows, because `state.members` may be one batch ahead of them.
+  MS_ASSIGN_OR_RETURN(const auto cluster,
+                      LoadCluster(*state.backend, ClusterId(0), {}, state.rows.get()));
+  if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
+    return Buffer();
+  }
+  return Buffer::Copy(EncodeV2Store(*cluster->view()));
+}
+
 StatusOr<PreparedStore> PrepareStore(const PrepareParams& params,
-                                     const raft::SnapshotMeta& meta,
+                                     const raft::Snapshot& sent,
                                      const std::string& image) {
   PreparedStore out;
-  out.meta = meta;
-  out.dir = NewStoreDir(params.files, params.member_dir, meta.index);
-  if (Status status = Fill(params, image, &out); !status.ok()) {
+  out.meta = sent.meta;
+  out.dir = NewStoreDir(params.files, params.member_dir, sent.meta.index);
+  if (Status status = Fill(params, image, sent.data.view(), &out); !status.ok()) {
     out.store.reset();
     out.backend.reset();
     if (const Status removed = params.files.RemoveTree(out.dir); !removed.ok()) {

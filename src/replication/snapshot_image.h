@@ -31,6 +31,9 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const std::function<bool()>& wanted);
 // Writes it into the new file `path`.
 Status ExportSnapshot(const PinnedState& state, FileSystem& files, const std::string& path);
+// What goes into the Raft message beside the image: the v2 store, while the cluster version admits
+// members that read it.
+StatusOr<Buffer> SnapshotData(const PinnedState& state);
 
 // A store that can take the place of the one in use, with all that a member keeps of it in memory.
 struct PreparedStore {
@@ -51,10 +54,10 @@ struct PrepareParams {
   const BackendFactory& open_backend;
   std::string member_dir;
 };
-// Makes a new store in `member_dir` out of a leader's image at `meta`. Durable when it returns;
+// Makes a new store in `member_dir` out of a leader's snapshot. Durable when it returns;
 // what a failure leaves is removed here or at the next start.
 StatusOr<PreparedStore> PrepareStore(const PrepareParams& params,
-                                     const raft::SnapshotMeta& meta,
+                                     const raft::Snapshot& sent,
                                      const std::string& image);
 
 }  // namespace mainstay::server

@@ -46,7 +46,8 @@ void SnapshotReceiver::Load(Arrival arrival) {
         .Hex("from", arrival.message.from.value())
         .Unsigned("snapshot-index", meta.index.value())
         .Unsigned("snapshot-term", meta.term.value());
-    StatusOr<PreparedStore> prepared = PrepareStore(p_.prepare, meta, arrival.image->path());
+    StatusOr<PreparedStore> prepared =
+        PrepareStore(p_.prepare, *arrival.message.snapshot, arrival.image->path());
     if (!prepared.ok()) {
       MS_LOG(kError, "failed to load a snapshot of the leader").Error(Message(prepared.status()));
       busy_.store(false);

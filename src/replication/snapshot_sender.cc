@@ -33,7 +33,7 @@ void SnapshotSender::Request(MemberId peer) {
       return;
     }
     if (image_ && image_->file != nullptr && Names(image_->meta.conf_state, peer)) {
-      ready = OutgoingSnapshot{{peer}, image_->meta, image_->file};
+      ready = OutgoingSnapshot{{peer}, image_->meta, image_->file, false, image_->data};
     } else {
       waiting_.push_back(peer);
       if (std::exchange(making_, true)) {
@@ -118,19 +118,21 @@ void SnapshotSender::Make() {
   }
   auto file = std::make_shared<SpooledFile>(
       p_.files, p_.spool_dir + "/out-" + std::to_string(number) + ".snap.db");
-  Status status = ExportSnapshot(state, p_.files, file->path());
+  const StatusOr<Buffer> data = SnapshotData(state);
+  Status status = data.ok() ? ExportSnapshot(state, p_.files, file->path()) : data.status();
   if (status.ok()) {
     MS_LOG(kInfo, "made a snapshot for followers that lag too far behind")
         .Unsigned("snapshot-index", meta.index.value())
         .Unsigned("snapshot-term", meta.term.value())
         .Duration("took", p_.clock.Now() - start);
   }
-  Finish(std::move(status), meta, std::move(file));
+  Finish(std::move(status), {meta, data.value_or(Buffer())}, std::move(file));
 }
 
 void SnapshotSender::Finish(Status status,
-                            const raft::SnapshotMeta& meta,
+                            const raft::Snapshot& made,
                             std::shared_ptr<SpooledFile> file) {
+  const raft::SnapshotMeta& meta = made.meta;
   std::vector<MemberId> peers;
   std::vector<MemberId> for_store;
   {
@@ -147,6 +149,7 @@ void SnapshotSender::Finish(Status status,
       stores_on_way_.insert(for_store.begin(), for_store.end());
       if (image_) {
         image_->file = file;
+        image_->data = made.data;
         image_->used_at = p_.clock.Now();
       }
     }
@@ -161,7 +164,7 @@ void SnapshotSender::Finish(Status status,
     if (!for_store.empty()) {
       p_.driver.snapshots().Send({std::move(for_store), meta, file, true});
     }
-    p_.driver.snapshots().Send({std::move(peers), meta, std::move(file)});
+    p_.driver.snapshots().Send({std::move(peers), meta, std::move(file), false, made.data});
     return;
   }
   MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again").Error(Message(status));

@@ -76,6 +76,7 @@ class SnapshotSender {
     MonoTime used_at{0};
     uint64_t log_bytes = 0;  // when it was pinned
     int failures = 0;
+    Buffer data{};  // for the Raft message
   };
   struct Retry {
     MonoTime at{0};
@@ -84,7 +85,7 @@ class SnapshotSender {
   void PutOff(MemberId peer, MonoTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SendOrMake(std::optional<OutgoingSnapshot> ready);
   void Make();
-  void Finish(Status status, const raft::SnapshotMeta& meta, std::shared_ptr<SpooledFile> file);
+  void Finish(Status status, const raft::Snapshot& made, std::shared_ptr<SpooledFile> file);
   void DropOldImage(MonoTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Params p_;

@@ -52,7 +52,7 @@ void SnapshotTraffic::Offer(const OutgoingSnapshot& snapshot) {
       continue;
     }
     images_[peer] = snapshot.image;
-    c_.core.SendSnapshot(peer, {.meta = snapshot.meta});
+    c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
   }
 }
 

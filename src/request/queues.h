@@ -49,6 +49,7 @@ struct OutgoingSnapshot {
   std::shared_ptr<SpooledFile> image;
   // For members whose log is whole: sent beside the protocol, which goes on with them meanwhile.
   bool store_only = false;
+  Buffer data{};  // for the Raft message
 };
 // A leader's snapshot: its message, and the store that was made of its image; null if the commit
 // index had passed it already.

@@ -254,9 +254,12 @@ void Housekeeper::Publish(MonoTime now) {
 }
 
 void Housekeeper::DecideVersion(MonoTime now) {
+  const uint64_t applied_term = p_.shared.applied_term.load();
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  versions_.Observe(*cluster);
+  // Until an entry of this term is applied, the log may hold a version that the store lacks.
   if (!p_.shared.leadership.leads() || Outstanding(Duty::kVersion) ||
-      cluster->Find(p_.self) == nullptr) {
+      Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
     return;
   }
   const std::optional<std::string> next = versions_.Next(*cluster, now);

@@ -11,6 +11,7 @@
 #include "request/entry_codec.h"
 #include "request/request_kinds.h"
 #include "request/version.h"
+#include "storage/etcd_v2.h"
 #include "wire/parse.h"
 
 namespace mainstay::server {
@@ -103,7 +104,13 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (entry->is_conf_change()) {
     return AdmitConfChange(entry);
   }
-  const wire::Form form = EntrySchema().Inspect(entry->data.view());
+  // A v2 request stays as it is: the 3.5 member that waits for it cannot use another kind's answer.
+  const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
+  if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
+    return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");
+  }
+  const wire::Form form =
+      is_v2 ? wire::Form::kCanonical : EntrySchema().Inspect(entry->data.view());
   if (!wire::Readable(form)) {
     return InvalidArgument("the entry is not an InternalRaftRequest");
   }
@@ -111,7 +118,7 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
     entry->data = wire::Canonicalize(EntrySchema(), entry->data.view());
   }
   DecodedEntry decoded;
-  if (!DecodeEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
+  if (!DecodeAnyEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
     return InvalidArgument("the entry has no id, or no request that this version knows");
   }
   if (!IsValidRequest(cluster, decoded)) {

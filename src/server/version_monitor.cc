@@ -6,6 +6,7 @@
 #include "common/http_status.h"
 #include "common/json.h"
 #include "common/log.h"
+#include "storage/etcd_v2.h"
 
 namespace mainstay::server {
 namespace {
@@ -79,6 +80,28 @@ bool VersionMonitor::RoundRuns(MonoTime now) const {
   return open_ && now - open_->began < kAnswersAgeMax;
 }
 
+void VersionMonitor::Observe(const membership::View& cluster) {
+  if (const auto target = cluster.downgrade.enabled
+                              ? ParseServerVersion(cluster.downgrade.target_version)
+                              : std::nullopt) {
+    before_downgrade_ = {target->major, target->minor + 1};
+  }
+}
+
+// A cluster that came from an older etcd keeps its version, so that this etcd can return (D57).
+Version VersionMonitor::HoldBack(Version current, Version possible) {
+  const Version found = std::max(current, before_downgrade_);
+  if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
+    return possible;
+  }
+  if (!std::exchange(logged_holding_, true)) {
+    MS_LOG(kInfo, "the cluster version stays as it was found; --raise-cluster-version raises it")
+        .Str("cluster-version", current.Short())
+        .Str("possible-version", possible.Short());
+  }
+  return found;
+}
+
 std::optional<std::string> VersionMonitor::Next(const membership::View& cluster, MonoTime now) {
   if (now >= next_round_ && !RoundRuns(now)) {
     Begin(cluster, now);
@@ -98,6 +121,9 @@ std::optional<std::string> VersionMonitor::Next(const membership::View& cluster,
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
   if (!current && !lowest && ++unknown_rounds_ < kUnknownRoundsMax) {
     return std::nullopt;
+  }
+  if (current && lowest) {
+    lowest = HoldBack(*current, *lowest);
   }
   const std::optional<Version> next = DecideClusterVersion(
       current, lowest,

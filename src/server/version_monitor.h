@@ -2,7 +2,7 @@
 // themselves.
 //
 // Role        Housekeeper asks it on the leader and proposes what it says.
-// Threads     Next(): "timer". Answers of other members come on the links' thread.
+// Threads     Observe(), Next(): "timer". Answers of other members come on the links' thread.
 // Limits      One round of questions at a time, one question for each member.
 // Sources     etcd: server/etcdserver/version/monitor.go.
 #pragma once
@@ -31,6 +31,8 @@ class VersionMonitor {
   };
   explicit VersionMonitor(Params params) : p_(params) {}
 
+  // Called on every member, so that any later leader can undo a downgrade that is cancelled.
+  void Observe(const membership::View& cluster);
   // The cluster version to propose now, "3.7.0"; nullopt: none, or not known yet. REQUIRES: this
   // member leads.
   std::optional<std::string> Next(const membership::View& cluster, MonoTime now);
@@ -41,6 +43,7 @@ class VersionMonitor {
     size_t asked = 0;
     std::map<MemberId, std::optional<Version>> answers;
   };
+  Version HoldBack(Version current, Version possible);
   bool RoundRuns(MonoTime now) const;
   void Begin(const membership::View& cluster, MonoTime now);
   void OnAnswer(uint64_t round, MemberId from, const StatusOr<transport::CallAnswer>& answer);
@@ -50,6 +53,8 @@ class VersionMonitor {
   // ---- "timer"
   MonoTime next_round_{0};
   int unknown_rounds_ = 0;  // at the start of a cluster: rounds in which a member did not answer
+  Version before_downgrade_;
+  bool logged_holding_ = false;
 
   mutable Mutex mu_;
   uint64_t round_ ABSL_GUARDED_BY(mu_) = 0;

@@ -3,6 +3,8 @@
 #include <utility>
 
 #include "auth/store.h"
+#include "common/coding.h"
+#include "membership/rows.h"
 #include "request/alarms.h"
 #include "storage/conf_state_json.h"
 
@@ -16,15 +18,16 @@ constexpr std::string_view kMembershipBuckets[] = {"members", "members_removed",
 
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
                                                            ClusterId cluster,
-                                                           const Options& options) {
+                                                           const Options& options,
+                                                           const backend::Snapshot* at) {
   auto out = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   out->SetClusterId(cluster);
   for (const std::string_view bucket : kMembershipBuckets) {
-    MS_RETURN_IF_ERROR(backend::ForEachRow(backend, nullptr, bucket,
-                                           [&](std::string_view key, std::string_view value) {
-                                             return out->LoadRow(bucket, key, value);
-                                           }));
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+          return out->LoadRow(bucket, key, value);
+        }));
   }
   return out;
 }
@@ -79,6 +82,53 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
                     " but holds no configuration");
   }
   return raft::ConfState{};
+}
+
+StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
+                                             const backend::Snapshot* at,
+                                             raft::EntryId applied) {
+  snapshot::BucketRows rows;
+  for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
+                                        "lease", "members", "members_removed", "meta"}) {
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+          rows[std::string(bucket)].emplace(key, value);
+          return absl::OkStatus();
+        }));
+  }
+  std::string index;
+  AppendBE64(&index, applied.index.value());
+  std::string term;
+  AppendBE64(&term, applied.term.value());
+  rows["meta"]["consistent_index"] = index;
+  rows["meta"]["term"] = term;
+  // Mainstay's own marks are nothing that etcd's tools know.
+  std::erase_if(rows["meta"], [](const auto& row) { return row.first.starts_with("mainstay"); });
+  return rows;
+}
+
+Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster) {
+  backend::WriteBatch batch;
+  for (const std::string_view bucket : {membership::kMembersBucket, membership::kRemovedBucket}) {
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, nullptr, bucket, [&](std::string_view key, std::string_view) {
+          backend::DeleteRow(batch, bucket, key);
+          return absl::OkStatus();
+        }));
+  }
+  for (const auto& [id, member] : cluster.members) {
+    backend::PutRow(batch, membership::kMembersBucket, HexId(id.value()),
+                    membership::MemberToJson(member));
+  }
+  for (const MemberId id : cluster.removed) {
+    backend::PutRow(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
+  }
+  if (!cluster.cluster_version.empty()) {
+    backend::PutRow(batch, membership::kClusterBucket, membership::kClusterVersionKey,
+                    cluster.cluster_version);
+  }
+  MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
+  return backend.Flush();
 }
 
 }  // namespace mainstay::server

@@ -18,12 +18,14 @@
 #include "mvcc/store.h"
 #include "raft/types.h"
 #include "request/options.h"
+#include "snapshot/export.h"
 
 namespace mainstay::server {
 
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
                                                            ClusterId cluster,
-                                                           const Options& options);
+                                                           const Options& options,
+                                                           const backend::Snapshot* at = nullptr);
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
                                                     const mvcc::Store& store,
                                                     const Options& options,
@@ -33,5 +35,13 @@ StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
 // The configuration is empty if the store is at index 0.
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
+// What a database image has beside the keys. `applied` is where the store stands at `at`.
+StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
+                                             const backend::Snapshot* at,
+                                             raft::EntryId applied);
+
+// Gives a store that is not in use yet the members of `cluster`, and its version if it has one.
+// Flushes.
+Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
 
 }  // namespace mainstay::server

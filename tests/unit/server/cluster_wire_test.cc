@@ -105,5 +105,21 @@ TEST_F(ClusterWireTest, M46DeepestTxnPassesThroughAFollower) {
   EXPECT_EQ(Get(Leader(), "k"), "");
 }
 
+TEST_F(ClusterWireTest, V2RequestsAreAppliedButNotAdmittedAboveVersion35) {
+  const auto put = [](const std::string& fields) {
+    return raft::Entry{.data = Buffer::Copy("\x08\x01\x12\x03PUT" + fields)};
+  };
+  const raft::Entry version = put("\x1a\x0a/0/version\x22\0053.5.0");
+  Pass(std::chrono::seconds(1));
+  const Index before = LastEntry(1).index;
+  Forward({version});
+  EXPECT_EQ(LastEntry(1).index, before);
+  const int follower = Follower();
+  Append(follower, put("\x1a\x04/1/k\x22\x03\x0a\x01k"));  // its value would read as a v3 put
+  Append(follower, version);
+  EXPECT_EQ(At(follower).View().revision(), 1);
+  EXPECT_EQ(At(follower).GetStatus().cluster_version, "3.5.0");
+}
+
 }  // namespace
 }  // namespace mainstay::server
