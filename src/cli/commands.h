@@ -23,6 +23,7 @@ Command SnapshotStatusCommand();
 Command SnapshotRestoreCommand();
 Command UtilityLogCommand();
 Command UtilityDefragCommand();
+Command UtilityExportCommand();
 Command AuthCommand();
 Command UserCommand();
 Command RoleCommand();

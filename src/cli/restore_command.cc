@@ -9,7 +9,9 @@
 #include "env/file_system.h"
 #include "env/name_service.h"
 #include "membership/member.h"
+#include "migration/export.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_v2.h"
 #include "storage/initial_cluster.h"
 #include "storage/log_salvage.h"
 #include "storage/restore.h"
@@ -154,6 +156,39 @@ int RunOfflineDefrag(Invocation& in) {
                                                     data_dir, Message(status)));
 }
 
+Status ExportMember(const server::Options& member, const migration::ExportOptions& options) {
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
+  return migration::ExportEtcdDir(PosixFileSystem(), dir, *store, options);
+}
+
+int RunExport(Invocation& in) {
+  for (const char* flag : {"data-dir", "output-dir", "storage-version"}) {
+    if (in.flags.String(flag).empty()) {
+      return Fail(kExitError, fmt::format("required flag(s) \"{}\" not set", flag));
+    }
+  }
+  const auto version = server::ParseDowngradeTarget(in.flags.String("storage-version"));
+  if (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion)) {
+    return Fail(kExitBadArguments, "--storage-version must be 3.5, 3.6 or 3.7");
+  }
+  server::Options member;
+  member.data_dir = in.flags.String("data-dir");
+  member.wal_dir = in.flags.String("wal-dir");
+  const migration::ExportOptions options{.output_dir = in.flags.String("output-dir"),
+                                         .version = *version,
+                                         .whole_cluster = in.flags.Bool("whole-cluster")};
+  if (const Status status = ExportMember(member, options); !status.ok()) {
+    return Fail(kExitError,
+                fmt::format("failed to export {}: {}", member.data_dir, Message(status)));
+  }
+  fmt::print(
+      "{0} is a data directory for etcd {1}. Its log is in {0}/member/wal.\n"
+      "Both directories are the same member: once one has run, never start the other.\n",
+      options.output_dir, version->Short());
+  return kExitOk;
+}
+
 }  // namespace
 
 Command SnapshotRestoreCommand() {
@@ -201,6 +236,23 @@ Command UtilityLogCommand() {
                 {"dry-run", 0, FlagType::kBool, "false", "only show what would be lost"}},
       .run = RunLogRepair};
   return {.name = "log", .summary = "Works on a member's Raft log", .subcommands = {repair}};
+}
+
+Command UtilityExportCommand() {
+  return {.name = "export",
+          .summary = "Writes a stopped member's data as a data directory of etcd",
+          .description =
+              "Writes a data directory on which etcd starts as the same member, with the same ids, "
+              "revisions, leases, users and Raft state. The other members may keep running. Run it "
+              "as the user that runs the server.",
+          .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
+                    {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
+                    {"output-dir", 0, FlagType::kString, "", "required: a new or empty directory"},
+                    {"storage-version", 0, FlagType::kString, "",
+                     "required: the version of etcd that will run on it (3.5, 3.6 or 3.7)"},
+                    {"whole-cluster", 0, FlagType::kBool, "false",
+                     "all members are stopped and exported: the cluster version may be lowered"}},
+          .run = RunExport};
 }
 
 Command UtilityDefragCommand() {

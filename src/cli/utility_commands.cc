@@ -117,8 +117,8 @@ int RunOfflineHashKv(Invocation& in) {
 
 int RunMigrate(Invocation&) {
   return Fail(kExitError,
-              "not applicable: Mainstay's store has one format, and a snapshot taken from it is "
-              "etcd 3.7's; run etcdutl migrate on what etcdutl restored from it");
+              "not applicable: Mainstay's store has one format; `mainstayutl export "
+              "--storage-version` writes a data directory for etcd 3.5, 3.6 or 3.7");
 }
 
 Command MigrateCommand() {
@@ -156,7 +156,8 @@ Command UtilityRoot() {
           .summary = "Works on snapshot files of Mainstay and etcd, without a server",
           .inherited_flags = UtilityFlags(),
           .subcommands = {hashkv, snapshot, UtilityLogCommand(), UtilityDefragCommand(),
-                          MigrateCommand(), CompletionCommand(), VersionCommand()}};
+                          UtilityExportCommand(), MigrateCommand(), CompletionCommand(),
+                          VersionCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -7,7 +7,7 @@ find_package(spdlog REQUIRED)
 mainstay_library(main
   SRCS config_file.cc default_host.cc first_boot.cc flag_table.cc flag_values.cc listen.cc log_output.cc login_tokens.cc open_files.cc parse.cc peer_links.cc
        process.cc process_metrics.cc rotating_log.cc running_cluster.cc token_discovery.cc validate.cc
-  DEPS common env backend mvcc auth membership snapshot net transport server rpc http profile
+  DEPS common env backend mvcc auth membership snapshot migration net transport server rpc http profile
   LIBS yaml-cpp spdlog::spdlog PkgConfig::SYSTEMD ZLIB::ZLIB)
 
 add_executable(mainstay main.cc)

@@ -28,6 +28,7 @@
 #include "env/file_system.h"
 #include "env/name_service.h"
 #include "env/random.h"
+#include "env/record_lock.h"
 #include "http/front.h"
 #include "http/profiles.h"
 #include "main/first_boot.h"
@@ -38,6 +39,7 @@
 #include "main/peer_links.h"
 #include "main/process_metrics.h"
 #include "membership/member.h"
+#include "migration/takeover.h"
 #include "net/grpc.h"
 #include "net/server.h"
 #include "profile/heap.h"
@@ -344,17 +346,31 @@ class Process {
     return absl::OkStatus();
   }
 
+  StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
+    FileSystem& files = PosixFileSystem();
+    backend::RocksOptions rocks;
+    rocks.open_files_max = open_files_.store;
+    const auto open = [rocks](const std::string& dir) { return backend::OpenRocks(dir, rocks); };
+    MS_RETURN_IF_ERROR(migration::TakeOverEtcdDir(
+        options, {files, SystemClock(), SystemRandom(), open, HasRecordLock}));
+    MS_ASSIGN_OR_RETURN(
+        std::unique_ptr<server::Server> server,
+        server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
+                                       *read_pool_, *upkeep_pool_, *metrics_, open, peers_.get()}));
+    if (const Status kept = migration::KeepEtcdOut(files, options.data_dir + "/member");
+        !kept.ok()) {
+      MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
+          .Error(Message(kept));
+    }
+    return server;
+  }
+
   // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
   StatusOr<std::unique_ptr<server::Server>> OpenServer(const server::Options& options) {
     constexpr std::chrono::milliseconds kRetry(100);
     constexpr int kRetriesPerLine = 100;
-    backend::RocksOptions rocks;
-    rocks.open_files_max = open_files_.store;
-    const auto open = [rocks](const std::string& dir) { return backend::OpenRocks(dir, rocks); };
     for (int i = 0;; ++i) {
-      StatusOr<std::unique_ptr<server::Server>> server = server::Server::Open(
-          options, {SystemClock(), PosixFileSystem(), SystemRandom(), *executor_, *read_pool_,
-                    *upkeep_pool_, *metrics_, open, peers_.get()});
+      StatusOr<std::unique_ptr<server::Server>> server = TryOpenServer(options);
       if (!absl::IsUnavailable(server.status())) {
         return server;
       }

@@ -203,10 +203,13 @@ Status BoltReader::WalkBucket(const Element& element,
   return Elements(page, where, false, leaf);
 }
 
-Status BoltReader::Walk(const BucketVisitor& bucket, const PairVisitor& pair) {
+Status BoltReader::Walk(const BucketVisitor& bucket,
+                        const PairVisitor& pair,
+                        std::optional<std::string_view> skipped) {
   used_.assign(high_water_, false);
-  return WalkTree(root_, 0, {},
-                  [&](const Element& element) { return WalkBucket(element, bucket, pair); });
+  return WalkTree(root_, 0, {}, [&](const Element& element) {
+    return element.key == skipped ? absl::OkStatus() : WalkBucket(element, bucket, pair);
+  });
 }
 
 }  // namespace mainstay::snapshot

@@ -34,8 +34,10 @@ class BoltReader {
 
   // Every bucket in order of its name, each followed by its pairs in key order; checks all pages on
   // the way. A bucket in a bucket is refused: etcd has none. Stops at the first error of a visitor
-  // and returns it.
-  Status Walk(const BucketVisitor& bucket, const PairVisitor& pair);
+  // and returns it. The pages of the bucket `skipped` are not read.
+  Status Walk(const BucketVisitor& bucket,
+              const PairVisitor& pair,
+              std::optional<std::string_view> skipped = std::nullopt);
 
   uint64_t page_bytes() const { return page_bytes_; }
   // What the image takes of the file; behind it may stand a digest, or unused space.

@@ -49,6 +49,7 @@ class Importer {
   Importer(backend::Backend& to, const ImportOptions& options) : to_(to), options_(options) {}
 
   Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
+    read_bytes_ += key.size() + value.size();
     if (bucket == "key") {
       MS_RETURN_IF_ERROR(ImportRecord(key, value));
     } else if (!IsBucket(bucket)) {
@@ -95,18 +96,20 @@ class Importer {
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
       return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
     }
-    const std::string where =
-        fmt::format("snapshot: the record at revision {}/{}", id->revision.main, id->revision.sub);
+    const auto damaged = [&id](std::string_view how) {
+      return DataLoss(fmt::format("snapshot: the record at revision {}/{} {}", id->revision.main,
+                                  id->revision.sub, how));
+    };
     if (id->revision <= last_) {
-      return DataLoss(where + " is there twice");
+      return damaged("is there twice");
     }
     mvcc::Record fields;
     if (!mvcc::DecodeRecord(record, &fields)) {
-      return DataLoss(where + " does not decode");
+      return damaged("does not decode");
     }
     // The empty record is what an earlier restore with --bump-revision left.
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
-      return DataLoss(where + " claims another revision");
+      return damaged("claims another revision");
     }
     PutRecord(id->revision, fields.key, record);
     last_ = id->revision;
@@ -168,6 +171,9 @@ class Importer {
   Status Write(backend::AppliedMark mark) {
     MS_RETURN_IF_ERROR(to_.Write(batch_, mark));
     batch_.Clear();
+    if (options_.progress) {
+      options_.progress(read_bytes_);
+    }
     return absl::OkStatus();
   }
 
@@ -175,6 +181,7 @@ class Importer {
   const ImportOptions& options_;
   backend::WriteBatch batch_;
   Revision last_;
+  uint64_t read_bytes_ = 0;
   std::string row_key_;
   Imported out_;
 };

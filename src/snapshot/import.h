@@ -14,6 +14,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -40,6 +41,8 @@ struct ImportOptions {
   // is marked as compacted. As etcdutl, by an empty record at the new revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
+  // Called after each batch with the bytes of keys and values that were read so far.
+  std::function<void(uint64_t bytes)> progress = nullptr;
 };
 
 struct Imported {

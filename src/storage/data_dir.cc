@@ -156,51 +156,6 @@ void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
   }
 }
 
-// Where things lie, and whether there is a member (I1). Starting empty beside anything that is
-// refused here would look like losing everything.
-StatusOr<DataDir> Survey(FileSystem& files, const Options& options) {
-  const std::string& root = options.data_dir;
-  DataDir dir;
-  dir.member = root + "/member";
-  dir.wal = options.wal_dir.empty() ? dir.member + "/wal" : options.wal_dir;
-  dir.store = dir.member + "/store";
-  dir.spool = dir.member + "/spool";
-  MS_ASSIGN_OR_RETURN(const Names top, NamesIn(files, root));
-  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
-  MS_ASSIGN_OR_RETURN(const Names log, NamesIn(files, dir.wal));
-  const bool any_store = std::any_of(names.begin(), names.end(), IsStoreName);
-  if (HasFile(top, kRestoringDir)) {
-    return FailedPrecondition(root + kRestoringDir +
-                              " is a snapshot restore that was interrupted or still runs; run "
-                              "`mainstayutl snapshot restore` again");
-  }
-  if (HasFile(names, "snap") && !any_store) {
-    return FailedPrecondition(
-        "data directory " + root +
-        " was made by etcd (found member/snap and no member/store); Mainstay does not start "
-        "on it and leaves it as it is: point --data-dir elsewhere");
-  }
-  if (HasFile(top, "proxy")) {
-    return FailedPrecondition(
-        "data directory " + root +
-        " holds a proxy of etcd v2, which is not supported; remove it or point --data-dir "
-        "elsewhere");
-  }
-  if (HasFile(top, kLockFile)) {
-    return FailedPrecondition(root +
-                              " is the folder `member` of a data directory; point "
-                              "--data-dir at the directory above it");
-  }
-  dir.has_log = std::any_of(log.begin(), log.end(),
-                            [](const std::string& name) { return name.ends_with(".wal"); });
-  dir.log_incomplete = HasFile(names, kIncompleteFile);
-  dir.is_new = !dir.has_log && !any_store;
-  for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
-    dir.is_new = dir.is_new && !HasFile(names, trace);
-  }
-  return dir;
-}
-
 // Whether the log is that of a first start that ended before it made its store.
 bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
@@ -238,17 +193,63 @@ Status FindStore(FileSystem& files, DataDir* dir) {
 
 }  // namespace
 
+// Starting empty beside anything that is refused here would look like losing everything (I1).
+StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
+  const std::string& root = options.data_dir;
+  DataDir dir;
+  dir.member = root + "/member";
+  dir.wal = options.wal_dir.empty() ? dir.member + "/wal" : options.wal_dir;
+  dir.store = dir.member + "/store";
+  dir.spool = dir.member + "/spool";
+  MS_ASSIGN_OR_RETURN(const Names top, NamesIn(files, root));
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
+  MS_ASSIGN_OR_RETURN(const Names log, NamesIn(files, dir.wal));
+  const bool any_store = std::any_of(names.begin(), names.end(), IsStoreName);
+  if (HasFile(top, kRestoringDir)) {
+    return FailedPrecondition(root + kRestoringDir +
+                              " is a snapshot restore that was interrupted or still runs; run "
+                              "`mainstayutl snapshot restore` again");
+  }
+  if (HasFile(top, "proxy")) {
+    return FailedPrecondition(
+        "data directory " + root +
+        " holds a proxy of etcd v2, which is not supported; remove it or point --data-dir "
+        "elsewhere");
+  }
+  if (HasFile(top, kLockFile)) {
+    return FailedPrecondition(root +
+                              " is the folder `member` of a data directory; point "
+                              "--data-dir at the directory above it");
+  }
+  dir.has_log = std::any_of(log.begin(), log.end(),
+                            [](const std::string& name) { return name.ends_with(".wal"); });
+  dir.log_incomplete = HasFile(names, kIncompleteFile);
+  bool is_ours = any_store;
+  for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
+    is_ours = is_ours || HasFile(names, trace);
+  }
+  dir.made_by_etcd = HasFile(names, kSnapDir) && !is_ours;
+  dir.in_takeover = HasFile(names, kTakeoverDir);
+  dir.is_new = !dir.has_log && !is_ours && !dir.made_by_etcd && !dir.in_takeover;
+  return dir;
+}
+
 bool HasMember(FileSystem& files, const Options& options) {
-  const StatusOr<DataDir> dir = Survey(files, options);
+  const StatusOr<DataDir> dir = SurveyDataDir(files, options);
   return !dir.ok() || !dir->is_new;  // OpenDataDir() reports the error
 }
 
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   // Once so that a refused directory stays as it is, and again when no process can change it.
-  MS_ASSIGN_OR_RETURN(const DataDir unlocked, Survey(files, options));
+  MS_ASSIGN_OR_RETURN(const DataDir unlocked, SurveyDataDir(files, options));
+  if (unlocked.made_by_etcd || unlocked.in_takeover) {
+    return FailedPrecondition(
+        "data directory " + options.data_dir +
+        " was made by etcd, and its takeover is not finished (docs/migration.md)");
+  }
   MS_RETURN_IF_ERROR(files.MakeDirs(unlocked.member));
   MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(unlocked.member + kLockFile));
-  MS_ASSIGN_OR_RETURN(DataDir dir, Survey(files, options));
+  MS_ASSIGN_OR_RETURN(DataDir dir, SurveyDataDir(files, options));
   dir.lock = std::move(lock);
   if (const uint32_t mode = files.Permissions(options.data_dir); (mode & 077) != 0) {
     MS_LOG(kWarn, "check file permission")

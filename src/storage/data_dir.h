@@ -12,6 +12,8 @@
 //     members.copy              who the others are, for when the store cannot say so
 //     store.lock                held while a process uses the directory
 //     spool/                    snapshots on their way, out and in
+//     snap                      a file in the place of etcd's folder, so that etcd does not start
+//     takeover.part/            a takeover of etcd's data that is not finished
 //
 // Invariants  I1 a directory is new only if its folders could be listed and show no trace of a
 //                member. A first start makes the log before any such trace.
@@ -40,6 +42,9 @@ inline constexpr char kSavedIndexFile[] = "/key-index";
 inline constexpr char kLockFile[] = "/store.lock";
 // In the data directory: member/ while a restore makes it.
 inline constexpr char kRestoringDir[] = "/member.part";
+// In member/.
+inline constexpr char kSnapDir[] = "/snap";
+inline constexpr char kTakeoverDir[] = "/takeover.part";
 
 struct DataDir {
   std::string member;
@@ -56,8 +61,12 @@ struct DataDir {
   bool has_log = false;                 // at least one *.wal
   bool has_store = false;
   bool log_incomplete = false;
+  bool made_by_etcd = false;  // and not taken over yet
+  bool in_takeover = false;
 };
 
+// Where things lie, and what kind of directory it is. Makes and locks nothing.
+StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options);
 // False only for a directory that is new (I1). Makes and locks nothing.
 bool HasMember(FileSystem& files, const Options& options);
 

@@ -1,5 +1,7 @@
 #include "wal/frame_reader.h"
 
+#include <cstring>
+
 #include "wal/places.h"
 
 namespace mainstay::wal {
@@ -44,6 +46,22 @@ Status FrameReader::Load(size_t wanted) {
   MS_RETURN_IF_ERROR(file_.ReadAt(base_, wanted, &bytes_));
   at_end_ = bytes_.size() < wanted;
   return absl::OkStatus();
+}
+
+StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
+  constexpr size_t kPieceBytes = 256 << 10;
+  uint64_t end = offset;
+  std::string piece;
+  do {
+    MS_RETURN_IF_ERROR(file.ReadAt(offset, kPieceBytes, &piece));
+    // Each byte equals the next: one comparison of the piece with itself.
+    if (!piece.empty() &&
+        (piece[0] != '\0' || std::memcmp(piece.data(), piece.data() + 1, piece.size() - 1) != 0)) {
+      end = offset + piece.find_last_not_of('\0') + 1;
+    }
+    offset += piece.size();
+  } while (piece.size() == kPieceBytes);
+  return end;
 }
 
 }  // namespace mainstay::wal

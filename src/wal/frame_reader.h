@@ -34,4 +34,7 @@ class FrameReader {
   bool at_end_ = false;
 };
 
+// The end of the last byte from `offset` on that is not zero; `offset` if there is none.
+StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset);
+
 }  // namespace mainstay::wal

@@ -1,5 +1,4 @@
 #include <algorithm>
-#include <cstring>
 
 #include "fmt/format.h"
 
@@ -10,23 +9,6 @@
 
 namespace mainstay::wal {
 namespace {
-
-// The end of the last byte from `offset` on that is not zero; `offset` if there is none.
-StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
-  constexpr size_t kPieceBytes = 256 << 10;
-  uint64_t end = offset;
-  std::string piece;
-  do {
-    MS_RETURN_IF_ERROR(file.ReadAt(offset, kPieceBytes, &piece));
-    // Each byte equals the next: one comparison of the piece with itself.
-    if (!piece.empty() &&
-        (piece[0] != '\0' || std::memcmp(piece.data(), piece.data() + 1, piece.size() - 1) != 0)) {
-      end = offset + piece.find_last_not_of('\0') + 1;
-    }
-    offset += piece.size();
-  } while (piece.size() == kPieceBytes);
-  return end;
-}
 
 // The first frame behind `offset` that continues the checksum stated by the frame before it. Sets
 // `*crc` to that checksum.

@@ -32,6 +32,7 @@ def encode(text):
 class Member:
     def __init__(self, cluster, name):
         self.cluster, self.name, self.process = cluster, name, None
+        self.program, self.headers = cluster.bin / 'mainstay', {}
         self.dir = cluster.work / name
         self.wal = self.dir / 'member' / 'wal'
         self.log_path = cluster.work / f'{name}.log'
@@ -45,7 +46,7 @@ class Member:
         url = f'http://127.0.0.1:{self.port}'
         with open(self.log_path, 'wb') as log:
             self.process = subprocess.Popen(
-                [*AS_USER, self.cluster.bin / 'mainstay', *self.identity_flags(), '--listen-peer-urls', self.peer_url,
+                [*AS_USER, self.program, *self.identity_flags(), '--listen-peer-urls', self.peer_url,
                  '--listen-client-urls', url, '--advertise-client-urls', url, '--socket-reuse-address',
                  *self.cluster.flags, *flags], stdout=log, stderr=log)
 
@@ -86,7 +87,7 @@ class Member:
         def attempt():
             connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)
             try:
-                connection.request('POST', '/v3/' + path, json.dumps(request))
+                connection.request('POST', '/v3/' + path, json.dumps(request), self.headers)
                 response = connection.getresponse()
                 body = json.load(response)
             finally:
@@ -94,6 +95,14 @@ class Member:
             assert response.status in (200, 503), body
             return response.status == 200 and body
         return until(attempt, self.log)
+
+    def version(self):
+        connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)
+        try:
+            connection.request('GET', '/version')
+            return json.load(connection.getresponse())
+        finally:
+            connection.close()
 
     def put(self, pairs):
         for key, value in pairs.items():

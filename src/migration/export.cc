@@ -1,0 +1,190 @@
+#include "migration/export.h"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "common/log.h"
+#include "membership/rows.h"
+#include "migration/etcd_dir.h"
+#include "migration/etcd_log.h"
+#include "proto/membershippb/membership.pb.h"
+#include "request/entry_codec.h"
+#include "request/request_kinds.h"
+#include "snapshot/export.h"
+#include "storage/conf_state_json.h"
+#include "storage/etcd_v2.h"
+#include "storage/log_salvage.h"
+#include "storage/side_state.h"
+#include "wire/parse.h"
+
+namespace mainstay::migration {
+namespace {
+
+// Everything that is exported but the keys.
+struct ExportPlan {
+  wal::Contents log;
+  membership::View cluster;
+  snapshot::BucketRows rows;
+};
+
+// Makes the checks of a start. etcd could not tell that something is missing, and would vote.
+StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
+                                       const server::DataDir& dir,
+                                       const backend::Backend& store) {
+  const raft::EntryId applied{store.applied().term, store.applied().index};
+  if (dir.log_incomplete) {
+    return DataLoss("the member has lost entries; start it and let it catch up first");
+  }
+  MS_ASSIGN_OR_RETURN(wal::Salvaged found,
+                      wal::Salvage(files, dir.wal, applied.index, {.marks_dir = dir.member}));
+  if (!found.damage.empty()) {
+    return DataLoss(found.damage + "; check --wal-dir");
+  }
+  wal::Contents log = std::move(found);
+  MS_RETURN_IF_ERROR(server::CheckIdentity(dir, dir.wal, log.metadata));
+  if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
+    return DataLoss("the store in " + dir.store + " is older than it has been before");
+  }
+  if (Status fits =
+          server::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
+      !fits.ok()) {
+    return dir.installed == applied
+               ? DataLoss("the member was installing a snapshot; start it once first")
+               : fits;
+  }
+  MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, server::LoadConfState(store));
+  log.snapshot.index = applied.index;
+  log.snapshot.term = applied.term;
+  log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
+  log.metadata.instance = 0;
+  return log;
+}
+
+// Rewrites a normal entry at which etcd `version` would panic, or which it would read otherwise.
+// Returns true if that lowers the cluster version.
+bool AdaptEntry(Version version, raft::Entry* entry) {
+  // A 3.5 member that waits for its own request needs it back as it was.
+  if (version == server::kEtcd35 &&
+      server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
+    return false;
+  }
+  server::DecodedEntry request;
+  if (!server::DecodeAnyEntry(entry->data.view(), &request)) {
+    entry->data = {};  // it has no effect here either (decision D41)
+    return false;
+  }
+  if (membershippb::ClusterVersionSetRequest set;
+      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kClusterVersionSet &&
+      wire::Parse(request.request, &set) && ParseServerVersion(set.ver()) > version) {
+    set.set_ver(version.Full());
+    entry->data = server::EncodeEntry(request.header, request.kind, set.SerializeAsString());
+    return true;
+  }
+  if (!request.rewritten.empty()) {
+    entry->data = server::EncodeEntry(request.header, request.kind, request.request);
+  }
+  return false;
+}
+
+// etcd does not start below the cluster version. Returns true if that had to be lowered.
+bool AdaptPlan(Version version, ExportPlan* plan) {
+  std::string& cluster_version = plan->cluster.cluster_version;
+  bool lowered = ParseServerVersion(cluster_version) > version;
+  if (lowered) {
+    cluster_version = version.Full();
+    // This also ends a downgrade that was under way.
+    plan->rows[std::string(membership::kClusterBucket)] = {
+        {std::string(membership::kClusterVersionKey), cluster_version}};
+  }
+  auto& meta = plan->rows[std::string(server::kMetaBucket)];
+  meta.erase(std::string(server::kStorageVersionKey));
+  if (ParseServerVersion(cluster_version) > server::kEtcd35) {
+    meta.emplace(server::kStorageVersionKey, cluster_version);
+  }
+  for (raft::Entry& entry : plan->log.entries) {
+    if (!entry.is_conf_change() && AdaptEntry(version, &entry)) {
+      lowered = true;
+    }
+  }
+  return lowered;
+}
+
+Status CheckOutputIsFree(FileSystem& files, const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
+  for (const std::string& name : names) {
+    if (name != "lost+found") {
+      return FailedPrecondition(fmt::format("{} is not empty: it holds {}", dir, name));
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status WriteEtcdMember(FileSystem& files,
+                       backend::Backend& backend,
+                       const ExportPlan& plan,
+                       const std::string& member_dir) {
+  const std::string snap_dir = member_dir + server::kSnapDir;
+  MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
+  MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
+  MS_RETURN_IF_ERROR(
+      snapshot::ExportImage(store->View(), plan.rows, files, snap_dir + kEtcdDatabase));
+  MS_ASSIGN_OR_RETURN(const auto database,
+                      files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
+  MS_RETURN_IF_ERROR(database->DataSync());
+  if (plan.log.snapshot.index > Index(0)) {
+    MS_RETURN_IF_ERROR(WriteSnapFile(
+        files, snap_dir, {plan.log.snapshot, Buffer::Copy(server::EncodeV2Store(plan.cluster))}));
+  }
+  MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
+  // The segment is as long as its records. etcd lets it grow.
+  MS_RETURN_IF_ERROR(
+      wal::Writer::Rebuild(files, member_dir + "/wal", plan.log, {.segment_bytes = 1}));
+  return files.SyncDir(member_dir);
+}
+
+}  // namespace
+
+Status ExportEtcdDir(FileSystem& files,
+                     const server::DataDir& dir,
+                     backend::Backend& store,
+                     const ExportOptions& options) {
+  ExportPlan plan;
+  MS_ASSIGN_OR_RETURN(plan.log, LogBehindStore(files, dir, store));
+  MS_ASSIGN_OR_RETURN(plan.rows, server::LoadImageRows(store, nullptr, plan.log.snapshot.id()));
+  MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
+  plan.cluster = *cluster->view();
+  MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
+  const bool lowered = AdaptPlan(options.version, &plan);
+  if (lowered && known->members.size() != 1 && !options.whole_cluster) {
+    return FailedPrecondition(
+        fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "
+                    "members; lower it with `mainstayctl downgrade enable` first, or stop all "
+                    "members and export each with --whole-cluster",
+                    options.version.Short()));
+  }
+  MS_RETURN_IF_ERROR(files.MakeDirs(options.output_dir));
+  MS_RETURN_IF_ERROR(CheckOutputIsFree(files, options.output_dir));
+  MS_LOG(kInfo, "exporting a data directory for etcd")
+      .Str("output-dir", options.output_dir)
+      .Hex("cluster-id", plan.log.metadata.cluster.value())
+      .Hex("local-member-id", plan.log.metadata.member.value())
+      .Bool("lowers-cluster-version", lowered)
+      .Unsigned("applied-index", plan.log.snapshot.index.value())
+      .Unsigned("entries-only-in-log", plan.log.entries.size());
+  const std::string part = options.output_dir + server::kRestoringDir;
+  if (Status written = WriteEtcdMember(files, store, plan, part); !written.ok()) {
+    if (const Status removed = files.RemoveTree(part); !removed.ok()) {
+      MS_LOG(kWarn, "failed to remove what was exported in part").Error(Message(removed));
+    }
+    return written;
+  }
+  MS_RETURN_IF_ERROR(files.Rename(part, options.output_dir + "/member"));
+  return files.SyncDir(options.output_dir);
+}
+
+}  // namespace mainstay::migration

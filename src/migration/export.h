@@ -1,0 +1,37 @@
+// Writes the data of a stopped member as a data directory of etcd: `mainstayutl export`.
+//
+// Invariants  I1 it is the same member to Raft: ids, term, vote and every entry behind the store,
+//                committed or not. So it may return to a cluster that has kept running.
+//             I2 <output>/member appears whole and durable, or not at all.
+//             I3 the member's own store and log keep their content.
+// Threads     The caller's; takes as long as the store is large.
+// Errors      DataLoss for a member that is damaged or has lost entries. FailedPrecondition if the
+//             output is not empty, or the other members run a newer cluster version.
+// Limits      Memory: the key index, and the entries that the store lacks.
+// Sources     docs/migration.md.
+#pragma once
+
+#include <string>
+
+#include "backend/backend.h"
+#include "common/status.h"
+#include "env/file_system.h"
+#include "request/version.h"
+#include "storage/data_dir.h"
+
+namespace mainstay::migration {
+
+struct ExportOptions {
+  std::string output_dir;
+  Version version;  // of the etcd that will run on it
+  // All members are stopped and exported alike, so the cluster version may be lowered.
+  bool whole_cluster = false;
+};
+
+// `store` is that of `dir`, which is open and locked.
+Status ExportEtcdDir(FileSystem& files,
+                     const server::DataDir& dir,
+                     backend::Backend& store,
+                     const ExportOptions& options);
+
+}  // namespace mainstay::migration
