@@ -1,6 +1,6 @@
 # Mainstay's build. Layers and their law: docs/architecture.md; checked by tools/check_layers.
 cmake_minimum_required(VERSION 3.25)
-project(mainstay VERSION 3.7.1 LANGUAGES C CXX)
+project(mainstay VERSION 0.1.0 LANGUAGES C CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -13,6 +13,7 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 
 option(MAINSTAY_WERROR "Warnings are errors" OFF)
+option(MAINSTAY_TESTS "Build the tests; without them GoogleTest is not needed" ON)
 option(MAINSTAY_FUZZERS "Build the libFuzzer targets (clang only)" OFF)
 option(MAINSTAY_BENCH "Build the micro-benchmarks" OFF)
 option(MAINSTAY_PLANTED_FAULTS "Compile in the faults that the simulator must find (preset mutation)" OFF)
@@ -32,4 +33,6 @@ include(tools/cmake/mainstay.cmake)
 enable_testing()
 add_subdirectory(proto)
 add_subdirectory(src)
-add_subdirectory(tests)
+if(MAINSTAY_TESTS)
+  add_subdirectory(tests)
+endif()

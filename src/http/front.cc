@@ -237,6 +237,8 @@ std::string HttpFront::VersionJson() const {
               JsonString(status.cluster_version.empty() ? "not_decided" : status.cluster_version));
   AppendField(&json, "storage",
               JsonString(status.storage_version.empty() ? "unknown" : status.storage_version));
+  AppendField(&json, "mainstay", JsonString(options_.mainstay_version));
+  AppendField(&json, "commit", JsonString(options_.commit));
   return json + "}";
 }
 

@@ -23,6 +23,7 @@ struct FrontOptions {
   bool metrics_only = false;
   bool gateway = true;                              // --enable-grpc-gateway
   bool profiles = false;                            // --enable-pprof
+  std::string mainstay_version{}, commit{};         // for /version
   std::vector<std::string> cors = {"*"};            // --cors
   std::vector<std::string> host_whitelist = {"*"};  // --host-whitelist
   std::vector<std::string> command_line;            // for /debug/vars

@@ -1,5 +1,4 @@
-pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd)
-pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
+pkg_check_modules(JEMALLOC IMPORTED_TARGET GLOBAL jemalloc)
 find_package(yaml-cpp REQUIRED)
 find_package(ZLIB REQUIRED)
 find_package(spdlog REQUIRED)
@@ -7,8 +6,8 @@ find_package(spdlog REQUIRED)
 mainstay_library(main
   SRCS config_file.cc default_host.cc first_boot.cc flag_table.cc flag_values.cc listen.cc log_output.cc login_tokens.cc open_files.cc parse.cc peer_links.cc
        process.cc process_metrics.cc rotating_log.cc running_cluster.cc token_discovery.cc validate.cc
-  DEPS common env backend mvcc auth membership snapshot migration net transport server rpc http profile
-  LIBS yaml-cpp spdlog::spdlog PkgConfig::SYSTEMD ZLIB::ZLIB)
+  DEPS common env backend mvcc auth membership snapshot migration net transport server rpc http profile release
+  LIBS yaml-cpp spdlog::spdlog ZLIB::ZLIB)
 
 add_executable(mainstay main.cc)
 target_link_libraries(mainstay PRIVATE ms_main)

@@ -5,17 +5,18 @@
 #include <spdlog/sinks/basic_file_sink.h>
 #include <spdlog/sinks/null_sink.h>
 #include <spdlog/sinks/stdout_sinks.h>
-#include <systemd/sd-journal.h>
 
 #include <algorithm>
 #include <atomic>
 #include <chrono>
+#include <cstdio>
 #include <mutex>
 #include <set>
 
 #include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
+#include "env/systemd.h"
 #include "main/rotating_log.h"
 
 namespace mainstay::main {
@@ -44,8 +45,9 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
  protected:
   void sink_it_(const spdlog::details::log_msg& msg) override {
     const std::string line(msg.payload.data(), msg.payload.size());
-    sd_journal_send("MESSAGE=%s", line.c_str(), "PRIORITY=%i", SyslogPriority(msg.level),
-                    "PACKAGE=mainstay", "SYSLOG_IDENTIFIER=etcd", nullptr);
+    if (!SendToJournal(SyslogPriority(msg.level), line).ok()) {
+      std::fprintf(stderr, "%s\n", line.c_str());  // etcd has the same fallback.
+    }
   }
   void flush_() override {}
 };

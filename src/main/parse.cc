@@ -7,13 +7,16 @@
 #include "common/go_text.h"
 #include "main/config.h"
 #include "main/flag_table.h"
+#include "release/release.h"
+#include "request/version.h"
 
 namespace mainstay::main {
 namespace {
 
+// Tools read the first four lines, which are etcd's.
 constexpr std::string_view kVersionText =
-    "etcd Version: 3.7.4\nGit SHA: mainstay\nGo Version: none (Mainstay, C++20)\nGo OS/Arch: "
-    "linux/{}\n";
+    "etcd Version: {}\nGit SHA: {}\nGo Version: none (Mainstay, C++20)\nGo OS/Arch: linux/{}\n"
+    "Mainstay Version: {}\n";
 #if defined(__x86_64__)
 constexpr std::string_view kArch = "amd64";
 #elif defined(__aarch64__)
@@ -58,7 +61,8 @@ class Parser {
       return std::move(out_);
     }
     if (version_) {
-      out_.to_stdout = fmt::format(fmt::runtime(kVersionText), kArch);
+      out_.to_stdout = fmt::format(fmt::runtime(kVersionText), server::kServerVersion,
+                                   release::kCommit, kArch, release::kVersion);
       return End(0);
     }
     if (positional_) {

@@ -4,7 +4,6 @@
 #include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <systemd/sd-daemon.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -29,6 +28,7 @@
 #include "env/name_service.h"
 #include "env/random.h"
 #include "env/record_lock.h"
+#include "env/systemd.h"
 #include "http/front.h"
 #include "http/profiles.h"
 #include "main/first_boot.h"
@@ -43,7 +43,9 @@
 #include "net/grpc.h"
 #include "net/server.h"
 #include "profile/heap.h"
+#include "release/release.h"
 #include "replication/snapshot_image.h"
+#include "request/version.h"
 #include "rpc/errors.h"
 #include "rpc/grpc_handler.h"
 #include "rpc/services.h"
@@ -187,6 +189,8 @@ class Process {
     front.profiles = config_.enable_pprof;
     front.cors = config_.cors;
     front.host_whitelist = config_.host_whitelist;
+    front.mainstay_version = release::kVersion;
+    front.commit = release::kCommit;
     front.command_line = command_line_;
     http_front_ = std::make_unique<http::HttpFront>(*services_, front);
     front.metrics_only = true;
@@ -444,7 +448,9 @@ void LogStart(const Config& config) {
     return;
   }
   LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
-  line.Str("etcd-version", "3.7.4");
+  line.Str("etcd-version", server::kServerVersion)
+      .Str("mainstay-version", release::kVersion)
+      .Str("git-sha", release::kCommit);
   line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
       .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
   AddSettings(config, line);
@@ -455,19 +461,6 @@ void EnableProfiles() {
   if (const Status status = profile::StartHeapSampling(); !status.ok()) {
     MS_LOG(kWarn, "there will be no heap profiles").Error(Message(status));
   }
-}
-
-void NotifyInit() {
-  if (::getenv("NOTIFY_SOCKET") == nullptr) {
-    return;
-  }
-  MS_LOG(kInfo, "notifying init daemon");
-  if (const int sent = sd_notify(0, "READY=1"); sent <= 0) {
-    MS_LOG(kError, "failed to notify systemd for readiness")
-        .Error(std::generic_category().message(-sent));
-    return;
-  }
-  MS_LOG(kInfo, "successfully notified init daemon");
 }
 
 }  // namespace
@@ -504,7 +497,7 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     sigaction(SIGTERM, &action, nullptr);
     sigaction(SIGINT, &action, nullptr);
     process->Serve();
-    NotifyInit();
+    NotifySystemd();
     while (g_signal.load() == 0 && !process->failed()) {
       Wait();
     }

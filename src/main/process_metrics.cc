@@ -10,6 +10,9 @@
 #include <sstream>
 #include <string>
 
+#include "release/release.h"
+#include "request/version.h"
+
 namespace mainstay::main {
 namespace {
 
@@ -20,6 +23,9 @@ struct Stat {
 Stat ReadStat() {
   std::ifstream file("/proc/self/stat");
   std::string text((std::istreambuf_iterator<char>(file)), {});
+  if (text.empty()) {
+    return {};  // There is no /proc, or no free descriptor.
+  }
   std::istringstream rest(text.substr(text.rfind(')') + 2));
   std::string skip;
   for (int i = 0; i < 11; ++i) {
@@ -118,7 +124,13 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
   metrics
       .AddGauge("etcd_server_version",
                 "Which version is running. 1 for 'server_version' label with current version.",
-                {{"server_version", "3.7.4"}})
+                {{"server_version", server::kServerVersion}})
+      .Set(1);
+  metrics
+      .AddGauge("mainstay_build_info", "Always 1. The labels name the build that is running.",
+                {{"commit", release::kCommit},
+                 {"etcd_version", server::kServerVersion},
+                 {"version", release::kVersion}})
       .Set(1);
   metrics
       .AddGauge("etcd_server_go_version",

@@ -1,4 +1,4 @@
-// Goal: the official Go client 3.7.1 and raw gRPC see the same server whether it is etcd or Mainstay.
+// Goal: the official Go client 3.7.4 and raw gRPC see the same server whether it is etcd or Mainstay.
 // Method: every expectation runs against the server named by CONFORMANCE_ENDPOINT (host:port, plaintext). Run it on a
 // real etcd 3.7.1 first: what fails there is a wrong expectation.
 package conformance

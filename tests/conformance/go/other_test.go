@@ -283,7 +283,12 @@ func TestHTTP(t *testing.T) {
 	check("/livez", 200, "ok\n")
 	check("/readyz", 200, "ok\n")
 	check("/readyz/linearizable_read", 200, "ok\n")
-	check("/version", 200, `{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}`)
+	versionCode, version := get("/version")
+	if etcdFields, _, ours := strings.Cut(version, `,"mainstay":`); ours {
+		version = etcdFields + "}"
+	}
+	want(t, "/version status", versionCode, 200)
+	want(t, "/version", version, `{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}`)
 	check("/nope", 404, "404 page not found\n")
 	_, verbose := get("/readyz?verbose")
 	for _, line := range []string{"[+]data_corruption ok\n", "[+]serializable_read ok\n", "[+]linearizable_read ok\n", "[+]non_learner ok\n"} {

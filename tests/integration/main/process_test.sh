@@ -36,6 +36,13 @@ get() { # get PORT PATH
 ETCD_NAME=x "$bin/mainstay" --name x >/dev/null 2>&1; check "flag and variable together end with 1" $? 1
 check "--version" "$("$bin/mainstay" --version | head -1)" "etcd Version: 3.7.4"
 start
+version=$("$bin/mainstay" --version | sed -n 's/^Mainstay Version: //p')
+commit=$("$bin/mainstay" --version | sed -n 's/^Git SHA: //p')
+check "the changelog begins with this version" "$(grep -m 1 '^## ' "$(dirname "$0")/../../../docs/changelog.md")" "## $version"
+check "/version" "$(get "$port" /version | grep -o '"mainstay".*')" "\"mainstay\":\"$version\",\"commit\":\"$commit\"}"
+check "the start line" "$(grep -c "\"mainstay-version\":\"$version\",\"git-sha\":\"$commit\"" "$work/log")" 1
+check "the build metric" "$(curl -s "http://127.0.0.1:$port/metrics" | grep ^mainstay_build_info)" \
+  "mainstay_build_info{commit=\"$commit\",etcd_version=\"3.7.4\",version=\"$version\"} 1"
 check "a put" "$(ctl put k v1)" OK
 check "health on the client port" "$(get "$port" /health)" '{"health":"true","reason":""}'
 check "readyz on the metrics port" "$(get $((port + 1)) /readyz)" ok
