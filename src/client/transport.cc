@@ -186,22 +186,29 @@ absl::Status FromGrpc(const grpc::Status& status) {
   return {static_cast<absl::StatusCode>(status.error_code()), status.error_message()};
 }
 
+absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
+                                                           const std::string& endpoint,
+                                                           bool ping_without_calls) {
+  const Target target = ParseEndpoint(endpoint);
+  grpc::ChannelArguments args = Arguments(options);
+  args.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, ping_without_calls ? 1 : 0);
+  std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
+  if (target.secure(options.tls)) {
+    MS_ASSIGN_OR_RETURN(credentials, TlsCredentials(options.tls, target.host));
+    if (!options.tls.server_name.empty()) {
+      args.SetSslTargetNameOverride(options.tls.server_name);
+    }
+  }
+  return grpc::CreateCustomChannel(target.address, credentials, args);
+}
+
 absl::StatusOr<std::shared_ptr<Transport>> Transport::Create(Options options) {
   if (options.endpoints.empty()) {
     return absl::InvalidArgumentError("etcdclient: no available endpoints");
   }
   std::shared_ptr<Transport> transport(new Transport());
   for (const std::string& endpoint : options.endpoints) {
-    const Target target = ParseEndpoint(endpoint);
-    grpc::ChannelArguments args = Arguments(options);
-    std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
-    if (target.secure(options.tls)) {
-      MS_ASSIGN_OR_RETURN(credentials, TlsCredentials(options.tls, target.host));
-      if (!options.tls.server_name.empty()) {
-        args.SetSslTargetNameOverride(options.tls.server_name);
-      }
-    }
-    transport->channels_.push_back(grpc::CreateCustomChannel(target.address, credentials, args));
+    MS_ASSIGN_OR_RETURN(transport->channels_.emplace_back(), OpenChannel(options, endpoint));
   }
   transport->options_ = std::move(options);
   {

@@ -26,6 +26,11 @@ namespace mainstay::client {
 
 absl::Status FromGrpc(const grpc::Status& status);
 
+// A channel to one endpoint, with the credentials and limits of `options`. It connects on first use.
+absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
+                                                           const std::string& endpoint,
+                                                           bool ping_without_calls = false);
+
 class Transport {
  public:
   using Clock = std::chrono::system_clock;  // gRPC's deadlines

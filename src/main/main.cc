@@ -1,6 +1,7 @@
 // The program "mainstay".
 #include <unistd.h>
 
+#include <climits>
 #include <cstdio>
 #include <memory>
 #include <string>
@@ -25,6 +26,18 @@ void LogNotes(const ParseOutcome& outcome) {
   }
 }
 
+// The proxies are a program beside this one. Returns only if that cannot be run.
+int RunProxyProgram(char** argv) {
+  std::string path(PATH_MAX, '\0');
+  const ssize_t length = ::readlink("/proc/self/exe", path.data(), path.size());
+  // Without /proc, the bare name is looked for in $PATH.
+  path.resize(length > 0 ? path.rfind('/') + 1 : 0);
+  path += "mainstay-proxy";
+  ::execvp(path.c_str(), argv);
+  std::perror(path.c_str());
+  return 1;
+}
+
 int Main(int argc, char** argv) {
   std::vector<std::string> args(argv + 1, argv + argc);
   std::vector<std::string> environment;
@@ -33,8 +46,7 @@ int Main(int argc, char** argv) {
   }
   ::unsetenv("ETCD_VERSION");
   if (!args.empty() && (args[0] == "gateway" || args[0] == "grpc-proxy")) {
-    std::fprintf(stderr, "mainstay: %s is not supported yet\n", args[0].c_str());
-    return 1;
+    return RunProxyProgram(argv);
   }
   const ParseOutcome outcome = ParseCommandLine(args, environment);
   std::fputs(outcome.to_stdout.c_str(), stdout);

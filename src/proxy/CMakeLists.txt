@@ -1,0 +1,8 @@
+mainstay_library(proxy
+  SRCS commands.cc directory.cc grpc_proxy.cc http_pages.cc keep_alive.cc key_space.cc range_cache.cc relay.cc served_call.cc
+       tcp_gateway.cc upstream.cc watch_feeds.cc
+  DEPS common wire env x509 net client cli)
+
+# A program of its own, so that the server does not link gRPC C++. `mainstay gateway` and `mainstay grpc-proxy` run it.
+add_executable(mainstay-proxy main.cc)
+target_link_libraries(mainstay-proxy PRIVATE ms_proxy)
