@@ -1,0 +1,53 @@
+# Alerts on what Mainstay adds to etcd's metrics. Keep etcd's own rules beside them. docs/operations.md says what to do.
+groups:
+- name: mainstay
+  rules:
+  - alert: MainstayStoreFaulty
+    expr: mainstay_store_faulty == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: The member refuses clients while its store is being replaced.
+  - alert: MainstayLogIncomplete
+    expr: mainstay_log_incomplete == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: The member does not vote, because its log lacks entries that it acknowledged.
+  - alert: MainstayStatesDiffer
+    expr: increase(mainstay_state_hash_differences_total[1h]) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: Members held different states at the same index.
+  - alert: MainstayStoreReplaced
+    expr: increase(mainstay_store_replaced_total[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: A faulty store was replaced by another member's. Check the disk.
+  - alert: MainstayMemoryBudgetNearlyUsed
+    expr: mainstay_network_memory_bytes / mainstay_network_memory_limit_bytes > 0.8
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Requests and unsent answers hold more than 80 % of their memory budget.
+  - alert: MainstayRequestsRefusedForMemory
+    expr: increase(mainstay_network_memory_refusals_total[10m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: The memory budget refused requests. See --max-client-memory-bytes.
+  - alert: MainstayConnectionsRefused
+    expr: increase(mainstay_network_connections_refused_total[10m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: Connections were refused at the limit on open files.
+  - alert: MainstayWatchersNotReading
+    expr: increase(mainstay_watch_streams_ended_unread_total[10m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: Watch streams were ended because their clients did not read.
+  - alert: MainstayBuildsDiffer
+    expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
+    for: 1h
+    labels: {severity: info}
+    annotations:
+      summary: The members have run different builds for an hour.

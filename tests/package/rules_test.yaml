@@ -1,0 +1,19 @@
+# For `promtool test rules`: no alert in 70 healthy minutes, and all of them after 70 bad ones.
+rule_files: [../../deploy/monitoring/rules.yaml]
+tests:
+- interval: 1m
+  input_series:
+  - {series: 'mainstay_store_faulty', values: 0x70 1x70}
+  - {series: 'mainstay_log_incomplete', values: 0x70 1x70}
+  - {series: 'mainstay_state_hash_differences_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_store_replaced_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_network_memory_refusals_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_network_connections_refused_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_watch_streams_ended_unread_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_network_memory_bytes', values: 70x70 90x70}
+  - {series: 'mainstay_network_memory_limit_bytes', values: 100x140}
+  - {series: 'mainstay_build_info{commit="a"}', values: 1x140}
+  - {series: 'mainstay_build_info{commit="b"}', values: _x71 1x70}
+  promql_expr_test:
+  - {expr: ALERTS, eval_time: 70m, exp_samples: []}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 9}]}
