@@ -1,5 +1,7 @@
 // Commands that make or change a data directory while no server runs on it.
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "backend/backend.h"
 #include "cli/commands.h"
@@ -11,6 +13,7 @@
 #include "membership/member.h"
 #include "migration/export.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
 #include "storage/initial_cluster.h"
 #include "storage/log_salvage.h"
@@ -157,16 +160,31 @@ int RunOfflineDefrag(Invocation& in) {
 }
 
 Status ExportMember(const server::Options& member, const migration::ExportOptions& options) {
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
-  return migration::ExportEtcdDir(PosixFileSystem(), dir, *store, options);
+  FileSystem& files = PosixFileSystem();
+  const std::string folder = member.data_dir + "/member";
+  // Opening the store writes files, which the server could then not read.
+  struct stat info {};
+  if (::geteuid() == 0 && ::stat((folder + server::kLockFile).c_str(), &info) == 0 &&
+      info.st_uid != 0) {
+    return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
+  }
+  const bool in_place = options.output_dir.empty();
+  if (!in_place || !files.Exists(folder + server::kExportedDir)) {
+    MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
+    MS_RETURN_IF_ERROR(migration::ExportEtcdDir(files, dir, *store, options));
+  }
+  return in_place ? migration::FinishExport(files, member) : absl::OkStatus();
 }
 
 int RunExport(Invocation& in) {
-  for (const char* flag : {"data-dir", "output-dir", "storage-version"}) {
+  for (const char* flag : {"data-dir", "storage-version"}) {
     if (in.flags.String(flag).empty()) {
       return Fail(kExitError, fmt::format("required flag(s) \"{}\" not set", flag));
     }
+  }
+  if (in.flags.Bool("in-place") != in.flags.String("output-dir").empty()) {
+    return Fail(kExitBadArguments, "give either --in-place or --output-dir");
   }
   const auto version = server::ParseDowngradeTarget(in.flags.String("storage-version"));
   if (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion)) {
@@ -181,6 +199,10 @@ int RunExport(Invocation& in) {
   if (const Status status = ExportMember(member, options); !status.ok()) {
     return Fail(kExitError,
                 fmt::format("failed to export {}: {}", member.data_dir, Message(status)));
+  }
+  if (options.output_dir.empty()) {
+    fmt::print("{} is now a data directory of etcd.\n", member.data_dir);
+    return kExitOk;
   }
   fmt::print(
       "{0} is a data directory for etcd {1}. Its log is in {0}/member/wal.\n"
@@ -239,20 +261,23 @@ Command UtilityLogCommand() {
 }
 
 Command UtilityExportCommand() {
-  return {.name = "export",
-          .summary = "Writes a stopped member's data as a data directory of etcd",
-          .description =
-              "Writes a data directory on which etcd starts as the same member, with the same ids, "
-              "revisions, leases, users and Raft state. The other members may keep running. Run it "
-              "as the user that runs the server.",
-          .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
-                    {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
-                    {"output-dir", 0, FlagType::kString, "", "required: a new or empty directory"},
-                    {"storage-version", 0, FlagType::kString, "",
-                     "required: the version of etcd that will run on it (3.5, 3.6 or 3.7)"},
-                    {"whole-cluster", 0, FlagType::kBool, "false",
-                     "all members are stopped and exported: the cluster version may be lowered"}},
-          .run = RunExport};
+  return {
+      .name = "export",
+      .summary = "Writes a stopped member's data as a data directory of etcd",
+      .description =
+          "Writes a data directory on which etcd starts as the same member, with the same ids, "
+          "revisions, leases, users and Raft state. The other members may keep running. Run it "
+          "as the user that runs the server.",
+      .flags = {{"data-dir", 0, FlagType::kString, "", "required: the member's data directory"},
+                {"wal-dir", 0, FlagType::kString, "", "the member's --wal-dir, if it has one"},
+                {"output-dir", 0, FlagType::kString, "", "a new or empty directory to write to"},
+                {"in-place", 0, FlagType::kBool, "false",
+                 "instead of --output-dir: convert the member's own directory"},
+                {"storage-version", 0, FlagType::kString, "",
+                 "required: the version of etcd that will run on it (3.5, 3.6 or 3.7)"},
+                {"whole-cluster", 0, FlagType::kBool, "false",
+                 "all members are stopped and exported: the cluster version may be lowered"}},
+      .run = RunExport};
 }
 
 Command UtilityDefragCommand() {

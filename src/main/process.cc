@@ -51,6 +51,7 @@
 #include "rpc/services.h"
 #include "server/server.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_guard.h"
 #include "storage/initial_cluster.h"
 #include "transport/network.h"
 
@@ -361,8 +362,7 @@ class Process {
         std::unique_ptr<server::Server> server,
         server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
                                        *read_pool_, *upkeep_pool_, *metrics_, open, peers_.get()}));
-    if (const Status kept = migration::KeepEtcdOut(files, options.data_dir + "/member");
-        !kept.ok()) {
+    if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));
     }

@@ -126,7 +126,11 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   std::vector<raft::Entry> entries;
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
-    if (record.type == wal::kSnapshot) {
+    if (record.type == wal::kState) {
+      // etcd 3.5 may write committed entries that follow a snapshot before the snapshot's record.
+      MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
+      term_at_base = state.commit > base.index ? base.term : term_at_base;
+    } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
         entries.clear();  // the leader's snapshot has replaced a log that disagreed with it

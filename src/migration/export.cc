@@ -12,11 +12,14 @@
 #include "membership/rows.h"
 #include "migration/etcd_dir.h"
 #include "migration/etcd_log.h"
+#include "migration/swap.h"
+#include "migration/takeover.h"
 #include "proto/membershippb/membership.pb.h"
 #include "request/entry_codec.h"
 #include "request/request_kinds.h"
 #include "snapshot/export.h"
 #include "storage/conf_state_json.h"
+#include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
 #include "storage/log_salvage.h"
 #include "storage/side_state.h"
@@ -24,6 +27,10 @@
 
 namespace mainstay::migration {
 namespace {
+
+// Mainstay's files after an export in place: in member/, and in the folder of the log.
+constexpr char kOwnFilesDir[] = "/files.mainstay";
+constexpr char kOwnLogDir[] = "/wal.mainstay";
 
 // Everything that is exported but the keys.
 struct ExportPlan {
@@ -85,6 +92,13 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
     entry->data = server::EncodeEntry(request.header, request.kind, set.SerializeAsString());
     return true;
   }
+  if (membershippb::DowngradeInfoSetRequest set;
+      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
+      wire::Parse(request.request, &set) && set.enabled() &&
+      ParseServerVersion(set.ver()) > version) {
+    entry->data = {};  // etcd does not start below the target of a downgrade either
+    return true;
+  }
   if (!request.rewritten.empty()) {
     entry->data = server::EncodeEntry(request.header, request.kind, request.request);
   }
@@ -114,7 +128,8 @@ bool AdaptPlan(Version version, ExportPlan* plan) {
   return lowered;
 }
 
-Status CheckOutputIsFree(FileSystem& files, const std::string& dir) {
+Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
   for (const std::string& name : names) {
     if (name != "lost+found") {
@@ -127,7 +142,8 @@ Status CheckOutputIsFree(FileSystem& files, const std::string& dir) {
 Status WriteEtcdMember(FileSystem& files,
                        backend::Backend& backend,
                        const ExportPlan& plan,
-                       const std::string& member_dir) {
+                       const std::string& member_dir,
+                       const std::string& wal_dir) {
   const std::string snap_dir = member_dir + server::kSnapDir;
   MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
   MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
@@ -142,9 +158,72 @@ Status WriteEtcdMember(FileSystem& files,
   }
   MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
   // The segment is as long as its records. etcd lets it grow.
-  MS_RETURN_IF_ERROR(
-      wal::Writer::Rebuild(files, member_dir + "/wal", plan.log, {.segment_bytes = 1}));
+  MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, wal_dir, plan.log, {.segment_bytes = 1}));
   return files.SyncDir(member_dir);
+}
+
+Status RemoveParts(FileSystem& files, const std::string& part, const std::string& wal_dir) {
+  MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir));
+  return files.RemoveTree(part);
+}
+
+Status WriteOrRemove(FileSystem& files,
+                     backend::Backend& store,
+                     const ExportPlan& plan,
+                     const std::string& part,
+                     const std::string& wal_dir) {
+  MS_RETURN_IF_ERROR(RemoveParts(files, part, wal_dir));
+  Status written = WriteEtcdMember(files, store, plan, part, wal_dir);
+  if (const Status removed = written.ok() ? Status() : RemoveParts(files, part, wal_dir);
+      !removed.ok()) {
+    MS_LOG(kWarn, "failed to remove what was exported in part").Error(Message(removed));
+  }
+  return written;
+}
+
+Status ExportTo(FileSystem& files,
+                backend::Backend& store,
+                const ExportPlan& plan,
+                const std::string& output_dir) {
+  const std::string part = output_dir + server::kRestoringDir;
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
+  MS_RETURN_IF_ERROR(files.Rename(part, output_dir + "/member"));
+  return files.SyncDir(output_dir);
+}
+
+// The mirror of a takeover. Neither member/ nor the log's folder moves: they may be mount points.
+Status ExportInPlace(FileSystem& files,
+                     backend::Backend& store,
+                     const ExportPlan& plan,
+                     const server::DataDir& dir) {
+  const std::string part = dir.member + "/export.part";
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
+  MS_RETURN_IF_ERROR(server::KeepEtcdOut(files, dir.member));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, dir.wal + kWaitingLogDir));
+  MS_RETURN_IF_ERROR(server::WriteMemberId(files, part, plan.log.metadata));
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal + kLogFence));
+  MS_RETURN_IF_ERROR(files.SyncDir(dir.wal));
+  return files.Rename(part, dir.member + server::kExportedDir);
+}
+
+// What an earlier takeover kept goes with them, so that the next one finds its places free.
+Status PutOwnFilesAside(FileSystem& files,
+                        const std::string& member_dir,
+                        const std::string& wal_dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
+  for (const std::string& plain : names) {
+    const std::string name = "/" + plain;
+    if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
+        plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
+        name == wal::kSyncedMarkFile || name == kKeptSnapDir) {
+      MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
+    }
+  }
+  return files.Exists(wal_dir + kKeptLogDir)
+             ? MoveDurably(files, kKeptLogDir, wal_dir, wal_dir + kOwnLogDir)
+             : absl::OkStatus();
 }
 
 }  // namespace
@@ -167,8 +246,6 @@ Status ExportEtcdDir(FileSystem& files,
                     "members and export each with --whole-cluster",
                     options.version.Short()));
   }
-  MS_RETURN_IF_ERROR(files.MakeDirs(options.output_dir));
-  MS_RETURN_IF_ERROR(CheckOutputIsFree(files, options.output_dir));
   MS_LOG(kInfo, "exporting a data directory for etcd")
       .Str("output-dir", options.output_dir)
       .Hex("cluster-id", plan.log.metadata.cluster.value())
@@ -176,15 +253,32 @@ Status ExportEtcdDir(FileSystem& files,
       .Bool("lowers-cluster-version", lowered)
       .Unsigned("applied-index", plan.log.snapshot.index.value())
       .Unsigned("entries-only-in-log", plan.log.entries.size());
-  const std::string part = options.output_dir + server::kRestoringDir;
-  if (Status written = WriteEtcdMember(files, store, plan, part); !written.ok()) {
-    if (const Status removed = files.RemoveTree(part); !removed.ok()) {
-      MS_LOG(kWarn, "failed to remove what was exported in part").Error(Message(removed));
-    }
-    return written;
+  return options.output_dir.empty() ? ExportInPlace(files, store, plan, dir)
+                                    : ExportTo(files, store, plan, options.output_dir);
+}
+
+Status FinishExport(FileSystem& files, const server::Options& member) {
+  const std::string member_dir = member.data_dir + "/member";
+  const std::string wal_dir = member.wal_dir.empty() ? member_dir + "/wal" : member.wal_dir;
+  const std::string ready = member_dir + server::kExportedDir;
+  MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + server::kLockFile));
+  MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
+  MS_ASSIGN_OR_RETURN(const auto own, server::ReadMemberId(files, ready));
+  MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
+  const bool is_swapped = !files.Exists(ready + server::kSnapDir);
+  if (own ? *own != found : !is_swapped) {
+    return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
   }
-  MS_RETURN_IF_ERROR(files.Rename(part, options.output_dir + "/member"));
-  return files.SyncDir(options.output_dir);
+  if (!is_swapped) {
+    MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
+    MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));
+    MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + server::kSnapDir));
+    MS_RETURN_IF_ERROR(MoveDurably(files, server::kSnapDir, ready, member_dir));
+  }
+  MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + kLogFence));
+  MS_RETURN_IF_ERROR(files.SyncDir(wal_dir));
+  MS_RETURN_IF_ERROR(files.RemoveTree(ready));
+  return files.SyncDir(member_dir);
 }
 
 }  // namespace mainstay::migration

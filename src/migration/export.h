@@ -4,6 +4,8 @@
 //                committed or not. So it may return to a cluster that has kept running.
 //             I2 <output>/member appears whole and durable, or not at all.
 //             I3 the member's own store and log keep their content.
+//             I4 in place, Mainstay can start until the commit, etcd after FinishExport(), and
+//                neither in between.
 // Threads     The caller's; takes as long as the store is large.
 // Errors      DataLoss for a member that is damaged or has lost entries. FailedPrecondition if the
 //             output is not empty, or the other members run a newer cluster version.
@@ -22,8 +24,8 @@
 namespace mainstay::migration {
 
 struct ExportOptions {
-  std::string output_dir;
-  Version version;  // of the etcd that will run on it
+  std::string output_dir;  // empty: in place, and FinishExport() must follow
+  Version version;         // of the etcd that will run on it
   // All members are stopped and exported alike, so the cluster version may be lowered.
   bool whole_cluster = false;
 };
@@ -33,5 +35,9 @@ Status ExportEtcdDir(FileSystem& files,
                      const server::DataDir& dir,
                      backend::Backend& store,
                      const ExportOptions& options);
+
+// Puts a committed export in the place of the member's files, which are kept. May be repeated.
+// REQUIRES: the store and the directory are closed.
+Status FinishExport(FileSystem& files, const server::Options& member);
 
 }  // namespace mainstay::migration

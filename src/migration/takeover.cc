@@ -9,12 +9,13 @@
 
 #include "common/log.h"
 #include "migration/etcd_dir.h"
-#include "migration/etcd_log.h"
+#include "migration/swap.h"
 #include "request/alarms.h"
 #include "snapshot/bolt_reader.h"
 #include "snapshot/import.h"
 #include "storage/conf_state_json.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_guard.h"
 #include "storage/side_state.h"
 
 namespace mainstay::migration {
@@ -68,12 +69,12 @@ class Takeover {
     if (files_.Exists(new_member_ + server::kSnapDir)) {
       // An etcd that failed to start since the commit has left an empty database here.
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
-      MS_RETURN_IF_ERROR(Move(server::kSnapDir, new_member_, dir_.member));
+      MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
-    MS_RETURN_IF_ERROR(SwapLogs());
+    MS_RETURN_IF_ERROR(SwapLogs(files_, dir_.wal, kept_log_));
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files_.List(new_member_));
     for (const std::string& name : names) {
-      MS_RETURN_IF_ERROR(Move("/" + name, new_member_, dir_.member));
+      MS_RETURN_IF_ERROR(MoveDurably(files_, "/" + name, new_member_, dir_.member));
     }
     MS_RETURN_IF_ERROR(files_.RemoveTree(new_member_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
@@ -143,7 +144,7 @@ class Takeover {
     }
     MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_store_, etcd.log.metadata));
     MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_member_, etcd.log.metadata));
-    MS_RETURN_IF_ERROR(KeepEtcdOut(files_, new_member_));
+    MS_RETURN_IF_ERROR(server::KeepEtcdOut(files_, new_member_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(files_.MakeDirs(kept_log_));
     MS_RETURN_IF_ERROR(files_.MakeDirs(fence_));
@@ -222,35 +223,11 @@ class Takeover {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
                         server::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));
-    MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files_, new_log_));
-    MS_ASSIGN_OR_RETURN(const EtcdLog log,
-                        ScanEtcdLog(files_, waiting.empty() ? dir_.wal : new_log_));
-    if (own != log.identity || !files_.Exists(fence_)) {
+    MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files_, dir_.wal));
+    if (own != found || !files_.Exists(fence_)) {
       return FailedPrecondition(dir_.wal + " is not as the takeover left it; check --wal-dir");
     }
     return absl::OkStatus();
-  }
-
-  // As long as the new segment waits in its own folder, all others are etcd's.
-  Status SwapLogs() {
-    MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files_, new_log_));
-    if (!waiting.empty()) {
-      MS_ASSIGN_OR_RETURN(const auto old, wal::ListSegments(files_, dir_.wal));
-      for (const wal::Segment& segment : old) {
-        MS_RETURN_IF_ERROR(Move("/" + segment.name, dir_.wal, kept_log_));
-      }
-      MS_RETURN_IF_ERROR(
-          files_.SyncDir(kept_log_));  // a killed process may have made the last move
-      MS_RETURN_IF_ERROR(Move("/" + waiting.front().name, new_log_, dir_.wal));
-    }
-    MS_RETURN_IF_ERROR(files_.RemoveTree(new_log_));
-    return files_.SyncDir(dir_.wal);
-  }
-
-  Status Move(const std::string& name, const std::string& from, const std::string& to) {
-    MS_RETURN_IF_ERROR(files_.Rename(from + name, to + name));
-    MS_RETURN_IF_ERROR(files_.SyncDir(to));
-    return files_.SyncDir(from);
   }
 
   const server::Options& options_;
@@ -262,7 +239,7 @@ class Takeover {
   const std::string new_member_ = dir_.member + server::kTakeoverDir;
   const std::string new_store_ = new_member_ + "/store";
   // The log's folder may be a mount point, so these three lie inside it.
-  const std::string new_log_ = dir_.wal + "/wal.part";
+  const std::string new_log_ = dir_.wal + kWaitingLogDir;
   const std::string kept_log_ = dir_.wal + kKeptLogDir;
   const std::string fence_ = dir_.wal + kLogFence;
   const MonoTime began_ = tools_.clock.Now();
@@ -293,17 +270,6 @@ Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tool
   return FailedPrecondition(
       fmt::format("the takeover of {} is not finished, and goes on at the next start: {}",
                   options.data_dir, Message(finished)));
-}
-
-Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
-  const std::string path = member_dir + server::kSnapDir;
-  if (files.Exists(path)) {
-    return absl::OkStatus();
-  }
-  return WriteFileAtomically(files, path,
-                             "This data directory belongs to Mainstay. Do not remove this file:\n"
-                             "it keeps etcd from starting here with old data or none.\n"
-                             "To return to etcd, see `mainstayutl export --help`.\n");
 }
 
 }  // namespace mainstay::migration

@@ -43,8 +43,4 @@ struct TakeoverTools {
 // Does nothing to a directory that is new or Mainstay's.
 Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools);
 
-// Puts a file where etcd needs its folder `snap`, unless something is there. A missing database
-// does not stop etcd: as long as the log reaches back to index 1, it makes a new one and serves.
-Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
-
 }  // namespace mainstay::migration

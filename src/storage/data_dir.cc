@@ -9,6 +9,7 @@
 #include "common/coding.h"
 #include "common/log.h"
 #include "membership/member.h"
+#include "storage/etcd_guard.h"
 #include "wal/wal.h"
 
 namespace mainstay::server {
@@ -209,6 +210,11 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
     return FailedPrecondition(root + kRestoringDir +
                               " is a snapshot restore that was interrupted or still runs; run "
                               "`mainstayutl snapshot restore` again");
+  }
+  if (HasFile(names, kExportedDir)) {
+    return FailedPrecondition(
+        root +
+        " is being handed back to etcd; run `mainstayutl export --in-place` again to finish that");
   }
   if (HasFile(top, "proxy")) {
     return FailedPrecondition(

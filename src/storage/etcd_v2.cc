@@ -160,12 +160,16 @@ std::string EncodeV2Store(const membership::View& cluster) {
                      V2Folder("/", {V2Folder("/0", parts), V2Folder("/1", {})}));
 }
 
-StatusOr<membership::View> DecodeV2Store(std::string_view json) {
+StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client_data) {
   const Json store(json);
   std::map<std::string, std::string> keys;
   CollectV2Keys(store["Root"], "", &keys);
   if (!store.ok() || keys.empty()) {
     return DataLoss("the snapshot's v2 store is malformed, or holds too much v2 data to be read");
+  }
+  if (skip_client_data &&
+      std::erase_if(keys, [](const auto& key) { return !key.first.starts_with("/0/"); }) > 0) {
+    MS_LOG(kError, "the snapshot holds keys of v2 clients, which Mainstay does not keep");
   }
   membership::View view;
   for (const auto& [path, value] : keys) {

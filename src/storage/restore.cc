@@ -15,6 +15,7 @@
 #include "snapshot/import.h"
 #include "storage/conf_state_json.h"
 #include "storage/data_dir.h"
+#include "storage/etcd_guard.h"
 #include "storage/first_entries.h"
 #include "wal/wal.h"
 
@@ -171,6 +172,7 @@ Status MakeMember(FileSystem& files,
   MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));
+  MS_RETURN_IF_ERROR(KeepEtcdOut(files, places.part));
   MS_RETURN_IF_ERROR(files.SyncDir(places.part));
   return files.Rename(places.part, places.member);
 }

@@ -103,6 +103,7 @@ class RestoreTest : public ::testing::Test {
 
 TEST_F(RestoreTest, OneMemberStartsWithTheData) {
   ASSERT_EQ(Refusal(), "");
+  EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";
   Start();
   EXPECT_TRUE(server_->ready());
   // The ids that etcdutl gives this URL and token.

@@ -24,6 +24,7 @@
 #include "snapshot/bolt_reader.h"
 #include "snapshot/bolt_writer.h"
 #include "snapshot/export.h"
+#include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
@@ -352,6 +353,49 @@ TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
     }
   }
   ExpectServes();
+}
+
+TEST_F(TakeoverTest, AnExportInPlaceMayBeCutOffAtEveryStep) {
+  const std::string ready = std::string("/data/member") + server::kExportedDir;
+  const auto run = [&]() -> Status {
+    if (!disk_->List(ready).ok()) {
+      MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(*disk_, options_));
+      MS_ASSIGN_OR_RETURN(const auto store, Stores()(dir.store));
+      MS_RETURN_IF_ERROR(ExportEtcdDir(*disk_, dir, *store, {"", server::kEtcd35}));
+    }
+    return FinishExport(*disk_, options_);
+  };
+  const EtcdMember before = Read().value();
+  bool done = false;
+  for (uint64_t step = 1; !done && !HasFailure(); ++step) {
+    SCOPED_TRACE(step);
+    Reset(step % 2 == 0 ? "/wal" : "/data/member/wal");
+    ASSERT_EQ(TakeOver(), Status());
+    disk_->PowerOffAt(disk_->steps() + step);
+    done = run().ok();
+    ASSERT_TRUE(done || !disk_->powered());
+    disk_->PowerOn(sim::Survival::kRandom, random_);
+    const bool committed = disk_->List(ready).ok();
+    const bool fenced = disk_->Exists(options_.wal_dir + kLogFence);
+    EXPECT_TRUE(fenced || disk_->Exists(kDatabase)) << "etcd could start without its data";
+    if (committed) {
+      EXPECT_THAT(TakeOver().ToString(), HasSubstr("is being handed back"));
+    }
+    ASSERT_EQ(committed || fenced ? run() : Status(), Status());
+    const EtcdMember after = Read().value();
+    EXPECT_TRUE(after.log.hard_state == before.log.hard_state &&
+                after.log.entries == before.log.entries);
+    ExpectServes();
+  }
+}
+
+TEST_F(TakeoverTest, CommittedEntriesMayStandBeforeTheirSnapshotsRecord) {
+  const raft::Entry entry{Term(9), Index(101)};
+  AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
+  AppendState({entry.term, raft::kNoMember, entry.index});
+  AppendRecord(wal::kSnapshot, wal::EncodeSnapshot({{}, Index(100), entry.term}));
+  const EtcdLog log = ScanEtcdLog(*disk_, options_.wal_dir).value();
+  EXPECT_EQ(ReadEtcdEntries(*disk_, log, [](const auto&) { return true; }).value().size(), 1u);
 }
 
 }  // namespace
