@@ -86,8 +86,11 @@ int Main(int argc, char** argv) {
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =
+#if defined(__x86_64__)  // Debian's jemalloc for arm64 has no sampler and would print an error.
+    "prof:true,prof_active:false,"
+#endif
     "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"
-    "background_thread:true,max_background_threads:1,prof:true,prof_active:false";
+    "background_thread:true,max_background_threads:1";
 }
 
 int main(int argc, char** argv) {
