@@ -1,6 +1,3 @@
-mainstay_test(mvcc_tree_test SRCS tree_test.cc DEPS mvcc)
-mainstay_test(mvcc_record_cache_test SRCS record_cache_test.cc DEPS mvcc)
-mainstay_test(mvcc_store_test SRCS store_test.cc DEPS mvcc)
-mainstay_test(mvcc_request_test SRCS request_test.cc DEPS mvcc)
-mainstay_test(mvcc_saved_index_test SRCS saved_index_test.cc DEPS mvcc)
-mainstay_test(mvcc_many_keys_test SRCS many_keys_test.cc DEPS mvcc)
+mainstay_test(mvcc_test
+  SRCS many_keys_test.cc record_cache_test.cc request_test.cc saved_index_test.cc store_test.cc tree_test.cc
+  DEPS mvcc TIMEOUT 300)

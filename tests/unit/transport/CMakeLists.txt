@@ -1,3 +1,3 @@
-mainstay_test(transport_codec_test SRCS stream_codec_test.cc DEPS transport)
-mainstay_test(transport_network_test SRCS network_test.cc DEPS transport)
-mainstay_test(transport_tls_test SRCS tls_test.cc DEPS transport)
+mainstay_test(transport_test
+  SRCS network_test.cc stream_codec_test.cc tls_test.cc
+  DEPS transport TIMEOUT 300)
