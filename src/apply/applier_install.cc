@@ -65,6 +65,7 @@ void Applier::Install(PreparedStore& prepared) {
     return;
   }
   const bool was_faulty = !p_.shared.repair.store_ok();
+  const int64_t old_revision = p_.state.store.revision();
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
   MS_LOG(kInfo, "applying snapshot")
@@ -91,7 +92,8 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  if (was_faulty && p_.shared.repair.store_diverged()) {
+  // A revision that goes back also shows a divergence, which no comparison had found yet.
+  if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }
   p_.state.alarms.Clear();

@@ -130,7 +130,7 @@ bool Shard::RunOnce() {
 
 MonoTime Shard::NextWake() const {
   MonoTime out = ticks_.empty() ? kNever : ticks_.begin()->first;
-  if (!catch_up_.empty() && !reading_) {
+  if (!catch_up_.empty() && history_read_ == HistoryRead::kNone) {
     out = std::min(out, retry_at_);
   }
   if (!drained_wakes_) {
@@ -382,7 +382,16 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
       }
       MarkCompacted(*watcher, revision);
     }
+    stream->sent_revision = std::min(stream->sent_revision, revision);
+    stream->progress_from = std::min(stream->progress_from, revision);
   }
+  // The diverged store may have been ahead. Nothing that was read from it is used again.
+  seen_ = std::min(seen_, revision);
+  chunk_.reset();
+  if (history_read_ == HistoryRead::kRunning) {
+    history_read_ = HistoryRead::kObsolete;
+  }
+  DrainLog();
 }
 
 void Shard::RemoveWatcher(Watcher& watcher) {
@@ -525,7 +534,9 @@ bool Shard::DrainLog() {
       MarkAllUnsynced(base);
       continue;
     }
-    MS_CHECK(!batches_.empty());
+    if (batches_.empty()) {
+      break;  // the log went back meanwhile, and CancelAllAsCompacted() follows
+    }
     MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // I1
     for (const auto& batch : batches_) {
       for (uint32_t i = 0; i < batch->events().size(); ++i) {

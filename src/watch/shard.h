@@ -245,7 +245,8 @@ class Shard : public Task {
   BatchList batches_;
 
   CatchUpQueue catch_up_;
-  bool reading_ = false;  // a read is on its way through the pool
+  enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
+  HistoryRead history_read_ = HistoryRead::kNone;  // in the pool
   MonoTime retry_at_ = MonoTime::zero();
   MonoTime stalled_look_at_ = kNever;  // under pressure: when to look for stalled streams
   struct Chunk {

@@ -77,7 +77,7 @@ bool Shard::CatchUp() {
   if (chunk_.has_value()) {
     return DeliverChunk();
   }
-  if (reading_ || catch_up_.empty() || p_.clock.Now() < retry_at_) {
+  if (history_read_ != HistoryRead::kNone || catch_up_.empty() || p_.clock.Now() < retry_at_) {
     return false;
   }
   if (OverByteLimit()) {
@@ -112,7 +112,10 @@ bool Shard::ReadLog(const Watcher& leader) {
   while (!chunk.batches.empty() && chunk.batches.back()->revision() > seen_) {
     chunk.batches.pop_back();
   }
-  MS_CHECK(!chunk.batches.empty());
+  if (chunk.batches.empty()) {
+    retry_at_ = p_.clock.Now() + kRetry;  // the log went back, and CancelAllAsCompacted() follows
+    return true;
+  }
   chunk.from = leader.cursor;
   chunk.last = chunk.batches.back()->revision();
   chunk_ = std::move(chunk);
@@ -139,17 +142,21 @@ void Shard::ReadHistory(const Watcher& leader) {
     HandleHistory(std::move(job));
     return;
   }
-  reading_ = p_.pool->TrySubmit([work, job = std::move(job), inbox = inbox_]() mutable {
+  const bool taken = p_.pool->TrySubmit([work, job = std::move(job), inbox = inbox_]() mutable {
     work(&job);
     inbox->Push(std::move(job));
   });
-  if (!reading_) {
+  if (taken) {
+    history_read_ = HistoryRead::kRunning;
+  } else {
     retry_at_ = p_.clock.Now() + kRetry;  // the pool is full
   }
 }
 
 void Shard::HandleHistory(message::History message) {
-  reading_ = false;
+  if (std::exchange(history_read_, HistoryRead::kNone) == HistoryRead::kObsolete) {
+    return;
+  }
   if (message.error != Error::kOk) {
     HandleHistoryError(message);
     return;

@@ -518,6 +518,26 @@ TEST_F(HubDeliveryTest, OneBigEventIsNotMarkedAsFragment) {
   EXPECT_TRUE(Quiet(s));
 }
 
+TEST_F(HubDeliveryTest, DivergedStoreThatWasAheadIsReplacedAndNoRevisionIsMissed) {
+  TestStream& s = Open();
+  CreateOk(s, {.key = "k"});
+  const FakeStore majority = store_;
+  Put("k", "only here");
+  Run();
+  EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
+  store_ = majority;
+  hub_->Reset(1);
+  hub_->CancelAllAsCompacted(1);
+  Run();
+  EXPECT_EQ(Next(s).compact_revision(), 1);
+  CreateOk(s, {.key = "k", .start_revision = 2});
+  CreateOk(s, {.key = "k"});
+  Put("k");
+  Run();
+  EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
+  EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
+}
+
 // C08: a snapshot from the leader replaces the store; watches go on from where they were.
 TEST_F(HubDeliveryTest, C08ResetContinuesWithoutRepeatOrGap) {
   TestStream& s = Open();
