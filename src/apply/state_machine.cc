@@ -102,6 +102,7 @@ class Execution : private mvcc::LeaseLookup {
             ApplyEffects* effects)
       : s_(state), entry_(entry), index_(index), now_(now), batch_(batch), effects_(*effects) {}
 
+  // There is no default, so that the compiler names a kind that was forgotten.
   Reply Run() {
     switch (static_cast<RequestKind>(entry_.kind)) {
       case RequestKind::kPut:
@@ -128,9 +129,28 @@ class Execution : private mvcc::LeaseLookup {
         return Parsed(&Execution::SetDowngradeInfo);
       case RequestKind::kAuthenticate:
         return Parsed(&Execution::LogIn);
-      default:
+      case RequestKind::kAuthEnable:
+      case RequestKind::kAuthDisable:
+      case RequestKind::kAuthUserAdd:
+      case RequestKind::kAuthUserDelete:
+      case RequestKind::kAuthUserChangePassword:
+      case RequestKind::kAuthUserGrantRole:
+      case RequestKind::kAuthUserRevokeRole:
+      case RequestKind::kAuthRoleAdd:
+      case RequestKind::kAuthRoleDelete:
+      case RequestKind::kAuthRoleGrantPermission:
+      case RequestKind::kAuthRoleRevokePermission:
         return ChangeUsers();
+      case RequestKind::kRange:
+      case RequestKind::kAuthStatus:
+      case RequestKind::kAuthUserGet:
+      case RequestKind::kAuthUserList:
+      case RequestKind::kAuthRoleGet:
+      case RequestKind::kAuthRoleList:
+      case RequestKind::kDowngradeVersionTest:
+        break;  // reads have no effect
     }
+    return {};
   }
 
  private:
@@ -337,7 +357,7 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
   const Error forbidden = scope == RequestScope::kKeys ? ForbiddenBy(alarms, entry) : Error::kOk;
-  if (forbidden != Error::kOk || scope == RequestScope::kNothing) {
+  if (forbidden != Error::kOk) {
     return {.error = forbidden, .revision = store.revision()};
   }
   const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);

@@ -1,5 +1,5 @@
 // AnswerQueue: passes the answers of a stream from its reader thread to the caller, and lets the
-// caller stop that thread wherever it waits.
+// caller stop that thread at any point where it waits.
 //
 // Threads  Next(), done() and Stop(): any. All else: the reader thread.
 // Limits   `count_max` answers. The reader then waits, or drops the oldest.

@@ -17,6 +17,7 @@ constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
 // The producing thread sends up to this many answers itself; more go to the loop's thread.
 constexpr size_t kFewAnswers = 8;
+constexpr int kAnswerRoundsMax = 64;
 
 }  // namespace
 
@@ -150,17 +151,25 @@ void Loop::Flush() {
   }
 }
 
+// A handler may ask again and be answered at once, as a stream of keep-alives does. Further rounds
+// put those answers into the same write.
 void Loop::DrainAnswers() {
   std::vector<Delivered> delivered;
-  {
-    MutexLock lock(mu_);
-    answers_told_ = false;
-    delivered.swap(delivered_);
-  }
-  for (Delivered& d : delivered) {
-    if (ReplyFn then = replies_.Take(d.slot)) {
-      then(std::move(d.reply));
+  for (int round = 1; round <= kAnswerRoundsMax; ++round) {
+    {
+      MutexLock lock(mu_);
+      answers_told_ = false;
+      if (delivered_.empty() || (round > 1 && delivered_.size() > kFewAnswers)) {
+        return;  // each Deliver() is followed by a Flush()
+      }
+      delivered.swap(delivered_);
     }
+    for (Delivered& d : delivered) {
+      if (ReplyFn then = replies_.Take(d.slot)) {
+        then(std::move(d.reply));
+      }
+    }
+    delivered.clear();
   }
 }
 

@@ -79,6 +79,7 @@ bool Housekeeper::DrainAnswers(MonoTime now) {
 void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
   const auto slot = static_cast<size_t>(answer.duty);
   if (answer.duty == Duty::kRevoke) {
+    leases_expired_.Add(answer.error == Error::kOk ? 1 : 0);
     // The lessor gives a lease again after a while if it is still there.
     return;
   }
@@ -287,10 +288,7 @@ void Housekeeper::EndLeases(MonoTime now) {
   for (const LeaseId id : expired) {
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id.value());
-    if (ProposeDuty(Duty::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now,
-                    *term)) {
-      leases_expired_.Add();
-    }
+    ProposeDuty(Duty::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term);
   }
 }
 

@@ -75,7 +75,7 @@ Member::Member(Options options, Environment env, BootResult boot)
                  .member_dir = boot_.dir.member}),
       applier_(ApplierParams()),
       housekeeper_(HousekeeperParams()),
-      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, env_.upkeep_pool}),
+      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, upkeep_pool_}),
       upkeep_(UpkeepParams(), boot_.initial, env_.clock.Now()),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,

@@ -104,7 +104,7 @@ void StoreJobs::Hash(Responder responder) {
 // If the pool is full no hash is kept, and HashKV computes one with the new watermark.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
-  const bool taken = pool_.TrySubmit([this, generation, begun = std::move(begun)] {
+  const bool taken = p_.pool.TrySubmit([this, generation, begun = std::move(begun)] {
     const StatusOr<mvcc::ReadView::KvHash> hash =
         begun.after.HashKvWith(begun.revision, begun.previous);
     if (!hash.ok()) {

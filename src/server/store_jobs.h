@@ -27,7 +27,7 @@ class StoreJobs {
     const SharedState& shared;
     StoreRegistry& stores;
     const mvcc::Store& store;
-    WorkPool& pool;  // may outlive this object
+    WorkPool& pool;  // must drop its work before this object goes
   };
   explicit StoreJobs(Params params);
 
@@ -36,7 +36,7 @@ class StoreJobs {
   void HashKv(int64_t revision, Responder responder);
   // Keeps the hash at a compaction for later comparisons. No row is removed until that is done.
   void HashCompaction(CompactionBegun begun);
-  // Waits for the jobs that run, and answers the others with kStopped.
+  // Waits for the requests that run, and answers the others with kStopped.
   void Stop();
 
   bool defragmenting() const { return defragmenting_.load() > 0; }
