@@ -3,6 +3,7 @@
 
 #include <climits>
 #include <cstdio>
+#include <cstring>
 #include <memory>
 #include <string>
 #include <vector>
@@ -69,6 +70,14 @@ int Main(int argc, char** argv) {
   SetLogSink(sink->get());
   LogNotes(outcome);
   std::vector<std::string> command_line(argv, argv + argc);
+  for (int i = 1; i < argc; ++i) {  // it is shown by /debug/vars
+    const std::string flag(argv[i], std::strcspn(argv[i], "="));
+    if (flag.ends_with("-discovery-password") || flag.ends_with("-discovery-user")) {
+      const bool joined = flag != argv[i] || i + 1 == argc;
+      command_line[static_cast<size_t>(joined ? i : i + 1)] =
+          (joined ? flag + "=" : "") + "(hidden)";
+    }
+  }
   const int code = RunProcess(config, command_line);
   FlushLog();
   SetLogSink(nullptr);

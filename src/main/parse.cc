@@ -268,8 +268,13 @@ class Parser {
         out_.notes.push_back({true, "flag is no longer supported - ignoring", {{"flag", flag}}});
         continue;
       }
-      out_.notes.push_back(
-          {true, "unrecognized environment variable", {{"environment-variable", entry}}});
+      // Images and charts pass secrets this way, such as ETCD_ROOT_PASSWORD.
+      const auto names = [&](const char* word) { return name.find(word) != std::string::npos; };
+      const bool secret = names("PAS") || names("PWD") || names("SECRET") || names("TOKEN") ||
+                          names("USER") || names("KEY");
+      out_.notes.push_back({true,
+                            "unrecognized environment variable",
+                            {{"environment-variable", secret ? name + "=(hidden)" : entry}}});
     }
     return {};
   }

@@ -14,6 +14,7 @@ namespace {
 // These are round figures for plaintext gRPC.
 constexpr uint64_t kSocketNsPerMessage = 3000;
 constexpr uint64_t kSocketNsPerByte = 1;
+constexpr int kMinorFolderDivisor = 4;
 constexpr uint64_t kUsedRowBit = uint64_t{1} << 63;
 
 // Returns the first two parts of a path, or as many as it has.
@@ -31,6 +32,26 @@ uint64_t CostRowId(std::string_view method, const CallSubject& subject, std::str
   return kUsedRowBit | absl::HashOf(reinterpret_cast<uintptr_t>(method.data()), subject.ranges,
                                     ToAbsl(address.substr(0, address.rfind(':'))),
                                     ToAbsl(subject.user.view()), ToAbsl(folder));
+}
+
+std::vector<ClientCost> JoinAndSort(const std::vector<ClientCost>& rows) {
+  std::vector<ClientCost> out;
+  std::unordered_map<uint64_t, size_t> places;
+  for (const ClientCost& row : rows) {
+    const auto [place, is_new] = places.try_emplace(row.id, out.size());
+    if (is_new) {
+      out.push_back(row);
+      continue;
+    }
+    ClientCost& sum = out[place->second];
+    sum.Add(row.subject, row.usage, row.address_lead);
+    sum.several_connections = sum.several_connections || row.several_connections;
+    sum.inherited += row.inherited;
+  }
+  std::sort(out.begin(), out.end(), [](const ClientCost& a, const ClientCost& b) {
+    return ProcessorTime(a.usage) > ProcessorTime(b.usage);
+  });
+  return out;
 }
 
 }  // namespace
@@ -118,23 +139,18 @@ std::vector<ClientCost> CostTable::Drain() {
 }
 
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& rows) {
-  std::vector<ClientCost> out;
-  std::unordered_map<uint64_t, size_t> places;
-  for (const ClientCost& row : rows) {
-    const auto [place, is_new] = places.try_emplace(row.id, out.size());
-    if (is_new) {
-      out.push_back(row);
-      continue;
+  std::vector<ClientCost> folders = JoinAndSort(rows);
+  // A connection that reads many folders in turn is one client. Its minor folders stay apart, so that
+  // they do not shorten the prefix.
+  std::unordered_map<uint64_t, const ClientCost*> heaviest;
+  for (ClientCost& row : folders) {
+    const uint64_t connection = CostRowId(row.method, row.subject, row.subject.address.view());
+    const ClientCost& first = *heaviest.try_emplace(connection, &row).first->second;
+    if (kMinorFolderDivisor * ProcessorTime(row.usage) >= ProcessorTime(first.usage)) {
+      row.id = first.id;
     }
-    ClientCost& sum = out[place->second];
-    sum.Add(row.subject, row.usage, row.address_lead);
-    sum.several_connections = sum.several_connections || row.several_connections;
-    sum.inherited += row.inherited;
   }
-  std::sort(out.begin(), out.end(), [](const ClientCost& a, const ClientCost& b) {
-    return ProcessorTime(a.usage) > ProcessorTime(b.usage);
-  });
-  return out;
+  return JoinAndSort(folders);
 }
 
 }  // namespace mainstay::rpc

@@ -94,7 +94,9 @@ void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
   if (reads && without_sending > options_.slow_read) {
     LogSlowRead(method, trace, without_sending);
   }
-  if (const bool slow = took > options_.slow_request; slow || LogEnabled(LogLevel::kDebug)) {
+  // The wait for a lock is not the server's doing, and must not use up the lines.
+  const bool slow = took > options_.slow_request && !method.waits_for_others;
+  if (slow || LogEnabled(LogLevel::kDebug)) {
     LogStats(method, trace, slow);
   }
 }

@@ -22,7 +22,7 @@ class Texts(OperatorTest):
         defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help').stdout, re.M))
         self.assertEqual([defaults[name] for name in ('snapshot-count', 'pre-vote', 'warning-apply-duration', 'listen-peer-urls')],
                          ['10000', 'true', '100ms', 'http://localhost:2380'])
-        with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2'):
+        with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'):
             member = self.member('--snapshot-catchup-entries=1000', '--discovery-user=me:hunter2', '--v2-deprecation=gone',
                                  '--max-snapshots=9', '--bootstrap-defrag-threshold-megabytes=1000')
         start, = lines(member, 'starting an etcd server')

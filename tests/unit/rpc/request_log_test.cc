@@ -70,6 +70,19 @@ TEST(CostTableTest, LoopsAddUpAndNameTheBusiestConnection) {
   EXPECT_TRUE(rows[0].several_connections);
 }
 
+TEST(CostTableTest, ClientThatListsFolderByFolderAddsUp) {
+  CostTable table;
+  for (int i = 0; i < 60; ++i) {
+    ChargeOne(table, "backup:1", "/registry/" + std::to_string(i) + "/", 100ms);
+  }
+  ChargeOne(table, "backup:1", "/health/check/", 1ms);
+  ChargeOne(table, "other:1", "/registry/pods/", 150ms);
+  const ClientCost first = RankCosts(table.Drain()).at(0);
+  EXPECT_EQ(first.subject.address.view(), "backup:1");
+  EXPECT_EQ(first.subject.prefix.view(), "/registry/");
+  EXPECT_EQ(first.usage.busy, 6s);
+}
+
 TEST(SlowLineLimitTest, CountsWhatItSuppressesAndAdmitsTheSlowest) {
   MetricRegistry metrics;
   server::SlowLineLimit limit(metrics);
