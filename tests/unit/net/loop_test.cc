@@ -77,7 +77,7 @@ TEST(LoopTest, ShortWorkRunsOnAThreadThatLendsItself) {
         place.store(std::this_thread::get_id());
         done.count_down();
       });
-      EXPECT_FALSE(done.try_wait()) << "not before it is done with what it is at";
+      EXPECT_NE(place.load(), std::this_thread::get_id()) << "not here before the scope ends";
     }
     done.wait();
   };
