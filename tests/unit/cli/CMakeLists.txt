@@ -1,5 +1,4 @@
-mainstay_test(cli_text_test SRCS go_text_test.cc flags_test.cc table_test.cc DEPS cli)
-mainstay_test(cli_command_test SRCS command_test.cc txn_language_test.cc printer_test.cc DEPS cli)
+mainstay_test(cli_test SRCS command_test.cc flags_test.cc go_text_test.cc printer_test.cc table_test.cc txn_language_test.cc DEPS cli)
 
 # Against real programs: skips itself (exit 77) unless the environment at configure time names them.
 add_test(NAME ctl_compare

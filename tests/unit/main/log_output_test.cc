@@ -21,7 +21,7 @@ namespace mainstay::main {
 namespace {
 
 TEST(LogOutputTest, AFlushLeavesNothingBehind) {
-  const std::string path = testing::TempDir() + "log_output_test." + std::to_string(getpid());
+  const std::string path = ::testing::TempDir() + "log_output_test." + std::to_string(getpid());
   Config config;
   config.log_outputs = {path};
   const StatusOr<std::unique_ptr<LogSink>> sink = OpenLogOutputs(config);
@@ -57,7 +57,7 @@ TEST(LogOutputTest, M53RotationHonoursEveryKey) {
     MonoTime Now() const override { return {}; }
     WallTime WallNow() const override { return std::chrono::days(19); }
   } clock;
-  const std::string dir = testing::TempDir() + "log_rotation." + std::to_string(getpid()) + "/";
+  const std::string dir = ::testing::TempDir() + "log_rotation." + std::to_string(getpid()) + "/";
   using Files = std::set<std::string>;
   const auto write = [&](const std::string& json, int lines) {
     {
@@ -95,7 +95,7 @@ TEST(LogOutputTest, M53RotationHonoursEveryKey) {
 
 // Such as a full pipe whose reader hangs.
 TEST(LogOutputTest, AFlushEndsThoughNobodyTakesTheLines) {
-  const std::string path = testing::TempDir() + "log_output_pipe." + std::to_string(getpid());
+  const std::string path = ::testing::TempDir() + "log_output_pipe." + std::to_string(getpid());
   ASSERT_EQ(::mkfifo(path.c_str(), 0600), 0);
   const int reader = ::open(path.c_str(), O_RDONLY | O_NONBLOCK);
   Config config;

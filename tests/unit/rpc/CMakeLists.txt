@@ -1,2 +1,1 @@
-mainstay_test(rpc_encode_test SRCS encode_test.cc DEPS rpc LIBS ms_proto)
-mainstay_test(rpc_errors_test SRCS errors_test.cc request_log_test.cc DEPS rpc)
+mainstay_test(rpc_test SRCS encode_test.cc errors_test.cc request_log_test.cc DEPS rpc proto)
