@@ -144,7 +144,12 @@ class ProxyTest(unittest.TestCase):
     def test_watchers_share_one_and_survive_its_member(self):
         self.start(3).put({'k0': 'v'})
         port = self.proxy()
-        watchers = [self.follow(port, 'watch', 'k', '--prefix', f'--rev={revision}') for revision in (2, 3, 3, 4)]
+        # A watcher that starts ahead of its member joins only a feed that is there already.
+        for member in self.members:
+            self.assertIn('k0', member.contents())
+        watchers = [self.follow(port, 'watch', 'k', '--prefix', '--rev=2')]
+        watchers[0].keys('k0')
+        watchers += [self.follow(port, 'watch', 'k', '--prefix', f'--rev={revision}') for revision in (3, 3, 4)]
         await_metric(port, SHARED, 3)
         until(lambda: sum(metric(m.port, WATCHERS) for m in self.members) == 1, lambda: 'one watcher at the members')
         serving, other, _ = sorted(self.members, key=lambda m: -metric(m.port, WATCHERS))
