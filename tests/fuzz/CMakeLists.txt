@@ -11,10 +11,7 @@ function(mainstay_fuzzer name)
   cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
   add_executable(${name} ${ARG_SRCS})
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
-  # UBSan's checks of every pointer would be most of the branches that the fuzzer follows. AddressSanitizer still sees
-  # each bad access, and the preset asan keeps those checks.
-  target_compile_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined
-    -fno-sanitize=pointer-overflow,null,alignment,vptr,object-size -fno-sanitize-coverage=indirect-calls,stack-depth)
+  target_compile_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined)
   target_link_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined)
   target_link_libraries(${name} PRIVATE mainstay_flags ${ARG_LIBS})
   foreach(dep ${ARG_DEPS})
