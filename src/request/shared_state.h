@@ -110,7 +110,7 @@ struct SharedState {
   // ---- written by the owner
   std::atomic<bool> accepting{false};
 
-  // Both are bounded by what the core hands out; these limits are only a safety net.
+  // Both are bounded by what the core hands out; Push() does not look at these numbers.
   WalQueue wal_queue{1 << 20};
   ApplyQueue apply_queue{1 << 22};
   Waker raft;
