@@ -126,7 +126,7 @@ def _panel(left, top, wide, tall, heading, sizes, lines):
     for power in range(low, high + 1):
         parts += [line(left, y(10 ** power), left + wide, y(10 ** power), 'grid'),
                   text(left - 6, y(10 ** power) + 4, f'{10 ** power:,g}', 'quiet small', 'end')]
-    parts += [text(x(size), top + tall + 14, f'{size:,}', 'quiet small', 'middle') for size in sizes]
+    parts += [text(x(size), top + tall + 14, f'{size:,.12g}', 'quiet small', 'middle') for size in sizes]
     for i, (name, ys) in enumerate(lines):
         points = [(x(size), y(value)) for size, value in zip(sizes, ys) if value]
         parts.append(f'<polyline class="line s{i}" points="{" ".join(f"{a:.1f},{b:.1f}" for a, b in points)}"/>')

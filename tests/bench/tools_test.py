@@ -13,6 +13,7 @@ WORKS = {
     'put': {'order': 'zipf'}, 'txn': {}, 'get': {}, 'get-serializable': {'rate': 500}, 'list': {'limit': 10}, 'count': {},
     'mixed': {}, 'watch': {'watchers': 10, 'watch_streams': 2}, 'watch-catch-up': {'fill': 0, **ONE}, 'lease-grant': {},
     'lease-keepalive': {}, 'compact': ONE, 'snapshot': ONE, 'defragment': ONE, 'fill': {},
+    'page': {'limit': 10, 'noise': 1, 'batch': 7},
 }
 
 

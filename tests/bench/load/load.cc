@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <csignal>
 #include <cstdio>
 #include <set>
 
@@ -28,6 +29,8 @@ using Clock = std::chrono::steady_clock;
 // The exit status of a run that has its report, but in which requests failed or events did not
 // come.
 constexpr int kSomeFailed = 3;
+
+volatile std::sig_atomic_t told_to_end = 0;
 
 double OwnCpu() {
   rusage own{};
@@ -56,8 +59,9 @@ class Load {
       std::fputs(kUsage, stderr);
       return 2;
     }
-    static const std::set<std::string> kNeedKeys = {
-        "txn", "get", "get-serializable", "list", "count", "mixed", "watch", "watch-catch-up"};
+    static const std::set<std::string> kNeedKeys = {"txn",   "get",   "get-serializable",
+                                                    "list",  "page",  "count",
+                                                    "mixed", "watch", "watch-catch-up"};
     if (o_.fill && kNeedKeys.contains(o_.work)) {
       Fill();
       if (tally_.failed != 0) {
@@ -90,30 +94,31 @@ class Load {
     if (o_.work == "watch") {
       tally_.missing_events = watchers_.Await(tally_.all.count() - tally_.failed);
       tally_.events = watchers_.events();
+      tally_.of_events = watchers_.lateness();
     }
     tally_.seconds = std::chrono::duration<double>(Clock::now() - begin_).count();
     tally_.own_cpu_us = OwnCpu() - own_before;
     PrintReport(o_, tally_, probe.Stop());
   }
 
-  // Puts all keys, in order, a thousand at a time: servers refuse more when there are many
-  // connections.
+  // Puts all keys, in order, a thousand puts or a hundred txns at a time: servers refuse more when
+  // there are many connections.
   void Fill() {
     Requests puts(o_);
-    int64_t next = 0;
+    int64_t next = o_.first;
     const std::function<void(int)> start = [&](int connection) {
-      if (next == o_.keys) {
+      if (next >= o_.keys) {
         return;
       }
       ++in_flight_;
-      const Request put = puts.Put(next++);
+      const Request put = puts.PutBatch(&next);
       client_.Start(connection, put.path, put.message).on_done =
           [&, connection, intended = Clock::now()](Call& c) {
             Record({Kind::kWrite, c.grpc_status, c.grpc_message, c.response_bytes, 0}, intended);
             start(connection);
           };
     };
-    for (int i = 0; i < 1000; ++i) {
+    for (int i = 0; i < std::max(1000 / o_.batch, 100); ++i) {
       start(i % o_.connections);
     }
     Drain();
@@ -128,7 +133,7 @@ class Load {
   void Again(int worker) {
     const Clock::time_point now = Clock::now();
     Start(worker, now, [this, worker] {
-      if (Clock::now() < end_) {
+      if (Clock::now() < end_ && told_to_end == 0) {
         Again(worker);
       }
     });
@@ -142,7 +147,7 @@ class Load {
                           static_cast<int64_t>(static_cast<double>(i) * 1e3 / o_.rate));
     };
     int64_t next = 0;
-    for (Clock::time_point now = begin_; now < end_; now = Clock::now()) {
+    for (Clock::time_point now = begin_; now < end_ && told_to_end == 0; now = Clock::now()) {
       for (; due(next) <= now && due(next) < end_; ++next) {
         Start(static_cast<int>(next % o_.workers()), due(next), nullptr);
       }
@@ -196,6 +201,11 @@ class Load {
 }  // namespace mainstay::bench
 
 int main(int argc, char** argv) {
+  // A parent blocks the signal if it may send it before this line.
+  std::signal(SIGUSR1, [](int) { mainstay::bench::told_to_end = 1; });
+  sigset_t none;
+  sigemptyset(&none);
+  sigprocmask(SIG_SETMASK, &none, nullptr);
   mainstay::bench::Options options;
   if (!mainstay::bench::Parse(argc, argv, &options)) {
     std::fputs(mainstay::bench::kUsage, stderr);

@@ -20,6 +20,11 @@ struct Options {
   int64_t value_bytes = 256;
   int64_t keys = 10000;
   int64_t limit = 0;
+  int64_t first = 0;
+  int64_t step = 1;
+  int batch = 1;
+  uint64_t seed = 0;
+  bool noise = false;
   int watchers = 100;
   int watch_streams = 10;
   bool watch_each = false;

@@ -32,6 +32,9 @@ void PrintReport(const Options& o, const Tally& tally, const ServerUse& use) {
   for (const auto& [event, count] : use.counted) {
     fmt::print(R"(,"{}":{:.3f})", event, per(static_cast<double>(count), requests));
   }
+  if (tally.of_events.count() > 0) {
+    fmt::print(R"(,"event_p99_us":{})", tally.of_events.Quantile(0.99));
+  }
   constexpr std::array<const char*, kKinds> kNames = {"writes", "reads", "lists"};
   for (size_t i = 0; i < kKinds && o.work == "mixed"; ++i) {
     fmt::print(R"(,"{}":{{"requests":{},{}}})", kNames[i], tally.of_kind[i].count(),

@@ -12,6 +12,7 @@ namespace mainstay::bench {
 struct Tally {
   LatencyHistogram all;
   std::array<LatencyHistogram, kKinds> of_kind;
+  LatencyHistogram of_events;  // from the put to the watcher, with `noise`
   uint64_t bytes = 0;
   uint64_t events = 0;
   uint64_t missing_events = 0;

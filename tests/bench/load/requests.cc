@@ -1,8 +1,10 @@
 #include "tests/bench/load/requests.h"
 
 #include <algorithm>
+#include <chrono>
 #include <cstdlib>
 #include <map>
+#include <utility>
 
 #include "fmt/format.h"
 
@@ -56,13 +58,13 @@ std::string PrefixEnd(std::string prefix) {
 
 Requests::Maker Requests::Find(const std::string& work) {
   static const std::map<std::string, Maker> kWorks = {
-      {"put", &Requests::PutNext},      {"watch", &Requests::PutNext},
-      {"fill", &Requests::PutNext},     {"txn", &Requests::Update},
-      {"get", &Requests::Get},          {"get-serializable", &Requests::GetSerializable},
-      {"list", &Requests::List},        {"count", &Requests::Count},
-      {"mixed", &Requests::Mixed},      {"lease-grant", &Requests::LeaseGrant},
-      {"compact", &Requests::Compact},  {"defragment", &Requests::Defragment},
-      {"snapshot", &Requests::Snapshot}};
+      {"put", &Requests::PutNext},       {"watch", &Requests::PutNext},
+      {"fill", &Requests::PutNext},      {"txn", &Requests::Update},
+      {"get", &Requests::Get},           {"get-serializable", &Requests::GetSerializable},
+      {"list", &Requests::List},         {"count", &Requests::Count},
+      {"mixed", &Requests::Mixed},       {"lease-grant", &Requests::LeaseGrant},
+      {"compact", &Requests::Compact},   {"defragment", &Requests::Defragment},
+      {"snapshot", &Requests::Snapshot}, {"page", &Requests::Page}};
   const auto found = kWorks.find(work);
   return found == kWorks.end() ? nullptr : found->second;
 }
@@ -74,33 +76,63 @@ bool Requests::Knows(const std::string& work) {
 Requests::Requests(const Options& options)
     : o_(options),
       next_(Find(o_.work)),
-      random_(7),
+      random_(7 + o_.seed),
       // One writer a key, as the API server's guarded writes mostly are.
       order_(!o_.order.empty()                       ? o_.order
              : o_.work == "txn" || o_.work == "fill" ? "sequential"
                                                      : "random",
              o_.keys,
-             11) {
-  letters_.resize(kLetters + static_cast<size_t>(o_.value_bytes));
+             11 + o_.seed) {
+  letters_.resize((o_.noise ? sizeof(uint64_t) : kLetters) + static_cast<size_t>(o_.value_bytes));
   for (char& c : letters_) {
     c = static_cast<char>('a' + random_.Below(26));
   }
-  // Enough spare keys that none has two requests in flight.
-  revisions_.resize(static_cast<size_t>(o_.keys + 1000 + 4 * o_.workers()));
+  if (o_.work == "txn" || o_.work == "mixed" || o_.work == "compact") {
+    // Enough spare keys that none has two requests in flight.
+    revisions_.resize(static_cast<size_t>(o_.keys + 1000 + 4 * o_.workers()));
+  }
 }
 
 std::string Requests::Key(int64_t i) const {
   return fmt::format("{}{:012}", o_.prefix, i);
 }
 
-// Each value is another stretch of the same letters, so that a store cannot press them together.
+// Without noise each value is another stretch of the same letters: cheap, but a store that codes
+// letters in five bits, or looks a megabyte back, can press them together.
+std::string_view Requests::Value() {
+  const auto bytes = static_cast<size_t>(o_.value_bytes);
+  if (!o_.noise) {
+    return std::string_view(letters_).substr(random_.Below(kLetters), bytes);
+  }
+  StoreLE(letters_.data(),
+          static_cast<uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
+  for (size_t at = sizeof(uint64_t); at < bytes; at += sizeof(uint64_t)) {
+    StoreLE(letters_.data() + at, random_.Next64());
+  }
+  return std::string_view(letters_).substr(0, bytes);
+}
+
 Request Requests::Put(int64_t key) {
   std::string out;
   AppendBytesField(&out, 1, Key(key));
-  AppendBytesField(&out, 2,
-                   std::string_view(letters_).substr(random_.Below(kLetters),
-                                                     static_cast<size_t>(o_.value_bytes)));
+  AppendBytesField(&out, 2, Value());
   return {"/etcdserverpb.KV/Put", std::move(out), Kind::kWrite};
+}
+
+Request Requests::PutBatch(int64_t* next) {
+  constexpr uint32_t kTxnSuccess = 2;
+  constexpr uint32_t kRequestPut = 2;
+  if (o_.batch == 1) {
+    return Put(std::exchange(*next, *next + o_.step));
+  }
+  std::string out;
+  std::string op;
+  for (int i = 0; i < o_.batch && *next < o_.keys; ++i, *next += o_.step) {
+    op.clear();
+    AppendBytesField(&op, kRequestPut, Put(*next).message);
+    AppendBytesField(&out, kTxnSuccess, op);
+  }
+  return {"/etcdserverpb.KV/Txn", std::move(out), Kind::kWrite};
 }
 
 Request Requests::PointRead(bool serializable) {

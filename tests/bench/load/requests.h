@@ -32,6 +32,8 @@ class Requests {
 
   Request Next() { return (this->*next_)(); }
   Request Put(int64_t key);
+  // One request of a fill, from the key `*next` on, which it advances.
+  Request PutBatch(int64_t* next);
   // Reads of the keys' revisions, for guards, and of the store's, a page each; their answers go to
   // LearnAll().
   std::vector<Request> ListRevisions() const;
@@ -43,12 +45,14 @@ class Requests {
   static Maker Find(const std::string& work);
 
   std::string Key(int64_t i) const;
+  std::string_view Value();
   int64_t ExistingKey() { return order_.Next() % o_.keys; }
   Request PutNext() { return Put(order_.Next()); }
   Request Get() { return PointRead(false); }
   Request GetSerializable() { return PointRead(true); }
   Request PointRead(bool serializable);
   Request List() { return Range(o_.prefix, o_.limit, false); }
+  Request Page() { return Range(Key(ExistingKey()), o_.limit, false); }
   Request Count() { return Range(o_.prefix, 0, true); }
   Request Range(const std::string& from, int64_t limit, bool count_only) const;
   Request Update() { return GuardedWrite(ExistingKey()); }

@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <ctime>
 #include <fstream>
 #include <sstream>
 #include <string_view>
@@ -20,21 +21,12 @@ namespace {
 
 // User plus system time of a process, in microseconds.
 double CpuOf(int pid) {
-  std::ifstream file(fmt::format("/proc/{}/stat", pid));
-  const std::string text((std::istreambuf_iterator<char>(file)), {});
-  const size_t close = text.rfind(')');  // the name before it may hold anything
-  if (close == std::string::npos) {
+  clockid_t clock{};
+  timespec used{};
+  if (clock_getcpuclockid(pid, &clock) != 0 || clock_gettime(clock, &used) != 0) {
     Die(fmt::format("there is no process {}", pid));
   }
-  std::istringstream rest(text.substr(close + 2));
-  std::string skip;
-  for (int i = 0; i < 11; ++i) {
-    rest >> skip;
-  }
-  double user = 0;
-  double system = 0;
-  rest >> user >> system;
-  return (user + system) * 1e6 / static_cast<double>(sysconf(_SC_CLK_TCK));
+  return static_cast<double>(used.tv_sec) * 1e6 + static_cast<double>(used.tv_nsec) / 1e3;
 }
 
 // The number behind `name` in a file of /proc/PID.

@@ -61,6 +61,23 @@ void Watchers::OnMessage(std::string_view m) {
       ++created_;
     } else if (r.field() == 11) {
       ++events_;
+      if (o_.noise) {
+        TimeEvent(r.bytes());
+      }
+    }
+  }
+}
+
+void Watchers::TimeEvent(std::string_view event) {
+  constexpr uint32_t kEventKv = 2;
+  constexpr uint32_t kKvValue = 5;
+  for (WireReader e(event); e.Next();) {
+    for (WireReader kv(e.field() == kEventKv ? e.bytes() : std::string_view()); kv.Next();) {
+      if (kv.field() == kKvValue && kv.bytes().size() >= sizeof(uint64_t)) {
+        const Clock::duration put(LoadLE<uint64_t>(kv.bytes().data()));
+        lateness_.Record(static_cast<uint64_t>((Clock::now().time_since_epoch() - put) /
+                                               std::chrono::microseconds(1)));
+      }
     }
   }
 }

@@ -3,6 +3,7 @@
 
 #include <vector>
 
+#include "tests/bench/latency.h"
 #include "tests/bench/load/options.h"
 
 namespace mainstay::bench {
@@ -17,14 +18,17 @@ class Watchers {
   // Waits for the events of `puts` puts, at most half a minute; returns how many are missing.
   uint64_t Await(uint64_t puts);
   uint64_t events() const { return events_; }
+  const LatencyHistogram& lateness() const { return lateness_; }
 
  private:
   void OnMessage(std::string_view message);
+  void TimeEvent(std::string_view event);
 
   const Options o_;
   Client& client_;
   int created_ = 0;
   uint64_t events_ = 0;
+  LatencyHistogram lateness_;
 };
 
 }  // namespace mainstay::bench
