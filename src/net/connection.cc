@@ -27,6 +27,7 @@ constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750)
 // A connection whose input has taken so long waits for the next wake-up.
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
 constexpr size_t kSmallReadBytes = 2 << 10;
+constexpr size_t kBytesPerWrite = 256 << 10;
 // With fewer free slots than this, unused connections are closed.
 constexpr size_t kFewSlots = 4;
 
@@ -239,6 +240,13 @@ std::chrono::nanoseconds Connection::TimedFeed(std::string_view bytes) {
   return took;
 }
 
+void Connection::CollectOutput() {
+  if (dirty_ && session_ != nullptr && !closing_) {
+    closing_ = !session_->FillOutput(&out_, kBytesPerWrite);
+    out_charge_.Set(out_.size());
+  }
+}
+
 bool Connection::InputWaits() const {
   return session_ != nullptr &&
          (session_->input_paused() || out_.size() >= options_.output_bytes_max);
@@ -274,6 +282,9 @@ void Connection::Read() {
     spent += TimedFeed({buffer.data(), got});
     if (spent >= kReadTimePerWakeup) {
       yielded_at_ = loop_.now();
+    }
+    if (got >= kSmallReadBytes) {
+      CollectOutput();
     }
     // A short read has emptied the socket. After a hang-up no further event reports the end.
     if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
@@ -361,7 +372,6 @@ void Connection::OnWritable() {
 }
 
 bool Connection::Write() {
-  constexpr size_t kBytesPerWrite = 256 << 10;
   constexpr int kWritesPerFlush = 16;
   bool open = true;
   for (int round = 1; round <= kWritesPerFlush; ++round) {

@@ -57,6 +57,9 @@ class Connection : public Pollable, public SessionHost {
   void Read();
   // Passes input on and returns the time that it took, or zero if it was too little to measure.
   std::chrono::nanoseconds TimedFeed(std::string_view bytes);
+  // Queues the answers that are ready, for the flush that is due. Their calls end while they are
+  // still in the processor's cache, and the next connection's calls use the same memory.
+  void CollectOutput();
   // Writes what the session has. False if the connection has ended.
   bool Write();
   void StartHangupTimer();

@@ -12,6 +12,7 @@
 #include "common/coding.h"
 #include "common/http_status.h"
 #include "common/limits.h"
+#include "net/block_cache.h"
 #include "net/in_queue.h"
 #include "net/loop.h"
 
@@ -148,7 +149,7 @@ char* PutPrefix(uint64_t length, char* to) {
   return to + kPrefixBytes;
 }
 
-class ServerCall : public StreamSink, public GrpcCall {
+class ServerCall final : public StreamSink, public GrpcCall, public InCachedBlock {
  public:
   ServerCall(Stream& stream, GrpcRouter& router, GrpcOptions options)
       : stream_(&stream), router_(router), options_(options) {}
@@ -211,6 +212,9 @@ class ServerCall : public StreamSink, public GrpcCall {
           break;
         }
         Message(data.data()[0], data.Slice(5, length));
+        if (data.size() - 5 == length) {
+          return;
+        }
         data = data.Slice(5 + size_t{length}, data.size() - 5 - length);
       }
     }
@@ -335,6 +339,11 @@ class ServerCall : public StreamSink, public GrpcCall {
       return ResetStream(code);  // A client reports trailers here as a corrupt message.
     }
     finished_ = true;
+    CancelTimer();
+    if (head_sent_ && code == GrpcCode::kOk && message.empty() && trailers_.empty()) {
+      static const FieldList kUsual = {{"grpc-status", "0"}};
+      return stream_->End(kUsual);
+    }
     const std::string number = std::to_string(static_cast<int>(code));
     const std::string text = PercentEncode(message);
     FieldList fields;
@@ -357,7 +366,6 @@ class ServerCall : public StreamSink, public GrpcCall {
     } else {
       stream_->RespondHeadOnly(kHttpOk, fields);
     }
-    CancelTimer();
   }
   void FinishUnread(GrpcCode code, std::string_view message) override {
     if (finished_ || stream_->unsent_bytes() == 0) {
@@ -415,7 +423,11 @@ class ServerCall : public StreamSink, public GrpcCall {
       return;
     }
     head_sent_ = true;
-    FieldList fields = {{"content-type", "application/grpc"}};
+    static const FieldList kUsual = {{"content-type", "application/grpc"}};
+    if (initial_.empty()) {
+      return stream_->SendHead(kHttpOk, kUsual);
+    }
+    FieldList fields = kUsual;
     for (const auto& [key, value] : initial_) {
       fields.emplace_back(key, value);
     }

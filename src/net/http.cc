@@ -21,10 +21,10 @@ std::pair<std::string_view, std::string_view> Headers::at(size_t i) const {
 }
 
 std::string_view Headers::Get(std::string_view name) const {
-  for (size_t i = 0; i < spans_.size(); ++i) {
-    const auto [key, value] = at(i);
-    if (key == name) {
-      return value.data() != nullptr ? value : std::string_view("");
+  for (const Span& s : spans_) {
+    const char* const field = text_.data() + s.at;
+    if (std::string_view(field, s.name) == name) {
+      return {field + s.name, s.value};
     }
   }
   return {};

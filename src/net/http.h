@@ -17,6 +17,7 @@
 #include "common/buffer.h"
 #include "env/clock.h"
 #include "net/answer_memory.h"
+#include "net/block_cache.h"
 
 namespace mainstay::net {
 
@@ -56,8 +57,8 @@ class Headers {
   struct Span {
     uint32_t at, name, value;
   };
-  std::string text_;
-  std::vector<Span> spans_;
+  std::basic_string<char, std::char_traits<char>, CachedBlockAllocator<char>> text_;
+  std::vector<Span, CachedBlockAllocator<Span>> spans_;
 };
 
 struct RequestHead {

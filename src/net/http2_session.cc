@@ -11,6 +11,8 @@
 #include "common/check.h"
 #include "common/http_status.h"
 #include "common/log.h"
+#include "net/block_cache.h"
+#include "net/http2_memory.h"
 #include "net/http2_pings.h"
 #include "net/http2_stream_ids.h"
 #include "net/http_text.h"
@@ -41,7 +43,7 @@ constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
 
 class Http2Session;
 
-class Http2Stream : public Stream {
+class Http2Stream final : public Stream, public InCachedBlock {
  public:
   Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
       : session_(session), id_(id), charge_(host.memory()) {
@@ -98,13 +100,26 @@ class Http2Stream : public Stream {
   size_t answer_bytes_ = 0;  // this stream's part of the session's sum
   absl::AnyInvocable<void()> when_room_;
   BodyQueue body_;
-  absl::InlinedVector<std::pair<std::string, std::string>, 1> trailers_;
+  bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
+  std::vector<std::pair<std::string, std::string>> trailers_;
 };
 
 nghttp2_nv Field(std::string_view name, std::string_view value) {
   return {reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
           reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(), value.size(),
           NGHTTP2_NV_FLAG_NONE};
+}
+
+// Nearly every answer has just these fields.
+constexpr FieldList::value_type kStatusOkField = {":status", "200"};
+constexpr FieldList::value_type kGrpcTypeField = {"content-type", "application/grpc"};
+constexpr FieldList::value_type kGrpcOkField = {"grpc-status", "0"};
+
+// One of the fields above, which nghttp2 need not copy.
+nghttp2_nv ConstantField(const FieldList::value_type& constant) {
+  nghttp2_nv field = Field(constant.first, constant.second);
+  field.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
+  return field;
 }
 
 class Http2Session : public Session {
@@ -130,7 +145,8 @@ class Http2Session : public Session {
     nghttp2_option_set_no_closed_streams(option, 1);
     // OnData() says what may be granted again.
     nghttp2_option_set_no_auto_window_update(option, 1);
-    MS_CHECK(nghttp2_session_server_new2(&session_, callbacks, this, option) == 0);
+    MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
+                                         Http2Memory::Functions()) == 0);
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
     const std::array<nghttp2_settings_entry, 3> settings = {
@@ -232,6 +248,7 @@ class Http2Session : public Session {
   void OnClosed() override {
     Streams streams;
     streams.swap(streams_);
+    last_found_ = nullptr;
     for (auto& [id, stream] : streams) {
       if (stream->sink_ != nullptr) {
         stream->sink_->OnClosed();
@@ -268,7 +285,7 @@ class Http2Session : public Session {
     }
   }
 
-  static int OnBeginHeaders(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+  static int OnBeginHeaders(nghttp2_session*, const nghttp2_frame* frame, void* user) {
     Http2Session& me = Self(user);
     if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
       return 0;
@@ -281,7 +298,7 @@ class Http2Session : public Session {
       refused->FreeHead();
     }
     auto stream = std::make_unique<Http2Stream>(me, id, me.host_);
-    nghttp2_session_set_stream_user_data(session, id, stream.get());
+    me.last_found_ = stream.get();
     me.streams_[id] = std::move(stream);
     if (me.open_heads_++ == 0) {
       me.head_began_ = me.host_.loop().now();
@@ -289,7 +306,7 @@ class Http2Session : public Session {
     return 0;
   }
 
-  static int OnHeader(nghttp2_session* session,
+  static int OnHeader(nghttp2_session*,
                       const nghttp2_frame* frame,
                       const uint8_t* name,
                       size_t name_length,
@@ -297,8 +314,7 @@ class Http2Session : public Session {
                       size_t value_length,
                       uint8_t,
                       void* user) {
-    auto* stream = static_cast<Http2Stream*>(
-        nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
+    Http2Stream* const stream = Self(user).Find(frame->hd.stream_id);
     if (stream == nullptr || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
       return 0;  // trailers of a request: nothing uses them
     }
@@ -317,7 +333,9 @@ class Http2Session : public Session {
     } else if (key == ":path") {
       const size_t mark = text.find('?');
       head.path = text.substr(0, mark);
-      head.query = mark == std::string_view::npos ? "" : text.substr(mark + 1);
+      if (mark != std::string_view::npos) {
+        head.query = text.substr(mark + 1);
+      }
     } else if (key == ":authority") {
       head.authority = text;
     } else if (!key.starts_with(":")) {
@@ -344,8 +362,7 @@ class Http2Session : public Session {
       default:
         return 0;
     }
-    auto* stream = static_cast<Http2Stream*>(
-        nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
+    Http2Stream* const stream = me.Find(frame->hd.stream_id);
     if (stream == nullptr) {
       if (frame->hd.type == NGHTTP2_RST_STREAM) {
         me.ids_.OnEndedByPeer(frame->hd.stream_id);  // Both sides have reset it.
@@ -398,9 +415,12 @@ class Http2Session : public Session {
     stream.sink_ = handler->OnRequest(stream);
   }
 
-  Http2Stream* Find(int32_t id) const {
-    const auto found = streams_.find(id);
-    return found != streams_.end() ? found->second.get() : nullptr;
+  Http2Stream* Find(int32_t id) {
+    if (last_found_ == nullptr || last_found_->id_ != id) {
+      const auto found = streams_.find(id);
+      last_found_ = found != streams_.end() ? found->second.get() : nullptr;
+    }
+    return last_found_;
   }
 
   // Reads from disk begin while the answers that are unsent or expected stay below this.
@@ -472,13 +492,13 @@ class Http2Session : public Session {
   // The connection's window is granted again at once, so that a paused stream does not block the
   // others.
   static int OnData(nghttp2_session* session,
-                    uint8_t,
+                    uint8_t flags,
                     int32_t id,
                     const uint8_t* data,
                     size_t length,
                     void* user) {
     Http2Session& me = Self(user);
-    auto* stream = static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session, id));
+    Http2Stream* const stream = me.Find(id);
     if (nghttp2_session_consume_connection(session, length) != 0) {
       return NGHTTP2_ERR_CALLBACK_FAILURE;
     }
@@ -492,6 +512,9 @@ class Http2Session : public Session {
     if (stream->buffered_bytes() > kSmallRequestBytes && !me.host_.memory().Fits()) {
       stream->Refuse();
       return 0;
+    }
+    if ((flags & NGHTTP2_FLAG_END_STREAM) != 0) {
+      return 0;  // The stream needs no more window.
     }
     stream->owed_ += length;
     return me.Grant(*stream) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
@@ -513,6 +536,7 @@ class Http2Session : public Session {
     }
     std::unique_ptr<Http2Stream> stream = std::move(found->second);
     me.streams_.erase(found);
+    me.last_found_ = nullptr;
     if (stream->peer_done_) {
       me.ids_.OnEndedByPeer(id);
     }
@@ -534,7 +558,12 @@ class Http2Session : public Session {
     }
     const bool ends = (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
                       (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (ends && nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0) {
+    if (!ends) {
+      return 0;
+    }
+    const Http2Stream* const stream = Self(user).Find(frame->hd.stream_id);
+    const bool peer_done = stream != nullptr && stream->peer_done_;
+    if (!peer_done && nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0) {
       nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
     }
     return 0;
@@ -554,7 +583,11 @@ class Http2Session : public Session {
     const size_t n = std::min(length, stream.body_.bytes());
     if (n == stream.body_.bytes() && stream.ended_) {
       *flags |= NGHTTP2_DATA_FLAG_EOF;
-      if (!stream.trailers_.empty()) {
+      if (stream.ok_trailer_) {
+        *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+        const nghttp2_nv field = ConstantField(kGrpcOkField);
+        nghttp2_submit_trailer(session, id, &field, 1);
+      } else if (!stream.trailers_.empty()) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
         absl::InlinedVector<nghttp2_nv, 4> fields;
         for (const auto& [name, value] : stream.trailers_) {
@@ -594,6 +627,7 @@ class Http2Session : public Session {
   const SessionConfig config_;
   nghttp2_session* session_ = nullptr;
   Streams streams_;
+  Http2Stream* last_found_ = nullptr;     // null, or one of `streams_`
   size_t answer_bytes_ = 0;               // unsent or expected, of all streams that are not exempt
   std::deque<int32_t> waiting_;           // streams in WhenRoom(), oldest first
   const Http2Stream* resumed_ = nullptr;  // the one whose turn it is
@@ -618,6 +652,12 @@ void Http2Stream::SubmitHead(int status,
                              const nghttp2_data_provider* body) {
   MS_CHECK(!head_sent_);
   head_sent_ = true;
+  session_.host_.WantFlush();
+  if (grpc_ && status == kHttpOk && fields.size() == 1 && fields[0] == kGrpcTypeField) {
+    const std::array usual = {ConstantField(kStatusOkField), ConstantField(kGrpcTypeField)};
+    nghttp2_submit_response(session_.session_, id_, usual.data(), usual.size(), body);
+    return;
+  }
   const std::string code = std::to_string(status);
   absl::InlinedVector<nghttp2_nv, 8> list;
   list.push_back(Field(":status", code));
@@ -630,7 +670,6 @@ void Http2Stream::SubmitHead(int status,
     list.push_back(Field("date", date));
   }
   nghttp2_submit_response(session_.session_, id_, list.data(), list.size(), body);
-  session_.host_.WantFlush();
 }
 
 void Http2Stream::SendHead(int status, const FieldList& fields) {
@@ -748,8 +787,9 @@ void Http2Stream::SendBody(BufferChain body) {
 void Http2Stream::End(const FieldList& trailers) {
   MS_CHECK(head_sent_ && !ended_);
   ended_ = true;
-  for (const auto& [name, value] : trailers) {
-    trailers_.emplace_back(name, value);
+  ok_trailer_ = trailers.size() == 1 && trailers[0] == kGrpcOkField;
+  if (!ok_trailer_) {
+    trailers_ = {trailers.begin(), trailers.end()};
   }
   Resume();
 }

@@ -33,7 +33,7 @@ class OutQueue {
     if (bytes.size() < kReferenceBytesMin) {
       Copy(bytes.view());
     } else {
-      pieces_.push_back({bytes, false});
+      pieces_.push_back({bytes, bytes.view(), false});
       size_ += bytes.size();
     }
   }
@@ -48,7 +48,7 @@ class OutQueue {
     }
     return n;
   }
-  std::string_view front() const { return pieces_.front().bytes.view(); }
+  std::string_view front() const { return pieces_.front().bytes; }
   // Copies up to `max` bytes from the front, without taking them away.
   size_t Peek(char* to, size_t max) const {
     size_t n = 0;
@@ -64,7 +64,7 @@ class OutQueue {
     while (n > 0) {
       Piece& front = pieces_.front();
       if (n < front.bytes.size()) {
-        front.bytes = front.bytes.Slice(n, front.bytes.size() - n);
+        front.bytes.remove_prefix(n);
         return;
       }
       n -= front.bytes.size();
@@ -87,7 +87,8 @@ class OutQueue {
  private:
   static constexpr size_t kBlock = 32 << 10;
   struct Piece {
-    Buffer bytes;
+    Buffer owner;  // keeps `bytes` alive
+    std::string_view bytes;
     bool in_tail;  // ends where the tail block's used part ends: it may grow
   };
   void NewTail() {
@@ -101,10 +102,10 @@ class OutQueue {
     const char* begin = tail_->data() + tail_used_;
     if (!pieces_.empty() && pieces_.back().in_tail &&
         pieces_.back().bytes.data() + pieces_.back().bytes.size() == begin) {
-      Buffer& last = pieces_.back().bytes;
-      last = last.Within({last.data(), last.size() + n});
+      std::string_view& last = pieces_.back().bytes;
+      last = {last.data(), last.size() + n};
     } else {
-      pieces_.push_back({Buffer::Share(tail_, {begin, n}), true});
+      pieces_.push_back({Buffer::Share(tail_, {begin, n}), {begin, n}, true});
     }
     tail_used_ += n;
     size_ += n;

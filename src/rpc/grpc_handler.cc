@@ -1,6 +1,9 @@
 #include "rpc/grpc_handler.h"
 
+#include <memory>
 #include <utility>
+
+#include "net/block_cache.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -55,21 +58,13 @@ class WireCall : public Call {
   net::GrpcCall* wire_;
 };
 
-class WireSink : public net::GrpcSink {
+// Finish() may end this sink. A Call holds a share in itself wherever that can happen.
+class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
-  void OnMessage(Buffer message) override {
-    const CallPtr call = call_;  // Finish() may end this sink
-    call->Incoming(std::move(message));
-  }
-  void OnHalfClose() override {
-    const CallPtr call = call_;
-    call->HalfClosed();
-  }
-  void OnWritten(size_t bytes) override {
-    const CallPtr call = call_;
-    call->Written(bytes);
-  }
+  void OnMessage(Buffer message) override { call_->Incoming(std::move(message)); }
+  void OnHalfClose() override { call_->HalfClosed(); }
+  void OnWritten(size_t bytes) override { call_->Written(bytes); }
   void OnGone(net::GrpcCode code) override {
     const std::shared_ptr<WireCall> call = call_;
     call->Gone(code);
@@ -107,7 +102,8 @@ std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
   if (method == nullptr) {
     return nullptr;
   }
-  auto wire = std::make_shared<WireCall>(NetLoop::Of(call.loop()), *method, call);
+  auto wire = std::allocate_shared<WireCall>(net::CachedBlockAllocator<WireCall>(),
+                                             NetLoop::Of(call.loop()), *method, call);
   services_.Begin(wire);
   return std::make_unique<WireSink>(std::move(wire));
 }

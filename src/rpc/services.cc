@@ -129,12 +129,12 @@ Error Services::CheckGate(Call& call, bool stream) {
   if (p_.server.is_learner() && !call.method().served_to_learner) {
     return Error::kNotSupportedForLearner;
   }
-  const std::string_view version = call.Metadata("client-api-version").value_or("unknown");
-  if (!ValidUtf8(version)) {
+  const std::optional<std::string_view> version = call.Metadata("client-api-version");
+  if (version.has_value() && !ValidUtf8(*version)) {
     return Error::kInvalidClientApiVersion;
   }
-  call.loop().ClientRequests(version, stream).Add();
-  if (call.Metadata("hasleader") == std::string_view("true") && !p_.server.has_leader()) {
+  call.loop().ClientRequests(version.value_or("unknown"), stream).Add();
+  if (!p_.server.has_leader() && call.Metadata("hasleader") == std::string_view("true")) {
     return Error::kNoLeader;
   }
   return Error::kOk;

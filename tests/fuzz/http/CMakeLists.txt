@@ -6,5 +6,6 @@ mainstay_fuzzer(http_json_fuzz
   DEPS common proto)
 mainstay_fuzzer(http_websocket_fuzz
   SRCS websocket_fuzz.cc ${CMAKE_SOURCE_DIR}/src/http/websocket.cc ${CMAKE_SOURCE_DIR}/src/net/http.cc
+    ${CMAKE_SOURCE_DIR}/src/net/block_cache.cc
   DEPS common
   LIBS absl::strings OpenSSL::Crypto ${WSLAY_LIBRARY})

@@ -3,7 +3,7 @@ find_package(OpenSSL REQUIRED)
 find_package(ZLIB REQUIRED)
 foreach(name http1 http2)
   mainstay_fuzzer(net_${name}_fuzz
-    SRCS ${name}_fuzz.cc
+    SRCS ${name}_fuzz.cc ${CMAKE_SOURCE_DIR}/src/net/block_cache.cc
       ${CMAKE_SOURCE_DIR}/src/net/grpc.cc ${CMAKE_SOURCE_DIR}/src/net/http.cc
       ${CMAKE_SOURCE_DIR}/src/net/http1_session.cc ${CMAKE_SOURCE_DIR}/src/net/http2_session.cc
       ${CMAKE_SOURCE_DIR}/src/net/http_text.cc ${CMAKE_SOURCE_DIR}/src/net/loop.cc

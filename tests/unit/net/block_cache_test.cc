@@ -1,0 +1,83 @@
+// Goal: cached blocks are large enough and never shared, and a thread keeps only so many.
+// Method: a test that counts runs on a new thread, whose cache is empty.
+#include "net/block_cache.h"
+
+#include <cstdint>
+#include <cstring>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <vector>
+
+#include "gtest/gtest.h"
+
+#include "net/http2_memory.h"
+
+namespace mainstay::net {
+namespace {
+
+TEST(BlockCacheTest, ReusedBlocksOfEverySizeDoNotOverlap) {
+  // The second round gets the blocks of each size in reverse order.
+  for (int round = 0; round < 2; ++round) {
+    std::vector<char*> blocks(1200);
+    for (size_t bytes = 0; bytes < blocks.size(); ++bytes) {
+      blocks[bytes] = static_cast<char*>(TakeBlock(bytes));
+      std::memset(blocks[bytes], static_cast<char>(bytes), bytes);
+    }
+    for (size_t bytes = 0; bytes < blocks.size(); ++bytes) {
+      EXPECT_EQ(std::string_view(blocks[bytes], bytes),
+                std::string(bytes, static_cast<char>(bytes)));
+      ReturnBlock(blocks[bytes], bytes);
+    }
+  }
+}
+
+TEST(BlockCacheTest, AThreadKeepsALimitedNumberOfSmallBlocks) {
+  std::thread([] {
+    std::vector<void*> blocks(kCachedBlocksMax + 10);
+    for (int round = 0; round < 2; ++round) {
+      for (void*& block : blocks) {
+        block = TakeBlock(1024);
+      }
+      ReturnBlock(TakeBlock(1025), 1025);
+      EXPECT_EQ(CachedBlockCount(), 0u);
+      for (void* block : blocks) {
+        ReturnBlock(block, 1024);
+      }
+      EXPECT_EQ(CachedBlockCount(), kCachedBlocksMax);
+    }
+  }).join();
+}
+
+TEST(BlockCacheTest, AThreadThatEndsKeepsNothing) {
+  struct ReturnsLast {
+    ~ReturnsLast() {
+      ReturnBlock(TakeBlock(100), 100);
+      EXPECT_EQ(CachedBlockCount(), 0u);
+    }
+  };
+  std::thread([] {
+    static thread_local const ReturnsLast last;
+    ReturnBlock(TakeBlock(200), 200);
+  }).join();
+}
+
+TEST(BlockCacheTest, TheFunctionsForNghttp2ActLikeThoseOfC) {
+  const nghttp2_mem* const memory = Http2Memory::Functions();
+  if (memory == nullptr) {
+    GTEST_SKIP() << "under a sanitizer nghttp2 uses malloc()";
+  }
+  void* data = std::memset(memory->realloc(nullptr, 40, nullptr), 'x', 40);
+  data = memory->realloc(memory->realloc(data, 5000, nullptr), 30, nullptr);
+  EXPECT_EQ(memory->realloc(data, SIZE_MAX, nullptr), nullptr);
+  EXPECT_EQ(std::string_view(static_cast<char*>(data), 30), std::string(30, 'x'));
+  memory->free(data, nullptr);
+  data = memory->calloc(3, 10, nullptr);
+  EXPECT_EQ(std::string_view(static_cast<char*>(data), 30), std::string(30, '\0'));
+  memory->free(data, nullptr);
+  memory->free(nullptr, nullptr);
+  EXPECT_EQ(memory->calloc(SIZE_MAX / 2 + 1, 2, nullptr), nullptr);
+}
+
+}  // namespace
+}  // namespace mainstay::net
