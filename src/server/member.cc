@@ -416,6 +416,14 @@ HeaderInfo Member::Header() const {
   return {cluster_id_, boot_.self, shared_.applied_term.load(std::memory_order_acquire)};
 }
 
+StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t bytes_max) const {
+  // A log that replaces a damaged one is opened only by its first write.
+  if (shared_.persisted_seq.load(std::memory_order_acquire) == 0) {
+    return NotFound("nothing was written to the log yet");
+  }
+  return boot_.log->Read(from, to, bytes_max);
+}
+
 // Never less than what is in use: the engine keeps part of it in memory, compressed on disk.
 int64_t Member::DbSize() const {
   return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());

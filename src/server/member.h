@@ -92,6 +92,7 @@ class Member : public Server, private watch::HeaderSource {
     jobs_.HashKv(revision, std::move(responder));
   }
   PinnedState PinState() const override { return applier_.Pin(); }
+  StatusOr<std::vector<raft::Entry>> ReadLog(Index from, Index to, size_t bytes_max) const override;
   void MoveLeader(MemberId target, Responder responder) override {
     membership_.MoveLeader(target, std::move(responder));
   }

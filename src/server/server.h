@@ -208,6 +208,12 @@ class Server {
   virtual void HashKv(int64_t revision,
                       Responder responder) = 0;  // body HashKvResult; kCompacted, kFutureRev
   virtual PinnedState PinState() const = 0;      // for Maintenance.Snapshot
+  // Entries of [from, to) as the log's files have them now, committed or not: at most `bytes_max`,
+  // but at least one. It waits for the disk. NotFound or DataLoss if they are not written yet, or
+  // are gone. REQUIRES: ready().
+  virtual StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
+                                                     Index to,
+                                                     size_t bytes_max) const = 0;
   // kOk at once if `target` is this member and it leads; otherwise once `target` leads. kNotLeader,
   // kBadLeaderTransferee, kLeaderTransferTimeout (it did not take over within an election timeout).
   virtual void MoveLeader(MemberId target, Responder responder) = 0;

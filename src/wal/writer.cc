@@ -341,7 +341,11 @@ Status Writer::Release(Index index) {
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  places_->Release(segments_[count].sequence);
+  // The segments that stay can still be read, so that a backup that lags needs to hold nothing.
+  constexpr uint64_t kReadableMax = 1024;
+  const uint64_t kept = options_.segments_kept == 0 ? kReadableMax : options_.segments_kept;
+  const size_t readable = std::min<uint64_t>({kept, kReadableMax, segments_.size()});
+  places_->Release(segments_[std::min(count, segments_.size() - readable)].sequence);
   return RemoveOldest(count);
 }
 

@@ -371,6 +371,7 @@ TEST_F(WalTest, M58ReleasedSegmentsStayAsAskedForAndAreNotRead) {
   }
   ASSERT_TRUE(writer->Release(last_).ok());
   EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
+  EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());  // only a start does not read them
   ASSERT_TRUE(WriteFileAtomically(fs_, Only(), "rotten").ok());
   options_.segments_kept = 5;
   ASSERT_TRUE(Again(last_).value().writer->Release(last_).ok());
