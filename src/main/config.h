@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "backup/settings.h"
 #include "request/options.h"
 
 namespace mainstay::main {
@@ -31,6 +32,7 @@ struct Config {
 
   // Flags that the member takes unchanged land here directly.
   server::Options member;
+  backup::Settings backups;
 
   // Member
   std::string name = "default";

@@ -153,7 +153,9 @@ class YamlLoader {
 
   std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
     std::string text = YamlAsFlagText(node, row.value.type);
-    if (row.value.type == FlagValue::Type::kDuration) {
+    // Flags that etcd lacks also take a duration with its unit.
+    const bool has_unit = row.name.starts_with("backup-") && GoParseDuration(text).ok();
+    if (row.value.type == FlagValue::Type::kDuration && !has_unit) {
       const Parsed<int64_t> count = GoParseInt(text, 0);
       if (!count.ok()) {
         return fmt::format("error unmarshaling JSON: cannot unmarshal \"{}\" into {} (nanoseconds)",

@@ -502,6 +502,34 @@ const FlagRow kFeatureFlags[] = {
      .help = "Learners allowed at a time."},
 };
 
+const FlagRow kBackupFlags[] = {
+    {.name = "backup-to",
+     .value = ShowWith(Into(&Config::backups, &backup::Settings::url),
+                       [](const Config& c) { return backup::PrintableUrl(c.backups); }),
+     .help = "Make backups to file:///directory or s3://bucket/prefix[?endpoint=URL&region=NAME]."},
+    {.name = "backup-every",
+     .value = Into(&Config::backups, &backup::Settings::every),
+     .help = "Time between two full backups."},
+    {.name = "backup-keep",
+     .value = Into(&Config::backups, &backup::Settings::keep),
+     .help = "Keep the last backup of so many hours, days and weeks."},
+    {.name = "backup-log-every",
+     .value = Into(&Config::backups, &backup::Settings::log_every),
+     .help = "Time between two pieces of the log; about so much is lost in a disaster."},
+    {.name = "backup-keep-log",
+     .value = Into(&Config::backups, &backup::Settings::keep_log),
+     .help = "How far back any moment can be restored (0: the log is not saved)."},
+    {.name = "backup-timeout",
+     .value = Into(&Config::backups, &backup::Settings::timeout),
+     .help = "Longest time for writing and verifying one backup."},
+    {.name = "backup-key-file",
+     .value = Into(&Config::backups, &backup::Settings::key_file),
+     .help = "Encrypt backups with the key in this file (openssl rand -hex 32)."},
+    {.name = "backup-credentials-file",
+     .value = Into(&Config::backups, &backup::Settings::credentials_file),
+     .help = "S3 credentials in the format of ~/.aws/credentials (empty: the AWS_* variables)."},
+};
+
 const FlagRow kUnsafeFlags[] = {
     {.name = "force-new-cluster",
      .value = Into(&Config::force_new_cluster),
@@ -540,6 +568,7 @@ const std::vector<FlagRow>& FlagTable() {
     add("Monitoring and logging", kMonitoringFlags);
     add("Tracing", kTracingFlags);
     add("Features", kFeatureFlags);
+    add("Backups", kBackupFlags);
     add("Unsafe", kUnsafeFlags);
     add("Other", kOtherFlags);
     return all;

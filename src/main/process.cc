@@ -19,6 +19,7 @@
 #include "fmt/ranges.h"
 
 #include "backend/backend.h"
+#include "backup/scheduler.h"
 #include "common/go_text.h"
 #include "common/limits.h"
 #include "common/log.h"
@@ -31,6 +32,7 @@
 #include "env/systemd.h"
 #include "http/front.h"
 #include "http/profiles.h"
+#include "main/backup_source.h"
 #include "main/first_boot.h"
 #include "main/flag_table.h"
 #include "main/listen.h"
@@ -181,6 +183,7 @@ class Process {
     MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), &options));
     MS_RETURN_IF_ERROR(OpenPeers(&options));
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
+    MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
                               *long_answer_pool_, *upkeep_pool_, *metrics_, server::OpenSnapshot});
@@ -259,6 +262,9 @@ class Process {
             .Str("address", url);
       }
     }
+    if (backups_ != nullptr) {
+      backups_->Start();
+    }
   }
 
   // Stops and destroys the parts, listeners first.
@@ -276,6 +282,7 @@ class Process {
     if (net_ != nullptr) {
       net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
     }
+    backups_.reset();
     server_->Stop();
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
@@ -351,6 +358,15 @@ class Process {
     return absl::OkStatus();
   }
 
+  Status OpenBackups() {
+    const server::HeaderInfo ids = server_->Header();
+    MS_ASSIGN_OR_RETURN(
+        backups_, backup::Scheduler::Open({config_.backups, NewBackupSource(*server_),
+                                           SystemClock(), *metrics_, ids.cluster_id, ids.member_id,
+                                           std::string(release::kVersion)}));
+    return absl::OkStatus();
+  }
+
   StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
     FileSystem& files = PosixFileSystem();
     backend::RocksOptions rocks;
@@ -389,6 +405,7 @@ class Process {
 
   std::unique_ptr<transport::Network> peers_;
   std::unique_ptr<server::Server> server_;
+  std::unique_ptr<backup::Scheduler> backups_;
   std::unique_ptr<rpc::Services> services_;
   std::unique_ptr<rpc::GrpcFront> grpc_front_;
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;

@@ -409,7 +409,8 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
   for (const auto& check : std::initializer_list<std::string (*)(Config*)>{
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
-           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction}) {
+           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction,
+           [](Config* c) { return backup::CheckSettings(c->backups); }}) {
     if (std::string error = check(config); !error.empty()) {
       return error;
     }

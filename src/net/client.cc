@@ -240,8 +240,12 @@ void Exchange::Connection::Serve(Exchange& user) {
   heard_ = false;
   drained_ = false;
   const ClientRequest& request = user.request_;
-  std::string head = fmt::format("{} {} HTTP/1.1\r\nHost: {}\r\n", request.method, request.path,
-                                 user.url_.authority());
+  std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
+  // A caller that signs its request gives the host itself.
+  if (std::none_of(request.headers.begin(), request.headers.end(),
+                   [](const auto& field) { return field.first == "host"; })) {
+    head += fmt::format("Host: {}\r\n", user.url_.authority());
+  }
   for (const auto& [name, value] : request.headers) {
     fmt::format_to(std::back_inserter(head), "{}: {}\r\n", name, value);
   }

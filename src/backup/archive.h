@@ -1,0 +1,128 @@
+// backup::Archive: the backups and log pieces of one cluster on a target.
+//
+// A series is a run of backups and pieces that continue each other. Objects are ordered by series
+// and Raft index, never by a clock.
+//
+// Invariants  I1 a manifest is written last and removed first. Without it there is no backup.
+//             I2 pieces hold only committed entries. They may overlap.
+// Threads     One at a time.
+// Errors      Those of Target and Packer. Names that are not ours are ignored.
+// Sources     docs/on-disk-format.md, "Backups".
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "backup/packer.h"
+#include "backup/target.h"
+#include "common/types.h"
+#include "env/clock.h"
+#include "raft/types.h"
+
+namespace mainstay::backup {
+
+// What each frame of a snapshot holds, except for the last.
+inline constexpr size_t kFrameBytes = 4 << 20;
+// A piece holds at least one entry, which may be as large as a record of the log.
+inline constexpr size_t kPieceBytesMax = 520 << 20;
+inline constexpr size_t kDocumentBytesMax = 16 << 10;
+
+// Prints RFC 3339 with milliseconds, in UTC.
+std::string TimeText(WallTime time);
+// Reads RFC 3339 for the years 1970 to 2200.
+std::optional<WallTime> ParseTimeText(const std::string& text);
+
+// True if the error is about the object, and not about the way to it.
+bool IsBadObject(const Status& status);
+
+// A place in one history. A restored cluster uses indexes and terms again, but its requests have
+// other ids. So the fingerprint covers the entries from the newest request up to `index`.
+struct LogPoint {
+  uint64_t index = 0;
+  std::string fingerprint{};  // empty if those entries were not in the log
+  friend bool operator==(const LogPoint&, const LogPoint&) = default;
+};
+bool IsRequest(const raft::Entry& entry);
+// The point after `entries`, which follow `point`.
+LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
+
+// The name of a backup or a piece.
+struct Label {
+  uint32_t series = 0;
+  uint64_t index = 0;    // of the last entry
+  WallTime time{0};      // at which that entry had been applied, in whole milliseconds
+  int64_t revision = 0;  // after that entry; a piece has 0 if it is not known
+  uint64_t first = 0;    // a piece's first index; 0 for a backup
+
+  std::string Text() const;
+  static std::optional<Label> Parse(std::string_view text);
+  friend auto operator<=>(const Label&, const Label&) = default;
+};
+
+struct Manifest {
+  Label label{};
+  std::string fingerprint{};
+  std::string member{}, version{};
+  int64_t compact_revision = -1;
+  uint32_t hash = 0;  // HashKV
+  int64_t keys = 0;
+  uint64_t size = 0;  // of the snapshot file
+  uint64_t packed_size = 0;
+  std::string sha256{};  // of the snapshot file, in hex
+  LogPoint point() const { return {label.index, fingerprint}; }
+};
+
+struct LogPiece {
+  Label label{};
+  LogPoint before{};
+  WallTime not_before{0};  // none of the entries was acknowledged earlier
+  int64_t keys = 0;        // at label.revision
+  std::vector<raft::Entry> entries{};
+};
+
+class Archive {
+ public:
+  // Borrows the target and the packer.
+  Archive(Target& target, const Packer& packer, ClusterId cluster);
+  static StatusOr<std::vector<ClusterId>> ListClusters(Target& target);
+
+  Target& target() const { return target_; }
+  const Packer& packer() const { return packer_; }
+  // It ends with a slash.
+  const std::string& folder() const { return folder_; }
+  std::string SnapshotName(const Label& backup) const;
+
+  // Oldest first. `orphans` gets the names of snapshots that have no manifest.
+  StatusOr<std::vector<Label>> ListBackups(std::vector<std::string>* orphans = nullptr);
+  Status WriteManifest(const Manifest& manifest);
+  // Also checks that the snapshot is there and has its size.
+  StatusOr<Manifest> ReadManifest(const Label& backup);
+  // Passes the snapshot file to `sink` in order. It is known to be whole only when this returns OK.
+  Status ReadSnapshot(const Manifest& manifest,
+                      const std::function<Status(std::string_view)>& sink);
+  Status RemoveBackup(const Label& backup);
+
+  // The pieces that end after `after`, in its series or a later one, oldest first.
+  StatusOr<std::vector<Label>> ListPieces(const Label& after);
+  Status WritePiece(const LogPiece& piece);
+  StatusOr<LogPiece> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
+  Status RemovePiece(const Label& label);
+
+ private:
+  std::string ManifestName(const Label& backup) const;
+  std::string PieceName(const Label& label) const;
+  Status PutAndCompare(const std::string& name, const std::string& bytes);
+
+  Target& target_;
+  const Packer& packer_;
+  const ClusterId cluster_;
+  const std::string folder_;
+};
+
+}  // namespace mainstay::backup

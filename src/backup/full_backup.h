@@ -1,0 +1,26 @@
+// Writes one backup, reads it back as a restore would, and compares its HashKV with the store's.
+//
+// Invariants  I1 the manifest is written only after the comparison has succeeded.
+//             I2 the read view is released before the target is contacted, so the target never
+//                delays a compaction. The store's files are released when the upload ends.
+// Threads     The caller's. It sleeps when other threads want its core.
+// Errors      DataLoss if the comparison fails; those of Archive.
+// Limits      Memory: six frames, one part of an upload, and a word for each key that has changed
+//             since the last compaction.
+#pragma once
+
+#include "backup/archive.h"
+#include "storage/pinned_state.h"
+
+namespace mainstay::backup {
+
+// `manifest` comes with its label, fingerprint, member, version and keys, and gets the rest.
+Status WriteBackup(Archive& archive,
+                   server::PinnedState state,
+                   const Proceed& proceed,
+                   Manifest* manifest);
+
+// Removes what interrupted backups have left. REQUIRES: this member is on duty.
+Status RemoveLeftovers(Archive& archive);
+
+}  // namespace mainstay::backup

@@ -1,0 +1,117 @@
+#include "backup/log_shipper.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "common/check.h"
+#include "common/log.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr size_t kShippedBytesMax = 4 << 20;
+// The target cannot make a member allocate more. A larger last piece costs a new series.
+constexpr size_t kResumedBytesMax = 32 << 20;
+
+}  // namespace
+
+StatusOr<LogPoint> LogShipper::EndOf(const Label& label) {
+  Status status;
+  if (label.first == 0) {
+    const StatusOr<Manifest> manifest = archive_.ReadManifest(label);
+    if (manifest.ok()) {
+      return manifest->point();
+    }
+    status = manifest.status();
+  } else {
+    const StatusOr<LogPiece> piece = archive_.ReadPiece(label, kResumedBytesMax);
+    if (piece.ok()) {
+      return Advance(piece->before, piece->entries);
+    }
+    status = piece.status();
+  }
+  if (!IsBadObject(status)) {
+    return status;
+  }
+  MS_LOG(kWarn, "the backups on the target cannot be continued").Error(Message(status));
+  return LogPoint{.index = label.index};
+}
+
+StatusOr<std::optional<Manifest>> LogShipper::Resume(const LogHead& head) {
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
+  const Label newest = backups.empty() ? Label{} : backups.back();
+  // The log may end before the newest backup, and should go on from there if it can.
+  const bool has_two = backups.size() > 1 && backups[backups.size() - 2].series == newest.series;
+  const Label older = has_two ? backups[backups.size() - 2] : newest;
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> pieces, archive_.ListPieces(older));
+  const Label log_end = pieces.empty() ? older : pieces.back();
+  const Label end = std::max(newest, log_end);
+  std::optional<LogPoint> from;
+  for (const Label& label : {end, log_end}) {
+    if (label.series == 0 || (from && label == end)) {
+      break;
+    }
+    MS_ASSIGN_OR_RETURN(const LogPoint point, EndOf(label));
+    if (point.index < unreadable_ || !IsOwnHistory(member_, head, point)) {
+      break;
+    }
+    from = point;
+  }
+  if (!from && end.series == UINT32_MAX) {
+    return DataLoss(fmt::format("no series can follow {}; remove it", end.Text()));
+  }
+  series_ = from ? end.series : end.series + 1;
+  shipped_ = from.value_or(head.point);
+  complete_as_of_ = WallTime(0);
+  if (!from && end.series != 0) {
+    MS_LOG(kWarn,
+           "this member's log does not continue the backups on the target; a new series begins")
+        .Str("last-saved", end.Text())
+        .Num("revision", head.revision);
+  }
+  if (newest.series == series_) {
+    const StatusOr<Manifest> manifest = archive_.ReadManifest(newest);
+    if (manifest.ok()) {
+      return std::optional(*manifest);
+    }
+    MS_RETURN_IF_ERROR(IsBadObject(manifest.status()) ? absl::OkStatus() : manifest.status());
+  }
+  return std::optional<Manifest>();
+}
+
+StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of) {
+  MS_CHECK(series_ != 0);
+  if (shipped_.index < head.point.index) {
+    const uint64_t first = shipped_.index + 1;
+    if (!head.in_log) {
+      return absl::OutOfRangeError("the member's log does not have the entries that it applied");
+    }
+    auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), kShippedBytesMax);
+    if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
+      unreadable_ = first;
+      return absl::OutOfRangeError(entries.status().message());
+    }
+    MS_RETURN_IF_ERROR(entries.status());
+    const LogPoint end = Advance(shipped_, *entries);
+    const bool at_head = end.index == head.point.index;
+    MS_RETURN_IF_ERROR(archive_.WritePiece(
+        {.label = {series_, end.index, head.time, at_head ? head.revision : 0, first},
+         .before = shipped_,
+         .not_before = complete_as_of_,
+         .keys = at_head ? head.keys : 0,
+         .entries = *std::move(entries)}));
+    shipped_ = end;
+    if (!at_head) {
+      return false;
+    }
+  }
+  complete_as_of_ = as_of;
+  return true;
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,301 @@
+#include "backup/rebuild.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <iterator>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "backup/duty.h"
+#include "backup/member_source.h"
+#include "backup/replay.h"
+#include "backup/retention.h"
+#include "common/check.h"
+#include "common/log.h"
+#include "env/file_system.h"
+#include "request/entry_codec.h"
+#include "storage/etcd_v2.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr std::chrono::seconds kClockSkewMax{5};
+
+Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
+  return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
+                                        why, one.Text(), other.Text()));
+}
+
+// A restored cluster gives out revisions again, so an earlier series may also have this one.
+Status CheckRevisionIsUnique(Archive& archive,
+                             const std::vector<Label>& backups,
+                             const Label& base,
+                             int64_t revision) {
+  std::map<uint32_t, Label> rivals;  // of each earlier series, the backup that it would begin with
+  for (const Label& backup : backups) {
+    if (backup.series < base.series && backup.revision <= revision) {
+      rivals[backup.series] = backup;
+    }
+  }
+  if (rivals.empty()) {
+    return absl::OkStatus();
+  }
+  const Label& first = *std::lower_bound(backups.begin(), backups.end(), Label{base.series});
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListPieces(rivals.begin()->second));
+  all.insert(all.end(), backups.begin(), backups.end());
+  for (const Label& label : all) {
+    if (rivals.contains(label.series) && label.revision >= revision && WentBack(label, first)) {
+      return Ambiguous(
+          fmt::format("the cluster went back, so revision {} may be in two histories", revision),
+          rivals[label.series], base);
+    }
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<Label> ChooseBase(Archive& archive,
+                           const std::vector<Label>& backups,
+                           const Moment& moment) {
+  if (backups.empty()) {
+    return NotFound("the target has no backup");
+  }
+  const auto base = std::find_if(backups.rbegin(), backups.rend(), [&moment](const Label& backup) {
+    return (!moment.backup || backup == *moment.backup) &&
+           (moment.revision == 0 || backup.revision <= moment.revision) &&
+           (!moment.time || backup.time <= *moment.time);
+  });
+  if (base == backups.rend()) {
+    return absl::OutOfRangeError(
+        moment.backup
+            ? "that backup is not on the target, or is later than the moment that was asked for"
+            : fmt::format("the oldest backup is of revision {} and {}", backups.front().revision,
+                          TimeText(backups.front().time)));
+  }
+  if (moment.backup) {
+    return *base;
+  }
+  if (moment.revision != 0) {
+    MS_RETURN_IF_ERROR(CheckRevisionIsUnique(archive, backups, *base, moment.revision));
+  }
+  for (auto earlier = std::next(base); earlier != backups.rend(); ++earlier) {
+    if (moment.time && earlier->time > *moment.time) {
+      return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
+    }
+    if (WentBack(*earlier, *base)) {
+      MS_LOG(kWarn, "the cluster was restored or made again; --backup selects its earlier history")
+          .Str("earlier-backup", earlier->Text());
+      if (!moment.time) {
+        break;
+      }
+    }
+  }
+  return *base;
+}
+
+// The proposer's clock says when a request was made, within the bounds that the piece proves.
+// Requests of an etcd member have no time, and count as late as possible.
+WallTime TimeOfRequest(const LogPiece& piece, const raft::Entry& entry) {
+  server::DecodedEntry decoded;
+  if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
+    return piece.label.time;
+  }
+  return std::min(std::max(WallTime(decoded.header.wall_time_ns), piece.not_before),
+                  piece.label.time);
+}
+
+class Rebuilder {
+ public:
+  Rebuilder(Archive& archive, const Moment& moment, const std::string& path)
+      : archive_(archive), moment_(moment), path_(path) {}
+
+  StatusOr<Rebuilt> Run() {
+    // This comes before the listing, so that it is not ahead of the pieces by more than a round.
+    const StatusOr<DutyRecord> duty = ReadDutyRecord(archive_);
+    MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
+    MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
+    MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
+    if (const Status status = Download(base);
+        absl::IsDataLoss(status) || absl::IsNotFound(status)) {
+      return DataLoss(
+          fmt::format("{}; an older backup may do: see `snapshot ls --backups`, and use --backup "
+                      "NAME --at latest",
+                      Message(status)));
+    } else {
+      MS_RETURN_IF_ERROR(status);
+    }
+    arrived_ = moment_.backup_only || base.revision == moment_.revision;
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(FollowLog(base));
+    }
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(DutyRecord{})));
+    }
+    if (replay_ != nullptr) {
+      MS_RETURN_IF_ERROR(Measure());
+      MS_RETURN_IF_ERROR(replay_->Export(path_));
+      replay_.reset();
+      MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path_ + ".store"));
+    }
+    return out_;
+  }
+
+ private:
+  Status Download(const Label& base) {
+    MS_ASSIGN_OR_RETURN(const Manifest manifest, archive_.ReadManifest(base));
+    out_ = {manifest, base.index, base.revision, base.time, manifest.hash, manifest.keys};
+    point_ = manifest.point();
+    known_until_ = base.time;
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                        PosixFileSystem().Open(path_, OpenMode::kCreate));
+    uint64_t size = 0;
+    return archive_.ReadSnapshot(manifest, [&](std::string_view bytes) {
+      return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
+    });
+  }
+
+  Status FollowLog(const Label& base) {
+    MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive_.ListPieces(base));
+    if (!pieces.empty() && pieces.back().series != base.series && !moment_.backup &&
+        !moment_.time && moment_.revision == 0) {
+      MS_LOG(kWarn, "the target has later log, which cannot be used because no backup precedes it")
+          .Str("last-piece", pieces.back().Text());
+    }
+    // They are sorted by their last index, so one that cannot be used is never needed later.
+    for (size_t i = 0; i < pieces.size() && pieces[i].series == base.series && !arrived_; ++i) {
+      if (pieces[i].index <= point_.index) {
+        continue;
+      }
+      const StatusOr<LogPiece> piece = ReadContinuation(pieces[i]);
+      if (piece.ok()) {
+        obstacle_ = absl::OkStatus();
+        MS_RETURN_IF_ERROR(ApplyPiece(*piece));
+      } else if (IsBadObject(piece.status())) {
+        obstacle_.Update(piece.status());
+      } else {
+        return piece.status();
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Returns the piece without the entries that were applied already.
+  StatusOr<LogPiece> ReadContinuation(const Label& label) {
+    if (label.first > point_.index + 1) {
+      return DataLoss(fmt::format("the log has a gap before {}", label.Text()));
+    }
+    MS_ASSIGN_OR_RETURN(LogPiece piece, archive_.ReadPiece(label));
+    const auto rest =
+        piece.entries.begin() + static_cast<ptrdiff_t>(point_.index - piece.before.index);
+    piece.before = Advance(piece.before, {piece.entries.begin(), rest});
+    if (piece.before != point_ && !piece.before.fingerprint.empty() &&
+        !point_.fingerprint.empty()) {
+      return DataLoss(fmt::format("{} belongs to another history", label.Text()));
+    }
+    piece.entries.erase(piece.entries.begin(), rest);
+    return piece;
+  }
+
+  Status ApplyPiece(const LogPiece& piece) {
+    if (moment_.time && piece.label.time + kClockSkewMax < known_until_) {
+      return FailedPrecondition(fmt::format(
+          "a clock went back after revision {}, so that time is ambiguous; use --revision",
+          out_.revision));
+    }
+    for (const raft::Entry& entry : piece.entries) {
+      const WallTime time = IsRequest(entry) ? TimeOfRequest(piece, entry) : out_.time;
+      if (arrived_ || (moment_.time && time > *moment_.time)) {
+        arrived_ = true;
+        return absl::OkStatus();
+      }
+      MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
+      MS_RETURN_IF_ERROR(replay_->Apply(entry));
+      out_.index = entry.index.value();
+      out_.revision = replay_->revision();
+      out_.time = std::max(out_.time, time);
+      arrived_ = out_.revision == moment_.revision;
+    }
+    point_ = Advance(piece.before, piece.entries);
+    if (piece.label.revision == 0) {
+      return absl::OkStatus();
+    }
+    known_until_ = piece.label.time;
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    if (view.revision() != piece.label.revision || CountKeys(view) != piece.keys) {
+      return DataLoss(fmt::format(
+          "replaying {} gives revision {} with {} keys, but the cluster had revision {} with {}",
+          piece.label.Text(), view.revision(), CountKeys(view), piece.label.revision, piece.keys));
+    }
+    return absl::OkStatus();
+  }
+
+  Status OpenReplay() {
+    MS_ASSIGN_OR_RETURN(replay_, Replay::Open(path_, path_ + ".store"));
+    MS_RETURN_IF_ERROR(Measure());
+    if (out_.hash != out_.base.hash || replay_->applied().value() != out_.index ||
+        replay_->revision() != out_.revision) {
+      return DataLoss(fmt::format("backup {} does not hold the state that its manifest says",
+                                  out_.base.label.Text()));
+    }
+    return PosixFileSystem().Remove(path_);
+  }
+
+  Status Measure() {
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    MS_ASSIGN_OR_RETURN(const auto hash, view.HashKv(0));
+    MS_CHECK(hash.ok());
+    out_.hash = hash->hash;
+    out_.keys = CountKeys(view);
+    return absl::OkStatus();
+  }
+
+  // The log has run out. An idle cluster writes no pieces, so its state may have held for longer.
+  Status CheckEndIsWanted(const std::vector<Label>& backups, const DutyRecord& duty) {
+    if (duty.point == point_) {
+      known_until_ = std::max(known_until_, duty.as_of);
+    }
+    for (const Label& backup : backups) {
+      if (backup.series == out_.base.label.series && backup.index == point_.index) {
+        known_until_ = std::max(known_until_, backup.time);
+      } else if (backup.series == out_.base.label.series && backup.index > point_.index) {
+        obstacle_.Update(
+            DataLoss(fmt::format("the log does not reach the backup {}", backup.Text())));
+      }
+    }
+    if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
+      if (!moment_.time && !moment_.backup && duty.point.index > point_.index) {
+        MS_LOG(kWarn, "the cluster had later entries that are not on the target")
+            .Unsigned("entries", duty.point.index - point_.index)
+            .Str("as-of", TimeText(duty.as_of));
+      }
+      return absl::OkStatus();
+    }
+    return absl::OutOfRangeError(
+        fmt::format("{}; the last state before that is --revision {}, of {}",
+                    obstacle_.ok() ? "the saved log ends too early" : Message(obstacle_),
+                    out_.revision, TimeText(std::max(known_until_, out_.time))));
+  }
+
+  Archive& archive_;
+  const Moment& moment_;
+  const std::string& path_;
+  std::unique_ptr<Replay> replay_;  // null until an entry has to be applied
+  Rebuilt out_;
+  LogPoint point_;  // after the last whole piece
+  WallTime known_until_{0};
+  Status obstacle_;  // why the pieces after `point_` cannot be used
+  bool arrived_ = false;
+};
+
+}  // namespace
+
+StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path) {
+  return Rebuilder(archive, moment, path).Run();
+}
+
+}  // namespace mainstay::backup

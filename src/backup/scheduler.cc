@@ -1,0 +1,434 @@
+#include "backup/scheduler.h"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <limits>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "backup/duty.h"
+#include "backup/full_backup.h"
+#include "backup/log_shipper.h"
+#include "backup/retention.h"
+#include "common/coding.h"
+#include "common/log.h"
+#include "common/mutex.h"
+#include "env/this_thread.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr int kLogNice = 5;
+constexpr int kBackupNice = 15;
+constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
+constexpr std::chrono::minutes kRepeatedErrorPause{1};
+// After so many failures in a row the member offers the duty to the others.
+constexpr int kFailuresBeforeOffer = 2;
+
+std::string_view AdviceFor(const Status& status) {
+  switch (status.code()) {
+    case absl::StatusCode::kResourceExhausted:
+      return "make room on the target, then lower --backup-keep or --backup-keep-log";
+    case absl::StatusCode::kPermissionDenied:
+      return "check the credentials, the region, the bucket's policy and quota, and this machine's "
+             "clock";
+    case absl::StatusCode::kDeadlineExceeded:
+      return "use a faster target or link, or raise --backup-timeout";
+    case absl::StatusCode::kDataLoss:
+      return "check the disks of the target and of this member, then run mainstayutl drill";
+    case absl::StatusCode::kAlreadyExists:
+      return "stop the other cluster or give this one its own --backup-to; all members need the "
+             "same key file";
+    case absl::StatusCode::kOutOfRange:
+      return "a full backup follows; raise --max-wals to bridge longer outages of the target";
+    case absl::StatusCode::kFailedPrecondition:
+      return "repair what the error names; backups then go on by themselves";
+    default:
+      return "check that the target of --backup-to exists, can be reached and written, and has "
+             "room";
+  }
+}
+
+// A gauge of the seconds since something last happened. It is infinite before that.
+class AgeGauge {
+ public:
+  AgeGauge(const SchedulerParams& p, std::string_view name, std::string_view help) {
+    p.metrics.AddGaugeFn(name, help, [&clock = p.clock, at = at_] {
+      const MonoTime then = at->load();
+      return then == kNever ? std::numeric_limits<double>::infinity() : Seconds(clock.Now() - then);
+    });
+  }
+  void Set(MonoTime at) { at_->store(at); }
+
+ private:
+  const std::shared_ptr<std::atomic<MonoTime>> at_ =
+      std::make_shared<std::atomic<MonoTime>>(kNever);
+};
+
+struct BackupMetrics {
+  explicit BackupMetrics(const SchedulerParams& p)
+      : interval(p.metrics.AddGauge("mainstay_backup_interval_seconds",
+                                    "The value of --backup-every; 0 without backups.")),
+        log_interval(
+            p.metrics.AddGauge("mainstay_backup_log_interval_seconds",
+                               "The value of --backup-log-every; 0 if the log is not saved.")),
+        on_duty(
+            p.metrics.AddGauge("mainstay_backup_on_duty", "1 if this member writes the backups.")),
+        size(p.metrics.AddGauge("mainstay_backup_size_bytes",
+                                "What the newest backup takes on the target.")),
+        revision(
+            p.metrics.AddGauge("mainstay_backup_revision", "The revision of the newest backup.")),
+        log_revision(p.metrics.AddGauge("mainstay_backup_log_revision",
+                                        "The revision up to which the log is on the target.")),
+        duration(p.metrics.AddGauge("mainstay_backup_duration_seconds",
+                                    "How long the last backup took to write and verify.")),
+        successes(p.metrics.AddCounter("mainstay_backup_successes_total",
+                                       "Backups that were written and verified.")),
+        backup_failures(Failures(p, "backup")),
+        log_failures(Failures(p, "log")),
+        prune_failures(Failures(p, "prune")),
+        age(p,
+            "mainstay_backup_age_seconds",
+            "The age of the newest verified backup that this member knows."),
+        log_age(p,
+                "mainstay_backup_log_age_seconds",
+                "The time since this member last saw the whole log on the target.") {}
+
+  static Counter& Failures(const SchedulerParams& p, const char* step) {
+    return p.metrics.AddCounter("mainstay_backup_failures_total", "Steps of backups that failed.",
+                                {{"step", step}});
+  }
+  void Show(const Manifest& backup, MonoTime taken) {
+    size.Set(static_cast<double>(backup.packed_size));
+    revision.Set(static_cast<double>(backup.label.revision));
+    age.Set(taken);
+  }
+
+  Gauge &interval, &log_interval, &on_duty, &size, &revision, &log_revision, &duration;
+  Counter &successes, &backup_failures, &log_failures, &prune_failures;
+  AgeGauge age, log_age;
+};
+
+class RunningScheduler : public Scheduler {
+ public:
+  RunningScheduler(SchedulerParams params,
+                   const BackupMetrics& metrics,
+                   Packer packer,
+                   Retention retention)
+      : p_(std::move(params)),
+        packer_(std::move(packer)),
+        retention_(std::move(retention)),
+        metrics_(metrics) {
+    metrics_.interval.Set(Seconds(p_.settings.every));
+    metrics_.log_interval.Set(saves_log() ? Seconds(p_.settings.log_every) : 0);
+  }
+
+  ~RunningScheduler() override {
+    {
+      MutexLock lock(mu_);
+      stop_at_ =
+          p_.clock.Now() + (series_ != 0 && log_failures_ == 0 ? kLastRoundTimeMax : MonoTime(0));
+      wake_.notify_all();
+    }
+    for (std::thread& thread : threads_) {
+      thread.join();
+    }
+  }
+
+  Status OpenTargets() {
+    const Settings& s = p_.settings;
+    MS_ASSIGN_OR_RETURN(log_target_, OpenTarget(s.url, s.credentials_file, log_proceed_));
+    MS_ASSIGN_OR_RETURN(backup_target_, OpenTarget(s.url, s.credentials_file, backup_proceed_));
+    return absl::OkStatus();
+  }
+
+  void Start() override {
+    threads_.emplace_back([this] { RunLog(); });
+    threads_.emplace_back([this] { RunBackups(); });
+  }
+
+ private:
+  bool saves_log() const { return retention_.log.count() > 0; }
+  bool stopping() const { return stop_at_.load() != kNever; }
+
+  void LogFailure(std::string_view message, const Status& status) const {
+    MS_LOG(kError, message)
+        .Str("target", p_.settings.url)
+        .Error(Message(status))
+        .Str("advice", AdviceFor(status));
+  }
+
+  // ---- "backup-log"
+
+  void RunLog() {
+    NameThisThread("backup-log");
+    SetNice(kLogNice);
+    Archive archive(*log_target_, packer_, p_.cluster);
+    Duty duty(archive, p_.clock, p_.settings.log_every);
+    LogShipper shipper(archive, *p_.member);
+    Status logged;
+    MonoTime logged_at(0);
+    for (bool last = false; !last;) {
+      last = stopping();
+      const MonoTime began = p_.clock.Now();
+      const Status status = Round(duty, shipper);
+      if (status.ok()) {
+        log_failures_ = 0;
+      } else if (!absl::IsCancelled(status)) {
+        log_failures_ = std::min(log_failures_ + 1, kFailuresBeforeOffer);
+        metrics_.log_failures.Add();
+        if (status.code() != logged.code() || began > logged_at + kRepeatedErrorPause) {
+          LogFailure("failed to update the backup target", status);
+          logged = status;
+          logged_at = began;
+        }
+      }
+      // A claim must stand for a whole round, however long it took to write.
+      const MonoTime next =
+          (duty.held() && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
+      MutexLock lock(mu_);
+      wake_.wait_for(mu_, next - p_.clock.Now(), [this] { return stopping(); });
+    }
+  }
+
+  Status Round(Duty& duty, LogShipper& shipper) {
+    MS_RETURN_IF_ERROR(duty.Read());
+    const MemberSource::Condition condition = p_.member->condition();
+    if (!duty.held() || !condition.sound) {
+      LeaveDuty();
+    }
+    if (!condition.sound || condition.disk_stalled) {
+      return absl::OkStatus();
+    }
+    const MonoTime began = p_.clock.Now();
+    const WallTime as_of = p_.clock.WallNow();
+    // A member without a quorum lets the duty lapse, but still ships what it has applied.
+    const bool current =
+        !stopping() &&
+        p_.member
+            ->CatchUp([this] { return stopping() ? absl::CancelledError() : absl::OkStatus(); })
+            .ok();
+    MS_ASSIGN_OR_RETURN(head_,
+                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_proceed_));
+    if (current) {
+      const bool offered =
+          (condition.leads_others && backup_series_ == 0) || began < troubled_until_.load();
+      MS_RETURN_IF_ERROR(
+          duty.Write({p_.self, offered, head_.point, as_of}, [this](const LogPoint& point) {
+            const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
+            return unprovable ? point.index <= head_.point.index
+                              : IsOwnHistory(*p_.member, head_, point);
+          }));
+    }
+    if (duty.held() && current && series_ == 0) {
+      MS_ASSIGN_OR_RETURN(const std::optional<Manifest> newest, shipper.Resume(head_));
+      EnterDuty(shipper.series(), newest);
+    }
+    if (series_ == 0 || !saves_log()) {
+      return absl::OkStatus();
+    }
+    StatusOr<bool> complete = false;
+    do {
+      complete = shipper.Ship(head_, current ? as_of : WallTime(0));
+    } while (complete.ok() && !*complete && p_.clock.Now() < began + p_.settings.log_every);
+    if (absl::IsOutOfRange(complete.status())) {
+      series_ = 0;  // the next round looks at the target again, and a running backup goes on
+    } else if (!complete.ok() && log_failures_ >= kFailuresBeforeOffer) {
+      troubled_until_ = p_.clock.Now() + kRepeatedErrorPause;
+    } else if (complete.value_or(false) && current) {
+      metrics_.log_revision.Set(static_cast<double>(head_.revision));
+      metrics_.log_age.Set(began);
+    }
+    return complete.status();
+  }
+
+  void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
+    MS_LOG(kInfo, "this member writes the backups")
+        .Str("target", p_.settings.url)
+        .Bool("encrypted", packer_.encrypts())
+        .Unsigned("series", series);
+    MutexLock lock(mu_);
+    due_ = p_.clock.Now();
+    // A backup from the future tells nothing of its age.
+    if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
+      const MonoTime taken = due_ - (now - newest->label.time);
+      metrics_.Show(*newest, taken);
+      due_ = taken + p_.settings.every;
+    }
+    series_ = series;
+    on_duty_ = true;
+    metrics_.on_duty.Set(1);
+    wake_.notify_all();
+  }
+
+  void LeaveDuty() {
+    series_ = 0;
+    on_duty_ = false;
+    metrics_.on_duty.Set(0);
+  }
+
+  // ---- "backup"
+
+  void RunBackups() {
+    NameThisThread("backup");
+    SetNice(kBackupNice);
+    Archive archive(*backup_target_, packer_, p_.cluster);
+    // The pause doubles with each attempt that the schedule did not ask for. So neither failures
+    // nor gaps in the log keep the member busy with backups.
+    MonoTime pause = p_.settings.log_every;
+    MonoTime earliest(0);
+    int failures = 0;
+    while (AwaitTurn(earliest)) {
+      const MonoTime began = p_.clock.Now();
+      if (failures == 0 && began >= last_began_ + p_.settings.every) {
+        pause = p_.settings.log_every;
+      }
+      last_began_ = began;
+      const Status status = BackUp(archive);
+      if (status.ok()) {
+        failures = 0;
+      } else if (!absl::IsCancelled(status)) {
+        metrics_.backup_failures.Add();
+        LogFailure("failed to make a backup", status);
+        failures = std::min(failures + 1, kFailuresBeforeOffer);
+        if (failures == kFailuresBeforeOffer) {
+          troubled_until_ = p_.clock.Now() + p_.settings.every;
+        }
+        Tidy([&] { return RemoveLeftovers(archive); });
+      }
+      backup_series_ = 0;
+      earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
+      pause = std::min(2 * pause, p_.settings.every);
+    }
+  }
+
+  // Returns false when the member stops.
+  bool AwaitTurn(MonoTime earliest) {
+    MutexLock lock(mu_);
+    while (!stopping()) {
+      const MonoTime left = std::max(due_, earliest) - p_.clock.Now();
+      if (const uint32_t series = series_; series == 0) {
+        wake_.wait(mu_);
+      } else if (left > MonoTime(0)) {
+        wake_.wait_for(mu_, left);
+      } else {
+        backup_series_ = series;
+        return true;
+      }
+    }
+    return false;
+  }
+
+  Status BackupMayProceed() const {
+    if (stopping() || !on_duty_) {
+      return absl::CancelledError("this member is no longer on duty");
+    }
+    return p_.clock.Now() < deadline_
+               ? absl::OkStatus()
+               : absl::DeadlineExceededError("it took longer than --backup-timeout");
+  }
+
+  Status BackUp(Archive& archive) {
+    Tidy([&] { return RemoveLeftovers(archive); });
+    const MonoTime began = p_.clock.Now();
+    deadline_ = began + p_.settings.timeout;
+    MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_proceed_));
+    server::PinnedState state = p_.member->Pin();
+    if (const auto condition = p_.member->condition();
+        condition.corrupt_alarm || !condition.sound) {
+      return FailedPrecondition(
+          "the store is in doubt, because it is faulty or the CORRUPT alarm is raised");
+    }
+    MS_ASSIGN_OR_RETURN(const LogHead head,
+                        FindLogHead(*p_.member, state, {}, p_.clock, backup_proceed_));
+    Manifest manifest{.label = {backup_series_, head.point.index, head.time, head.revision},
+                      .fingerprint = head.point.fingerprint,
+                      .member = HexId(p_.self.value()),
+                      .version = p_.version,
+                      .keys = head.keys};
+    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, &manifest));
+    const MonoTime took = p_.clock.Now() - began;
+    MS_LOG(kInfo, "made and verified a backup")
+        .Str("name", manifest.label.Text())
+        .Num("revision", head.revision)
+        .Unsigned("hash", manifest.hash)
+        .Unsigned("size-bytes", manifest.packed_size)
+        .Duration("took", took);
+    metrics_.Show(manifest, began);
+    metrics_.duration.Set(Seconds(took));
+    metrics_.successes.Add();
+    if (MutexLock lock(mu_); series_ == backup_series_) {
+      due_ = began + p_.settings.every;
+    }
+    Tidy([&] { return Prune(archive, retention_, manifest.label); });
+    return absl::OkStatus();
+  }
+
+  // A target that forbids removal still gets its backups.
+  void Tidy(const std::function<Status()>& work) {
+    deadline_ = p_.clock.Now() + p_.settings.timeout;
+    const Status status = work();
+    if (absl::IsAborted(status)) {
+      series_ = 0;  // the next round looks at the target again
+    } else if (!status.ok() && !absl::IsCancelled(status)) {
+      metrics_.prune_failures.Add();
+      LogFailure("failed to remove old or unfinished backups", status);
+    }
+  }
+
+  // ---- constant after Start()
+  const SchedulerParams p_;
+  const Packer packer_;
+  const Retention retention_;
+  const Proceed log_proceed_ = [this] {
+    return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
+  };
+  const Proceed backup_proceed_ = [this] { return BackupMayProceed(); };
+  BackupMetrics metrics_;
+  std::vector<std::thread> threads_;
+
+  // ---- "backup-log"
+  std::unique_ptr<Target> log_target_;
+  LogHead head_;
+
+  // ---- "backup"
+  std::unique_ptr<Target> backup_target_;
+  MonoTime deadline_{0};
+  MonoTime last_began_{0};
+
+  // ---- shared
+  Mutex mu_;
+  CondVar wake_;
+  MonoTime due_ ABSL_GUARDED_BY(mu_){0};
+  std::atomic<MonoTime> stop_at_{kNever};
+  std::atomic<MonoTime> troubled_until_{MonoTime(0)};  // until then others should have the duty
+  std::atomic<bool> on_duty_{false};
+  std::atomic<uint32_t> series_{0};         // 0 until the member on duty has looked at the target
+  std::atomic<uint32_t> backup_series_{0};  // of the running backup; 0 if none runs
+  std::atomic<int> log_failures_{0};        // in a row
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
+  const BackupMetrics metrics(params);
+  if (params.settings.url.empty()) {
+    return std::unique_ptr<Scheduler>();
+  }
+  MS_ASSIGN_OR_RETURN(Packer packer, Packer::Load(params.settings.key_file));
+  MS_ASSIGN_OR_RETURN(Retention retention,
+                      ParseRetention(params.settings.keep, params.settings.keep_log));
+  auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(packer),
+                                                      std::move(retention));
+  MS_RETURN_IF_ERROR(scheduler->OpenTargets());
+  return scheduler;
+}
+
+}  // namespace mainstay::backup
