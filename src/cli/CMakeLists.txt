@@ -3,7 +3,8 @@ mainstay_library(cli
        errors.cc fetch.cc flags.cc json.cc kv_commands.cc kv_requests.cc lease_commands.cc member_commands.cc
        mirror_command.cc ownership.cc printer.cc printer_endpoint.cc printer_lease.cc progress_bar.cc restore_command.cc root.cc session.cc snapshot_commands.cc
        table.cc txn_language.cc utility_commands.cc watch_command.cc
-  DEPS client common env backend membership snapshot storage migration
+       drill_command.cc inspect_commands.cc scratch_dir.cc snapshot_source.cc undelete.cc
+  DEPS client common env backend membership snapshot storage migration backup
   LIBS fmt::fmt)
 
 add_executable(mainstayctl ctl_main.cc)

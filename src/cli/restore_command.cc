@@ -4,7 +4,9 @@
 #include <unistd.h>
 
 #include "backend/backend.h"
+#include "backup/replay.h"
 #include "cli/commands.h"
+#include "cli/snapshot_source.h"
 #include "common/log.h"
 #include "common/status.h"
 #include "common/text.h"
@@ -26,15 +28,8 @@ StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
   return backend::OpenRocks(dir, {});
 }
 
-Status Restore(const Invocation& in) {
-  if (in.flags.Changed("initial-memory-map-size")) {
-    MS_LOG(kWarn, "this flag has no effect in Mainstay")
-        .Str("flag", "initial-memory-map-size")
-        .Str("reason", "the store is not bbolt");
-  }
+StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
   server::RestoreOptions options;
-  options.snapshot = in.args[0];
-  options.skip_hash_check = in.flags.Bool("skip-hash-check");
   options.bump_revision = in.flags.Uint("bump-revision");
   server::Options& member = options.member;
   member.name = in.flags.String("name");
@@ -51,7 +46,37 @@ Status Restore(const Invocation& in) {
                       membership::ParseInitialCluster(in.flags.String("initial-cluster")));
   MS_RETURN_IF_ERROR(server::CheckNewCluster(member.name, advertised, cluster, SystemNames()));
   member.initial_cluster = server::InitialMembers(cluster);
+  return options;
+}
+
+Status Restore(const Invocation& in) {
+  if (in.flags.Changed("initial-memory-map-size")) {
+    MS_LOG(kWarn, "this flag has no effect in Mainstay")
+        .Str("flag", "initial-memory-map-size")
+        .Str("reason", "the store is not bbolt");
+  }
+  MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
+  options.snapshot = in.args[0];
+  options.skip_hash_check = in.flags.Bool("skip-hash-check");
   return server::RestoreMember(PosixFileSystem(), OpenStore, options);
+}
+
+Status RestoreFromBackups(const Invocation& in) {
+  if (in.flags.String("from").empty() || !in.args.empty()) {
+    return InvalidArgument("restore requires --from URL and takes no arguments");
+  }
+  if ((in.flags.Uint("bump-revision") > 0) != in.flags.Bool("mark-compacted")) {
+    return InvalidArgument("--bump-revision and --mark-compacted go together");
+  }
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+  MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
+  MS_RETURN_IF_ERROR(server::CheckRestorePlaces(PosixFileSystem(), options.member));
+  options.snapshot = scratch->path() + "/snapshot.db";
+  MS_ASSIGN_OR_RETURN(const backup::Rebuilt rebuilt,
+                      RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
+  MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
+  Out(fmt::format("Restored {}\n", Describe(rebuilt)));
+  return absl::OkStatus();
 }
 
 int RunRestore(Invocation& in) {
@@ -159,15 +184,20 @@ int RunOfflineDefrag(Invocation& in) {
                                                     data_dir, Message(status)));
 }
 
-Status ExportMember(const server::Options& member, const migration::ExportOptions& options) {
-  FileSystem& files = PosixFileSystem();
-  const std::string folder = member.data_dir + "/member";
+Status CheckOwner(const std::string& folder) {
   // Opening the store writes files, which the server could then not read.
   struct stat info {};
   if (::geteuid() == 0 && ::stat((folder + server::kLockFile).c_str(), &info) == 0 &&
       info.st_uid != 0) {
     return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
   }
+  return absl::OkStatus();
+}
+
+Status ExportMember(const server::Options& member, const migration::ExportOptions& options) {
+  FileSystem& files = PosixFileSystem();
+  const std::string folder = member.data_dir + "/member";
+  MS_RETURN_IF_ERROR(CheckOwner(folder));
   const bool in_place = options.output_dir.empty();
   if (!in_place || !files.Exists(folder + server::kExportedDir)) {
     MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
@@ -242,6 +272,35 @@ Command SnapshotRestoreCommand() {
            {"mark-compacted", 0, FlagType::kBool, "false",
             "mark everything up to the new revision as compacted (goes with --bump-revision)"}},
       .run = RunRestore};
+}
+
+Command UtilityRestoreCommand() {
+  std::vector<FlagSpec> flags = SnapshotRestoreCommand().flags;
+  std::erase_if(flags, [](const FlagSpec& flag) {
+    return flag.name == "skip-hash-check" || flag.name == "initial-memory-map-size";
+  });
+  flags.push_back({"from", 0, FlagType::kString, "", "required: the URL that --backup-to had"});
+  return {.name = "restore",
+          .summary = "Makes a member's data directory of any moment in the backups",
+          .description =
+              "Makes a data directory of the newest saved state, or of the moment that --at or "
+              "--revision "
+              "names, for one member of a new cluster. Every member must be restored to the same "
+              "index.",
+          .flags = WithMomentFlags(std::move(flags)),
+          .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
+}
+
+Status SnapshotOfDataDir(const std::string& data_dir, const std::string& path) {
+  MS_RETURN_IF_ERROR(CheckOwner(data_dir + "/member"));
+  server::Options options;
+  options.data_dir = data_dir;
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> engine, OpenStore(dir.store));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<mvcc::Store> store, mvcc::Store::Open(*engine, {}));
+  MS_LOG(kInfo, "reading the member's store; after a crash its log may hold later revisions")
+      .Num("revision", store->revision());
+  return backup::WriteSnapshotFile(*engine, store->View(), path);
 }
 
 Command UtilityLogCommand() {

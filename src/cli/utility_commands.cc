@@ -149,15 +149,17 @@ Command UtilityRoot() {
                  .flags = {{"rev", 0, FlagType::kInt, "0",
                             "maximum revision to hash (default: latest revision)"}},
                  .run = RunOfflineHashKv};
-  Command snapshot{.name = "snapshot",
-                   .summary = "Inspects and restores snapshot files",
-                   .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand()}};
+  Command snapshot{
+      .name = "snapshot",
+      .summary = "Inspects and restores snapshot files",
+      .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(), SnapshotLsCommand(),
+                      SnapshotGetCommand(), SnapshotDiffCommand(), SnapshotUnpackCommand()}};
   return {.name = "mainstayutl",
           .summary = "Works on snapshot files of Mainstay and etcd, without a server",
           .inherited_flags = UtilityFlags(),
-          .subcommands = {hashkv, snapshot, UtilityLogCommand(), UtilityDefragCommand(),
-                          UtilityExportCommand(), MigrateCommand(), CompletionCommand(),
-                          VersionCommand()}};
+          .subcommands = {hashkv, snapshot, UtilityRestoreCommand(), UtilityDrillCommand(),
+                          UtilityLogCommand(), UtilityDefragCommand(), UtilityExportCommand(),
+                          MigrateCommand(), CompletionCommand(), VersionCommand()}};
 }
 
 }  // namespace mainstay::cli

@@ -133,6 +133,9 @@ Status MakeStore(FileSystem& files,
   }
   import.rows.push_back(
       {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
+  if (options.disable_auth) {
+    import.rows.push_back({"auth", "authEnabled", std::string(1, '\0')});
+  }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                       snapshot::ImportImage(files, options.snapshot, *store, import));
   if (options.bump_revision > 0) {
@@ -200,6 +203,10 @@ void LogPlaces(std::string_view message, const RestoreOptions& options, const Pl
 }
 
 }  // namespace
+
+Status CheckRestorePlaces(FileSystem& files, const Options& member) {
+  return FindPlaces(files, member).status();
+}
 
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

@@ -25,7 +25,11 @@ struct RestoreOptions {
   Options member;
   bool skip_hash_check = false;
   uint64_t bump_revision = 0;  // not 0: everything up to the new revision is marked as compacted
+  bool disable_auth = false;   // for a drill, which has no password
 };
+
+// Whether RestoreMember() would accept the member's directories. It changes nothing.
+Status CheckRestorePlaces(FileSystem& files, const Options& member);
 
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

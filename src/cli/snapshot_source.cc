@@ -1,0 +1,172 @@
+#include "cli/snapshot_source.h"
+
+#include <limits.h>
+#include <stdlib.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "cli/table.h"
+#include "common/coding.h"
+#include "common/go_text.h"
+#include "common/text.h"
+#include "env/file_system.h"
+
+namespace mainstay::cli {
+namespace {
+
+bool IsUrl(const std::string& source) {
+  return source.find("://") != std::string::npos;
+}
+
+StatusOr<backup::Moment> ReadMoment(const FlagSet& flags, const std::string& prefix) {
+  backup::Moment out{.revision = flags.Int(prefix + "revision")};
+  // An empty value, as from an unset variable of a script, must not mean "the newest".
+  const bool has_time = flags.Changed(prefix + "at");
+  if (flags.Changed(prefix + "revision") && (out.revision < 1 || has_time)) {
+    return InvalidArgument(
+        fmt::format("--{0}revision must be positive, and excludes --{0}at", prefix));
+  }
+  if (const std::string& at = flags.String(prefix + "at"); has_time && at != "latest") {
+    out.time = backup::ParseTimeText(at);
+    if (!out.time) {
+      return InvalidArgument(fmt::format(
+          "--{}at must be \"latest\" or a time with its zone, such as 2026-05-17T09:30:00Z",
+          prefix));
+    }
+  }
+  if (flags.Changed(prefix + "backup")) {
+    out.backup = backup::Label::Parse(flags.String(prefix + "backup"));
+    out.backup_only = !has_time && out.revision == 0;
+    if (!out.backup) {
+      return InvalidArgument(
+          fmt::format("--{}backup must be a name from `snapshot ls --backups`", prefix));
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
+  using enum FlagType;
+  flags.insert(
+      flags.end(),
+      {{"backup-key-file", 0, kString, "", "the key file with which the backups were encrypted"},
+       {"backup-credentials-file", 0, kString, "", "S3 credentials (default: the AWS_* variables)"},
+       {"cluster-id", 0, kString, "", "in hex; required if several clusters write to the URL"},
+       {"scratch-dir", 0, kString, "", "where temporary files go (default: $TMPDIR or /var/tmp)"}});
+  return flags;
+}
+
+std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags) {
+  using enum FlagType;
+  flags.insert(
+      flags.end(),
+      {{"at", 0, kString, "", "the state at this time (RFC 3339), or \"latest\""},
+       {"revision", 0, kInt, "0", "the state at this revision"},
+       {"backup", 0, kString, "", "this backup; with --at or --revision, the one to begin with"}});
+  return WithBackupFlags(std::move(flags));
+}
+
+StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source) {
+  char path[PATH_MAX] = {};
+  if (!IsUrl(source) && ::realpath(source.c_str(), path) == nullptr) {
+    return ErrnoStatus("open " + source, errno);
+  }
+  OpenedBackups out;
+  MS_ASSIGN_OR_RETURN(out.packer, backup::Packer::Load(flags.String("backup-key-file")));
+  MS_ASSIGN_OR_RETURN(out.target,
+                      backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
+                                         flags.String("backup-credentials-file"), absl::OkStatus));
+  MS_ASSIGN_OR_RETURN(const std::vector<ClusterId> clusters,
+                      backup::Archive::ListClusters(*out.target));
+  std::vector<std::string> ids;
+  for (const ClusterId id : clusters) {
+    if (flags.Changed("cluster-id")
+            ? ToInteger<uint64_t>(flags.String("cluster-id"), 16) == id.value()
+            : clusters.size() == 1) {
+      out.cluster = id;
+      return out;
+    }
+    ids.push_back(HexId(id.value()));
+  }
+  return NotFound(ids.empty() ? "the target has no backup"
+                              : "--cluster-id must name one of the clusters on the target: " +
+                                    Join(ids, ", "));
+}
+
+StatusOr<backup::Rebuilt> RebuildFrom(const FlagSet& flags,
+                                      const std::string& source,
+                                      const std::string& path,
+                                      const std::string& flag_prefix) {
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
+  backup::Archive archive = backups.archive();
+  return backup::Rebuild(archive, moment, path);
+}
+
+std::string Describe(const backup::Rebuilt& rebuilt) {
+  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {}",
+                     rebuilt.revision, backup::TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
+                     rebuilt.keys, rebuilt.base.label.Text());
+}
+
+StatusOr<std::string> FindSnapshot(const FlagSet& flags,
+                                   const std::string& source,
+                                   const std::string& spare_path,
+                                   const std::string& flag_prefix) {
+  FileSystem& files = PosixFileSystem();
+  const bool is_member = files.Exists(source + "/member");
+  if (IsUrl(source) || (files.Exists(source + "/") && !is_member)) {
+    MS_RETURN_IF_ERROR(RebuildFrom(flags, source, spare_path, flag_prefix).status());
+    return spare_path;
+  }
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  if (moment.time || moment.backup) {
+    return InvalidArgument(fmt::format(
+        "{0} holds no backups, so --{1}at and --{1}backup do not apply", source, flag_prefix));
+  }
+  if (!is_member) {
+    return source;
+  }
+  if (const std::string of_etcd = source + "/member/snap/db"; files.Exists(of_etcd)) {
+    return of_etcd;
+  }
+  MS_RETURN_IF_ERROR(SnapshotOfDataDir(source, spare_path));
+  return spare_path;
+}
+
+int ExitWith(const Status& status) {
+  return status.ok() ? kExitOk : Fail(kExitError, Message(status));
+}
+
+Status PrintRows(const FlagSet& flags,
+                 const std::vector<std::string>& head,
+                 const std::vector<std::vector<std::string>>& rows) {
+  const std::string& format = flags.String("write-out");
+  if (format == "simple" || format == "table") {
+    Out(RenderTable(head, rows, TableStyleFromEnvironment()));
+    return absl::OkStatus();
+  }
+  if (format != "json") {
+    return InvalidArgument("unsupported output format " + format);
+  }
+  std::vector<std::string> objects;
+  for (const std::vector<std::string>& row : rows) {
+    std::vector<std::string> fields;
+    for (size_t i = 0; i < head.size(); ++i) {
+      fields.push_back(JsonString(head[i]) + ":" + JsonString(row[i]));
+    }
+    objects.push_back("{" + Join(fields, ",") + "}");
+  }
+  Out("[" + Join(objects, ",") + "]\n");
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,395 @@
+#!/usr/bin/env python3
+"""directory_test.py BIN_DIR [TEST...]: real members back up to a directory, and mainstayutl reads it.
+$MAINSTAY_ETCD names a stock etcd with etcdutl beside it; without it two tests are skipped."""
+import contextlib
+import hashlib
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import unittest
+import unittest.mock
+
+sys.dont_write_bytecode = True
+from backups import EVERYTHING, BackedUp, Cluster, ask, encode, metric, now, state, until  # noqa: E402
+
+BIN = sys.argv.pop(1)
+ETCD = os.environ.get('MAINSTAY_ETCD')
+
+
+@contextlib.contextmanager
+def replaced(path, content):
+    """Changes the file for a while; None removes it."""
+    original = path.read_bytes()
+    path.unlink() if content is None else path.write_bytes(content)
+    yield
+    path.write_bytes(original)
+
+
+def flipped(path):
+    content = bytearray(path.read_bytes())
+    content[-3] ^= 1
+    return content
+
+
+class OneMemberTest(unittest.TestCase):
+    def setUp(self):
+        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        self.m = self.c.members[0]
+
+    def start(self, *flags):
+        self.m.start(*flags)
+        return self.c.await_saved(self.m)
+
+    def save(self, pairs):
+        self.m.put(pairs)
+        return self.c.await_saved(self.m)
+
+    def files(self, pattern):
+        return sorted(self.c.target.glob('*/' + pattern))
+
+    def test_any_moment_has_its_leases_users_alarms_and_compactions(self):
+        m, c = self.m, self.c
+        self.assertEqual(self.start('--bcrypt-cost=4')[0], 1)
+        for lease in 7, 8:
+            m.call('lease/grant', {'ID': lease, 'TTL': 900})
+            m.call('kv/put', {'key': encode(f'leased{lease}'), 'value': encode('v'), 'lease': lease})
+        early, early_time = state(m), now()
+        m.call('lease/revoke', {'ID': 7})
+        m.call('kv/compaction', {'revision': 3})
+        m.call('kv/txn', {'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
+                          'success': [{'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab']})
+        # An alarm ends with its member, and the put after that must not be refused in the replay.
+        learner = m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})['member']['ID']
+        m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'})
+        self.assertNotEqual(ask(m, 'POST', '/v3/kv/put', {'key': encode('refused')})[0], 200)
+        m.call('cluster/member/remove', {'ID': learner})
+        m.put({'c': '1'})
+        middle = state(m)
+        m.call('auth/user/add', {'name': 'root', 'password': 'p'})
+        m.call('auth/user/grant', {'user': 'root', 'role': 'root'})
+        m.call('auth/enable', {})
+        m.headers['Authorization'] = m.call('auth/authenticate', {'name': 'root', 'password': 'p'})['token']
+        last = self.save({'d': '1'})
+        with c.restored('--at', early_time) as copy:
+            self.assertEqual(state(copy), early)
+            self.assertEqual(copy.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased7')])
+        with c.restored('--revision', middle[0]) as copy:
+            self.assertEqual((state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}]))
+        with c.restored() as copy:
+            self.assertNotEqual(ask(copy, 'POST', '/v3/kv/range', EVERYTHING)[0], 200)
+            copy.headers['Authorization'] = copy.call('auth/authenticate', {'name': 'root', 'password': 'p'})['token']
+            self.assertEqual(state(copy), last)
+        self.assertIn(['hash', str(last[2]), str(last[2]), 'ok'], c.rows('drill', '--from', c.url))
+        idle_time = now()
+        until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
+        self.assertIn(f'ends too early; the last state before that is --revision {last[0]}', c.refusal('--at', '2199-01-01T00:00:00Z'))
+        self.assertIn('ends too early', c.refusal('--revision', last[0] + 1))
+        self.assertIn('the oldest backup is', c.refusal('--at', '2001-01-01T00:00:00+02:00'))
+        self.assertIn('--at must be', c.refusal('--at', ''))
+
+    def test_verification_agrees_with_the_store_after_compactions_and_a_bump(self):
+        m, c = self.m, self.c
+        for _ in range(2):
+            self.start('--backup-every=100ms')
+            m.put({'kept': '1', 'changed': '1', 'deleted': '1'})
+            m.call('kv/deleterange', {'key': encode('deleted')})
+            m.call('kv/compaction', {'revision': state(m)[0]})
+            m.put({'changed': '2'})
+            c.await_backup(m)
+            m.call('kv/deleterange', EVERYTHING)
+            revision = c.await_backup(m)[0]
+            m.stop()
+            self.assertNotIn('failed to make', m.log())
+            shutil.rmtree(m.dir)
+            c.utl('restore', '--from', c.url, *m.identity_flags(), '--bump-revision=1000', '--mark-compacted')
+        self.assertEqual(self.start()[:2], (revision + 1000, revision + 1000))
+        c.utl('drill', '--from', c.url)
+
+    def test_damage_is_named_and_never_skipped(self):
+        c = self.c
+        self.start()
+        states = [self.save({'k': str(i)}) for i in range(3)]
+        self.m.stop()
+        (snapshot, manifest), pieces = self.files('snapshots/*'), self.files('log/*')[-3:]
+        for path in snapshot, manifest, pieces[1]:
+            for content in flipped(path), path.read_bytes()[:-1], b'', pieces[0].read_bytes():
+                with replaced(path, content):
+                    self.assertIn(f'{path.name} is damaged', c.refusal())
+        with replaced(pieces[1], None):
+            self.assertRegex(c.refusal(), f'has a gap.*--revision {states[0][0]},')
+            self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
+        with replaced(pieces[2], None):
+            self.assertIn('later entries that are not on the target', c.attempt('snapshot', 'ls', c.url).stderr)
+        with replaced(snapshot, flipped(snapshot)):
+            done = c.attempt('drill', '--from', c.url)
+            self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
+        # This manifest passes its own check, so only the drill's server shows that it is wrong.
+        content = json.dumps({**json.loads(manifest.read_text())['content'], 'hash': 1, 'keys': 5})
+        check = hashlib.sha256(f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()).hexdigest()
+        with replaced(manifest, f'{{"key":"","check":"{check}","content":{content}}}\n'.encode()):
+            done = c.attempt('drill', '--from', c.url, '--backup', manifest.stem, '-w', 'json')
+            self.assertEqual([row['check'] for row in json.loads(done.stdout) if row['result'] != 'ok'], ['hash', 'keys', 'drill'])
+            self.assertIn('does not hold the state that its manifest says', c.refusal())
+
+    def test_encryption_and_a_new_key(self):
+        c = self.c
+        c.configure(c.url, access=('--backup-key-file', c.key_file))
+        self.start()
+        self.save({'a': 'Zq8#confidential'})
+        self.m.stop()
+        self.assertFalse([path for path in self.files('*/*') if b'confidential' in path.read_bytes()])
+        with replaced(c.key_file, b'11' * 32):
+            self.assertIn('needs a key that is not in the key file', c.refusal())
+        with replaced(c.key_file, b'password'):
+            self.assertIn('must be 64 hex digits', self.m.refusal())
+        c.key_file.write_text('11' * 32 + '\n' + c.key_file.read_text())
+        self.start()
+        self.assertEqual(self.save({'b': '2'}), c.restored_state())
+        self.assertEqual(len(c.backups()), 1)
+        c.access = ()
+        self.assertIn('needs --backup-key-file', c.refusal())
+
+    def test_a_restored_cluster_begins_a_series_and_the_old_history_stays(self):
+        m, c = self.m, self.c
+        self.start()
+        common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
+        m.stop()
+        first, = c.backups()
+        shutil.rmtree(m.dir)
+        c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', common[0])
+        self.start()
+        new = self.save({'k': 'new'})
+        self.assertEqual((new[0], c.restored_state()), (old[0], new))
+        self.assertIn('may be in two histories', c.refusal('--revision', old[0]))
+        self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
+
+    def test_two_copies_of_a_member_are_never_mixed(self):
+        m, c = self.m, self.c
+        self.start()
+        self.save({'k': 'common'})
+        m.stop()
+        twin = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        subprocess.run(['cp', '-a', m.dir, c.target, twin.work], check=True)
+        other = twin.members[0]
+        self.start()
+        ours = self.save({'k': 'ours'})
+        other.start()
+        for value in 'ab':
+            other.put({'k': value})
+            twin.await_saved(other)
+        other.stop()
+        foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
+        self.assertIn('belongs to another history', c.refusal())
+        os.remove(foreign)
+        other.start('--backup-to', c.url, '--backup-log-every=300ms')
+        until(lambda: 'another cluster with the same id' in other.log() + m.log(), other.log)
+        self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), ours)
+
+    def test_another_cluster_at_the_same_url_by_yaml_and_environment(self):
+        self.start()
+        ours = self.save({'k': 'ours'})
+        second = self.enterContext(contextlib.closing(Cluster(BIN, 1)))
+        other, config = second.members[0], second.work / 'config.yaml'
+        config.write_text(f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://127.0.0.1:{other.port}\n'
+                          f'backup-to: {self.c.url}\nbackup-every: 2h\nbackup-log-every: 50ms\nbackup-keep: 1h 2d\nbackup-keep-log: 0\n')
+        other.start('--config-file', config)
+        self.assertTrue(other.says('made and verified a backup'))
+        self.assertEqual((metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0))
+        other.stop()
+        self.assertIn('--cluster-id must name', self.c.refusal())
+        cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
+        self.assertEqual(self.c.restored_state('--cluster-id', f'{cluster_id:x}'), ours)
+        with unittest.mock.patch.dict(os.environ, ETCD_BACKUP_TO='s3://user:hunter2@bucket'):
+            other.launch()
+        self.assertFalse(other.serves())
+        self.assertIn('must not hold credentials', other.log())
+        self.assertNotIn('hunter2', other.log())
+
+    def test_a_target_that_is_away_hangs_or_was_emptied(self):
+        m, c = self.m, self.c
+        self.start()
+        away = c.target.rename(c.work / 'away')
+        m.put({'while': 'away'})
+        self.assertTrue(m.says('"advice":"check that the target'))
+        away.rename(c.target)
+        self.assertEqual(c.await_saved(m), c.restored_state())
+        c.target.rename(away)
+        c.target.mkdir()
+        until(lambda: metric(m, 'successes_total') == 2, m.log)
+        self.assertEqual(state(m), c.restored_state())
+        m.stop()
+        duty, = self.files('duty.json')
+        duty.unlink()
+        os.mkfifo(duty)  # Opening it never returns, as on a dead NFS server.
+        m.start()
+        m.put({'while': 'hanging'})
+        m.stop()
+        self.assertIn('closed etcd server', m.log())
+
+    def test_old_backups_go_but_not_under_the_corrupt_alarm(self):
+        m, c = self.m, self.c
+        self.start('--backup-every=150ms', '--backup-keep=1h', '--backup-keep-log=1s')
+        self.save({'k': 'first'})
+        oldest = self.files('snapshots/*')[:2] + self.files('log/*')
+        notes = oldest[0].with_name('notes.txt')
+        notes.touch()
+        until(lambda: self.save({'k': 'more'}) and not any(path.exists() for path in oldest), m.log)
+        last = state(m)
+        m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': 1, 'alarm': 'CORRUPT'})
+        self.assertTrue(m.says('the CORRUPT alarm is raised'))
+        m.stop()
+        self.assertTrue(notes.exists())
+        self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db', '--backup', c.backups()[0], '--at', 'latest'))
+
+    def test_the_drill_repeats_checks_the_age_and_leaves_nothing_when_killed(self):
+        c = self.c
+        self.start()
+        self.assertRegex(c.attempt('drill', '--from', c.url, '--max-age=1ms').stdout, 'age.*FAILED')
+        self.assertIn('ended before it served', c.attempt('drill', '--from', c.url, '--server=/bin/false').stderr)
+        with subprocess.Popen(c.command('drill', '--from', c.url, '--every=1ms', '-w', 'json'), stdout=subprocess.PIPE) as drill:
+            try:
+                for _ in range(2):
+                    self.assertEqual(json.loads(drill.stdout.readline())[-1]['result'], 'ok')
+                scratch, = c.scratch.iterdir()
+                until((scratch / 'drill/server.log').exists, str)
+            finally:
+                drill.kill()
+        until(lambda: not scratch.exists(), str)
+
+    def test_ls_get_and_diff_on_each_kind_of_source(self):
+        m, c = self.m, self.c
+        self.start()
+        before = self.save({'/r/pods/a': '1', '/r/pods/b': '22', '/r/nodes/n': '333'})[0]
+        m.call('kv/deleterange', {'key': encode('/r/pods/b')})
+        self.save({'/r/pods/a': '4444', '/r/nodes/n': '333', '\x1b': '5'})
+        m.stop()
+        c.utl('snapshot', 'unpack', c.url, c.work / 'db')
+        changes = [['added', '\\x1b', '0', '8'], ['rewritten', '/r/nodes/n', '4', '7'], ['changed', '/r/pods/a', '2', '6'],
+                   ['deleted', '/r/pods/b', '3', '0']]
+        for source in c.url, c.target, c.work / 'db', m.dir:
+            self.assertEqual(c.rows('snapshot', 'ls', source),
+                             [['/r/pods/', '1', '13', '4', '43'], ['/r/nodes/', '1', '13', '2', '26'], ['\\x1b', '1', '2', '1', '2']])
+            self.assertEqual(c.utl('snapshot', 'get', source, '/r/pods/b', '--revision', before), '/r/pods/b\n22\n')
+            self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--revision', before), changes)
+        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-revision=2'), [['added', '/r/pods/a', '0', '2']])
+        self.assertIn('has the revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
+
+    def test_deleted_keys_come_back_and_nothing_is_overwritten(self):
+        m, c = self.m, self.c
+        self.start()
+        m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        m.call('kv/put', {'key': encode('p/lock'), 'value': encode('v'), 'lease': 7})
+        pairs = m.put({f'p/{i}': str(i) for i in range(130)})
+        whole = state(m)[0]
+        m.call('kv/deleterange', EVERYTHING)
+        m.call('lease/revoke', {'ID': 7})
+        newer = self.save({'p/0': 'newer'})[0]
+        get = ('snapshot', 'get', '--deleted', f'--endpoints=127.0.0.1:{m.port}', '--command-timeout=60s', c.url)
+        self.assertIn(f'Restored 41 keys of revision {whole} in 1 txns', c.utl(*get, 'p/1', '--prefix'))
+        self.assertEqual(state(m)[0], newer + 1)
+        self.assertIn('in 2 txns; 42 exist, 1 were left out', c.utl(*get, 'p/', '--prefix', '--revision', whole))
+        self.assertEqual(m.contents(), {**pairs, 'p/0': 'newer'})
+        c.utl(*get, 'p/lock', '--drop-leases')
+        self.assertIn('p/lock', m.contents())
+        self.assertIn('no such key', c.attempt(*get, 'never').stderr)
+
+    @unittest.skipUnless(ETCD and shutil.which('zstd'), 'needs MAINSTAY_ETCD and zstd')
+    def test_stock_etcd_restores_an_unpacked_backup(self):
+        m, c = self.m, self.c
+        m.start('--backup-to=')
+        m.put({f'k{i}': 'v' * 500000 for i in range(10)})
+        m.stop()
+        states = {'zstd.db': self.start(), 'unpacked.db': self.save({'k': 'from the log'})}
+        m.stop()
+        subprocess.run(['zstd', '-qd', *self.files('snapshots/*.zst'), '-o', c.work / 'zstd.db'], check=True)
+        c.utl('snapshot', 'unpack', c.url, c.work / 'unpacked.db')
+        c.flags, m.program = [], pathlib.Path(ETCD)
+        for name, expected in states.items():
+            shutil.rmtree(m.dir)
+            c.run(m.program.with_name('etcdutl'), 'snapshot', 'restore', c.work / name, *m.identity_flags())
+            m.start()
+            self.assertEqual(state(m), expected)
+            m.stop()
+        self.assertEqual(c.utl('snapshot', 'get', m.dir, 'k', '--print-value-only'), 'from the log\n')
+
+
+class ThreeMembersTest(unittest.TestCase):
+    def setUp(self):
+        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 3)))
+
+    def follower_on_duty(self, members):
+        def settled():
+            on_duty = [m for m in members if metric(m, 'on_duty')]
+            return len(on_duty) == 1 and not on_duty[0].leads() and on_duty[0]
+        return until(settled, self.c.logs)
+
+    def test_one_follower_is_on_duty_and_a_frozen_one_leaves_no_gap(self):
+        c = self.c
+        c.start()
+        first = self.follower_on_duty(c.members)
+        c.await_saved(first)
+        others = [m for m in c.members if m is not first]
+        first.process.send_signal(signal.SIGSTOP)
+        others[0].put({'while': 'frozen'})
+        second = self.follower_on_duty(others)
+        first.process.send_signal(signal.SIGCONT)
+        move = {'targetID': second.call('maintenance/status', {})['header']['member_id']}
+        until(lambda: any(ask(m, 'POST', '/v3/maintenance/transfer-leadership', move)[0] == 200 for m in c.members), c.logs)
+        self.follower_on_duty(c.members).put({'after': 'the move'})
+        last = c.await_saved(first)
+        self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
+        for member in c.members:
+            member.kill()
+        for member in c.members:
+            shutil.rmtree(member.dir)
+            c.utl('restore', '--from', c.url, '--revision', last[0], *member.identity_flags())
+        self.assertEqual([state(member) for member in c.start()], [last] * 3)
+
+    def test_a_member_that_fell_behind_names_the_gap_and_makes_a_backup(self):
+        c = self.c
+        saver, *others = c.members
+        flags = ('--backup-to=', '--snapshot-count=1', '--snapshot-catchup-entries=1')
+        for member in others:
+            member.launch(*flags)
+        saver.start()
+        saver.put({'before': 'the gap'})
+        before = c.await_saved(saver)
+        saver.stop()
+        others[0].put({f'k{i}': 'v' for i in range(20)})
+        for member in others:  # A restart drops the log that the store holds, so the saver needs a snapshot.
+            member.stop()
+        for member in others:
+            member.launch(*flags)
+        self.assertTrue(all(member.serves() for member in others))
+        saver.start()
+        c.await_backup(saver)
+        self.assertIn('a new series begins', saver.log())
+        saver.put({'after': 'the gap'})
+        self.assertEqual(c.await_saved(saver), c.restored_state())
+        self.assertIn(f'the last state before that is --revision {before[0]},', c.refusal('--revision', before[0] + 5))
+
+    @unittest.skipUnless(ETCD, 'needs MAINSTAY_ETCD')
+    def test_a_cluster_with_etcd_members(self):
+        c = self.c
+        (saver, *others), flags, c.flags = c.members, c.flags, []
+        for member in others:
+            member.program = pathlib.Path(ETCD)
+            member.launch()
+        self.assertTrue(all(member.serves() for member in others))
+        saver.start(*flags)
+        c.await_saved(saver)
+        others[0].put({'by': 'etcd'})
+        c.await_saved(saver)
+        early, early_time = state(others[0]), now()
+        others[1].call('lease/grant', {'ID': 7, 'TTL': 3})
+        others[1].call('kv/put', {'key': encode('expires'), 'value': encode('v'), 'lease': 7})
+        until(lambda: 'expires' not in saver.contents(), c.logs)
+        self.assertEqual(c.await_saved(others[0]), c.restored_state())
+        self.assertEqual(c.restored_state('--at', early_time), early)
+
+
+unittest.main()

@@ -1,0 +1,227 @@
+"""S3 servers for tests: SeaweedFS if $MAINSTAY_WEED names its program, else a small one of our own. A Link in front of
+either injects faults. Run as a program (FOLDER PORT), this file is the small server."""
+import contextlib
+import hashlib
+import hmac
+import http.client
+import http.server
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import threading
+import time
+import urllib.parse
+import uuid
+
+from backups import TIMEOUT_S, until
+
+KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
+
+
+def authorization(method, target, headers):
+    path, _, query = target.partition('?')
+    names = sorted(headers)
+    canonical = '\n'.join([method, path, '&'.join(sorted(query.split('&'))), *(f'{n}:{headers[n]}' for n in names), '',
+                           ';'.join(names), headers['x-amz-content-sha256']])
+    scope = headers['x-amz-date'][:8] + '/us-east-1/s3/aws4_request'
+    statement = f'AWS4-HMAC-SHA256\n{headers["x-amz-date"]}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}'
+    key = f'AWS4{SECRET}'.encode()
+    for part in [*scope.split('/'), statement]:
+        key = hmac.digest(key, part.encode(), 'sha256')
+    return f'AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={";".join(names)}, Signature={key.hex()}'
+
+
+def exchange(port, method, target, body, headers):
+    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', port, timeout=TIMEOUT_S)) as connection:
+        connection.request(method, target, body, headers)
+        response = connection.getresponse()
+        return response.status, response.read(), response.getheader('ETag', '')
+
+
+def xml(name, *children):
+    return f'<{name}>{"".join(children)}</{name}>'
+
+
+def error(status, code, message=''):
+    return status, xml('Error', xml('Code', code), xml('Message', message))
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version, disable_nagle_algorithm = 'HTTP/1.1', True
+
+    def handle(self):
+        with contextlib.suppress(OSError, http.client.HTTPException):  # The other end was killed, or a fault cuts the connection.
+            super().handle()
+
+    def do_GET(self):
+        self.reply(*self.answer())
+    do_PUT = do_POST = do_DELETE = do_GET
+
+    def read_body(self):
+        length = int(self.headers.get('content-length', 0))
+        body = self.rfile.read(length)
+        if len(body) < length:
+            raise ConnectionError
+        return body
+
+    def reply(self, status, body=b'', etag='', cut=False):
+        body = body.encode() if isinstance(body, str) else body
+        whole = f'HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nETag: {etag}\r\n\r\n'.encode() + body
+        self.wfile.write(whole[:len(whole) // 2] if cut else whole)
+        self.close_connection = cut
+
+
+class SmallS3(Handler):
+    PAGE = 20
+
+    def answer(self):
+        body, given = self.read_body(), self.headers['authorization']
+        signed = {name: self.headers[name] for name in re.search('SignedHeaders=([^,]*)', given)[1].split(';')}
+        if given != authorization(self.command, self.path, {**signed, 'x-amz-content-sha256': hashlib.sha256(body).hexdigest()}):
+            return error(403, 'SignatureDoesNotMatch', given)
+        if self.command == 'PUT' and os.path.exists('full'):
+            return error(507, 'XMinioStorageFull')
+        url = urllib.parse.urlsplit(self.path)
+        query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
+        path = pathlib.Path(urllib.parse.unquote(url.path[1:]))
+        if path.parts[0] != BUCKET:
+            return error(404, 'NoSuchBucket')
+        try:
+            if 'list-type' in query:
+                return self.listing(query)
+            return self.multipart(path, query, body) if query else self.plain(path, body)
+        except FileNotFoundError:
+            return error(404, 'NoSuchUpload' if query else 'NoSuchKey')
+
+    @staticmethod
+    def store(path, body):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        part = pathlib.Path(uuid.uuid4().hex)
+        part.write_bytes(body)
+        part.rename(path)
+        return 200, b'', f'"{hashlib.md5(body).hexdigest()}"'
+
+    def plain(self, path, body):
+        if self.command == 'PUT':
+            return self.store(path, body)
+        if self.command == 'DELETE':
+            path.unlink(missing_ok=True)
+            return 204, b''
+        first, last = map(int, re.findall(r'\d+', self.headers['range']))
+        content = path.read_bytes()[first:last + 1]
+        return (206, content) if content else error(416, 'InvalidRange')
+
+    def listing(self, query):
+        prefix, after = query['prefix'], query.get('continuation-token') or query.get('start-after', '')
+        folder = pathlib.Path(BUCKET, prefix)
+        keys = [prefix + one.name + '/' * one.is_dir() for one in (os.scandir(folder) if folder.exists() else [])]
+        keys = sorted(key for key in keys if key > after)
+        page = [xml('CommonPrefixes', xml('Prefix', k)) if k[-1] == '/' else xml('Contents', xml('Key', k)) for k in keys[:self.PAGE]]
+        if len(keys) > self.PAGE:
+            page += [xml('IsTruncated', 'true'), xml('NextContinuationToken', keys[self.PAGE - 1])]
+        return 200, xml('ListBucketResult', *page)
+
+    def multipart(self, path, query, body):
+        if self.command == 'GET':
+            return 200, xml('ListMultipartUploadsResult', *(xml('Upload', xml('Key', key.read_text()), xml('UploadId', key.parent.name))
+                                                            for key in pathlib.Path('uploads').glob('*/key')))
+        upload = pathlib.Path('uploads', query.get('uploadId') or uuid.uuid4().hex)
+        if 'uploads' in query:
+            self.store(upload / 'key', bytes(path.relative_to(BUCKET)))
+            return 200, xml('InitiateMultipartUploadResult', xml('UploadId', upload.name))
+        upload.stat()
+        if self.command == 'PUT':
+            return self.store(upload / query['partNumber'], body)
+        if self.command == 'POST':
+            parts = [(upload / number).read_bytes() for number in re.findall(r'<PartNumber>(\d+)', body.decode())]
+            if any(len(part) < 5 << 20 for part in parts[:-1]):
+                return error(400, 'EntityTooSmall')
+            self.store(path, b''.join(parts))
+        shutil.rmtree(upload)
+        return 200, xml('CompleteMultipartUploadResult')
+
+
+class S3Server:
+    """`host` is a Cluster, which gives the folder and the ports."""
+
+    def __init__(self, host):
+        self.dir, self.port, self.weed = host.work / 's3', host.reserve_port(), os.environ.get('MAINSTAY_WEED')
+        self.dir.mkdir()
+        self.command = [sys.executable, '-B', os.path.abspath(__file__), self.dir, str(self.port)]
+        if self.weed:
+            (self.dir / 's3.json').write_text(json.dumps({'identities': [
+                {'name': 'test', 'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}], 'actions': ['Admin']}]}))
+            ports = {f'{part}.port{kind}': host.reserve_port() for part in ('master', 'volume', 'filer', 's3') for kind in ('', '.grpc')}
+            self.port, self.master = ports['s3.port'], f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}'
+            self.command = [self.weed, f'-logdir={self.dir}', 'server', '-ip=127.0.0.1', f'-dir={self.dir}', '-s3', '-s3.config=s3.json',
+                            '-s3.port.iceberg=0', '-volume.max=50', '-master.volumeSizeLimitMB=100',
+                            *(f'-{name}={port}' for name, port in ports.items())]
+        self.process = None
+
+    def call(self, method, target, body=b''):
+        headers = {'host': 's3', 'x-amz-date': time.strftime('%Y%m%dT%H%M%SZ', time.gmtime()),
+                   'x-amz-content-sha256': hashlib.sha256(body).hexdigest()}
+        target = f'/{BUCKET}{target}'
+        return exchange(self.port, method, target, body, {**headers, 'authorization': authorization(method, target, headers)})
+
+    def start(self):
+        def serves():
+            with contextlib.suppress(ConnectionError):
+                if self.weed:
+                    self.call('PUT', '')
+                return self.call('PUT', '/probe', b'x' * 2000)[0] == 200
+        with open(self.dir / 'log', 'ab') as log:
+            self.process = subprocess.Popen(self.command, cwd=self.dir, stdout=log, stderr=log)
+        until(serves, (self.dir / 'log').read_text)
+
+    def set_full(self, full):
+        """SeaweedFS gets a quota of 1 MiB, which the bucket must exceed."""
+        def took_effect():
+            if self.weed:
+                script = f'lock\ns3.bucket.quota -name={BUCKET} -op=set -sizeMB={1 if full else 9999}\ns3.bucket.quota.enforce -apply\nunlock\n'
+                subprocess.run([self.weed, 'shell', f'-master={self.master}'], input=script.encode(), capture_output=True, check=True)
+            return (self.call('PUT', '/probe', b'x' * 2000)[0] != 200) == full
+        (self.dir / 'full').touch() if full else (self.dir / 'full').unlink(missing_ok=True)
+        until(took_effect, (self.dir / 'log').read_text)
+
+    def close(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+
+class Relay(Handler):
+    def forward(self):
+        return exchange(self.server.behind.port, self.command, self.path, self.read_body(), dict(self.headers))
+
+    def answer(self):
+        return self.server.fault(self) or self.forward()
+
+
+class Link(http.server.ThreadingHTTPServer):
+    """`fault(request)` may wait, raise ConnectionError, or return the arguments of reply()."""
+
+    def __init__(self, behind, tls=None):
+        super().__init__(('127.0.0.1', 0), Relay)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.behind = behind
+        self.heal()
+        self.url = f's3://{BUCKET}/a prefix+/{uuid.uuid4().hex}?endpoint=http{"s" if tls else ""}://127.0.0.1:{self.server_port}'
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def heal(self):
+        self.fault = lambda request: None
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+if __name__ == '__main__':
+    os.chdir(sys.argv[1])
+    http.server.ThreadingHTTPServer(('127.0.0.1', int(sys.argv[2])), SmallS3).serve_forever()

@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""s3_test.py BIN_DIR [TEST...]: backups to an S3 server that refuses, is full, cuts connections, lies or is slow."""
+import collections
+import contextlib
+import os
+import pathlib
+import random
+import re
+import ssl
+import subprocess
+import sys
+import threading
+import unittest
+import unittest.mock
+
+sys.dont_write_bytecode = True
+from backups import BackedUp, Cluster, ask, metric, state, until  # noqa: E402
+from s3_servers import KEY_ID, SECRET, Link, S3Server, error  # noqa: E402
+
+BIN = sys.argv.pop(1)
+
+
+class S3Test(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        host = cls.enterClassContext(contextlib.closing(Cluster(BIN, 0)))
+        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
+        cls.s3.start()
+
+    def setUp(self):
+        self.link = self.enterContext(contextlib.closing(Link(self.s3)))
+        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        self.m, self.credentials = self.c.members[0], self.c.work / 'credentials'
+        self.write_credentials(SECRET)
+        self.c.configure(self.link.url, access=('--backup-credentials-file', self.credentials))
+
+    def write_credentials(self, secret):
+        self.credentials.write_text(f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key={secret}\n'
+                                    '[other]\naws_secret_access_key = no\n')
+
+    def fill(self, mebibytes):
+        self.m.start('--backup-to=')
+        for i in range(mebibytes):
+            subprocess.run([self.c.bin / 'mainstayctl', f'--endpoints=127.0.0.1:{self.m.port}', '--command-timeout=60s', 'put', f'large{i}'],
+                           input=random.Random(i).randbytes(1 << 20), check=True, capture_output=True)
+        self.m.stop()
+
+    def test_wrong_keys_are_named_never_shown_and_can_be_replaced(self):
+        self.write_credentials('WRONG' + SECRET)
+        self.m.start('--log-level=debug')
+        self.assertTrue(self.m.says('HTTP 403 SignatureDoesNotMatch","advice":"check the credentials'))
+        self.assertGreater(metric(self.m, 'failures_total{step="log"}'), 0)
+        self.assertEqual(metric(self.m, 'age_seconds'), float('inf'))
+        shown = self.c.refusal()
+        self.assertIn('HTTP 403', shown)
+        self.m.put({'a': '1'})
+        self.write_credentials(SECRET)
+        self.assertEqual(self.c.await_saved(self.m), self.c.restored_state())
+        shown += self.m.log() + ask(self.m, 'GET', '/metrics')[1] + pathlib.Path(f'/proc/{self.m.process.pid}/cmdline').read_text()
+        self.assertNotRegex(shown, f'{KEY_ID}|{re.escape(SECRET)}')
+
+    def test_https_with_credentials_from_the_environment(self):
+        cert, key = self.c.work / 'cert.pem', self.c.work / 'key.pem'
+        subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-subj', '/CN=s3',
+                        '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert], check=True, capture_output=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(cert, key)
+        link = self.enterContext(contextlib.closing(Link(self.s3, tls)))
+        self.enterContext(unittest.mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET))
+        self.c.configure(f'{link.url}&ca-file={cert}')
+        self.m.start()
+        self.c.await_saved(self.m)
+        self.c.utl('drill', '--from', self.c.url)
+        self.assertIn('certificate', self.c.refusal('--from', link.url))
+
+    def test_a_full_bucket_costs_no_backup_and_no_revision(self):
+        self.fill(2)
+        self.m.start('--backup-every=1s', '--backup-keep=1s')
+        before = self.c.await_saved(self.m)
+        self.addCleanup(self.s3.set_full, False)
+        self.s3.set_full(True)
+        self.m.put({'while': 'full'})
+        during = state(self.m)
+        self.assertTrue(self.m.says('failed to make a backup'))
+        self.assertRegex(self.m.log(), 'failed to make a backup.*"advice":.*(room|quota)')
+        self.assertEqual(self.c.restored_state(), before)
+        self.m.put({'still': 'full'})
+        self.s3.set_full(False)
+        self.c.await_backup(self.m)
+        self.c.await_saved(self.m)
+        self.assertEqual(self.c.restored_state('--revision', during[0]), during)
+
+    def test_a_multipart_upload_survives_a_cut_in_every_request_and_every_answer(self):
+        self.fill(6)
+        attempts = collections.Counter()
+
+        def cut(request):
+            which = request.command, request.path, request.headers['range']
+            attempts[which] += 1
+            if attempts[which] == 1:
+                request.rfile.read(int(request.headers.get('content-length', 0)) // 2)
+                raise ConnectionError
+            return attempts[which] == 2 and (*request.forward(), True)
+        self.link.fault = cut
+        self.m.start()
+        self.assertEqual(self.c.await_backup(self.m), self.c.restored_state())
+        self.assertTrue(any('partNumber=2' in path for _, path, _ in list(attempts)))
+        self.assertEqual(metric(self.m, 'failures_total{step="backup"}'), 0)
+
+    def test_a_slow_link_delays_neither_compaction_nor_a_stop_and_leaves_no_parts(self):
+        self.fill(6)
+        uploading, finished = threading.Event(), threading.Event()
+        self.addCleanup(finished.set)
+
+        def trickle(request):
+            if 'partNumber' in request.path:
+                self.upload_id = request.path.split('uploadId=')[1].encode()
+                uploading.set()
+                while request.rfile.read(1000) and not finished.wait(0.05):
+                    pass
+                raise ConnectionError
+        self.link.fault = trickle
+        self.m.start()
+        until(uploading.is_set, self.m.log)
+        self.m.put({'a': '1', 'b': '2'})
+        self.m.call('kv/compaction', {'revision': state(self.m)[0], 'physical': True})
+        self.m.stop()
+        abandoned = self.upload_id
+        self.assertIn(abandoned, self.s3.call('GET', '?uploads=')[1])
+        self.m.start('--backup-timeout=300ms')
+        self.assertTrue(self.m.says('raise --backup-timeout'))
+        self.m.stop()
+        self.link.fault = lambda request: finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6) and None
+        self.m.start()
+        self.assertEqual(self.c.await_backup(self.m), self.c.restored_state())
+        self.assertNotIn(abandoned, self.s3.call('GET', '?uploads=')[1])
+
+    def test_a_backup_that_reads_back_wrong_does_not_count(self):
+        def flip(request):
+            if request.command == 'GET' and '.db.' in request.path:
+                status, body, _ = request.forward()
+                return status, body[:-1] + bytes([body[-1] ^ 1])
+        self.link.fault = flip
+        self.m.start()
+        self.assertTrue(self.m.says('is damaged: frame 0'))
+        self.assertEqual((metric(self.m, 'successes_total'), self.c.backups()), (0, []))
+        self.link.heal()
+        self.c.await_backup(self.m)
+
+    def test_a_bucket_that_forbids_removal_still_gets_backups(self):
+        self.link.fault = lambda request: (request.command == 'DELETE' or 'uploads=' in request.path) and error(403, 'AccessDenied')
+        self.m.start('--backup-every=200ms')
+        until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
+        self.assertGreater(metric(self.m, 'failures_total{step="prune"}'), 0)
+
+    def test_hostile_answers_are_named(self):
+        endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
+        for answer, words in (((200, endless), 'does not end'), ((200, '<html/>'), 'the answer lacks'), ((200, '<a>' * 999), 'not the XML'),
+                              ((200, ' ' * (5 << 20)), 'answers with more than'), (error(403, KEY_ID), 'HTTP 403 \n')):
+            self.link.fault = lambda request: answer
+            self.assertIn(words, self.c.refusal())
+
+
+unittest.main()
