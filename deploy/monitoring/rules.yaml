@@ -51,3 +51,21 @@ groups:
     labels: {severity: info}
     annotations:
       summary: The members have run different builds for an hour.
+  # Only the member on duty has fresh ages, so these two look at the whole cluster. docs/backups.md says what to do.
+  - alert: MainstayBackupTooOld
+    expr: min by (job) (mainstay_backup_age_seconds) > 2 * max by (job) (mainstay_backup_interval_seconds > 0)
+    for: 30m
+    labels: {severity: critical}
+    annotations:
+      summary: The cluster has no verified backup of the last two intervals.
+  - alert: MainstayBackupLogBehind
+    expr: min by (job) (mainstay_backup_log_age_seconds) > 60 + 2 * max by (job) (mainstay_backup_log_interval_seconds > 0)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Recent writes are not on the backup target.
+  - alert: MainstayBackupFailing
+    expr: increase(mainstay_backup_failures_total[3h]) > 2
+    labels: {severity: warning}
+    annotations:
+      summary: A step of the backups fails repeatedly. The member's log says what to do.
