@@ -5,12 +5,12 @@
 #include <set>
 
 #include "common/coding.h"
+#include "mvcc/rows.h"
 
 namespace mainstay::server {
 namespace {
 
-// Rows of keys are known by their revision rows.
-constexpr char kRecordSpace = 'k';
+// Records are known by their revision rows.
 constexpr char kRevisionSpace = 'r';
 // What a revision row begins with: the checksum and the length of the record. The key behind them
 // is in the record too.
@@ -77,12 +77,9 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
   for (size_t i = from; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
     const char space = change.key.front();
-    if (space == kRecordSpace) {
-      continue;
-    }
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
     if (space == kRevisionSpace) {
-      digest = Mix(digest, change.value.substr(0, kRevisionRowHead));
+      digest = Mix(digest, mvcc::CommonPartOfRevisionRow(change.value).substr(0, kRevisionRowHead));
     } else if (!IsLease(change.key)) {
       digest = Mix(digest, change.value);
     }

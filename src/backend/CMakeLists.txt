@@ -6,6 +6,6 @@ if(MAINSTAY_SANITIZER)
   set(engine RocksDB::rocksdb-shared)
 endif()
 mainstay_library(backend
-  SRCS file_checksum.cc memory_backend.cc memtable.cc rocks_backend.cc write_batch.cc
+  SRCS file_checksum.cc memory_backend.cc memtable.cc record_file.cc record_log.cc rocks_backend.cc write_batch.cc
   DEPS common env
   LIBS ${engine})

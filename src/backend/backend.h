@@ -1,6 +1,7 @@
 // Backend: an ordered key-value engine without a redo log of its own. The Raft log is the redo log:
 // each batch carries the applied index, and after a crash replay resumes from the index that was
-// flushed.
+// flushed. Beside its rows it keeps records: byte strings that are appended, never change, and are
+// found by an address that they keep for life. A record lives while a row refers to it.
 //
 // Role        Written by server::Applier; read through mvcc. The only folder that knows RocksDB.
 // Invariants  I1 a batch is applied whole or not at all.
@@ -8,7 +9,8 @@
 //             I3 after a crash the content is that of some batch boundary at or after
 //                flushed_applied_index().
 //             I4 the applied index never decreases.
-// Threads     Write(): "apply". WantsTuning(): one. Everything else: any.
+//             I5 a batch's records follow each other from records_end() on, without gaps.
+// Threads     Write(): "apply". Everything else: any.
 // Ownership   Snapshots and iterators must not outlive the backend.
 // Errors      A failed write or background error is final: the owner stops this member. DataLoss
 //             when a checksum fails.
@@ -20,24 +22,55 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
+
+#include "common/buffer.h"
 #include "common/status.h"
 #include "common/types.h"
 
 namespace mainstay::backend {
+
+// The length and checksum in front of a stored record.
+inline constexpr size_t kRecordHeadBytes = 8;
+
+struct RecordRef {
+  uint64_t address = 0;
+  uint32_t bytes = 0;  // of the record, without its head
+  // The address of the next record.
+  uint64_t end() const { return address + kRecordHeadBytes + bytes; }
+};
+
+struct NewRecord {
+  uint64_t address = 0;
+  uint32_t crc = 0;  // CRC-32C of `bytes`
+  Buffer bytes;
+  RecordRef ref() const { return {address, static_cast<uint32_t>(bytes.size())}; }
+};
+
+// Gets the position of a reference in the request, and its record, which is valid during the call.
+using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
 // Changes that take effect together, in order; a later change of a key wins.
 class WriteBatch {
  public:
   void Put(std::string_view key, std::string_view value);
   void Delete(std::string_view key);
+  void AddRecord(NewRecord record);
+  // For a batch that was computed from something unreadable: Write() refuses it with `why`.
+  void Invalidate(const Status& why) { status_.Update(why); }
   void Clear();
-  size_t count() const { return changes_.size(); }
-  size_t bytes() const { return data_.size(); }
-  bool empty() const { return changes_.empty(); }
+  size_t count() const { return changes_.size(); }  // of rows
+  size_t bytes() const { return row_bytes() + record_bytes_; }
+  size_t row_bytes() const { return data_.size(); }
+  bool empty() const { return changes_.empty() && records_.empty(); }
+  std::span<const NewRecord> records() const { return records_; }
+  const Status& status() const { return status_; }
   struct Change {
     bool is_delete;
     std::string_view key, value;
@@ -59,6 +92,9 @@ class WriteBatch {
   };
   std::vector<Span> changes_;
   std::string data_;
+  std::vector<NewRecord> records_;
+  size_t record_bytes_ = 0;
+  Status status_;
 };
 
 // Rows of the state space (first byte 's'): etcd's buckets beside `key`, with etcd's keys and
@@ -96,6 +132,17 @@ class Iterator {
   virtual Status status() const = 0;
 };
 
+// What Backend::Reclaim() is to do.
+struct ReclaimJob {
+  // Only the rows in [lower, upper) refer to records, one each, in the order of their addresses.
+  std::string_view lower, upper;
+  std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
+  // True: all dead records and rows go. False: only where a quarter of a file is dead.
+  bool everything = false;
+  // The job ends with an error soon after this is set. Null: never.
+  std::atomic<bool>* canceled = nullptr;
+};
+
 class Backend {
  public:
   virtual ~Backend() = default;
@@ -112,11 +159,11 @@ class Backend {
   // lost; OK as long as there was none.
   virtual Status failure() const { return absl::OkStatus(); }
 
-  // Identifies this exact content among all stores and times. Empty if some of it is only in
-  // memory, or CheckFiles() could not verify it.
-  virtual std::string ContentName() const { return {}; }
-  // Reads all files and compares their checksums: DataLoss. Takes a second for some gigabytes.
-  virtual Status CheckFiles() const { return absl::OkStatus(); }
+  // A random number that the store got when it was made; 0 for one that lives in memory only.
+  virtual uint64_t id() const { return 0; }
+  // Reads all files and compares their checksums: DataLoss. A store too large to do that in a
+  // moment is read slowly in the background instead, and damage then shows in failure().
+  virtual Status CheckFiles() { return absl::OkStatus(); }
 
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // `snapshot` null: the newest content. False: no such key.
@@ -127,38 +174,23 @@ class Backend {
   virtual std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                                 std::string_view lower,
                                                 std::string_view upper) const = 0;
-  // What the files take on disk.
+
+  // The address of the next record.
+  virtual uint64_t records_end() const = 0;
+  // Visits the records in order. NotFound: one was reclaimed, which does not happen to those that
+  // the rows of `snapshot` refer to. REQUIRES: the addresses ascend.
+  virtual Status ReadRecords(const Snapshot* snapshot,
+                             std::span<const RecordRef> refs,
+                             RecordVisitor visit) const = 0;
+  // Empty if the record cannot be had without waiting for the disk.
+  virtual Buffer ReadCachedRecord(RecordRef /*ref*/) const { return {}; }
+
+  // What all files take on disk, and what the records among them take, dead ones included.
   virtual uint64_t FilesBytes() const = 0;
-  // Gives space of deleted data back; may take long, and ends with an error soon after `*canceled`
-  // is set (null: never). bg-N.
-  virtual Status CompactAll(std::atomic<bool>* canceled) = 0;
-
-  // To be called about once a second: true if the engine should be tuned to what it has been asked
-  // for since. Tune() does it, and may wait for the disk.
-  virtual bool WantsTuning() { return false; }
-  virtual void Tune() {}
-
-  // NewIterator() for a walk over many rows: the engine reads ahead of it.
-  virtual std::unique_ptr<Iterator> NewWalk(const Snapshot* snapshot,
-                                            std::string_view lower,
-                                            std::string_view upper) const {
-    return NewIterator(snapshot, lower, upper);
-  }
-  // Where to cut [lower, upper) into at most `pieces` pieces of about the same size, in order; none
-  // where it is not worth it. These need not be keys that exist.
-  virtual std::vector<std::string> Cuts(std::string_view lower,
-                                        std::string_view upper,
-                                        size_t pieces) const {
-    (void)lower, (void)upper, (void)pieces;
-    return {};
-  }
-  // NewIterator() for a short walk that is likely to come again: what it reads stays in the
-  // engine's cache, which other walks leave alone.
-  virtual std::unique_ptr<Iterator> NewListing(const Snapshot* snapshot,
-                                               std::string_view lower,
-                                               std::string_view upper) const {
-    return NewIterator(snapshot, lower, upper);
-  }
+  virtual uint64_t RecordFilesBytes() const { return 0; }
+  // Gives back the space of records that no row refers to. May take long; bg-N. A failure leaves
+  // the store usable unless failure() says otherwise.
+  virtual Status Reclaim(const ReclaimJob& job) = 0;
 };
 
 // All rows of a bucket, in key order: (key, value).
@@ -168,12 +200,15 @@ Status ForEachRow(const Backend& backend,
                   const std::function<Status(std::string_view, std::string_view)>& row);
 
 struct RocksOptions {
-  size_t block_cache_bytes = 64 << 20;
+  size_t block_cache_bytes = 4 << 20;
+  // A flush begins when the rows in memory take this much, or twice as much with their records.
   size_t memtable_bytes = 8 << 20;
+  uint64_t record_file_bytes_min = 64 << 20;
+  uint64_t check_at_once_bytes_max = 512 << 20;  // see CheckFiles()
   int open_files_max = 512;
   bool unsafe_no_fsync = false;
   // Called at most once, on any thread, when the engine cannot go on.
-  std::function<void(const Status&)> on_error;
+  std::function<void(const Status&)> on_error = nullptr;
 };
 // Opens or creates the store in `dir`, whose parent exists.
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options);

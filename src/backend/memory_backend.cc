@@ -1,13 +1,27 @@
 #include <map>
+#include <set>
 
 #include "backend/backend.h"
 #include "common/check.h"
+#include "common/coding.h"
 #include "common/mutex.h"
 
 namespace mainstay::backend {
 namespace {
 
 using Rows = std::map<std::string, std::string, std::less<>>;
+
+// Records are rows here: 'v' and the address. The row 'w' holds the address of the next one.
+constexpr char kRecordsEndKey[] = "w";
+std::string RecordKey(uint64_t address) {
+  std::string out = "v";
+  AppendBE64(&out, address);
+  return out;
+}
+uint64_t RecordsEnd(const Rows& rows) {
+  const auto row = rows.find(kRecordsEndKey);
+  return row != rows.end() ? LoadBE64(row->second.data()) : 0;
+}
 
 class MemorySnapshot : public Snapshot {
  public:
@@ -45,6 +59,7 @@ class Memory : public MemoryBackend {
         flushed_mark_(mark) {}
 
   Status Write(const WriteBatch& batch, AppliedMark mark) override {
+    MS_RETURN_IF_ERROR(batch.status());
     MutexLock lock(mu_);
     MS_CHECK_GE(mark.index, applied_.index);  // I4
     if (rows_.use_count() > 1) {
@@ -59,6 +74,11 @@ class Memory : public MemoryBackend {
       } else {
         rows_->insert_or_assign(std::string(change.key), std::string(change.value));
       }
+    }
+    for (const NewRecord& record : batch.records()) {
+      MS_CHECK_EQ(record.address, RecordsEnd(*rows_));  // I5
+      rows_->emplace(RecordKey(record.address), record.bytes.view());
+      (*rows_)[kRecordsEndKey] = RecordKey(record.ref().end()).substr(1);
     }
     applied_ = mark;
     unflushed_ += batch.bytes();
@@ -113,7 +133,40 @@ class Memory : public MemoryBackend {
     }
     return bytes;
   }
-  Status CompactAll(std::atomic<bool>*) override { return absl::OkStatus(); }
+  uint64_t records_end() const override {
+    MutexLock lock(mu_);
+    return RecordsEnd(*rows_);
+  }
+  Status ReadRecords(const Snapshot* snapshot,
+                     std::span<const RecordRef> refs,
+                     RecordVisitor visit) const override {
+    std::string record;
+    for (size_t i = 0; i < refs.size(); ++i) {
+      MS_CHECK(i == 0 || refs[i - 1].address < refs[i].address);
+      MS_ASSIGN_OR_RETURN(const bool found, Get(snapshot, RecordKey(refs[i].address), &record));
+      if (!found || record.size() != refs[i].bytes) {
+        return NotFound("store: no record has the address " + std::to_string(refs[i].address));
+      }
+      visit(i, record);
+    }
+    return absl::OkStatus();
+  }
+  Status Reclaim(const ReclaimJob& job) override {
+    MutexLock lock(mu_);
+    std::set<std::string> live;
+    for (MemoryIterator row(rows_, job.lower, job.upper); row.Valid(); row.Next()) {
+      const std::optional<RecordRef> ref = job.decode(row.value());
+      if (!ref) {
+        return DataLoss("store: a row does not name its record");
+      }
+      live.insert(RecordKey(ref->address));
+    }
+    rows_ = std::make_shared<Rows>(*rows_);
+    std::erase_if(*rows_, [&](const auto& row) {
+      return row.first.starts_with('v') && !live.contains(row.first);
+    });
+    return absl::OkStatus();
+  }
   std::unique_ptr<MemoryBackend> AfterCrash() const override {
     MutexLock lock(mu_);
     return std::make_unique<Memory>(flushed_, flushed_mark_);

@@ -7,30 +7,31 @@
 #include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/options.h>
-#include <rocksdb/rate_limiter.h>
 #include <rocksdb/table.h>
 #include <rocksdb/write_batch.h>
 
 #include <algorithm>
 #include <array>
 #include <atomic>
+#include <chrono>
 #include <cstdarg>
 #include <cstdio>
 #include <deque>
 #include <optional>
+#include <thread>
 #include <tuple>
 
 #include "backend/backend.h"
 #include "backend/file_checksum.h"
-#include "backend/level0_trigger.h"
 #include "backend/memtable.h"
-#include "backend/write_pace.h"
+#include "backend/record_log.h"
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/log.h"
 #include "common/mutex.h"
-#include "common/parallel.h"
 #include "env/file_system.h"
+#include "env/free_space.h"
+#include "env/random.h"
 #include "env/this_thread.h"
 
 namespace mainstay::backend {
@@ -56,36 +57,51 @@ Status Convert(const rocksdb::Status& s, std::string_view what) {
                           : Internal(text);
 }
 
-// Each long list under way has such a buffer for each file of level 0.
-constexpr size_t kReadAhead = 64 << 10;
 // Engine compactions step back for requests. Not to the last place: writes wait for them in the
 // end.
 constexpr int kCompactionNice = 10;
 // What CheckFiles() reads of a file at a time.
 constexpr size_t kCheckedBytes = 256 << 10;
-// Less is not worth a thread of its own.
-constexpr uint64_t kPieceBytesMin = 1 << 20;
+// How fast a large store is checked after its start: 50 GB take a quarter of an hour.
+constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
+// Records in memory: at the first size "records" writes them, at the second the writer waits.
+constexpr uint64_t kPendingWakeBytes = 256 << 10;
+constexpr uint64_t kPendingBytesMax = 16 << 20;
 
-constexpr size_t kBareMarkBytes = 16;  // as stores without notes have it
-using MarkBytes = std::array<char, kBareMarkBytes + 8 * std::tuple_size_v<MarkNotes>>;
+// What is written with each batch.
+struct StoredMark {
+  AppliedMark applied;
+  uint64_t records_end = 0;
+  uint64_t store_id = 0;
+};
+// Earlier formats end after the term or after the notes.
+constexpr size_t kNotesAt = 16;
+constexpr size_t kRecordsAt = kNotesAt + 8 * std::tuple_size_v<MarkNotes>;
+using MarkBytes = std::array<char, kRecordsAt + 16>;
 
-MarkBytes EncodeMark(const AppliedMark& mark) {
+MarkBytes EncodeMark(const StoredMark& mark) {
   MarkBytes out;
-  StoreBE64(out.data(), mark.index.value());
-  StoreBE64(out.data() + 8, mark.term.value());
-  for (size_t i = 0; i < mark.notes.size(); ++i) {
-    StoreBE64(out.data() + kBareMarkBytes + 8 * i, mark.notes[i]);
+  StoreBE64(out.data(), mark.applied.index.value());
+  StoreBE64(out.data() + 8, mark.applied.term.value());
+  for (size_t i = 0; i < mark.applied.notes.size(); ++i) {
+    StoreBE64(out.data() + kNotesAt + 8 * i, mark.applied.notes[i]);
   }
+  StoreBE64(out.data() + kRecordsAt, mark.records_end);
+  StoreBE64(out.data() + kRecordsAt + 8, mark.store_id);
   return out;
 }
 
-std::optional<AppliedMark> DecodeMark(std::string_view bytes) {
-  if (bytes.size() != kBareMarkBytes && bytes.size() != std::tuple_size_v<MarkBytes>) {
-    return std::nullopt;
+StatusOr<StoredMark> DecodeMark(std::string_view found) {
+  MarkBytes bytes{};
+  if (found.size() != kNotesAt && found.size() != kRecordsAt && found.size() != bytes.size()) {
+    return DataLoss("store: the applied mark is malformed");
   }
-  AppliedMark out{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))};
-  for (size_t i = 0; bytes.size() > kBareMarkBytes && i < out.notes.size(); ++i) {
-    out.notes[i] = LoadBE64(bytes.data() + kBareMarkBytes + 8 * i);
+  std::copy(found.begin(), found.end(), bytes.begin());
+  StoredMark out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
+                 LoadBE64(bytes.data() + kRecordsAt),
+                 LoadBE64(bytes.data() + kRecordsAt + 8)};
+  for (size_t i = 0; i < out.applied.notes.size(); ++i) {
+    out.applied.notes[i] = LoadBE64(bytes.data() + kNotesAt + 8 * i);
   }
   return out;
 }
@@ -93,7 +109,9 @@ std::optional<AppliedMark> DecodeMark(std::string_view bytes) {
 // Without its file CURRENT the engine would begin a new database and delete the tables of the old.
 Status CheckTablesAreListed(const std::string& dir) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, PosixFileSystem().List(dir));
-  const auto is_table = [](const std::string& name) { return name.ends_with(".sst"); };
+  const auto is_table = [](const std::string& name) {
+    return name.ends_with(".sst") || RecordFile::ParseName(name);
+  };
   if (std::any_of(names.begin(), names.end(), is_table) &&
       !std::binary_search(names.begin(), names.end(), "CURRENT")) {
     return DataLoss("store: " + dir + "/CURRENT is missing");
@@ -117,11 +135,26 @@ class WarningsOnly : public rocksdb::Logger {
   }
 };
 
-// Files that the engine has rewritten go the way of all large files here: a few at a time.
-class GentleRemoval : public rocksdb::FileSystemWrapper {
+// The engine's files, with two rules of ours.
+class EngineFiles : public rocksdb::FileSystemWrapper {
  public:
-  GentleRemoval() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
-  const char* Name() const override { return "GentleRemoval"; }
+  explicit EngineFiles(std::function<Status()> sync_records)
+      : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_records_(std::move(sync_records)) {}
+  const char* Name() const override { return "EngineFiles"; }
+  // Rows become durable only in a table, which is begun after the last of them was written. So this
+  // is where their records are synced, and where a failure to do so can still stop the flush.
+  rocksdb::IOStatus NewWritableFile(const std::string& path,
+                                    const rocksdb::FileOptions& options,
+                                    std::unique_ptr<rocksdb::FSWritableFile>* out,
+                                    rocksdb::IODebugContext* debug) override {
+    if (const Status synced = path.ends_with(".sst") ? sync_records_() : Status(); !synced.ok()) {
+      const std::string why(synced.message());
+      return absl::IsResourceExhausted(synced) ? rocksdb::IOStatus::NoSpace(why)
+                                               : rocksdb::IOStatus::IOError(why);
+    }
+    return target()->NewWritableFile(path, options, out, debug);
+  }
+  // Files that the engine has rewritten go the way of all large files here: a few at a time.
   rocksdb::IOStatus DeleteFile(const std::string& path,
                                const rocksdb::IOOptions&,
                                rocksdb::IODebugContext*) override {
@@ -131,19 +164,25 @@ class GentleRemoval : public rocksdb::FileSystemWrapper {
                ? rocksdb::IOStatus::PathNotFound(std::string(removed.message()))
                : rocksdb::IOStatus::IOError(std::string(removed.message()));
   }
+
+ private:
+  const std::function<Status()> sync_records_;
 };
 
 class RocksSnapshot : public Snapshot {
  public:
-  explicit RocksSnapshot(rocksdb::DB* db) : db_(db), snapshot_(db->GetSnapshot()) {}
+  RocksSnapshot(rocksdb::DB* db, const RecordLog& records)
+      : db_(db), snapshot_(db->GetSnapshot()), records_(records.Pin()) {}
   RocksSnapshot(const RocksSnapshot&) = delete;
   RocksSnapshot& operator=(const RocksSnapshot&) = delete;
   ~RocksSnapshot() override { db_->ReleaseSnapshot(snapshot_); }
   const rocksdb::Snapshot* get() const { return snapshot_; }
+  const RecordLog::Files* records() const { return records_.get(); }
 
  private:
   rocksdb::DB* db_;
   const rocksdb::Snapshot* snapshot_;
+  const std::shared_ptr<const RecordLog::Files> records_;
 };
 
 // Who remembers what went wrong. Any thread.
@@ -182,26 +221,18 @@ class Faults {
 
 class RocksIterator : public Iterator {
  public:
-  // How the engine is to read for it.
-  struct Reads {
-    size_t ahead = 0;
-    // Off: scans must not push out what point reads use.
-    bool fill_cache = false;
-  };
   RocksIterator(Faults& faults,
                 rocksdb::DB* db,
                 const rocksdb::Snapshot* snapshot,
                 std::string_view lower,
-                std::string_view upper,
-                Reads reads)
+                std::string_view upper)
       : faults_(faults), lower_(lower), upper_(upper), lower_slice_(lower_), upper_slice_(upper_) {
     rocksdb::ReadOptions options;
     options.snapshot = snapshot;
     options.iterate_lower_bound = &lower_slice_;
     options.iterate_upper_bound = &upper_slice_;
-    options.fill_cache = reads.fill_cache;
+    options.fill_cache = false;
     options.auto_prefix_mode = false;
-    options.readahead_size = reads.ahead;
     it_.reset(db->NewIterator(options));
     it_->Seek(lower_slice_);
   }
@@ -225,6 +256,16 @@ class Rocks : public Backend, public rocksdb::EventListener {
   Rocks(const Rocks&) = delete;
   Rocks& operator=(const Rocks&) = delete;
   ~Rocks() override {
+    {
+      MutexLock lock(mu_);
+      closing_ = true;
+    }
+    work_.notify_one();
+    for (std::thread* thread : {&writer_, &scrubber_}) {
+      if (thread->joinable()) {
+        thread->join();
+      }
+    }
     if (db_ != nullptr) {
       // Destruction without Flush() is how a crash is tested: nothing is written here.
       rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/true);
@@ -248,13 +289,12 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // One such buffer is held for each file that a compaction reads or writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // A file's index and filter are built in memory.
-    o.target_file_size_base = 16 << 20;
+    // New rows are merged with the last file, so that should be small.
+    o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
-    o.level0_file_num_compaction_trigger = level0_files_;  // see Tune()
+    o.level0_file_num_compaction_trigger = 24;
     // One compaction takes all files of level 0, and while it runs RocksDB lets each flush beyond
-    // this slow writes down further, to a few MB/s: seldom to be reached. Lists look into each
-    // file.
+    // this slow writes down further, to a few MB/s: seldom to be reached.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
     o.memtable_factory = NewMemtables();
@@ -269,15 +309,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.info_log = std::make_shared<WarningsOnly>();
     // Not for what a flush writes: an engine compaction soon rewrites it.
     o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
-    pace_.reset(rocksdb::NewGenericRateLimiter(WritePace::kUsual, 10 * 1000, 10,
-                                               rocksdb::RateLimiter::Mode::kWritesOnly,
-                                               /*auto_tuned=*/false));
-    o.rate_limiter = pace_;
     rocksdb::BlockBasedTableOptions table;
     table.block_cache = rocksdb::NewLRUCache(options_.block_cache_bytes);
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
-    table.cache_index_and_filter_blocks = true;
-    table.pin_l0_filter_and_index_blocks_in_cache = true;
+    // Rows are scanned and hardly ever looked up: no filters, and an index of a thousandth.
+    table.block_size = 32 << 10;
+    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));  // reads those of earlier formats
     table.format_version = 5;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
     o.statistics = nullptr;
@@ -290,31 +326,27 @@ class Rocks : public Backend, public rocksdb::EventListener {
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);
-    return LoadAppliedMark();
-  }
-
-  Status LoadAppliedMark() {
-    std::string mark;
-    const rocksdb::Status read = db_->Get(rocksdb::ReadOptions(), ToSlice(kMarkKey), &mark);
-    if (read.ok()) {
-      const std::optional<AppliedMark> decoded = DecodeMark(mark);
-      if (!decoded) {
-        return DataLoss("store: the applied mark is malformed");
-      }
-      MutexLock lock(mu_);
-      applied_ = *decoded;
-      flushed_ = applied_.index;
-    } else if (!read.IsNotFound()) {
-      return Convert(read, "read the applied mark");
-    }
-    return absl::OkStatus();
+    return OpenRecords(dir);
   }
 
   Status Write(const WriteBatch& batch, AppliedMark mark) override {
+    if (write_failure_.ok()) {
+      write_failure_ = WriteOnce(batch, mark);
+    }
+    return write_failure_;
+  }
+  Status WriteOnce(const WriteBatch& batch, AppliedMark mark) {
+    MS_RETURN_IF_ERROR(faults_.Checked(batch.status()));
     if (!std::exchange(compacts_, true)) {
       MS_RETURN_IF_ERROR(Convert(db_->EnableAutoCompaction({db_->DefaultColumnFamily()}), "open"));
     }
-    rocksdb::WriteBatch out(batch.bytes() + batch.count() * 16 + 64);
+    const uint64_t pending = records_->Append(batch.records());
+    if (pending >= kPendingBytesMax || records_failed_) {
+      MS_RETURN_IF_ERROR(records_->WriteOut());
+    }
+    const uint64_t end =
+        batch.records().empty() ? records_end() : batch.records().back().ref().end();
+    rocksdb::WriteBatch out(batch.row_bytes() + batch.count() * 16 + 128);
     for (size_t i = 0; i < batch.count(); ++i) {
       const WriteBatch::Change change = batch.at(i);
       const rocksdb::Status s = change.is_delete
@@ -322,22 +354,23 @@ class Rocks : public Backend, public rocksdb::EventListener {
                                     : out.Put(ToSlice(change.key), ToSlice(change.value));
       MS_RETURN_IF_ERROR(Convert(s, "batch"));
     }
-    const MarkBytes bytes = EncodeMark(mark);
+    const MarkBytes bytes = EncodeMark({mark, end, id_});
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kMarkKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
     MS_CHECK_EQ(out.Count(), batch.count() + 1);  // I1
     rocksdb::WriteOptions write;
     write.disableWAL = true;
     MS_RETURN_IF_ERROR(Convert(db_->Write(write, &out), "write"));
-    const uint64_t written =
-        written_since_.fetch_add(batch.bytes(), std::memory_order_relaxed) + batch.bytes();
+    records_end_.store(end, std::memory_order_release);
     MutexLock lock(mu_);
-    SetPace(WritePace::Raised(pace_->GetBytesPerSecond(), written));
     MS_CHECK_GE(mark.index, applied_.index);  // I4
     applied_ = mark;
     unflushed_ += batch.bytes();
     // Only this thread writes, so the newest sequence number is that of this batch's end.
     marks_.push_back({db_->GetLatestSequenceNumber(), mark.index, unflushed_});
+    if (pending >= kPendingWakeBytes && !std::exchange(records_wait_, true)) {
+      work_.notify_one();
+    }
     return absl::OkStatus();
   }
 
@@ -375,49 +408,19 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return absl::OkStatus();
   }
 
-  std::string ContentName() const override {
-    std::string store;
-    uint64_t in_memory = 1;
-    if (!db_->GetDbIdentity(store).ok() ||
-        !db_->GetIntProperty("rocksdb.num-entries-active-mem-table", &in_memory) ||
-        in_memory != 0) {
-      return {};
+  uint64_t id() const override { return id_; }
+  Status CheckFiles() override {
+    if (FilesBytes() <= options_.check_at_once_bytes_max) {
+      return Verify([](size_t) { return absl::OkStatus(); });
     }
-    std::vector<rocksdb::LiveFileMetaData> files;
-    db_->GetLiveFilesMetaData(&files);
-    for (const rocksdb::LiveFileMetaData& file : files) {
-      if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
-        return {};  // from before there were any
-      }
+    if (!scrubber_.joinable()) {
+      scrubber_ = std::thread([this] { Scrub(); });
     }
-    // Every write takes a number of its own.
-    return store + "/" + std::to_string(db_->GetLatestSequenceNumber());
-  }
-  Status CheckFiles() const override {
-    // The engine's own way takes one file after the other. None may go until all are read.
-    MS_RETURN_IF_ERROR(Convert(db_->DisableFileDeletions(), "check"));
-    std::vector<rocksdb::LiveFileMetaData> files;
-    db_->GetLiveFilesMetaData(&files);
-    Mutex mu;
-    Status first;
-    std::atomic<size_t> next = 0;
-    RunOnThreads(std::min(LoadingThreads(), files.size()), [&] {
-      for (size_t i = next++; i < files.size(); i = next++) {
-        const Status checked = CheckFile(files[i]);
-        MutexLock lock(mu);
-        first.Update(checked);
-      }
-    });
-#if ROCKSDB_MAJOR >= 9
-    first.Update(Convert(db_->EnableFileDeletions(), "check"));
-#else
-    first.Update(Convert(db_->EnableFileDeletions(/*force=*/false), "check"));
-#endif
-    return faults_.Checked(first);
+    return absl::OkStatus();
   }
 
   std::shared_ptr<const Snapshot> NewSnapshot() const override {
-    return std::make_shared<RocksSnapshot>(db_.get());
+    return std::make_shared<RocksSnapshot>(db_.get(), *records_);
   }
   StatusOr<bool> Get(const Snapshot* snapshot,
                      std::string_view key,
@@ -434,79 +437,36 @@ class Rocks : public Backend, public rocksdb::EventListener {
   std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                         std::string_view lower,
                                         std::string_view upper) const override {
-    return std::make_unique<RocksIterator>(faults_, db_.get(), Unwrap(snapshot), lower, upper,
-                                           RocksIterator::Reads{});
+    return std::make_unique<RocksIterator>(faults_, db_.get(), Unwrap(snapshot), lower, upper);
   }
-  std::unique_ptr<Iterator> NewWalk(const Snapshot* snapshot,
-                                    std::string_view lower,
-                                    std::string_view upper) const override {
-    lists_since_.fetch_add(1, std::memory_order_relaxed);
-    return std::make_unique<RocksIterator>(faults_, db_.get(), Unwrap(snapshot), lower, upper,
-                                           RocksIterator::Reads{.ahead = kReadAhead});
+  uint64_t records_end() const override { return records_end_.load(std::memory_order_acquire); }
+  Status ReadRecords(const Snapshot* snapshot,
+                     std::span<const RecordRef> refs,
+                     RecordVisitor visit) const override {
+    const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
+    return faults_.Checked(
+        records_->Read(pinned != nullptr ? pinned->records() : nullptr, refs, visit));
   }
-  std::unique_ptr<Iterator> NewListing(const Snapshot* snapshot,
-                                       std::string_view lower,
-                                       std::string_view upper) const override {
-    lists_since_.fetch_add(1, std::memory_order_relaxed);
-    return std::make_unique<RocksIterator>(faults_, db_.get(), Unwrap(snapshot), lower, upper,
-                                           RocksIterator::Reads{.fill_cache = true});
-  }
-  std::vector<std::string> Cuts(std::string_view lower,
-                                std::string_view upper,
-                                size_t pieces) const override {
-    const uint64_t all = BytesBetween(lower, upper);
-    pieces = std::min<uint64_t>(pieces, all / kPieceBytesMin);
-    std::vector<std::string> out;
-    if (pieces < 2) {
-      return out;
-    }
-    const std::string shared = SharedPrefix(lower, upper);
-    for (size_t i = 1; i < pieces; ++i) {
-      std::string cut = KeyBehind(all / pieces * i, all / pieces / 16, lower, shared);
-      if (out.empty() || out.back() < cut) {
-        out.push_back(std::move(cut));
-      }
-    }
-    return out;
-  }
-  bool WantsTuning() override {
-    const uint64_t written = written_since_.exchange(0, std::memory_order_relaxed);
-    {
-      MutexLock lock(mu_);
-      SetPace(WritePace::After(written, rewrites_ > 0));
-    }
-    wanted_level0_files_ =
-        level0_trigger_.Next(written, lists_since_.exchange(0, std::memory_order_relaxed));
-    return wanted_level0_files_ != level0_files_;
-  }
-  void Tune() override {
-    const int files = wanted_level0_files_;
-    if (level0_files_.exchange(files) == files) {
-      return;
-    }
-    const rocksdb::Status s =
-        db_->SetOptions({{"level0_file_num_compaction_trigger", std::to_string(files)}});
-    if (!s.ok()) {
-      MS_LOG(kWarn, "the store engine could not be tuned").Str("says", s.ToString());
-    }
-  }
+  Buffer ReadCachedRecord(RecordRef ref) const override { return records_->ReadCached(ref); }
   Status failure() const override { return faults_.first(); }
   uint64_t FilesBytes() const override {
     uint64_t files = 0;
     uint64_t memory = 0;
     db_->GetIntProperty("rocksdb.total-sst-files-size", &files);
     db_->GetIntProperty("rocksdb.cur-size-all-mem-tables", &memory);
-    return files + memory;
+    return files + memory + RecordFilesBytes();
   }
-  Status CompactAll(std::atomic<bool>* canceled) override {
+  uint64_t RecordFilesBytes() const override { return records_->bytes(); }
+  Status Reclaim(const ReclaimJob& job) override {
+    MS_RETURN_IF_ERROR(faults_.Checked(ReclaimRecords(job)));
+    if (!job.everything) {
+      return absl::OkStatus();
+    }
     rocksdb::CompactRangeOptions options;
-    options.canceled = canceled;
+    options.canceled = job.canceled;
     options.exclusive_manual_compaction = false;
     options.allow_write_stall = false;
-    ++rewrites_;
-    const rocksdb::Status s = db_->CompactRange(options, nullptr, nullptr);
-    --rewrites_;
-    return Convert(s, "compact");
+    return Convert(db_->CompactRange(options, nullptr, nullptr), "compact");
   }
 
   // ---- rocksdb::EventListener, on RocksDB's threads
@@ -516,7 +476,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& info) override {
     MutexLock lock(mu_);
     while (!marks_.empty() && marks_.front().sequence <= info.largest_seqno) {
-      flushed_ = marks_.front().index;
+      flushed_ = std::max(flushed_, marks_.front().index);
       flushed_bytes_ = marks_.front().bytes;
       marks_.pop_front();
     }
@@ -531,52 +491,113 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
 
  private:
-  uint64_t BytesBetween(std::string_view lower, std::string_view upper) const {
-    const rocksdb::Range range(ToSlice(lower), ToSlice(upper));
-    uint64_t bytes = 0;
-    db_->GetApproximateSizes(&range, 1, &bytes);
-    return bytes;
-  }
-  // Of all keys in [lower, upper).
-  std::string SharedPrefix(std::string_view lower, std::string_view upper) const {
-    rocksdb::ReadOptions options;
-    const rocksdb::Slice end = ToSlice(upper);
-    options.iterate_upper_bound = &end;
-    const std::unique_ptr<rocksdb::Iterator> it(db_->NewIterator(options));
-    it->Seek(ToSlice(lower));
-    if (!it->Valid()) {
-      return {};
+  Status OpenRecords(const std::string& dir) {
+    StoredMark mark;
+    std::string bytes;
+    MS_ASSIGN_OR_RETURN(const bool found, Get(nullptr, kMarkKey, &bytes));
+    if (found) {
+      MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
     }
-    const std::string first = it->key().ToString();
-    it->SeekToLast();
-    return it->Valid() ? first.substr(0, it->key().difference_offset(ToSlice(first)))
-                       : std::string();
+    id_ = mark.store_id != 0 ? mark.store_id : SystemRandom().Next64() | 1;
+    records_.emplace(RecordDir{PosixFileSystem(), dir, id_}, options_.record_file_bytes_min);
+    MS_RETURN_IF_ERROR(records_->Open(mark.records_end, mark.applied.index));
+    records_end_ = mark.records_end;
+    MutexLock lock(mu_);
+    applied_ = mark.applied;
+    flushed_ = applied_.index;
+    writer_ = std::thread([this] { WriteRecords(); });
+    return absl::OkStatus();
   }
-  // About where the first `wanted` bytes from `lower` on end: found byte by byte of the key.
-  std::string KeyBehind(uint64_t wanted,
-                        uint64_t error_max,
-                        std::string_view lower,
-                        std::string_view prefix) const {
-    std::string key(prefix);
-    for (int depth = 0; depth < 64; ++depth) {
-      key.push_back('\0');
-      uint64_t before = BytesBetween(lower, key);
-      for (int bit = 0x80; bit != 0; bit >>= 1) {
-        const char was = key.back();
-        key.back() = static_cast<char>(was | bit);
-        if (const uint64_t bytes = BytesBetween(lower, key); bytes <= wanted) {
-          before = bytes;
-        } else {
-          key.back() = was;
+  Status SyncRecords() {
+    const Status synced = records_ ? records_->Sync() : absl::OkStatus();
+    if (!synced.ok()) {
+      faults_.Record(synced);
+    }
+    return synced;
+  }
+  // The thread "records". It also asks for flushes, since the engine counts only the rows.
+  void WriteRecords() {
+    NameThisThread("records");
+    for (Index flush_asked;;) {
+      bool flushes = false;
+      {
+        MutexLock lock(mu_);
+        while (!closing_ && !records_wait_) {
+          work_.wait(mu_);
         }
+        if (closing_) {
+          return;
+        }
+        flushes = unflushed_ >= 2 * options_.memtable_bytes && flush_asked < applied_.index &&
+                  flush_asked <= flushed_;
+        flush_asked = flushes ? applied_.index : flush_asked;
       }
-      if (before + error_max >= wanted) {
-        break;
+      if (const Status written = records_->WriteOut(); !written.ok()) {
+        MS_LOG(kError, "failed to write records").Error(Message(written));
+        records_failed_ = true;  // the next Write() learns why
+        return faults_.Record(written);
       }
+      if (flushes) {
+        RequestFlush();
+      }
+      MutexLock lock(mu_);
+      records_wait_ = false;
     }
-    return key;
   }
-  Status CheckFile(const rocksdb::LiveFileMetaData& file) const {
+  // A record may go only when the removal of its row is durable. Hence the order: where the records
+  // end, then the rows, then the flush.
+  Status ReclaimRecords(const ReclaimJob& job) {
+    MutexLock one_at_a_time(reclaim_mu_);
+    records_->Seal(job.everything ? 0 : options_.record_file_bytes_min / 8);
+    MS_RETURN_IF_ERROR(SyncRecords());
+    const uint64_t end = records_end();
+    const std::unique_ptr<Iterator> rows = NewIterator(nullptr, job.lower, job.upper);
+    MS_RETURN_IF_ERROR(Flush());
+    YieldWhenPreempted pace;
+    return records_->Reclaim(
+        job, *rows, end, flushed_applied_index(), [&](size_t written) -> Status {
+          pace.EndStep();
+          if (written > 0) {
+            MS_RETURN_IF_ERROR(CheckRoom(db_->GetName()));
+          }
+          return job.canceled != nullptr && *job.canceled ? absl::CancelledError("store: canceled")
+                                                          : absl::OkStatus();
+        });
+  }
+  void Scrub() {
+    NameThisThread("scrub");
+    SetNice(kCompactionNice);
+    const Status checked = Verify([this](size_t bytes) {
+      std::this_thread::sleep_for(
+          std::chrono::microseconds(bytes * 1'000'000 / kScrubBytesPerSecond));
+      MutexLock lock(mu_);
+      return closing_ ? absl::CancelledError("store: closed") : absl::OkStatus();
+    });
+    if (checked.ok()) {
+      MS_LOG(kInfo, "all files of the store fit their checksums");
+    } else if (!absl::IsCancelled(checked)) {
+      MS_LOG(kError, "the check of the store's files failed").Error(Message(checked));
+    }
+  }
+  Status Verify(const Pacer& pacer) const {
+    MS_RETURN_IF_ERROR(Convert(db_->DisableFileDeletions(), "check"));
+    std::vector<rocksdb::LiveFileMetaData> tables;
+    db_->GetLiveFilesMetaData(&tables);
+    Status checked;
+    for (size_t i = 0; i < tables.size() && checked.ok(); ++i) {
+      checked = VerifyTable(tables[i], pacer);
+    }
+#if ROCKSDB_MAJOR >= 9
+    checked.Update(Convert(db_->EnableFileDeletions(), "check"));
+#else
+    checked.Update(Convert(db_->EnableFileDeletions(/*force=*/false), "check"));
+#endif
+    return faults_.Checked(checked.ok() ? records_->Verify(pacer) : checked);
+  }
+  Status VerifyTable(const rocksdb::LiveFileMetaData& file, const Pacer& pacer) const {
+    if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
+      return absl::OkStatus();  // from before there were any; each of its blocks has one
+    }
     const std::string path = file.directory + "/" + file.relative_filename;
     std::unique_ptr<rocksdb::SequentialFile> in;
     MS_RETURN_IF_ERROR(
@@ -589,16 +610,12 @@ class Rocks : public Backend, public rocksdb::EventListener {
         break;
       }
       sum->Update(piece.data(), piece.size());
+      MS_RETURN_IF_ERROR(pacer(piece.size()));
     }
     sum->Finalize();
     return sum->GetChecksum() == file.file_checksum
                ? absl::OkStatus()
                : DataLoss("store: " + path + " does not fit its checksum");
-  }
-  void SetPace(int64_t bytes_per_second) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
-    if (bytes_per_second != pace_->GetBytesPerSecond()) {
-      pace_->SetBytesPerSecond(bytes_per_second);
-    }
   }
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
     return snapshot != nullptr ? static_cast<const RocksSnapshot*>(snapshot)->get() : nullptr;
@@ -610,19 +627,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
   };
   const RocksOptions options_;
   const std::unique_ptr<rocksdb::Env> env_ =
-      rocksdb::NewCompositeEnv(std::make_shared<GentleRemoval>());
+      rocksdb::NewCompositeEnv(std::make_shared<EngineFiles>([this] { return SyncRecords(); }));
   std::unique_ptr<rocksdb::DB> db_;
   bool compacts_ = false;  // the writer's
-  std::shared_ptr<rocksdb::RateLimiter> pace_;
-  // What WantsTuning() and Tune() go by.
-  std::atomic<int> rewrites_ = 0;  // CompactAll() under way
-  std::atomic<uint64_t> written_since_ = 0;
-  mutable std::atomic<uint64_t> lists_since_ = 0;
-  Level0Trigger level0_trigger_;
-  std::atomic<int> wanted_level0_files_ = Level0Trigger::kUsual;
-  std::atomic<int> level0_files_ = Level0Trigger::kUsual;
+  Status write_failure_;   // the writer's
+  std::atomic<bool> records_failed_ = false;
+  uint64_t id_ = 0;
+  std::optional<RecordLog> records_;
+  std::atomic<uint64_t> records_end_ = 0;  // of the batches whose rows are written too
+  std::thread writer_, scrubber_;
+  Mutex reclaim_mu_;
   mutable Faults faults_;
   mutable Mutex mu_;
+  CondVar work_;
+  bool records_wait_ ABSL_GUARDED_BY(mu_) = false;
+  bool closing_ ABSL_GUARDED_BY(mu_) = false;
   AppliedMark applied_ ABSL_GUARDED_BY(mu_);
   Index flushed_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;

@@ -14,7 +14,15 @@ void WriteBatch::Delete(std::string_view key) {
   data_.append(key);
 }
 
+void WriteBatch::AddRecord(NewRecord record) {
+  record_bytes_ += record.bytes.size();
+  records_.push_back(std::move(record));
+}
+
 void WriteBatch::Clear() {
+  records_.clear();
+  record_bytes_ = 0;
+  status_ = absl::OkStatus();
   changes_.clear();
   data_.clear();
 }

@@ -14,9 +14,11 @@
 #include "env/name_service.h"
 #include "membership/member.h"
 #include "migration/export.h"
+#include "mvcc/store.h"
 #include "storage/data_dir.h"
 #include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
+#include "storage/format_upgrade.h"
 #include "storage/initial_cluster.h"
 #include "storage/log_salvage.h"
 #include "storage/restore.h"
@@ -165,7 +167,8 @@ Status Defragment(const std::string& data_dir) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   const uint64_t before = store->FilesBytes();
-  MS_RETURN_IF_ERROR(store->CompactAll(nullptr));
+  MS_RETURN_IF_ERROR(server::UpgradeFormat(PosixFileSystem(), dir, *store));
+  MS_RETURN_IF_ERROR(mvcc::ReclaimSpace(*store, /*everything=*/true, nullptr));
   MS_LOG(kInfo, "finished defragmenting directory")
       .Str("path", dir.store)
       .Unsigned("current-db-size-bytes-before", before)

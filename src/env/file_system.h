@@ -3,11 +3,12 @@
 //
 // Errors   Every call says which path failed. A failed sync must not be retried: the page cache may
 //          have dropped the data (the caller stops this member).
-// Threads  FileSystem: any. One File: one thread at a time, except for ReadAt().
+// Threads  FileSystem: any. One File: one thread at a time, except for reads.
 #pragma once
 
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,6 +22,11 @@ class File {
   virtual ~File() = default;
   // Up to `length` bytes at `offset`; shorter only at the end of the file. Any thread.
   virtual Status ReadAt(uint64_t offset, size_t length, std::string* out) const = 0;
+  // Fills all of `out` if that needs no wait for the disk. False says nothing about errors. Any
+  // thread.
+  virtual bool ReadCached(uint64_t /*offset*/, std::span<char> /*out*/) const { return false; }
+  // Starts to bring these bytes into memory. Any thread.
+  virtual void Prefetch(uint64_t /*offset*/, size_t /*length*/) const {}
   virtual Status WriteAt(uint64_t offset, std::string_view bytes) = 0;
   // Data, and the metadata that reading it back needs, are durable when this returns OK.
   virtual Status DataSync() = 0;

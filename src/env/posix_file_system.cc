@@ -4,6 +4,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -17,6 +18,7 @@
 
 #include "common/mutex.h"
 #include "env/file_system.h"
+#include "env/free_space.h"
 #include "env/this_thread.h"
 
 namespace mainstay {
@@ -156,6 +158,16 @@ class PosixFile : public File {
     }
     out->resize(done);
     return absl::OkStatus();
+  }
+  bool ReadCached(uint64_t offset, std::span<char> out) const override {
+    const iovec to{out.data(), out.size()};
+    return ::preadv2(fd_, &to, 1, static_cast<off_t>(offset), RWF_NOWAIT) ==
+           static_cast<ssize_t>(out.size());
+  }
+  void Prefetch(uint64_t offset, size_t length) const override {
+    // Only a hint: the read that follows reports what is wrong.
+    ::posix_fadvise(fd_, static_cast<off_t>(offset), static_cast<off_t>(length),
+                    POSIX_FADV_WILLNEED);
   }
   Status WriteAt(uint64_t offset, std::string_view bytes) override {
     while (!bytes.empty()) {
@@ -326,6 +338,18 @@ class Posix : public FileSystem {
 FileSystem& PosixFileSystem() {
   static Posix fs;
   return fs;
+}
+
+Status CheckRoom(const std::string& path, uint64_t bytes) {
+  const uint64_t needed = bytes + (96 << 20);
+  struct statvfs disk {};
+  if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0 ||
+      disk.f_bavail * disk.f_frsize >= needed) {
+    return absl::OkStatus();
+  }
+  return ResourceExhausted("the disk of " + path + " has " +
+                           std::to_string(disk.f_bavail * disk.f_frsize >> 20) + " MiB free, and " +
+                           std::to_string(needed >> 20) + " are needed");
 }
 
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max) {

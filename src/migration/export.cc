@@ -21,6 +21,7 @@
 #include "storage/conf_state_json.h"
 #include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
+#include "storage/format_upgrade.h"
 #include "storage/log_salvage.h"
 #include "storage/side_state.h"
 #include "wire/parse.h"
@@ -253,6 +254,7 @@ Status ExportEtcdDir(FileSystem& files,
       .Bool("lowers-cluster-version", lowered)
       .Unsigned("applied-index", plan.log.snapshot.index.value())
       .Unsigned("entries-only-in-log", plan.log.entries.size());
+  MS_RETURN_IF_ERROR(server::UpgradeFormat(files, dir, store));
   return options.output_dir.empty() ? ExportInPlace(files, store, plan, dir)
                                     : ExportTo(files, store, plan, options.output_dir);
 }

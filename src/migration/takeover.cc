@@ -192,7 +192,10 @@ class Takeover {
   // commit.
   Status TryStore(backend::Backend& backend) {
     MetricRegistry unused;
-    MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
+    MS_ASSIGN_OR_RETURN(
+        const auto store,
+        mvcc::Store::Open(backend,
+                          {.saved_index = {&files_, new_store_ + server::kSavedIndexFile}}));
     MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
     MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));
@@ -200,11 +203,8 @@ class Takeover {
     for (const std::string& key : keys) {
       MS_RETURN_IF_ERROR(alarms.Load(key));
     }
-    // This saves the boot from reading all records again.
-    return backend.ContentName().empty()
-               ? absl::OkStatus()
-               : store->SaveIndex({&files_, new_store_ + server::kSavedIndexFile},
-                                  [] { return true; });
+    // This saves the boot from reading all rows again.
+    return store->SaveIndex([] { return true; });
   }
 
   void Report(std::string_view step, uint64_t bytes) {

@@ -14,6 +14,8 @@ constexpr std::string_view kScheduled = "scheduledCompactRev";
 // Of a step, in rows looked at, about a microsecond each: other writes wait for it.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
+// A step adds one removal row, and deletes up to so many that the saved index does not need.
+constexpr int kRemovalRowsDeleted = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
 
@@ -39,48 +41,35 @@ bool Store::compacting() const {
 void Store::Impl::CompactKey(std::string_view key,
                              int64_t at,
                              backend::WriteBatch& batch,
-                             size_t* removed) {
+                             std::string* removals) {
   const Position position = tree.Find(key);
-  const KeyRecord* const record = position.record;
-  if (record == nullptr) {
-    return;
-  }
   // Kept: everything after `at`, and the newest up to it if that is a put, or a delete at exactly
   // `at`.
-  std::vector<VersionInfo> kept;
-  std::vector<VersionInfo> dropped;
-  bool boundary_passed = false;
-  for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older) {
-    if (v->mod > at) {
-      kept.push_back(*v);
-      continue;
-    }
-    const bool keep = !boundary_passed && !MS_FAULT(kLoseBoundary) &&
-                      (!v->tombstone || (v->mod == at && !MS_FAULT(kLoseTombstone)));
-    boundary_passed = true;
-    (keep ? kept : dropped).push_back(*v);
+  const VersionInfo* first = position.record != nullptr ? position.record->At(at) : nullptr;
+  if (first != nullptr && !MS_FAULT(kLoseBoundary) &&
+      (!first->tombstone || (first->mod == at && !MS_FAULT(kLoseTombstone)))) {
+    first = first->older();
   }
-  if (dropped.empty()) {
+  if (first == nullptr) {
     return;
   }
-  for (const VersionInfo& v : dropped) {
-    const Revision id{v.mod, v.sub};
-    batch.Delete(RecordRowKey(key, id));
-    batch.Delete(RevisionRowKey(id, v.tombstone != 0));
-    logical_bytes -= RowBytes(v);
-    ++*removed;
+  for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
+    batch.Delete(RevisionRowKey(v->revision(), v->tombstone));
     ++rows_removed;
   }
-  // Older views may still read the old chain, so it goes to the garbage and the kept part is copied.
-  for (const VersionInfo* v = record->newest.older; v != nullptr; v = v->older) {
-    garbage.Add(v);
+  AppendRemoval(removals, {key, first->revision()});
+  totals.changes += IndexWeight(key);
+  DropVersions(position, first);
+}
+
+// The newest row always stays: the next start learns the next number from it.
+void Store::Impl::AddRemovalRow(std::string_view removals, backend::WriteBatch& batch) {
+  const uint64_t needed =
+      std::min(shared->removals_needed_from.load(), published.lock()->totals.next_removal);
+  for (int i = 0; i < kRemovalRowsDeleted && first_removal < needed; ++i) {
+    batch.Delete(RemovalRowKey(first_removal++));
   }
-  if (kept.empty()) {
-    const std::string owned(key);
-    tree.Remove(owned, &garbage);
-    return;
-  }
-  tree.Set(position, KeyRecord::MakeWithHistory(key, kept), &garbage);
+  batch.Put(RemovalRowKey(totals.next_removal++), removals);
 }
 
 bool Store::CompactSome(backend::WriteBatch& batch) {
@@ -89,7 +78,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     return false;
   }
   if (s.job_to < 0) {
-    if (!s.gate.expired()) {
+    if (!s.gate.expired() || s.shared->removal_delays.use_count() > 1) {
       return false;  // a reader may still need what would go
     }
     s.job_to = s.compact_revision;
@@ -98,25 +87,39 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
                                   RevisionRowLower(s.job_to + 1));
   }
   backend::Iterator& scan = *s.job;
-  size_t removed = 0;
-  size_t looked_at = 0;
-  for (; scan.Valid(); scan.Next()) {
+  std::string removals;
+  const int64_t removed_before = s.rows_removed;
+  for (size_t looked_at = 0; scan.Valid(); scan.Next(), ++looked_at) {
+    const auto removed = static_cast<size_t>(s.rows_removed - removed_before);
     if (removed >= s.options.compaction_batch ||
         looked_at + kRemovalCost * removed >= kStepCostMax) {
-      return true;
+      break;
     }
-    ++looked_at;
-    const auto row = DecodeRevisionRow(scan.value());
-    MS_CHECK_MSG(row.has_value(), "a revision row does not decode");
-    s.CompactKey(row->user_key, s.job_to, batch, &removed);
+    const StatusOr<RevisionRow> row = DecodeRevisionRow(scan.key(), scan.value());
+    if (!row.ok()) {
+      batch.Invalidate(row.status());
+      break;
+    }
+    s.CompactKey(row->user_key, s.job_to, batch, &removals);
   }
-  MS_CHECK_MSG(scan.status().ok(), scan.status().ToString());
+  if (!removals.empty()) {
+    s.AddRemovalRow(removals, batch);
+  }
+  batch.Invalidate(scan.status());
+  if (scan.Valid() || !batch.status().ok()) {
+    return true;
+  }
   s.job = nullptr;
   s.finished = s.job_to;
   s.job_to = -1;
   backend::PutRow(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));
   MS_LOG(kInfo, "finished scheduled compaction").Num("compact-revision", s.finished);
   return true;
+}
+
+Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled) {
+  return backend.Reclaim(
+      {kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, everything, canceled});
 }
 
 }  // namespace mainstay::mvcc

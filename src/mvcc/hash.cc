@@ -11,19 +11,57 @@ namespace {
 
 constexpr size_t kRowsPerStep = 4096;  // some milliseconds
 
-// The version that a compaction at `at` keeps up to `at`, tombstones left out; null if none.
-const VersionInfo* Keeps(const KeyRecord* record, int64_t at) {
-  const VersionInfo* v = record != nullptr ? record->At(at) : nullptr;
-  return v != nullptr && !v->tombstone ? v : nullptr;
+// The addresses, ascending, of the versions up to `compacted` other than the one that `keeps` picks
+// for each key. This is all that long scans need a view for.
+template <class Keeps>
+std::vector<uint64_t> LeftOut(const Node* root, int64_t compacted, const Keeps& keeps) {
+  std::vector<uint64_t> out;
+  TreeCursor cursor(compacted > 0 ? root : nullptr);
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const VersionInfo* const kept = keeps(*cursor.record());
+    for (const VersionInfo* v = cursor.record()->At(compacted); v != nullptr; v = v->older()) {
+      if (v != kept) {
+        out.push_back(v->address);
+      }
+    }
+  }
+  std::sort(out.begin(), out.end());
+  return out;
 }
 
-bool Is(const VersionInfo* v, Revision revision) {
-  return v != nullptr && v->mod == revision.main && v->sub == revision.sub;
+// Calls visit(etcd's key, row) for the rest of the rows, without those that are left out.
+template <class Visit>
+Status ForEachKept(backend::Iterator& rows,
+                   const std::vector<uint64_t>& left_out,
+                   const Visit& visit) {
+  YieldWhenPreempted pace;
+  for (size_t count = 1; rows.Valid(); rows.Next(), ++count) {
+    if (count % kRowsPerStep == 0) {
+      pace.EndStep();
+    }
+    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(rows.key(), rows.value()));
+    if (!std::binary_search(left_out.begin(), left_out.end(), row.version.address)) {
+      MS_RETURN_IF_ERROR(visit(rows.key().substr(1), row));
+    }
+  }
+  return rows.status();
+}
+
+Status HashRows(backend::Iterator& rows,
+                const std::vector<uint64_t>& left_out,
+                const std::atomic<bool>* canceled,
+                uint32_t* crc) {
+  return ForEachKept(rows, left_out, [&](std::string_view key, const RevisionRow& row) {
+    *crc = Crc32cCombine(Crc32cExtend(*crc, key), row.record_crc, row.version.bytes);
+    return canceled != nullptr && *canceled ? absl::CancelledError("the hash is no longer needed")
+                                            : absl::OkStatus();
+  });
 }
 
 }  // namespace
 
-StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at) const {
+StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
+                                                     const std::atomic<bool>* canceled) && {
   const int64_t compacted = version_->compact_revision;
   if (at > version_->revision) {
     return ErrorOr<KvHash>(Error::kFutureRev);
@@ -31,11 +69,14 @@ StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at) const {
   if (at > 0 && at < compacted) {
     return ErrorOr<KvHash>(Error::kCompacted);
   }
-  MS_ASSIGN_OR_RETURN(const KvHash out, HashKvWith(at != 0 ? at : version_->revision, compacted));
+  MS_ASSIGN_OR_RETURN(const KvHash out,
+                      std::move(*this).HashKvWith(at != 0 ? at : revision(), compacted, canceled));
   return ErrorOr<KvHash>(out);
 }
 
-StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at, int64_t compacted) const {
+StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
+                                                int64_t compacted,
+                                                const std::atomic<bool>* canceled) && {
   KvHash out;
   out.compact_revision = compacted;
   out.hash_revision = at;
@@ -48,128 +89,97 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at, int64_t compacted) c
   if (!any_alive) {
     TreeCursor cursor(version_->root);
     for (cursor.Seek(""); cursor.Valid() && !any_alive; cursor.Next()) {
-      any_alive = Keeps(cursor.record(), out.hash_revision) != nullptr;
+      any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
-  uint32_t crc = Crc32c("key");
-  const auto scan = version_->shared->backend.NewIterator(nullptr, RevisionRowLower(0),
-                                                          RevisionRowLower(out.hash_revision + 1));
-  YieldWhenPreempted pace;
-  for (size_t rows = 1; scan->Valid(); scan->Next(), ++rows) {
-    if (rows % kRowsPerStep == 0) {
-      pace.EndStep();
-    }
-    const auto id = ParseRevisionRowKey(scan->key());
-    const auto row = DecodeRevisionRow(scan->value());
-    if (!id || !row) {
-      return DataLoss("store: a revision row does not decode");
-    }
-    if (id->revision.main <= compacted) {
-      const KeyRecord* record = FindKey(version_->root, row->user_key);
-      // With nothing alive, what a finished compaction left is hashed: the rows that may still wait
-      // for it are not.
-      if (!Is(Keeps(record, any_alive ? out.hash_revision : compacted), id->revision)) {
-        continue;
-      }
-    }
-    if (id->revision.main == compacted && id->tombstone) {
-      continue;
-    }
-    crc = Crc32cExtend(crc, scan->key().substr(1));
-    crc = Crc32cCombine(crc, row->record_crc, row->record_bytes);
-  }
-  MS_RETURN_IF_ERROR(scan->status());
-  out.hash = crc;
+  // With nothing alive, what a finished compaction left is hashed: the rows that may still wait for
+  // it are not.
+  const std::vector<uint64_t> left_out =
+      LeftOut(version_->root, compacted,
+              [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
+  const std::shared_ptr<const void> worker = version_->shared->workers;
+  const auto rows =
+      version_->shared->backend.NewIterator(nullptr, kRevisionRows, RevisionRowLower(at + 1));
+  version_ = nullptr;
+  out.hash = Crc32c("key");
+  MS_RETURN_IF_ERROR(HashRows(*rows, left_out, canceled, &out.hash));
   return out;
 }
 
-RevisionImage::RevisionImage(const backend::Backend& backend, int64_t revision)
-    : backend_(&backend),
-      content_(backend.NewSnapshot()),
-      revision_(revision),
-      next_(RevisionRowLower(0)) {}
+// The engine has all that the version may need: no row of it goes while it is held.
+RevisionImage::RevisionImage(const PublishedState& version)
+    : backend_(&version.shared->backend),
+      content_(backend_->NewSnapshot()),
+      revision_(version.revision) {
+  const int64_t compacted = version.compact_revision;
+  left_out_ = LeftOut(version.root, compacted, [&](const KeyRecord& key) {
+    const VersionInfo* const v = key.At(compacted);
+    return v != nullptr && (!v->tombstone || v->mod == compacted) ? v : nullptr;
+  });
+}
 
 std::unique_ptr<backend::Iterator> RevisionImage::Scan() const {
-  return backend_->NewIterator(content_.get(), next_, RevisionRowLower(revision_ + 1));
+  return backend_->NewIterator(content_.get(), kRevisionRows, RevisionRowLower(revision_ + 1));
 }
 
 StatusOr<RevisionImage> RevisionImage::Open(
-    const ReadView& view, const std::function<Status(std::string_view, size_t)>& row) {
-  // The engine has all that the view may need: no row of it goes while it is held.
-  RevisionImage out(view.version_->shared->backend, view.revision());
-  const int64_t compacted = view.compact_revision();
-  const auto scan = out.Scan();
-  for (; scan->Valid(); scan->Next()) {
-    const auto id = ParseRevisionRowKey(scan->key());
-    const auto content = DecodeRevisionRow(scan->value());
-    if (!id || !content) {
-      return DataLoss("store: a revision row does not decode");
-    }
-    bool kept = id->revision.main > compacted;
-    if (!kept) {
-      const KeyRecord* record = FindKey(view.version_->root, content->user_key);
-      const VersionInfo* v = record != nullptr ? record->At(compacted) : nullptr;
-      kept = Is(v, id->revision) && (!v->tombstone || v->mod == compacted);
-    }
-    out.kept_.push_back(kept);
-    if (kept) {
-      MS_RETURN_IF_ERROR(row(scan->key().substr(1), content->record_bytes));
-    }
-  }
-  MS_RETURN_IF_ERROR(scan->status());
+    ReadView view, const std::function<Status(std::string_view, size_t)>& row) {
+  RevisionImage out(*view.version_);
+  view = {};
+  MS_RETURN_IF_ERROR(ForEachKept(
+      *out.Scan(), out.left_out_,
+      [&](std::string_view key, const RevisionRow& kept) { return row(key, kept.version.bytes); }));
   return out;
 }
 
 StatusOr<bool> RevisionImage::Read(
     size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& row) {
-  std::string record;
-  size_t bytes = 0;
-  const auto scan = Scan();
-  for (; scan->Valid(); scan->Next()) {
-    if (bytes >= bytes_min) {
-      next_ = scan->key();
-      return true;
-    }
-    if (!kept_.at(at_++)) {
-      continue;
-    }
-    const auto id = ParseRevisionRowKey(scan->key());
-    const auto content = DecodeRevisionRow(scan->value());
-    if (!id || !content) {
-      return DataLoss("store: a revision row does not decode");
-    }
-    MS_ASSIGN_OR_RETURN(
-        const bool found,
-        backend_->Get(content_.get(), RecordRowKey(content->user_key, id->revision), &record));
-    if (!found || record.size() != content->record_bytes || Crc32c(record) != content->record_crc) {
-      return DataLoss("store: the record of revision " + std::to_string(id->revision.main) +
-                      " is damaged");
-    }
-    MS_RETURN_IF_ERROR(row(scan->key().substr(1), record));
-    bytes += record.size();
+  if (rows_ == nullptr) {
+    rows_ = Scan();
   }
-  MS_RETURN_IF_ERROR(scan->status());
-  return false;
+  std::vector<backend::RecordRef> refs;
+  std::vector<std::string> keys;
+  for (size_t bytes = 0; bytes < bytes_min && rows_->Valid(); refs.clear()) {
+    for (; bytes < bytes_min && refs.size() < kRowsPerStep && rows_->Valid(); rows_->Next()) {
+      MS_ASSIGN_OR_RETURN(const RevisionRow next, DecodeRevisionRow(rows_->key(), rows_->value()));
+      if (!std::binary_search(left_out_.begin(), left_out_.end(), next.version.address)) {
+        refs.push_back(next.version.ref());
+        keys.emplace_back(rows_->key().substr(1));
+        bytes += next.version.bytes;
+      }
+    }
+    Status taken;
+    MS_RETURN_IF_ERROR(
+        backend_->ReadRecords(content_.get(), refs, [&](size_t i, std::string_view record) {
+          if (taken.ok()) {
+            taken = row(keys[i], record);
+          }
+        }));
+    MS_RETURN_IF_ERROR(taken);
+    keys.clear();
+  }
+  MS_RETURN_IF_ERROR(rows_->status());
+  return rows_->Valid();
 }
 
 Status ReadView::ForEachRevision(
     const std::function<Status(std::string_view, std::string_view)>& visit) const {
-  MS_ASSIGN_OR_RETURN(RevisionImage image, RevisionImage::Open(*this, [](std::string_view, size_t) {
-                        return absl::OkStatus();
-                      }));
-  return image.Read(SIZE_MAX, visit).status();
+  return RevisionImage(*version_).Read(SIZE_MAX, visit).status();
 }
 
-StatusOr<uint32_t> ReadView::HashAll() const {
+StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
   static constexpr std::string_view kBefore[] = {"alarm", "auth", "authRoles", "authUsers",
                                                  "cluster"};
   static constexpr std::string_view kAfter[] = {"lease", "members", "members_removed", "meta"};
   uint32_t crc = 0;
   const backend::Backend& backend = version_->shared->backend;
+  const std::shared_ptr<const void> worker = version_->shared->workers;
+  const RevisionImage image(*version_);
+  version_ = nullptr;
   const auto bucket = [&](std::string_view name) {
     crc = Crc32cExtend(crc, name);
     return backend::ForEachRow(
-        backend, nullptr, name, [&](std::string_view key, std::string_view value) {
+        backend, image.content_.get(), name, [&](std::string_view key, std::string_view value) {
           if (name == "meta" &&
               (key == "consistent_index" || key == "term" || key == "storageVersion")) {
             return absl::OkStatus();
@@ -182,10 +192,7 @@ StatusOr<uint32_t> ReadView::HashAll() const {
     MS_RETURN_IF_ERROR(bucket(name));
   }
   crc = Crc32cExtend(crc, "key");
-  MS_RETURN_IF_ERROR(ForEachRevision([&](std::string_view key, std::string_view record) {
-    crc = Crc32cExtend(Crc32cExtend(crc, key), record);
-    return absl::OkStatus();
-  }));
+  MS_RETURN_IF_ERROR(HashRows(*image.Scan(), image.left_out_, canceled, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

@@ -1,6 +1,8 @@
 // Reading a range in pieces.
+#include <algorithm>
 #include <array>
 #include <cstring>
+#include <map>
 #include <optional>
 #include <span>
 
@@ -8,7 +10,6 @@
 #include "common/coding.h"
 #include "common/field_numbers.h"
 #include "common/limits.h"
-#include "env/random.h"
 #include "mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -16,182 +17,71 @@ namespace {
 
 using Item = Selection::Item;
 
-// After the cache or the scan has failed repeatedly, it is left alone for so many records.
-constexpr int kPauseRecords = 256;
-
-// Looks a range's records up in the record cache, many for each hold of its locks.
-class CacheLookahead {
- public:
-  explicit CacheLookahead(const Shared& shared) : shared_(shared) {}
-
-  // Returns the record of items.front(), or nothing on a miss.
-  Buffer Next(std::span<const Item> items, bool cacheable) {
-    if (paused_for_ > 0) {
-      --paused_for_;
-      return {};
-    }
-    if (next_ == records_.size()) {
-      LookUp(items);
-      admits_ = cacheable && SeededRandom(shared_.looks.fetch_add(1)).Below(kAdmitOneIn) == 0;
-    }
-    Buffer record = std::move(records_[next_++]);
-    misses_ = record.empty() ? misses_ + 1 : 0;
-    if (cold() && next_ == records_.size()) {
-      paused_for_ = kPauseRecords;
-      batch_size_ = kFirstBatch;
-    }
-    return record;
-  }
-  bool cold() const { return misses_ >= kMissesMax; }
-  // True if scanned records are to be put into the cache until the next lookup.
-  bool admits() const { return admits_; }
-
- private:
-  static constexpr int kMissesMax = 4;
-  // A repeated list is soon cached, and then costs 0.17 us a key instead of 0.37. A list that is
-  // read once pays for only an eighth of the copies.
-  static constexpr uint64_t kAdmitOneIn = 8;
-  // Each further batch is four times as large, up to the cache's limit.
-  static constexpr size_t kFirstBatch = 16;
-
-  void LookUp(std::span<const Item> items) {
-    std::array<Revision, RecordCache::kBatchMax> revisions;
-    const size_t n = std::min(items.size(), batch_size_);
-    for (size_t i = 0; i < n; ++i) {
-      revisions[i] = {items[i].version->mod, items[i].version->sub};
-    }
-    records_.clear();
-    records_.resize(n);
-    next_ = 0;
-    shared_.cache.GetAll({revisions.data(), n}, records_.data(), RecordCache::Recent::kPromote);
-    batch_size_ = std::min(batch_size_ * 4, RecordCache::kBatchMax);
-  }
-
-  const Shared& shared_;
-  std::vector<Buffer> records_;
-  size_t next_ = 0;
-  size_t batch_size_ = kFirstBatch;
-  int misses_ = 0;  // consecutive
-  int paused_for_ = 0;
-  bool admits_ = false;
-};
-
-// Follows a range's records with one backend iterator.
-class RowScan {
- public:
-  explicit RowScan(const backend::Backend& backend) : backend_(backend) {}
-
-  // Returns false if the row is too costly to reach, or was written after the scan began.
-  bool MoveTo(std::string_view key, Revision revision, bool cacheable) {
-    if (paused_for_ > 0) {
-      --paused_for_;
-      return false;
-    }
-    if (rows_ != nullptr && skipped_ == 0 && rows_->Valid()) {
-      rows_->Next();
-      if (rows_->Valid() && IsRecordRow(rows_->key(), key, revision)) {
-        seeks_ = 0;
-        return true;
-      }
-    }
-    const std::string row = RecordRowKey(key, revision);
-    if (rows_ == nullptr) {
-      rows_ =
-          cacheable ? backend_.NewListing(nullptr, row, "l") : backend_.NewWalk(nullptr, row, "l");
-      return Arrived(row);
-    }
-    for (int step = 0; skipped_ <= kStepsMax && step < kStepsMax; ++step, rows_->Next()) {
-      if (!rows_->Valid() || rows_->key() >= row) {
-        seeks_ = 0;
-        return Arrived(row);
-      }
-    }
-    if (++seeks_ > kSeeksMax) {
-      // The keys have many versions each, so point reads are cheaper.
-      seeks_ = 0;
-      paused_for_ = kPauseRecords;
-      return false;
-    }
-    rows_->Seek(row);
-    return Arrived(row);
-  }
-  std::string_view record() const { return rows_->value(); }
-  // Counts a record that was read in another way.
-  void Skip() { ++skipped_; }
-
- private:
-  // A seek costs about as much as this many steps.
-  static constexpr int kStepsMax = 8;
-  static constexpr int kSeeksMax = 3;
-
-  bool Arrived(std::string_view row) {
-    if (!rows_->Valid() || rows_->key() != row) {
-      return false;
-    }
-    skipped_ = 0;
-    return true;
-  }
-
-  const backend::Backend& backend_;
-  std::unique_ptr<backend::Iterator> rows_;  // at the last record that it returned
-  int skipped_ = 0;                          // records since then
-  int seeks_ = 0;                            // consecutive
-  int paused_for_ = 0;
-};
-
-// Reads the records of a range in key order, each in the cheapest way.
+// Reads the records of a range, many at a time: from the cache, the others in the order of their
+// addresses.
 class RecordSource {
  public:
-  explicit RecordSource(const Shared& shared)
-      : shared_(shared), cache_(shared), scan_(shared.backend) {}
-  // Sets the size of the whole range, before the first Next().
+  explicit RecordSource(const Shared& shared) : shared_(shared) {}
+  // Sets the size of the whole range, before the first Read().
   void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
 
-  // Returns the record of items.front(), valid until the next call or while a non-empty `owner`
-  // lives. REQUIRES: the following calls ask for the rest of `items`, in order.
-  StatusOr<std::string_view> Next(std::span<const Item> items, Buffer* owner) {
-    const Item& item = items.front();
-    const Revision revision{item.version->mod, item.version->sub};
-    switch (Choose(items, revision, owner)) {
-      case Strategy::kScan:
-        if (scan_.record().size() != item.version->bytes) {
-          return DataLoss("store: a record is cut");
+  // Calls take(position, record, owner) for each item, in any order. `owner` holds the record or is
+  // empty.
+  template <class Take>
+  Status Read(std::span<const Item> items, const Take& take) {
+    missed_.clear();
+    for (size_t first = 0; first < items.size(); first += RecordCache::kBatchMax) {
+      LookUp(items.subspan(first, std::min(RecordCache::kBatchMax, items.size() - first)));
+      for (size_t i = 0; i < cached_.size(); ++i) {
+        if (cached_[i].empty()) {
+          missed_.emplace_back(items[first + i].version->ref().address, first + i);
+        } else {
+          take(first + i, cached_[i].view(), cached_[i]);
         }
-        if (cache_.admits()) {
-          shared_.cache.Put(revision, Buffer::Copy(scan_.record()));
-        }
-        return scan_.record();
-      case Strategy::kPointRead: {
-        MS_ASSIGN_OR_RETURN(*owner, FetchRecord(shared_, item.key->key(), *item.version));
-        break;
       }
-      case Strategy::kCache:
-        break;
+      cached_.clear();
     }
-    scan_.Skip();
-    return owner->view();
+    if (missed_.empty()) {
+      return absl::OkStatus();
+    }
+    looks_up_ = cacheable_ || missed_.size() < items.size();
+    std::sort(missed_.begin(), missed_.end());
+    refs_.clear();
+    for (const auto& [address, position] : missed_) {
+      refs_.push_back(items[position].version->ref());
+    }
+    const bool admits = cacheable_ && shared_.Admits();
+    return shared_.backend.ReadRecords(nullptr, refs_, [&](size_t i, std::string_view record) {
+      const size_t position = missed_[i].second;
+      const Buffer owner = admits ? Buffer::Copy(record) : Buffer();
+      if (admits) {
+        shared_.cache.Put(items[position].version->revision(), owner);
+      }
+      take(position, record, owner);
+    });
   }
 
  private:
-  enum class Strategy : uint8_t { kCache, kScan, kPointRead };
-  // A larger range would push everything else out of our cache and the engine's.
-  static constexpr uint64_t kCacheableBytesMax = 8 << 20;
+  // A larger range would push everything else out of the cache.
+  static constexpr uint64_t kCacheableBytesMax = 16 << 20;
 
-  // The cache comes first. An iterator pays off only after several misses in a row.
-  Strategy Choose(std::span<const Item> items, Revision revision, Buffer* cached) {
-    *cached = cache_.Next(items, cacheable_);
-    if (!cached->empty()) {
-      return Strategy::kCache;
+  void LookUp(std::span<const Item> items) {
+    cached_.resize(items.size());
+    if (looks_up_) {
+      std::array<Revision, RecordCache::kBatchMax> revisions;
+      std::transform(items.begin(), items.end(), revisions.begin(),
+                     [](const Item& item) { return item.version->revision(); });
+      shared_.cache.GetAll({revisions.data(), items.size()}, cached_.data(),
+                           RecordCache::Recent::kPromote);
     }
-    const bool scans =
-        cache_.cold() && scan_.MoveTo(items.front().key->key(), revision, cacheable_);
-    return scans ? Strategy::kScan : Strategy::kPointRead;
   }
 
   const Shared& shared_;
   bool cacheable_ = true;
-  CacheLookahead cache_;
-  RowScan scan_;
+  bool looks_up_ = true;
+  std::vector<Buffer> cached_;
+  std::vector<std::pair<uint64_t, size_t>> missed_;  // address and position
+  std::vector<backend::RecordRef> refs_;
 };
 
 // The live keys from `from` on, in order.
@@ -291,16 +181,6 @@ struct RangeCursor::State {
       at = 0;
     }
   }
-  // The next record. `end` says how many of those after it are read next, before anything else.
-  StatusOr<Buffer> ReadNext(size_t end) {
-    if (request.keys_only) {
-      return WithoutValue(items[at++]);
-    }
-    Buffer owner;
-    MS_ASSIGN_OR_RETURN(const std::string_view record, source.Next({&items[at], end - at}, &owner));
-    ++at;
-    return owner.empty() ? Buffer::Copy(record) : std::move(owner);
-  }
   std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   std::vector<Item> items;  // [at, end): selected and not read yet
@@ -329,13 +209,17 @@ bool RangeCursor::done() const {
 StatusOr<Buffer> RangeCursor::ReadOne() {
   state_->Forget();
   MS_CHECK(state_->Has(state_->at));
-  return state_->ReadNext(state_->at + 1);
+  const Item& item = state_->items[state_->at++];
+  return state_->request.keys_only ? WithoutValue(item)
+                                   : FetchRecord(*state_->version->shared, *item.version);
 }
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
   // Sizes are known, so that one block takes all that is not worth a reference.
-  const auto copied = [](size_t size) { return size < kReferenceBytesMin; };
+  const auto copied = [&s](size_t size) {
+    return s.request.keys_only || size < kReferenceBytesMin;
+  };
   size_t bytes = 0;
   size_t block_bytes = 0;
   s.Forget();
@@ -347,38 +231,34 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
     block_bytes += head + (copied(size) ? size : 0);
   }
   MutableBuffer block(block_bytes);
-  struct Reference {
-    size_t at;  // in the block
-    Buffer record;
-  };
-  std::vector<Reference> references;
+  const std::span<const Item> items(s.items.data() + s.at, end - s.at);
+  s.at = end;
+  std::vector<size_t> places;  // of the records, in the block
+  places.reserve(items.size());
   char* to = block.data();
-  while (s.at < end) {
-    const Item& item = s.items[s.at];
+  for (const Item& item : items) {
     const size_t size = s.SizeOf(item);
     to = PutBytesHead(to, field::range_response::kKvs, size);
-    if (!copied(size)) {
-      MS_ASSIGN_OR_RETURN(Buffer record, s.ReadNext(end));
-      references.push_back({static_cast<size_t>(to - block.data()), std::move(record)});
-      continue;
+    places.push_back(static_cast<size_t>(to - block.data()));
+    to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
+  }
+  std::map<size_t, Buffer> references;  // by place
+  const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
+    if (copied(record.size())) {
+      std::memcpy(block.data() + places[i], record.data(), record.size());
+    } else {
+      references.emplace(places[i], owner.empty() ? Buffer::Copy(record) : owner);
     }
-    if (s.request.keys_only) {
-      to = EncodeRecord(KeyFields(item), to);
-      ++s.at;
-      continue;
-    }
-    Buffer owner;
-    MS_ASSIGN_OR_RETURN(const std::string_view record, s.source.Next({&item, end - s.at}, &owner));
-    std::memcpy(to, record.data(), size);
-    to += size;
-    ++s.at;
+  };
+  if (!s.request.keys_only) {
+    MS_RETURN_IF_ERROR(s.source.Read(items, take));
   }
   const Buffer whole = std::move(block).Finish(block_bytes);
   size_t from = 0;
-  for (Reference& reference : references) {
-    out->Append(whole.Slice(from, reference.at - from));
-    out->Append(std::move(reference.record));
-    from = reference.at;
+  for (auto& [place, record] : references) {
+    out->Append(whole.Slice(from, place - from));
+    out->Append(std::move(record));
+    from = place;
   }
   out->Append(whole.Slice(from, block_bytes - from));
   return absl::OkStatus();
@@ -398,10 +278,9 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
     cursor.Measure(range, request);
   } else {
     SortCharge values(*version_->shared);  // held only while they are sorted
-    const RecordReader read = [this, &values](std::string_view key,
-                                              const VersionInfo& v) -> StatusOr<Buffer> {
+    const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(values.Add(v.bytes));
-      return FetchRecord(*version_->shared, key, v);
+      return FetchRecord(*version_->shared, v);
     };
     MS_ASSIGN_OR_RETURN(Selection selection, Select(*version_, request, read));
     cursor.count_ = selection.count;

@@ -132,7 +132,7 @@ bool RecordCache::Contains(Revision revision) {
 void RecordCache::Put(Revision revision, Buffer record) {
   Shard& shard = ShardOf(revision);
   const size_t cost = Cost(record);
-  if (cost > shard_bytes_max_ / 4) {
+  if (record.empty() || cost > shard_bytes_max_ / 4) {
     return;  // one record must not push out all others
   }
   MutexLock lock(shard.mu);

@@ -49,7 +49,7 @@ class RecentRecords {
 class RecordCache {
  public:
   explicit RecordCache(size_t bytes_max)
-      : shard_bytes_max_(bytes_max / 4 * 3 / kShards), recent_(bytes_max / 4) {}
+      : shard_bytes_max_(bytes_max / 8 * 7 / kShards), recent_(bytes_max / 8) {}
   RecentRecords& recent() { return recent_; }
   // Empty if absent.
   Buffer Get(Revision revision);

@@ -1,85 +1,15 @@
 #include "mvcc/rows.h"
 
+#include <algorithm>
+#include <utility>
+
+#include "absl/container/fixed_array.h"
+
+#include "common/check.h"
 #include "common/coding.h"
+#include "common/crc32c.h"
 
 namespace mainstay::mvcc {
-
-std::string RecordRowPrefix(std::string_view user_key) {
-  std::string out;
-  out.reserve(user_key.size() + 3 + 16);
-  out.push_back('k');
-  for (size_t zero = user_key.find('\0'); zero != std::string_view::npos;
-       zero = user_key.find('\0')) {
-    out.append(user_key.substr(0, zero + 1));
-    out.push_back('\xFF');
-    user_key.remove_prefix(zero + 1);
-  }
-  out.append(user_key);
-  out.push_back('\0');
-  out.push_back('\1');
-  return out;
-}
-
-std::string RecordRowKey(std::string_view user_key, Revision revision) {
-  std::string out = RecordRowPrefix(user_key);
-  AppendBE64(&out, ~static_cast<uint64_t>(revision.main));
-  AppendBE64(&out, ~static_cast<uint64_t>(revision.sub));
-  return out;
-}
-
-bool IsRecordRow(std::string_view row_key, std::string_view user_key, Revision revision) {
-  const size_t size = user_key.size();
-  if (row_key.size() != 1 + size + 2 + 16) {
-    // Longer ones hold escaped zeros.
-    return row_key.size() > 1 + size + 2 + 16 && row_key == RecordRowKey(user_key, revision);
-  }
-  const char* const tail = row_key.data() + 1 + size;
-  return user_key.find('\0') == std::string_view::npos && tail[0] == '\0' && tail[1] == '\1' &&
-         LoadBE64(tail + 2) == ~static_cast<uint64_t>(revision.main) &&
-         LoadBE64(tail + 10) == ~static_cast<uint64_t>(revision.sub) &&
-         row_key.substr(1, size) == user_key;
-}
-
-std::optional<RecordRowParts> SplitRecordRowKey(std::string_view row_key) {
-  if (row_key.size() < 1 + 2 + 16 || row_key[0] != 'k') {
-    return std::nullopt;
-  }
-  const char* const tail = row_key.data() + row_key.size() - 16;
-  return RecordRowParts{
-      row_key.substr(0, row_key.size() - 16),
-      {static_cast<int64_t>(~LoadBE64(tail)), static_cast<int64_t>(~LoadBE64(tail + 8))}};
-}
-
-bool DecodeRecordRowHead(std::string_view head, std::string* user_key) {
-  user_key->clear();
-  std::string_view key = head.substr(1);
-  while (true) {
-    const size_t zero = key.find('\0');
-    if (zero == std::string_view::npos || zero + 1 >= key.size()) {
-      return false;
-    }
-    user_key->append(key.substr(0, zero));
-    const char mark = key[zero + 1];
-    key.remove_prefix(zero + 2);
-    if (mark == '\1') {
-      return key.empty();
-    }
-    if (mark != '\xFF') {
-      return false;
-    }
-    user_key->push_back('\0');
-  }
-}
-
-std::optional<RecordRow> ParseRecordRowKey(std::string_view row_key) {
-  const auto parts = SplitRecordRowKey(row_key);
-  RecordRow out;
-  if (!parts || !DecodeRecordRowHead(parts->head, &out.user_key)) {
-    return std::nullopt;
-  }
-  out.revision = parts->revision;
-  return out;
-}
 
 namespace {
 
@@ -90,6 +20,35 @@ void AppendRevisionKey(std::string* out, Revision revision, bool tombstone) {
   if (tombstone) {
     out->push_back('t');
   }
+}
+
+// Fills in what the value says; `out` has the revision.
+bool DecodeRevisionValue(std::string_view value, RevisionRow* out) {
+  const std::string_view common = CommonPartOfRevisionRow(value);
+  if (common.size() < 5) {
+    return false;
+  }
+  const char* key = common.data() + 4;
+  const char* at = common.data() + common.size();
+  uint64_t bytes = 0;
+  if (!ConsumeVarint(&key, at, &bytes) || bytes > UINT32_MAX) {
+    return false;
+  }
+  out->user_key = {key, at};
+  out->record_crc = LoadBE32(value.data());
+  uint64_t numbers[4];
+  for (uint64_t& number : numbers) {
+    if (!ConsumeVarint(&at, &value.back(), &number)) {
+      return false;
+    }
+  }
+  KeyVersion& v = out->version;
+  v.bytes = static_cast<uint32_t>(bytes);
+  v.address = numbers[0];
+  v.create = static_cast<int64_t>(static_cast<uint64_t>(v.mod) - numbers[1]);
+  v.version = static_cast<int64_t>(numbers[2]);
+  v.lease = static_cast<int64_t>(numbers[3]);
+  return at == &value.back();
 }
 
 }  // namespace
@@ -128,30 +87,91 @@ std::optional<RevisionRowId> ParseRevisionRowKey(std::string_view row_key) {
   return out;
 }
 
-std::string EncodeRevisionRow(const RevisionRow& row) {
-  std::string out;
-  out.reserve(row.user_key.size() + 9);
-  char crc[4];
-  StoreBE32(crc, row.record_crc);
-  out.append(crc, 4);
-  AppendVarint(&out, row.record_bytes);
-  out.append(row.user_key);
+std::string_view CommonPartOfRevisionRow(std::string_view value) {
+  const size_t own = value.empty() ? 0 : 1 + size_t{static_cast<uint8_t>(value.back())};
+  return value.substr(0, own <= value.size() ? value.size() - own : 0);
+}
+
+StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_view value) {
+  if (const std::optional<RevisionRowId> id = ParseRevisionRowKey(row_key)) {
+    RevisionRow out{{},
+                    {.mod = id->revision.main,
+                     .sub = static_cast<uint32_t>(id->revision.sub),
+                     .tombstone = id->tombstone}};
+    if (DecodeRevisionValue(value, &out)) {
+      return out;
+    }
+  }
+  return DataLoss("store: a revision row does not decode");
+}
+
+std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value) {
+  RevisionRow row;
+  return DecodeRevisionValue(value, &row) ? std::optional(row.version.ref()) : std::nullopt;
+}
+
+void AddRecord(backend::WriteBatch& batch,
+               std::string_view user_key,
+               const KeyVersion& version,
+               Buffer record) {
+  MS_CHECK_EQ(record.size(), size_t{version.bytes});
+  const uint32_t crc = Crc32c(record.view());
+  absl::FixedArray<char> value(user_key.size() + 6 * kVarintMax);
+  StoreBE32(value.data(), crc);
+  char* const own =
+      std::copy(user_key.begin(), user_key.end(), PutVarint(value.data() + 4, version.bytes));
+  char* end = own;
+  for (const uint64_t number :
+       {version.address, static_cast<uint64_t>(version.mod) - static_cast<uint64_t>(version.create),
+        static_cast<uint64_t>(version.version), static_cast<uint64_t>(version.lease)}) {
+    end = PutVarint(end, number);
+  }
+  *end = static_cast<char>(end - own);
+  batch.Put(RevisionRowKey(version.revision(), version.tombstone), {value.data(), end + 1});
+  batch.AddRecord({version.address, crc, std::move(record)});
+}
+
+void AddRecord(backend::WriteBatch& batch,
+               uint64_t* address,
+               Revision revision,
+               bool tombstone,
+               const Record& fields,
+               std::string_view record) {
+  const KeyVersion version{.mod = revision.main,
+                           .create = fields.create_revision,
+                           .version = fields.version,
+                           .lease = fields.lease.value(),
+                           .address = *address,
+                           .sub = static_cast<uint32_t>(revision.sub),
+                           .bytes = static_cast<uint32_t>(record.size()),
+                           .tombstone = tombstone};
+  AddRecord(batch, fields.key, version, Buffer::Copy(record));
+  *address = version.ref().end();
+}
+
+std::string RemovalRowKey(uint64_t number) {
+  std::string out(kRemovalRows);
+  AppendBE64(&out, number);
   return out;
 }
 
-std::optional<RevisionRow> DecodeRevisionRow(std::string_view bytes) {
-  if (bytes.size() < 5) {
+void AppendRemoval(std::string* row, const Removal& removal) {
+  AppendVarint(row, static_cast<uint64_t>(removal.newest.main));
+  AppendVarint(row, static_cast<uint64_t>(removal.newest.sub));
+  AppendVarint(row, removal.user_key.size());
+  row->append(removal.user_key);
+}
+
+std::optional<Removal> ConsumeRemoval(std::string_view* row) {
+  const char* at = row->data();
+  const char* const end = at + row->size();
+  uint64_t main = 0, sub = 0, length = 0;
+  if (!ConsumeVarint(&at, end, &main) || !ConsumeVarint(&at, end, &sub) ||
+      !ConsumeVarint(&at, end, &length) || length > static_cast<size_t>(end - at)) {
     return std::nullopt;
   }
-  const char* at = bytes.data() + 4;
-  const char* const end = bytes.data() + bytes.size();
-  uint64_t length = 0;
-  if (!ConsumeVarint(&at, end, &length) || length > UINT32_MAX) {
-    return std::nullopt;
-  }
-  return RevisionRow{.user_key = {at, static_cast<size_t>(end - at)},
-                     .record_bytes = static_cast<uint32_t>(length),
-                     .record_crc = LoadBE32(bytes.data())};
+  *row = {at + length, end};
+  return Removal{{at, length}, {static_cast<int64_t>(main), static_cast<int64_t>(sub)}};
 }
 
 }  // namespace mainstay::mvcc

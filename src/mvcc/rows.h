@@ -1,8 +1,6 @@
 // The store's rows in the backend (docs/on-disk-format.md):
-//   'k' + user key (0x00 as 0x00 0xFF, ended by 0x00 0x01) + 16 bytes ~main ~sub
-//       -> the encoded KeyValue; the newest version sorts first
-//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes)
-//       -> RevisionRow
+//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes) -> RevisionRow, which names a record
+//   'x' + number -> what one step of a compaction removed, for the saved index
 #pragma once
 
 #include <cstdint>
@@ -10,27 +8,16 @@
 #include <string>
 #include <string_view>
 
+#include "backend/backend.h"
 #include "common/types.h"
+#include "mvcc/key_record.h"
+#include "mvcc/request.h"
 
 namespace mainstay::mvcc {
 
-std::string RecordRowKey(std::string_view user_key, Revision revision);
-// Everything of one user key sorts in [RecordRowPrefix(key), that + 17 bytes).
-std::string RecordRowPrefix(std::string_view user_key);
-// True if `row_key` is RecordRowKey(user_key, revision).
-bool IsRecordRow(std::string_view row_key, std::string_view user_key, Revision revision);
-struct RecordRow {
-  std::string user_key;
-  Revision revision;
-};
-std::optional<RecordRow> ParseRecordRowKey(std::string_view row_key);
-// The same in two steps, for walks: rows of one user key share their head.
-struct RecordRowParts {
-  std::string_view head;  // of `row_key`
-  Revision revision;
-};
-std::optional<RecordRowParts> SplitRecordRowKey(std::string_view row_key);
-bool DecodeRecordRowHead(std::string_view head, std::string* user_key);
+// The spaces of the rows, each with the key behind its last row.
+inline constexpr std::string_view kRevisionRows = "r", kRevisionRowsEnd = "s";
+inline constexpr std::string_view kRemovalRows = "x", kRemovalRowsEnd = "y";
 
 // Without the space byte: what etcd's `key` bucket has as key.
 std::string RevisionKey(Revision revision, bool tombstone);
@@ -44,13 +31,39 @@ struct RevisionRowId {
 // Of a row key with the space byte.
 std::optional<RevisionRowId> ParseRevisionRowKey(std::string_view row_key);
 
-// What a revision row holds: enough for hashes and for finding the record, without the record.
+// All that the index and the hashes need of a record.
 struct RevisionRow {
   std::string_view user_key;
-  uint32_t record_bytes = 0;
+  KeyVersion version;
   uint32_t record_crc = 0;
 };
-std::string EncodeRevisionRow(const RevisionRow& row);
-std::optional<RevisionRow> DecodeRevisionRow(std::string_view bytes);
+// Errors: DataLoss.
+StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_view value);
+std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value);
+// The part of a row's value that is the same on all members: checksum, length and key.
+std::string_view CommonPartOfRevisionRow(std::string_view value);
+
+// Adds a record and its row. REQUIRES: `version` describes the record.
+void AddRecord(backend::WriteBatch& batch,
+               std::string_view user_key,
+               const KeyVersion& version,
+               Buffer record);
+// The same for one who fills a backend without a Store, in the order of revisions. `*address` begins
+// as the backend's records_end() and is moved on. `fields` are those of `record`.
+void AddRecord(backend::WriteBatch& batch,
+               uint64_t* address,
+               Revision revision,
+               bool tombstone,
+               const Record& fields,
+               std::string_view record);
+
+std::string RemovalRowKey(uint64_t number);
+// A key lost its versions up to and including this one. A removal row is a list of these.
+struct Removal {
+  std::string_view user_key;
+  Revision newest;
+};
+void AppendRemoval(std::string* row, const Removal& removal);
+std::optional<Removal> ConsumeRemoval(std::string_view* row);
 
 }  // namespace mainstay::mvcc

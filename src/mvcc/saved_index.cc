@@ -4,6 +4,7 @@
 #include <atomic>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "common/coding.h"
@@ -15,7 +16,7 @@ namespace mainstay::mvcc {
 namespace {
 
 // The first byte of a block says what it holds.
-constexpr char kName = 'n';    // of the content
+constexpr char kName = 'n';    // of the store
 constexpr char kKeys = 'k';    // as many as fit, in order
 constexpr char kTotals = 't';  // the last block
 // Its length and checksum, 4 bytes each.
@@ -23,16 +24,23 @@ constexpr size_t kHeadBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
 
 // A version: these numbers in this order.
-constexpr size_t kNumbers = 6;
+constexpr size_t kNumbers = 7;
 
-void AppendVersion(const VersionInfo& v, std::string* out) {
+void AppendVersion(const KeyVersion& v, bool has_older, std::string* out) {
   char numbers[kNumbers * kVarintMax];
-  char* end = PutVarint(numbers, static_cast<uint64_t>(v.bytes) << 2 | (v.tombstone ? 2U : 0U) |
-                                     (v.older != nullptr ? 1U : 0U));
-  for (const int64_t number : {v.mod, static_cast<int64_t>(v.sub), v.create, v.version, v.lease}) {
-    end = PutVarint(end, static_cast<uint64_t>(number));
+  char* end =
+      PutVarint(numbers, uint64_t{v.bytes} << 2 | (v.tombstone ? 2U : 0U) | (has_older ? 1U : 0U));
+  const auto mod = static_cast<uint64_t>(v.mod);
+  for (const uint64_t number :
+       {mod, uint64_t{v.sub}, mod - static_cast<uint64_t>(v.create),
+        static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease), v.address}) {
+    end = PutVarint(end, number);
   }
   out->append(numbers, static_cast<size_t>(end - numbers));
+}
+
+std::string StoreName(uint64_t store_id) {
+  return "store " + std::to_string(store_id);
 }
 
 size_t SharedBytes(std::string_view a, std::string_view b) {
@@ -49,14 +57,21 @@ size_t SharedBytes(std::string_view a, std::string_view b) {
 }
 
 // What it shares with the key before it is left out.
-void AppendRecord(const KeyRecord& record, std::string_view before, std::string* out) {
-  const std::string_view key = record.key();
+void AppendKey(std::string_view key,
+               const VersionInfo* newest,
+               std::string_view before,
+               std::string* out,
+               LoadedIndex* sums) {
   const size_t shared = SharedBytes(key, before);
   AppendVarint(out, shared);
   AppendVarint(out, key.size() - shared);
   out->append(key.substr(shared));
-  for (const VersionInfo* v = &record.newest; v != nullptr; v = v->older) {
-    AppendVersion(*v, out);
+  sums->place.revision = std::max(sums->place.revision, newest->mod);
+  for (const VersionInfo* packed = newest; packed != nullptr; packed = packed->older()) {
+    const KeyVersion v = packed->Unpack();
+    AppendVersion(v, packed->has_older, out);
+    sums->logical_bytes += RowBytes(v);
+    sums->size += IndexWeight(key);
   }
 }
 
@@ -95,21 +110,22 @@ class BlockReader {
         return false;
       }
     }
-    VersionInfo& v = versions_.emplace_back();
+    KeyVersion& v = versions_.emplace_back();
     *more = (numbers[0] & 1) != 0;
-    v.tombstone = numbers[0] >> 1 & 1;
-    v.bytes = numbers[0] >> 2 & 0x7FFFFFFF;
+    v.tombstone = (numbers[0] & 2) != 0;
+    v.bytes = static_cast<uint32_t>(numbers[0] >> 2);
     v.mod = static_cast<int64_t>(numbers[1]);
     v.sub = static_cast<uint32_t>(numbers[2]);
-    v.create = static_cast<int64_t>(numbers[3]);
+    v.create = static_cast<int64_t>(numbers[1] - numbers[3]);
     v.version = static_cast<int64_t>(numbers[4]);
     v.lease = static_cast<int64_t>(numbers[5]);
+    v.address = numbers[6];
     return true;
   }
   const char* at_;
   const char* const end_;
   std::string key_;
-  std::vector<VersionInfo> versions_;  // of key_
+  std::vector<KeyVersion> versions_;  // of key_
 };
 
 class BlockWriter {
@@ -158,12 +174,10 @@ class SavedIndexLoader {
   // Once all threads are through.
   StatusOr<LoadedIndex> Finish() {
     MutexLock lock(mu_);
-    LoadedIndex out;
+    LoadedIndex out = totals_;
     for (LeafRun& run : runs_) {
       out.keys.push_back(std::move(run));
     }
-    out.bytes = totals_.bytes;
-    out.revision = totals_.revision;
     if (status_.ok() && keys_ != keys_expected_) {
       status_ = DataLoss("it lacks keys");
     }
@@ -184,7 +198,7 @@ class SavedIndexLoader {
     status_ = Read(block);
     if (status_.ok() && offset_ == 0) {
       status_ = *block == kName + content_ ? absl::OkStatus()
-                                           : FailedPrecondition("it belongs to another state");
+                                           : FailedPrecondition("it belongs to another store");
       offset_ += kHeadBytes + block->size();
       if (status_.ok()) {
         status_ = Read(block);
@@ -221,13 +235,17 @@ class SavedIndexLoader {
   Status ReadTotals(std::string_view block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     const char* at = block.data() + 1;
     const char* const end = block.data() + block.size();
-    uint64_t bytes = 0;
-    uint64_t revision = 0;
-    if (block.front() != kTotals || !ConsumeVarint(&at, end, &keys_expected_) ||
-        !ConsumeVarint(&at, end, &bytes) || !ConsumeVarint(&at, end, &revision)) {
-      return DataLoss("a block of an unknown kind");
+    uint64_t bytes = 0, size = 0, revision = 0;
+    IndexPlace& place = totals_.place;
+    for (uint64_t* number : {&keys_expected_, &bytes, &size, &revision, &place.records_end,
+                             &place.removals_from, &place.removals_to}) {
+      if (block.front() != kTotals || !ConsumeVarint(&at, end, number)) {
+        return DataLoss("a block of an unknown kind");
+      }
     }
-    totals_ = {static_cast<int64_t>(bytes), static_cast<int64_t>(revision)};
+    totals_.logical_bytes = static_cast<int64_t>(bytes);
+    totals_.size = static_cast<int64_t>(size);
+    place.revision = static_cast<int64_t>(revision);
     return absl::OkStatus();
   }
   void Fail(std::string_view why) {
@@ -245,44 +263,8 @@ class SavedIndexLoader {
   Status status_ ABSL_GUARDED_BY(mu_);
   std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);  // one for each block; each is its thread's
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
-  IndexTotals totals_ ABSL_GUARDED_BY(mu_);
+  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);  // without keys
 };
-
-Status WriteIndex(File& file,
-                  std::string_view content,
-                  const Node* root,
-                  IndexTotals totals,
-                  const std::function<bool()>& go_on) {
-  MS_RETURN_IF_ERROR(file.Truncate(0));
-  BlockWriter out(file);
-  MS_RETURN_IF_ERROR(out.Write(kName, content));
-  uint64_t keys = 0;
-  std::string block;
-  std::string_view before;
-  TreeCursor cursor(root);
-  for (cursor.Seek({}); cursor.Valid(); cursor.Next()) {
-    const KeyRecord& record = *cursor.record();
-    AppendRecord(record, before, &block);
-    before = record.key();
-    ++keys;
-    if (block.size() >= kBlockBytes) {
-      if (!go_on()) {
-        return Unavailable("it would take too long");
-      }
-      MS_RETURN_IF_ERROR(out.Write(kKeys, block));
-      block.clear();
-      before = {};
-    }
-  }
-  if (!block.empty()) {
-    MS_RETURN_IF_ERROR(out.Write(kKeys, block));
-    block.clear();
-  }
-  AppendVarint(&block, keys);
-  AppendVarint(&block, static_cast<uint64_t>(totals.bytes));
-  AppendVarint(&block, static_cast<uint64_t>(totals.revision));
-  return out.Write(kTotals, block);
-}
 
 }  // namespace
 
@@ -292,26 +274,52 @@ void Free(const LoadedIndex& index) {
   DestroyTree(tree.root());
 }
 
-Status SaveIndex(FileSystem& files,
-                 const std::string& path,
-                 std::string_view content,
-                 const Node* root,
-                 IndexTotals totals,
-                 const std::function<bool()>& go_on) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreateOrOpen));
-  Status written = WriteIndex(*file, content, root, totals, go_on);
-  if (!written.ok()) {
-    written.Update(files.Remove(path));
+Status WriteIndex(File& file, uint64_t store_id, const StateSource& newest) {
+  BlockWriter out(file);
+  MS_RETURN_IF_ERROR(out.Write(kName, StoreName(store_id)));
+  LoadedIndex sums;
+  IndexPlace& place = sums.place;
+  uint64_t keys = 0;
+  std::string block;
+  for (std::optional<std::string> next = ""; next; block.clear()) {
+    MS_ASSIGN_OR_RETURN(std::shared_ptr<const PublishedState> state, newest());
+    if (next->empty()) {
+      place.records_end = state->totals.next_address;
+      place.removals_from = state->totals.next_removal;
+    }
+    place.removals_to = state->totals.next_removal;
+    std::string_view before;
+    TreeCursor cursor(state->root);
+    for (cursor.Seek(*next); cursor.Valid() && block.size() < kBlockBytes; cursor.Next()) {
+      const VersionInfo* v = &cursor.record()->newest;
+      while (v != nullptr && v->address >= place.records_end) {
+        v = v->older();
+      }
+      if (v != nullptr) {
+        AppendKey(cursor.record()->key(), v, before, &block, &sums);
+        before = cursor.record()->key();
+        ++keys;
+      }
+    }
+    next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
+    state = nullptr;  // before the disk is waited for
+    if (!block.empty()) {
+      MS_RETURN_IF_ERROR(out.Write(kKeys, block));
+    }
   }
-  return written;
+  for (const uint64_t number :
+       {keys, static_cast<uint64_t>(sums.logical_bytes), static_cast<uint64_t>(sums.size),
+        static_cast<uint64_t>(place.revision), place.records_end, place.removals_from,
+        place.removals_to}) {
+    AppendVarint(&block, number);
+  }
+  return out.Write(kTotals, block);
 }
 
-StatusOr<LoadedIndex> LoadIndex(FileSystem& files,
-                                const std::string& path,
-                                std::string_view content) {
+StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t store_id) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
-  SavedIndexLoader loader(*file, bytes, content);
+  SavedIndexLoader loader(*file, bytes, StoreName(store_id));
   RunOnThreads(LoadingThreads(), [&] { loader.Run(); });
   return loader.Finish();
 }

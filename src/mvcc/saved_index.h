@@ -1,46 +1,46 @@
-// The key index in a file. A clean shutdown writes it, and the next start loads it instead
-// of decoding every record (docs/on-disk-format.md).
+// The key index in a file, written now and then while the store keeps changing. A start loads it and
+// replays the rows that came after it (docs/on-disk-format.md).
 //
-// Errors   LoadIndex(): NotFound if there is none; any other says why the file is of no use. The
-//          index can always be rebuilt from the records.
+// Errors   ReadIndex(): NotFound if there is none; any other says why the file is of no use. The
+//          index can always be rebuilt from the rows.
 // Threads  The caller's, and some more while it loads. Touches the disk.
 #pragma once
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "common/status.h"
 #include "env/file_system.h"
 #include "mvcc/tree.h"
+#include "mvcc/version.h"
 
 namespace mainstay::mvcc {
 
-// What a start makes the index of.
+// Where a saved index stands. It has the versions before `records_end`, less what the removal rows before
+// `removals_from` name, and less some of what those before `removals_to` name.
+struct IndexPlace {
+  int64_t revision = 0;  // of the newest of them
+  uint64_t records_end = 0;
+  uint64_t removals_from = 0, removals_to = 0;
+};
+
 struct LoadedIndex {
   std::vector<LeafRun> keys;  // in order
-  int64_t bytes = 0;          // the store's logical size
-  int64_t revision = 1;       // the newest that is known of
+  IndexPlace place;
+  int64_t logical_bytes = 0;
+  int64_t size = 0;  // as in IndexTotals
 };
 // For one that becomes no tree.
 void Free(const LoadedIndex& index);
 
-struct IndexTotals {
-  int64_t bytes = 0;
-  int64_t revision = 0;
-};
-// `content` names what the index belongs to (backend::Backend::ContentName()). `go_on` is asked now
-// and then; after its no there is no file.
-Status SaveIndex(FileSystem& files,
-                 const std::string& path,
-                 std::string_view content,
-                 const Node* root,
-                 IndexTotals totals,
-                 const std::function<bool()>& go_on);
-StatusOr<LoadedIndex> LoadIndex(FileSystem& files,
-                                const std::string& path,
-                                std::string_view content);
+// Gives the newest state, or the error that ends the work. It is asked again for each block, because
+// a state that is held keeps all that is replaced after it in memory.
+using StateSource = std::function<StatusOr<std::shared_ptr<const PublishedState>>()>;
+// Into an empty file, which is not synced.
+Status WriteIndex(File& file, uint64_t store_id, const StateSource& newest);
+StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t store_id);
 
 }  // namespace mainstay::mvcc

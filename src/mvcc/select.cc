@@ -8,7 +8,7 @@ namespace {
 
 using Item = Selection::Item;
 
-bool Keep(const RangeRequest& r, const VersionInfo& v) {
+bool Keep(const RangeRequest& r, const KeyVersion& v) {
   return !(r.max_mod_revision != 0 && v.mod > r.max_mod_revision) &&
          !(r.min_mod_revision != 0 && v.mod < r.min_mod_revision) &&
          !(r.max_create_revision != 0 && v.create > r.max_create_revision) &&
@@ -31,10 +31,10 @@ Status SortItems(const RangeRequest& request, const RecordReader& read, std::vec
       }
       break;
     case SortTarget::kVersion:
-      SortBy(items, descend, [](const Item& i) { return i.version->version; });
+      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().version; });
       break;
     case SortTarget::kCreate:
-      SortBy(items, descend, [](const Item& i) { return i.version->create; });
+      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().create; });
       break;
     case SortTarget::kMod:
       SortBy(items, descend, [](const Item& i) { return i.version->mod; });
@@ -48,7 +48,7 @@ Status SortItems(const RangeRequest& request, const RecordReader& read, std::vec
       std::vector<Valued> valued;
       valued.reserve(items->size());
       for (const Item& item : *items) {
-        MS_ASSIGN_OR_RETURN(Buffer record, read(item.key->key(), *item.version));
+        MS_ASSIGN_OR_RETURN(Buffer record, read(*item.version));
         Record fields;
         if (!DecodeRecord(record.view(), &fields)) {
           return DataLoss("store: a record does not decode");
@@ -117,7 +117,8 @@ StatusOr<Selection> Select(const PublishedState& version,
     return out;
   }
   if (request.has_filters()) {
-    std::erase_if(out.items, [&](const Item& item) { return !Keep(request, *item.version); });
+    std::erase_if(out.items,
+                  [&](const Item& item) { return !Keep(request, item.version->Unpack()); });
   }
   // A target without an order sorts upwards, but only what the limit let in: as etcd.
   if (request.sort_order != SortOrder::kNone || request.sort_target != SortTarget::kKey) {
@@ -131,7 +132,7 @@ StatusOr<Selection> Select(const PublishedState& version,
 }
 
 Record KeyFields(const Item& item) {
-  const VersionInfo& v = *item.version;
+  const KeyVersion v = item.version->Unpack();
   return {item.key->key(), "", v.create, v.mod, v.version, LeaseId(v.lease)};
 }
 

@@ -2,29 +2,61 @@
 #include <array>
 
 #include "common/check.h"
-#include "common/crc32c.h"
 #include "common/log.h"
 #include "mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
 
-StatusOr<Buffer> FetchRecord(const Shared& shared,
-                             std::string_view key,
-                             const VersionInfo& version) {
-  const Revision revision{version.mod, version.sub};
-  if (Buffer hit = shared.cache.Get(revision); !hit.empty()) {
-    return hit;
+StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
+  Buffer record = shared.cache.Get(version.revision());
+  if (record.empty()) {
+    const backend::RecordRef ref = version.ref();
+    MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
+        nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
+    shared.cache.Put(version.revision(), record);
   }
-  std::string bytes;
-  MS_ASSIGN_OR_RETURN(const bool found,
-                      shared.backend.Get(nullptr, RecordRowKey(key, revision), &bytes));
-  if (!found || bytes.size() != version.bytes) {
-    return DataLoss("store: the record of revision " + std::to_string(version.mod) +
-                    " is missing or cut");
-  }
-  Buffer record = Buffer::Copy(bytes);
-  shared.cache.Put(revision, record);
   return record;
+}
+
+void Store::Impl::AddVersion(const Position& position,
+                             std::string_view key,
+                             const KeyVersion& version) {
+  totals.logical_bytes += RowBytes(version);
+  totals.size += IndexWeight(key);
+  totals.changes += IndexWeight(key);
+  tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
+}
+
+// Older views may still read the old chain, so it goes to the garbage and the kept part is copied.
+void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
+  const KeyRecord& record = *position.record;
+  std::vector<KeyVersion> kept;
+  for (const VersionInfo* v = &record.newest; v != first; v = v->older()) {
+    kept.push_back(v->Unpack());
+  }
+  for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
+    totals.logical_bytes -= RowBytes(v->Unpack());
+    totals.size -= IndexWeight(record.key());
+  }
+  for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
+    garbage.Add(v);
+  }
+  if (kept.empty()) {
+    tree.Remove(record.key(), &garbage);
+  } else {
+    tree.Set(position, KeyRecord::MakeWithHistory(record.key(), kept), &garbage);
+  }
+}
+
+std::shared_ptr<PublishedState> Store::Impl::State() const {
+  auto out = std::make_shared<PublishedState>();
+  out->shared = shared;
+  out->root = tree.root();
+  out->revision = revision;
+  out->compact_revision = compact_revision;
+  out->compacting = finished < compact_revision;
+  out->totals = totals;
+  return out;
 }
 
 Revision Store::Impl::NextRevision(Txn* txn) {
@@ -37,7 +69,10 @@ Revision Store::Impl::NextRevision(Txn* txn) {
   return {txn->main, txn->sub++};
 }
 
-void Store::Impl::Finish(Txn* txn) {
+void Store::Impl::Finish(Txn* txn, WriteContext& context) {
+  if (!read_failure.ok()) {
+    context.batch.Invalidate(read_failure);
+  }
   if (txn->main != 0) {
     MS_CHECK(txn->main == revision + 1);  // I1
     revision = txn->main;
@@ -54,7 +89,7 @@ void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old)
   event.key = inside.key;
   event.is_create = !replaces;
   event.prev_revision = replaces ? old->newest.mod : 0;
-  predecessors.push_back(replaces ? Revision{old->newest.mod, old->newest.sub} : Revision{});
+  predecessors.push_back(replaces ? old->newest.revision() : Revision{});
   events.back().events.push_back(std::move(event));
 }
 
@@ -88,33 +123,30 @@ void Store::Impl::FillPredecessors() {
   predecessors.clear();
 }
 
-Buffer Store::Impl::Record(std::string_view key, const VersionInfo& version) {
-  if (const Buffer* own = batch_records.Find({version.mod, version.sub}); own != nullptr) {
+Buffer Store::Impl::Record(const VersionInfo& version) {
+  if (const Buffer* own = batch_records.Find(version.revision()); own != nullptr) {
     return *own;
   }
-  StatusOr<Buffer> record = FetchRecord(*shared, key, version);
-  // Apply cannot go on without the record: another member may have it, and then this one differs.
-  MS_CHECK_MSG(record.ok(), record.status().ToString());
+  StatusOr<Buffer> record = FetchRecord(*shared, version);
+  if (!record.ok()) {
+    // Apply cannot go on without it: another member may have it, and then this one differs.
+    read_failure.Update(DataLoss(std::string(Message(record.status()))));
+    return {};
+  }
   return *std::move(record);
 }
 
 void Store::Impl::Push(const Position& position,
                        std::string_view key,
-                       VersionInfo version,
+                       KeyVersion version,
                        Buffer record,
                        WriteContext& context) {
-  if (position.record != nullptr) {
-    version.older = new VersionInfo(position.record->newest);
-  }
-  const Revision at{version.mod, version.sub};
-  const bool tombstone = version.tombstone != 0;
-  context.batch.Put(RecordRowKey(key, at), record.view());
-  context.batch.Put(
-      RevisionRowKey(at, tombstone),
-      EncodeRevisionRow({key, static_cast<uint32_t>(record.size()), Crc32c(record.view())}));
-  logical_bytes += RowBytes(version);
-  tree.Set(position, KeyRecord::Make(key, version), &garbage);
-  batch_records.Add(at, std::move(record));
+  version.address = totals.next_address;
+  version.bytes = static_cast<uint32_t>(record.size());
+  totals.next_address = version.ref().end();
+  AddRecord(context.batch, key, version, record);
+  AddVersion(position, key, version);
+  batch_records.Add(version.revision(), std::move(record));
 }
 
 void Store::Impl::PutKey(Txn* txn,
@@ -126,24 +158,23 @@ void Store::Impl::PutKey(Txn* txn,
   const KeyRecord* const old = position.record;
   const bool lives = old != nullptr && old->live();
   const Revision at = NextRevision(txn);
-  VersionInfo next;
+  const KeyVersion last = lives ? old->newest.Unpack() : KeyVersion{.create = at.main};
+  KeyVersion next;
   next.mod = at.main;
   next.sub = static_cast<uint32_t>(at.sub);
-  next.create = lives ? old->newest.create : at.main;
-  next.version = lives ? old->newest.version + 1 : 1;
+  next.create = last.create;
+  next.version = last.version + 1;
   next.lease = lease.value();
   const mvcc::Record fields{key, value, next.create, next.mod, next.version, lease};
   const size_t size = EncodedSize(fields);
   EncodeRecord(fields, arena.Reserve(size));
   Buffer record = arena.Commit(size);
-  next.bytes = static_cast<uint32_t>(size) & 0x7FFFFFFF;
 
   if (keeps_events) {
     RecordEvent(Event::Type::kPut, record, old);
   }
-  const int64_t old_lease = lives ? old->newest.lease : 0;
-  if (old_lease != lease.value()) {
-    context.lease_changes.push_back({std::string(key), LeaseId(old_lease), lease});
+  if (last.lease != lease.value()) {
+    context.lease_changes.push_back({std::string(key), LeaseId(last.lease), lease});
   }
   Push(position, key, next, std::move(record), context);
 }
@@ -151,15 +182,14 @@ void Store::Impl::PutKey(Txn* txn,
 void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
   MS_CHECK(record->live());  // I3
   const Revision at = NextRevision(txn);
-  VersionInfo next;
+  KeyVersion next;
   next.mod = at.main;
   next.sub = static_cast<uint32_t>(at.sub);
-  next.tombstone = 1;
+  next.tombstone = true;
   const mvcc::Record stored{.key = record->key()};
   const size_t stored_size = EncodedSize(stored);
   EncodeRecord(stored, arena.Reserve(stored_size));
   Buffer tombstone = arena.Commit(stored_size);
-  next.bytes = static_cast<uint32_t>(stored_size) & 0x7FFFFFFF;
 
   if (keeps_events) {
     const mvcc::Record told{.key = record->key(), .mod_revision = at.main};
@@ -167,9 +197,8 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
     EncodeRecord(told, arena.Reserve(told_size));
     RecordEvent(Event::Type::kDelete, arena.Commit(told_size), record);
   }
-  if (record->newest.lease != 0) {
-    context.lease_changes.push_back(
-        {std::string(record->key()), LeaseId(record->newest.lease), LeaseId(0)});
+  if (const int64_t lease = record->newest.Unpack().lease; lease != 0) {
+    context.lease_changes.push_back({std::string(record->key()), LeaseId(lease), LeaseId(0)});
   }
   Push(Find(record->key()), record->key(), next, std::move(tombstone), context);
 }
@@ -206,7 +235,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
   Buffer held;  // keeps a value that is used again
   std::string_view value = request.value;
   if (lives && (request.prev_kv || request.ignore_value)) {
-    held = Record(request.key, old->newest);
+    held = Record(old->newest);
     if (request.prev_kv) {
       out.prev_kv = held;
     }
@@ -219,7 +248,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
     value = fields.value;
   }
   if (request.ignore_lease && lives) {
-    lease = LeaseId(old->newest.lease);
+    lease = LeaseId(old->newest.Unpack().lease);
   }
   PutKey(txn, position, request.key, value, lease, context);
   ++counts.puts;
@@ -235,7 +264,7 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
   ++counts.deletes;
   for (const KeyRecord* record : LiveRecords({request.key, request.range_end})) {
     if (request.prev_kv) {
-      out.prev_kvs.push_back(Record(record->key(), record->newest));
+      out.prev_kvs.push_back(Record(record->newest));
     }
     DeleteKey(txn, record, context);
     ++out.deleted;
@@ -260,21 +289,12 @@ Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteCo
 
 }  // namespace
 
-Store::Store(std::unique_ptr<Impl> impl, std::shared_ptr<PublishedState> first)
-    : impl_(std::move(impl)), current_(std::move(first)) {
+Store::Store(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), current_(impl_->State()) {
   impl_->published = current_;
+  impl_->tree.NextVersion();
 }
 
-Store::~Store() {
-  // Views are gone by contract; what the last version still reaches is freed here.
-  const Node* root = impl_->tree.root();
-  impl_->garbage.Free();
-  {
-    MutexLock lock(mu_);
-    current_ = nullptr;
-  }
-  DestroyTree(root);
-}
+Store::~Store() = default;
 
 ErrorOr<PutResult> Store::Put(const PutRequest& request, WriteContext& context) {
   const Position position = impl_->tree.Find(request.key);
@@ -283,14 +303,14 @@ ErrorOr<PutResult> Store::Put(const PutRequest& request, WriteContext& context) 
   }
   Impl::Txn txn;
   PutResult out = impl_->PutIn(&txn, position, request, context);
-  impl_->Finish(&txn);
+  impl_->Finish(&txn, context);
   return out;
 }
 
 DeleteResult Store::DeleteRange(const DeleteRangeRequest& request, WriteContext& context) {
   Impl::Txn txn;
   DeleteResult out = impl_->DeleteRangeIn(&txn, request, context);
-  impl_->Finish(&txn);
+  impl_->Finish(&txn, context);
   return out;
 }
 
@@ -302,7 +322,7 @@ int64_t Store::DeleteKeys(const std::vector<std::string>& keys, WriteContext& co
       impl_->DeleteKey(&txn, record, context);
     }
   }
-  impl_->Finish(&txn);
+  impl_->Finish(&txn, context);
   return impl_->revision;
 }
 
@@ -312,12 +332,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   s.batch_records.clear();
   // The arena's block goes on: the watch log keeps these slices, and a block of its own for each
   // small batch would cost it many times their bytes.
-  auto next = std::make_shared<PublishedState>();
-  next->shared = s.shared;
-  next->root = s.tree.root();
-  next->revision = s.revision;
-  next->compact_revision = s.compact_revision;
-  next->logical_bytes = s.logical_bytes;
+  std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
   std::vector<EventBatch> events = std::exchange(s.events, {});
@@ -381,6 +396,7 @@ void Store::CheckInvariants() const {
   MS_CHECK_LE(View().revision(), s.revision);
   int64_t live = 0;
   int64_t bytes = 0;
+  int64_t size = 0;
   const KeyRecord* previous = nullptr;
   TreeCursor cursor(s.tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
@@ -389,21 +405,24 @@ void Store::CheckInvariants() const {
     MS_CHECK(FindKey(s.tree.root(), record->key()) == record);
     MS_CHECK_EQ(LiveBefore(s.tree.root(), record->key()), live);
     MS_CHECK_LE(record->newest.mod, s.revision);
-    for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older) {
-      MS_CHECK(v->tombstone || (v->version >= 1 && v->create <= v->mod));
-      MS_CHECK(v->older == nullptr ||
-               (Revision{v->older->mod, v->older->sub} < Revision{v->mod, v->sub}));
-      bytes += RowBytes(*v);
+    for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
+      const KeyVersion v = packed->Unpack();
+      MS_CHECK(v.tombstone || (v.version >= 1 && v.create <= v.mod));
+      MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
+      MS_CHECK_LE(v.ref().end(), s.totals.next_address);
+      bytes += RowBytes(v);
+      size += IndexWeight(record->key());
     }
     live += record->live() ? 1 : 0;
     previous = record;
   }
   MS_CHECK_EQ(live, key_count());
-  MS_CHECK_EQ(bytes, s.logical_bytes);
+  MS_CHECK_EQ(bytes, s.totals.logical_bytes);
+  MS_CHECK_EQ(size, s.totals.size);
 }
 
 int64_t Store::logical_bytes() const {
-  return impl_->logical_bytes;
+  return impl_->totals.logical_bytes;
 }
 int64_t Store::key_count() const {
   return LiveTotal(impl_->tree.root());
@@ -416,20 +435,31 @@ ReadView Store::View() const {
 
 int64_t Store::published_logical_bytes() const {
   MutexLock lock(mu_);
-  return current_->logical_bytes;
+  return current_->totals.logical_bytes;
 }
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  return current_.use_count();
+  const int64_t views = current_.use_count();  // first, since a worker begins with a view
+  return views + current_->shared->workers.use_count() - 1;
+}
+
+bool Store::published_compacting() const {
+  MutexLock lock(mu_);
+  return current_->compacting;
+}
+
+Store::IndexLag Store::index_lag() const {
+  MutexLock lock(mu_);
+  return {current_->totals.changes - current_->shared->saved_changes, current_->totals.size};
 }
 
 void Store::ForEachLeasedKey(const std::function<void(std::string_view, LeaseId)>& visit) const {
   TreeCursor cursor(impl_->tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
-    if (record->live() && record->newest.lease != 0) {
-      visit(record->key(), LeaseId(record->newest.lease));
+    if (const int64_t lease = record->newest.Unpack().lease; record->live() && lease != 0) {
+      visit(record->key(), LeaseId(lease));
     }
   }
 }

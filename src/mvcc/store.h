@@ -15,6 +15,7 @@
 // Sources     docs/on-disk-format.md for the rows; etcd: server/storage/mvcc for behaviour.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -86,6 +87,9 @@ class ReadView {
   // True if the answer can be given from memory in a few microseconds: a loop may call Range()
   // itself.
   bool AnswersWithoutDisk(const RangeRequest& request) const;
+  // The answer to a plain read of one key, if its record is in our cache or in the kernel's. Never
+  // waits for the disk. REQUIRES: CheckRange(request) == kOk.
+  std::optional<RangeResult> TryPointRead(const RangeRequest& request) const;
   // REQUIRES: CheckRange(request) == kOk. ResourceExhausted: Options::sort_bytes_max is used up.
   // Any other Status: the store is broken.
   StatusOr<ErrorOr<RangeResult>> Range(const RangeRequest& request) const;
@@ -107,18 +111,26 @@ class ReadView {
       int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
 
   // etcd's HashKV at `at` (0: newest; below: of nothing). O(records). bg-N.
+  // The hashes let go of a view that is moved to them after one walk over the index, long
+  // before they end. They end with Cancelled soon after `*canceled` is set.
   struct KvHash {
     uint32_t hash = 0;
     int64_t compact_revision = 0;
     int64_t hash_revision = 0;
   };
-  StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const;
+  StatusOr<ErrorOr<KvHash>> HashKv(int64_t at, const std::atomic<bool>* canceled = nullptr) &&;
+  StatusOr<ErrorOr<KvHash>> HashKv(int64_t at) const& { return ReadView(*this).HashKv(at); }
   // What HashKv(at) would have answered with `compacted` as the watermark. REQUIRES: the removal of
-  // rows for a later watermark has not begun, which holding a view of before it ensures;
+  // rows for a later watermark has not begun, which DelayRemoval() on an earlier view ensures;
   // CheckRevision(at) == kOk.
-  StatusOr<KvHash> HashKvWith(int64_t at, int64_t compacted) const;
+  StatusOr<KvHash> HashKvWith(int64_t at,
+                              int64_t compacted,
+                              const std::atomic<bool>* canceled = nullptr) &&;
   // Maintenance.Hash: the ten buckets in etcd's layout. bg-N.
-  StatusOr<uint32_t> HashAll() const;
+  StatusOr<uint32_t> HashAll(const std::atomic<bool>* canceled = nullptr) &&;
+  StatusOr<uint32_t> HashAll() const& { return ReadView(*this).HashAll(); }
+  // No compaction begins to remove rows while this is held. Unlike a view it holds no memory.
+  std::shared_ptr<const void> DelayRemoval() const;
 
   // The `key` bucket of an etcd snapshot, in order: 17/18-byte revision key and record bytes. Only
   // what a finished compaction would have kept.
@@ -134,27 +146,28 @@ class ReadView {
 };
 
 // Reads the rows of ReadView::ForEachRevision() in pieces while the store keeps changing. It holds
-// no view, so a slow reader delays no compaction; it pins the engine's files and keeps one bit per
-// row. Must not outlive the backend.
+// no view, so a slow reader delays no compaction; it pins the engine's files and keeps 8 bytes for
+// each row that waits for its removal. Must not outlive the backend.
 class RevisionImage {
  public:
-  // Calls `row` with the key and record size of each row, without reading the records.
-  static StatusOr<RevisionImage> Open(const ReadView& view,
+  // Calls `row` with the key and record size of each row, without reading the records, and
+  // after it has let go of `view`.
+  static StatusOr<RevisionImage> Open(ReadView view,
                                       const std::function<Status(std::string_view, size_t)>& row);
   // The next rows, until there are `bytes_min` of records. False: these were the last.
   StatusOr<bool> Read(size_t bytes_min,
                       const std::function<Status(std::string_view, std::string_view)>& row);
 
  private:
-  RevisionImage(const backend::Backend& backend, int64_t revision);
+  friend class ReadView;
+  explicit RevisionImage(const PublishedState& version);
   std::unique_ptr<backend::Iterator> Scan() const;
 
   const backend::Backend* backend_;
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
-  std::string next_;        // row to go on with
-  std::vector<bool> kept_;  // of each row, whether a finished compaction leaves it
-  size_t at_ = 0;           // in kept_
+  std::unique_ptr<backend::Iterator> rows_;  // at the row to go on with
+  std::vector<uint64_t> left_out_;  // the addresses of what a finished compaction drops, ascending
 };
 
 // A range of a write txn as the txn saw it: between what it did before and after.
@@ -184,7 +197,10 @@ struct WriteContext {
   std::vector<LeaseChange>& lease_changes;
 };
 
-// Where a clean shutdown leaves the key index for the next start.
+// Gives back the space of what compactions have removed: backend::Backend::Reclaim().
+Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled);
+
+// Where the key index is saved for the next start.
 struct IndexFile {
   FileSystem* files = nullptr;  // null: nowhere
   std::string path;
@@ -193,7 +209,7 @@ struct IndexFile {
 class Store {
  public:
   struct Options {
-    size_t record_cache_bytes = 32 << 20;
+    size_t record_cache_bytes = 64 << 20;
     // Compaction: rows removed in one step (--compaction-batch-limit).
     size_t compaction_batch = 1000;
     // What apply reads itself of a txn's ranges: keys of one range, and record bytes of them all.
@@ -203,13 +219,13 @@ class Store {
     size_t sort_bytes_max = 512 << 20;
     IndexFile saved_index{};
   };
-  // Loads the index, from the backend's rows or from where SaveIndex() left it, which is removed.
+  // Loads the index, from where SaveIndex() left it and the rows since then, or else from all rows.
   // Errors: DataLoss for rows that make no sense.
   static StatusOr<std::unique_ptr<Store>> Open(backend::Backend& backend, Options options);
   ~Store();
 
   // ---- apply. Each sees what earlier calls of the batch did; nothing is visible to readers before
-  // Publish().
+  // Publish(). One that cannot read a record invalidates the batch; its result then means nothing.
   ErrorOr<PutResult> Put(const PutRequest& request, WriteContext& context);
   DeleteResult DeleteRange(const DeleteRangeRequest& request, WriteContext& context);
   // Long ranges come back unread: they would hold up every other write.
@@ -259,12 +275,19 @@ class Store {
   ReadView View() const;
   // Logical size as of the last Publish().
   int64_t published_logical_bytes() const;
-  // Writes the index for the next Open(), which then decodes no records. FailedPrecondition if
-  // the backend cannot name its content; Unavailable once `go_on`, asked now and then, says no.
-  // REQUIRES: the backend was flushed after the last batch.
-  Status SaveIndex(const IndexFile& to, const std::function<bool()>& go_on) const;
+  // Whether a compaction's rows were still being removed at the last Publish().
+  bool published_compacting() const;
+  // What a start would have to add to the saved index, and the size of the whole; both in versions.
+  struct IndexLag {
+    int64_t changes = 0, size = 0;
+  };
+  IndexLag index_lag() const;
+  // Writes the index to Options::saved_index while the store keeps changing, and flushes the
+  // backend. Does nothing if there is no such file or the backend has no id. Unavailable once
+  // `go_on`, asked now and then, says no; after any error the file is as it was.
+  Status SaveIndex(const std::function<bool()>& go_on) const;
 
-  // How many hold the newest state now, the store itself included.
+  // How many hold the newest state or work on the content now, the store itself included.
   int64_t open_views() const;
 
   // Every live key with a lease, for the lessor's start.
@@ -273,7 +296,7 @@ class Store {
 
  private:
   struct Impl;
-  Store(std::unique_ptr<Impl> impl, std::shared_ptr<PublishedState> first);
+  explicit Store(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;  // "apply"
 
   mutable Mutex mu_;

@@ -7,16 +7,11 @@
 #include <vector>
 
 #include "mvcc/rows.h"
+#include "mvcc/saved_index.h"
 #include "mvcc/store.h"
 #include "mvcc/version.h"
 
 namespace mainstay::mvcc {
-
-// Bytes that etcd's page layout takes for one pair beside key and value.
-inline constexpr int64_t kElementBytes = 16;
-inline int64_t RowBytes(const VersionInfo& v) {
-  return (v.tombstone ? 18 : 17) + static_cast<int64_t>(v.bytes) + kElementBytes;
-}
 
 // The records of the running batch, which the backend does not have yet. Revisions only grow.
 class BatchRecords {
@@ -42,10 +37,22 @@ class BatchRecords {
 
 struct Store::Impl {
   Impl(backend::Backend& b, Options o)
-      : backend(b),
-        options(o),
-        shared(std::make_shared<Shared>(b, o.record_cache_bytes, o.sort_bytes_max)),
-        tree(nullptr) {}
+      : backend(b), options(o), shared(std::make_shared<Shared>(b, o)), tree(nullptr) {}
+  Impl(const Impl&) = delete;
+  Impl& operator=(const Impl&) = delete;
+  ~Impl() { DestroyTree(tree.root()); }
+
+  // ---- the index
+  void AddVersion(const Position& position, std::string_view key, const KeyVersion& version);
+  // Drops `first` and all older versions of the key at `position`.
+  void DropVersions(const Position& position, const VersionInfo* first);
+  std::shared_ptr<PublishedState> State() const;
+
+  // open.cc
+  Status LoadIndex();
+  Status UseSavedIndex(IndexPlace* from);
+  Status ReplayRemovals(uint64_t from);
+  Status ReplayRevisions(const IndexPlace& from);
 
   // ---- one write transaction: changes share a main revision, taken at the first change
   struct Txn {
@@ -55,7 +62,7 @@ struct Store::Impl {
   };
   int64_t Seen(const Txn& txn) const { return txn.main != 0 ? txn.main : revision; }
   Revision NextRevision(Txn* txn);
-  void Finish(Txn* txn);
+  void Finish(Txn* txn, WriteContext& context);
 
   // A txn usually compares a key and then writes it. The hint saves the second search.
   Position Find(std::string_view key) { return last_found = tree.Find(key, last_found); }
@@ -69,7 +76,7 @@ struct Store::Impl {
   // Replaces or inserts the key's record with one more version on top, and writes its rows.
   void Push(const Position& position,
             std::string_view key,
-            VersionInfo version,
+            KeyVersion version,
             Buffer record,
             WriteContext& context);
 
@@ -94,11 +101,16 @@ struct Store::Impl {
   void RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old);
   // Gives the events the replaced records that are in memory.
   void FillPredecessors();
-  Buffer Record(std::string_view key, const VersionInfo& version);
+  // Empty if it cannot be read; Finish() then invalidates the batch.
+  Buffer Record(const VersionInfo& version);
   std::vector<const KeyRecord*> LiveRecords(KeyRange range);
 
   // compaction.cc
-  void CompactKey(std::string_view key, int64_t at, backend::WriteBatch& batch, size_t* removed);
+  void CompactKey(std::string_view key,
+                  int64_t at,
+                  backend::WriteBatch& batch,
+                  std::string* removals);
+  void AddRemovalRow(std::string_view removals, backend::WriteBatch& batch);
 
   backend::Backend& backend;
   const Options options;
@@ -110,7 +122,9 @@ struct Store::Impl {
   Garbage garbage;
   int64_t revision = 1;
   int64_t compact_revision = -1;
-  int64_t logical_bytes = 0;
+  IndexTotals totals;
+  uint64_t first_removal = 0;  // the number of the oldest removal row
+  Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
   bool keeps_events = true;
@@ -140,7 +154,7 @@ struct Selection {
   int64_t count = 0;
   bool more = false;
 };
-using RecordReader = std::function<StatusOr<Buffer>(std::string_view key, const VersionInfo&)>;
+using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
 // REQUIRES: the revision was checked. `at` as in the request (<= 0: newest).
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,

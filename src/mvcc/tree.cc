@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <new>
+#include <utility>
 
 #include "common/check.h"
 #include "common/coding.h"
@@ -159,41 +160,11 @@ void EraseRecord(Leaf& leaf, int at) {
 
 }  // namespace
 
-KeyRecord* KeyRecord::Make(std::string_view key, const VersionInfo& newest) {
-  void* memory = std::malloc(sizeof(KeyRecord) + key.size());
-  MS_CHECK(memory != nullptr);
-  auto* record = new (memory) KeyRecord;
-  record->newest = newest;
-  record->key_bytes = static_cast<uint32_t>(key.size());
-  std::memcpy(reinterpret_cast<char*>(record + 1), key.data(), key.size());
-  return record;
-}
-
-KeyRecord* KeyRecord::MakeWithHistory(std::string_view key, std::span<const VersionInfo> versions) {
-  const VersionInfo* older = nullptr;
-  for (size_t i = versions.size(); i-- > 1;) {
-    auto* copy = new VersionInfo(versions[i]);
-    copy->older = older;
-    older = copy;
-  }
-  KeyRecord* record = Make(key, versions[0]);
-  record->newest.older = older;
-  return record;
-}
-
 void Garbage::Free() {
-  for (const Node* node : nodes_) {
-    std::free(const_cast<Node*>(node));
-  }
   for (const void* block : blocks_) {
     std::free(const_cast<void*>(block));
   }
-  for (const VersionInfo* version : versions_) {
-    delete version;
-  }
-  nodes_.clear();
   blocks_.clear();
-  versions_.clear();
 }
 
 Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
@@ -390,7 +361,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
     return nullptr;
   }
   const int separator = at > 0 ? at - 1 : 0;
-  garbage->AddSeparator(inner->separators[separator]);
+  garbage->Add(inner->separators[separator]);
   EraseAt(inner->children, inner->count, at);
   EraseAt(inner->counts, inner->count, at);
   EraseAt(inner->separators, inner->count - 1, separator);
@@ -489,12 +460,9 @@ void DestroyTree(const Node* node) {
   if (node->leaf) {
     const Leaf& leaf = AsLeaf(node);
     for (int i = 0; i < leaf.count; ++i) {
-      for (const VersionInfo* v = leaf.records[i]->newest.older; v != nullptr;) {
-        const VersionInfo* older = v->older;
-        delete v;
-        v = older;
+      for (const VersionInfo* v = &leaf.records[i]->newest; v != nullptr;) {
+        std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
       }
-      std::free(const_cast<KeyRecord*>(leaf.records[i]));
     }
   } else {
     const Inner& inner = AsInner(node);

@@ -15,44 +15,9 @@
 #include <string_view>
 #include <vector>
 
+#include "mvcc/key_record.h"
+
 namespace mainstay::mvcc {
-
-// One version of a key, as far as the index knows it. Immutable once published.
-struct VersionInfo {
-  int64_t mod = 0;
-  int64_t create = 0;
-  int64_t version = 0;
-  int64_t lease = 0;
-  const VersionInfo* older = nullptr;
-  uint32_t sub = 0;
-  uint32_t bytes : 31 = 0;  // of the encoded record
-  uint32_t tombstone : 1 = 0;
-};
-
-// A key and its versions, newest first. Allocated with its key behind it.
-struct KeyRecord {
-  VersionInfo newest;
-  uint32_t key_bytes = 0;
-  std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_bytes}; }
-  bool live() const { return !newest.tombstone; }
-  // The version that a reader at `revision` sees; null if the key had none then. May be a
-  // tombstone.
-  const VersionInfo* At(int64_t revision) const {
-    const VersionInfo* v = &newest;
-    while (v != nullptr && v->mod > revision) {
-      v = v->older;
-    }
-    return v;
-  }
-  // The newest version visible at `revision`; null if the key was deleted by then.
-  const VersionInfo* LiveAt(int64_t revision) const {
-    const VersionInfo* v = At(revision);
-    return v != nullptr && !v->tombstone ? v : nullptr;
-  }
-  static KeyRecord* Make(std::string_view key, const VersionInfo& newest);
-  // With copies of `versions`, newest first. REQUIRES: there is one.
-  static KeyRecord* MakeWithHistory(std::string_view key, std::span<const VersionInfo> versions);
-};
 
 struct Node;
 
@@ -65,17 +30,12 @@ class Garbage {
   Garbage(Garbage&&) = default;
   Garbage& operator=(Garbage&&) = default;
   ~Garbage() { Free(); }
-  void Add(const Node* node) { nodes_.push_back(node); }
-  // The record alone; its older versions live on.
-  void Add(const KeyRecord* record) { blocks_.push_back(record); }
-  void Add(const VersionInfo* version) { versions_.push_back(version); }
-  void AddSeparator(const char* separator) { blocks_.push_back(separator); }
+  // A node, a separator, a version, or a record without its older versions.
+  void Add(const void* block) { blocks_.push_back(block); }
   void Free();
 
  private:
-  std::vector<const Node*> nodes_;
   std::vector<const void*> blocks_;
-  std::vector<const VersionInfo*> versions_;
 };
 
 // The leaves of some keys, from which trees are built. Several threads may fill one each.

@@ -51,20 +51,21 @@ bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t ke
 }  // namespace
 
 bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
+  const KeyVersion newest = record != nullptr ? record->newest.Unpack() : KeyVersion();
   switch (compare.target) {
     case CompareTarget::kVersion:
-      return Judge(compare.result, record != nullptr ? record->newest.version : 0, compare.number);
+      return Judge(compare.result, newest.version, compare.number);
     case CompareTarget::kCreate:
-      return Judge(compare.result, record != nullptr ? record->newest.create : 0, compare.number);
+      return Judge(compare.result, newest.create, compare.number);
     case CompareTarget::kMod:
-      return Judge(compare.result, record != nullptr ? record->newest.mod : 0, compare.number);
+      return Judge(compare.result, newest.mod, compare.number);
     case CompareTarget::kLease:
-      return Judge(compare.result, record != nullptr ? record->newest.lease : 0, compare.number);
+      return Judge(compare.result, newest.lease, compare.number);
     case CompareTarget::kValue: {
       if (record == nullptr) {
         return false;
       }
-      const Buffer bytes = Record(record->key(), record->newest);
+      const Buffer bytes = Record(record->newest);
       mvcc::Record fields;
       MS_CHECK(DecodeRecord(bytes.view(), &fields));
       return Judge(compare.result, fields.value, compare.value);
@@ -149,17 +150,12 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
 // Reads what is short; apply has other writes to do.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  auto seen = std::make_shared<PublishedState>();  // the state including the running batch
-  seen->shared = shared;
-  seen->root = tree.root();
+  std::shared_ptr<PublishedState> seen = State();  // including the running batch
   seen->revision = Seen(*txn);
-  seen->compact_revision = compact_revision;
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
     return DeferRange(std::move(seen), request);
   }
-  const RecordReader read = [this](std::string_view key, const VersionInfo& v) -> StatusOr<Buffer> {
-    return Record(key, v);
-  };
+  const RecordReader read = [this](const VersionInfo& v) -> StatusOr<Buffer> { return Record(v); };
   StatusOr<Selection> selection = Select(*seen, request, read);
   MS_CHECK_MSG(selection.ok(), selection.status().ToString());
   uint64_t bytes = 0;
@@ -174,8 +170,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   out.more = selection->more;
   out.revision = seen->revision;
   for (const Selection::Item& item : selection->items) {
-    out.kvs.push_back(request.keys_only ? WithoutValue(item)
-                                        : Record(item.key->key(), *item.version));
+    out.kvs.push_back(request.keys_only ? WithoutValue(item) : Record(*item.version));
   }
   txn->record_bytes += BytesOf(out.kvs);
   return out;
@@ -215,13 +210,14 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
+  context.batch.Invalidate(impl_->read_failure);  // a refusal may rest on the wrong branch
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;
   }
   Impl::Txn txn;
   TxnResult out;
   impl_->Execute(&txn, request, path, context, &out);
-  impl_->Finish(&txn);
+  impl_->Finish(&txn, context);
   out.revision = impl_->revision;
   out.record_bytes = txn.record_bytes;
   return out;

@@ -10,20 +10,48 @@
 #include <memory>
 
 #include "backend/backend.h"
+#include "env/random.h"
 #include "mvcc/record_cache.h"
+#include "mvcc/store.h"
 #include "mvcc/tree.h"
 
 namespace mainstay::mvcc {
 
 // What every version of one store shares.
 struct Shared {
-  Shared(backend::Backend& b, size_t cache_bytes, size_t sort_max)
-      : backend(b), cache(cache_bytes), sort_bytes_max(sort_max) {}
+  Shared(backend::Backend& b, const Store::Options& options)
+      : backend(b),
+        cache(options.record_cache_bytes),
+        sort_bytes_max(options.sort_bytes_max),
+        index_file(options.saved_index) {}
+  // Whether a read puts what it fetched into the cache. What is read often gets there soon, and
+  // what is read once seldom pushes it out.
+  bool Admits() const {
+    return SeededRandom(misses.fetch_add(1, std::memory_order_relaxed)).Below(8) == 0;
+  }
+
   backend::Backend& backend;
   mutable RecordCache cache;
-  mutable std::atomic<uint64_t> looks = 0;  // of lists into the cache
+  mutable std::atomic<uint64_t> misses = 0;
   const size_t sort_bytes_max;
   mutable std::atomic<size_t> sort_bytes = 0;
+  // Long work holds a copy of one of these instead of a view.
+  const std::shared_ptr<const void> workers = std::make_shared<char>();
+  const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
+
+  const IndexFile index_file;
+  mutable Mutex saving_index;
+  mutable std::atomic<int64_t> saved_changes = 0;  // IndexTotals::changes of the saved index
+  mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;  // the rows that it needs
+};
+
+// Sums that follow each change of the index.
+struct IndexTotals {
+  int64_t logical_bytes = 0;
+  int64_t size = 0;     // IndexWeight() of all versions
+  int64_t changes = 0;  // IndexWeight() of each addition and removal since the index was loaded
+  uint64_t next_address = 0;
+  uint64_t next_removal = 0;  // the number of the next removal row
 };
 
 struct PublishedState {
@@ -31,7 +59,8 @@ struct PublishedState {
   const Node* root = nullptr;
   int64_t revision = 1;
   int64_t compact_revision = -1;
-  int64_t logical_bytes = 0;
+  bool compacting = false;
+  IndexTotals totals;
 
   // Written once, by the apply thread, when the next version is published.
   std::shared_ptr<PublishedState> next;
@@ -54,9 +83,7 @@ struct PublishedState {
   }
 };
 
-// The record of one version of a key: from the cache or the backend. Empty result: DataLoss.
-StatusOr<Buffer> FetchRecord(const Shared& shared,
-                             std::string_view key,
-                             const VersionInfo& version);
+// The record of a version, from the cache or the backend. NotFound: it was reclaimed.
+StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
 
 }  // namespace mainstay::mvcc

@@ -6,6 +6,7 @@ namespace {
 
 // Records that a loop may look up by itself.
 constexpr int64_t kInlineRecordsMax = 64;
+constexpr uint32_t kInlineReadBytesMax = 32 << 10;
 
 }  // namespace
 
@@ -42,7 +43,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
   if (range.single()) {
     const KeyRecord* record = FindKey(version_->root, request.key);
     const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
-    return v == nullptr || request.keys_only || version_->shared->cache.Contains({v->mod, v->sub});
+    return v == nullptr || request.keys_only || version_->shared->cache.Contains(v->revision());
   }
   if (!newest) {
     return false;
@@ -63,12 +64,45 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
     if (++seen > kInlineRecordsMax) {
       return false;
     }
-    if (!request.keys_only &&
-        !version_->shared->cache.Contains({record->newest.mod, record->newest.sub})) {
+    if (!request.keys_only && !version_->shared->cache.Contains(record->newest.revision())) {
       return false;
     }
   }
   return true;
+}
+
+std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) const {
+  if (!request.range_end.empty() || request.count_only || request.keys_only ||
+      request.has_filters() || CheckRevision(request.revision) != Error::kOk) {
+    return std::nullopt;
+  }
+  RangeResult out;
+  out.revision = version_->revision;
+  const KeyRecord* const key = FindKey(version_->root, request.key);
+  const VersionInfo* const v =
+      key != nullptr ? key->LiveAt(request.revision > 0 ? request.revision : out.revision)
+                     : nullptr;
+  if (v == nullptr) {
+    return out;
+  }
+  const Shared& shared = *version_->shared;
+  Buffer record = shared.cache.Get(v->revision());
+  if (record.empty() && v->bytes <= kInlineReadBytesMax) {
+    record = shared.backend.ReadCachedRecord(v->ref());
+    if (shared.Admits()) {
+      shared.cache.Put(v->revision(), record);
+    }
+  }
+  if (record.empty()) {
+    return std::nullopt;
+  }
+  out.count = 1;
+  out.kvs.push_back(std::move(record));
+  return out;
+}
+
+std::shared_ptr<const void> ReadView::DelayRemoval() const {
+  return version_->shared->removal_delays;
 }
 
 int64_t ReadView::Count(KeyRange range) const {
@@ -93,7 +127,7 @@ StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
   if (v == nullptr) {
     return Buffer();
   }
-  return FetchRecord(*version_->shared, key, *v);
+  return FetchRecord(*version_->shared, *v);
 }
 
 namespace {
@@ -101,10 +135,10 @@ namespace {
 // The version of `record` at exactly `revision`; null if compaction has taken it.
 const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
   const VersionInfo* v = record != nullptr ? &record->newest : nullptr;
-  while (v != nullptr && Revision{v->mod, v->sub} > revision) {
-    v = v->older;
+  while (v != nullptr && v->revision() > revision) {
+    v = v->older();
   }
-  return v != nullptr && v->mod == revision.main && v->sub == revision.sub ? v : nullptr;
+  return v != nullptr && v->revision() == revision ? v : nullptr;
 }
 
 }  // namespace
@@ -121,46 +155,46 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       shared.backend.NewIterator(nullptr, RevisionRowLower(from), RevisionRowLower(to + 1));
   size_t bytes = 0;
   for (; scan->Valid(); scan->Next()) {
-    const auto id = ParseRevisionRowKey(scan->key());
-    const auto row = DecodeRevisionRow(scan->value());
-    if (!id || !row) {
-      return DataLoss("store: a revision row does not decode");
-    }
-    if (out.batches.empty() || out.batches.back().revision != id->revision.main) {
+    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(scan->key(), scan->value()));
+    if (out.batches.empty() || out.batches.back().revision != row.version.mod) {
       if (!out.batches.empty() && (bytes >= bytes_max || out.batches.size() >= revisions_max)) {
-        out.last_revision = id->revision.main - 1;
+        out.last_revision = row.version.mod - 1;
         return ErrorOr<History>(std::move(out));
       }
-      out.batches.push_back({id->revision.main, {}});
+      out.batches.push_back({row.version.mod, {}});
     }
-    const KeyRecord* record = FindKey(version_->root, row->user_key);
-    const VersionInfo* v = Exactly(record, id->revision);
+    const KeyRecord* record = FindKey(version_->root, row.user_key);
+    const VersionInfo* v = Exactly(record, row.version.revision());
     if (v == nullptr) {
       continue;  // superseded at or below the watermark and waiting for its removal
     }
     Event event;
-    event.type = id->tombstone ? Event::Type::kDelete : Event::Type::kPut;
-    if (id->tombstone) {
-      const Record told{.key = row->user_key, .mod_revision = id->revision.main};
+    event.type = v->tombstone ? Event::Type::kDelete : Event::Type::kPut;
+    if (v->tombstone) {
+      const Record told{.key = row.user_key, .mod_revision = row.version.mod};
       MutableBuffer encoded(EncodedSize(told));
       EncodeRecord(told, encoded.data());
       const size_t size = encoded.size();
       event.kv = std::move(encoded).Finish(size);
     } else {
-      MS_ASSIGN_OR_RETURN(event.kv, FetchRecord(shared, row->user_key, *v));
+      MS_ASSIGN_OR_RETURN(event.kv, FetchRecord(shared, *v));
     }
     Record inside;
     if (!DecodeRecord(event.kv.view(), &inside)) {
       return DataLoss("store: a record does not decode");
     }
     event.key = inside.key;
-    event.is_create = !id->tombstone && v->version == 1;
+    event.is_create = !v->tombstone && row.version.version == 1;
     if (!event.is_create) {
-      const VersionInfo* before = v->older;
+      const VersionInfo* before = v->older();
       event.prev_revision = before != nullptr ? before->mod : 0;
       if (prev_kv && before != nullptr && !before->tombstone) {
-        MS_ASSIGN_OR_RETURN(event.prev_kv, FetchRecord(shared, row->user_key, *before));
-      } else if (prev_kv && id->revision.main > version_->compact_revision) {
+        // A compaction that is under way may take the predecessor of an event at the watermark.
+        StatusOr<Buffer> fetched = FetchRecord(shared, *before);
+        if (!absl::IsNotFound(fetched.status()) || v->mod > version_->compact_revision) {
+          MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
+        }
+      } else if (prev_kv && row.version.mod > version_->compact_revision) {
         return ErrorOr<History>(Error::kCompacted);
       }
     }

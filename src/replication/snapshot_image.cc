@@ -40,8 +40,10 @@ Status Fill(const PrepareParams& params,
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));
   MS_ASSIGN_OR_RETURN(
-      out->store, mvcc::Store::Open(*out->backend, {.compaction_batch = static_cast<size_t>(
-                                                        params.options.compaction_batch_limit)}));
+      out->store, mvcc::Store::Open(*out->backend,
+                                    {.compaction_batch =
+                                         static_cast<size_t>(params.options.compaction_batch_limit),
+                                     .saved_index = {&params.files, out->dir + kSavedIndexFile}}));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));

@@ -130,8 +130,7 @@ void AnswerRange(const CallPtr& call, const JobPtr& job) {
   call->Reply(std::move(body));
 }
 
-void ServeInline(const CallPtr& call, const mvcc::ReadView& view, const mvcc::RangeRequest& range) {
-  StatusOr<ErrorOr<mvcc::RangeResult>> found = view.Range(range);
+void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found) {
   const bool ok = found.ok() && found->ok();
   call->loop().services().ObserveRead(ReadType::kRange, ok, call->started());
   if (!found.ok()) {
@@ -151,6 +150,11 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
     return;
   }
   using Source = net::AnswerMemory::Source;
+  if (call->memory().HasRoom(Source::kMemory)) {
+    if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range)) {
+      return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
+    }
+  }
   const Source source = view.AnswersWithoutDisk(range) ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasRoom(source)) {
     call->trace().waits_for = CallPhase::kSending;
@@ -162,7 +166,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
     });
   }
   if (source == Source::kMemory) {
-    return ServeInline(call, view, range);
+    return ServeInline(call, view.Range(range));
   }
   call->memory().Expect(call->loop().services().options().whole_answer_bytes_max);
   auto job = std::make_shared<RangeJob>();

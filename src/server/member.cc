@@ -15,8 +15,6 @@ namespace {
 constexpr int kLeaderlessTimeouts = 3;
 // Rounds that Stop() gives the tasks to finish what is under way.
 constexpr int kDrainRoundsMax = 10000;
-// A stop takes no longer for it.
-constexpr std::chrono::nanoseconds kSavingIndexMax = std::chrono::seconds(5);
 
 watch::HubOptions HubOptionsOf(const Options& options) {
   watch::HubOptions out;
@@ -190,7 +188,6 @@ StoreUpkeep::Params Member::UpkeepParams() {
   return {.options = options_,
           .shared = shared_,
           .stores = stores_,
-          .pool = upkeep_pool_,
           .meta_at = [this](Index index) { return applier_.MetaAt(index); },
           .hold_from = [this] { return snapshot_sender_.HoldFrom(); },
           .compact_log = [this](Index index) { driver_.CompactLog(index); }};
@@ -362,17 +359,7 @@ void Member::Stop() {
     MS_LOG(kError, "the log could not be closed").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    SaveIndex();  // last, so that a supervisor's SIGKILL costs only this
-  }
-}
-
-void Member::SaveIndex() {
-  const MonoTime end = env_.clock.Now() + kSavingIndexMax;
-  const Status saved = boot_.store->SaveIndex({&env_.files, stores_.dir() + kSavedIndexFile},
-                                              [&] { return env_.clock.Now() < end; });
-  if (!saved.ok()) {
-    MS_LOG(kInfo, "the next start reads all records: the key index was not saved")
-        .Error(Message(saved));
+    jobs_.SaveIndexForStop();  // last, so that a supervisor's SIGKILL costs only this
   }
 }
 
@@ -387,6 +374,7 @@ void Member::Maintain() {
     return;  // the log must reach back to the store that is to come
   }
   upkeep_.Tick(now);
+  jobs_.Tick(now);
   repairs_.corruption.Tick(now);
 }
 

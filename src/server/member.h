@@ -132,7 +132,6 @@ class Member : public Server, private watch::HeaderSource {
   int64_t DbSizeInUse() const;
   transport::Members PeerMembers() const;
   void RaiseCorruptAlarm(MemberId member);
-  void SaveIndex();
   // Runs on "timer", once a second.
   void Maintain();
 

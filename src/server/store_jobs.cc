@@ -1,5 +1,6 @@
 #include "server/store_jobs.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -7,6 +8,20 @@
 #include "server/sequence.h"
 
 namespace mainstay::server {
+namespace {
+
+// The index is saved when this part of it has changed. That bounds what a start replays, and costs
+// each write the same at any size.
+constexpr int64_t kIndexPart = 8;
+constexpr int64_t kIndexChangesMin = 200'000;
+constexpr int64_t kIndexPartAtStop = 64;
+// Supervisors kill a member that takes ten seconds to stop.
+constexpr std::chrono::seconds kSavingIndexMax(5);
+// Less dead space is left alone.
+constexpr int64_t kDeadBytesMin = 64 << 20;
+constexpr std::chrono::minutes kChoreRetry(1);
+
+}  // namespace
 
 StoreJobs::StoreJobs(Params params)
     : p_(params),
@@ -47,7 +62,7 @@ Responder StoreJobs::TakeResponder(uint64_t job) {
 }
 
 void StoreJobs::Stop() {
-  stops_.store(true);  // a running defragmentation ends early
+  stops_.store(true);  // what runs ends early
   pool_.Close();
   std::map<uint64_t, Responder> dropped;
   {
@@ -59,6 +74,62 @@ void StoreJobs::Stop() {
   }
 }
 
+void StoreJobs::StartChore(std::atomic<MonoTime>& next,
+                           MonoTime now,
+                           std::string_view failure,
+                           absl::AnyInvocable<Status()> work) {
+  if (now < next.load()) {
+    return;
+  }
+  next = kNever;
+  const bool taken = pool_.TrySubmit([this, &next, failure, work = std::move(work)]() mutable {
+    const Status status = work();
+    if (!status.ok() && !stops_.load()) {
+      MS_LOG(kWarn, failure).Error(Message(status));
+    }
+    next = status.ok() ? MonoTime(0) : p_.clock.Now() + kChoreRetry;
+  });
+  if (!taken) {
+    next = now;
+  }
+}
+
+void StoreJobs::Tick(MonoTime now) {
+  if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
+      lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
+    StartChore(next_index_, now, "failed to save the key index; a start would take longer",
+               [this] { return p_.store.SaveIndex([this] { return !stops_.load(); }); });
+  }
+  // Records are copied less often if a compaction that is under way is waited for.
+  const auto stored = static_cast<int64_t>(p_.stores.backend()->RecordFilesBytes());
+  const int64_t live = p_.store.published_logical_bytes();
+  if (stored - live >=
+      std::max(kDeadBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
+    StartChore(next_reclaim_, now, "failed to give back the space of compacted records", [this] {
+      return mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/false, &stops_);
+    });
+  }
+}
+
+void StoreJobs::SaveIndexForStop() {
+  if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
+      lag.changes <= lag.size / kIndexPartAtStop) {
+    return;
+  }
+  const MonoTime end = p_.clock.Now() + kSavingIndexMax;
+  if (const Status saved = p_.store.SaveIndex([&] { return p_.clock.Now() < end; }); !saved.ok()) {
+    MS_LOG(kInfo, "the next start takes longer: the key index was not saved").Error(Message(saved));
+  }
+}
+
+Reply StoreJobs::HashFailed(const Status& status) const {
+  if (absl::IsCancelled(status)) {
+    return {.error = Error::kStopped};
+  }
+  MS_LOG(kError, "failed to hash the store").Error(Message(status));
+  return {.error = Error::kInternal};
+}
+
 void StoreJobs::Defragment(Responder responder) {
   Run(std::move(responder), [this] {
     const MonoTime start = p_.clock.Now();
@@ -67,7 +138,7 @@ void StoreJobs::Defragment(Responder responder) {
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
     // A snapshot may replace the store meanwhile: this one then stays until it is done.
-    const Status status = p_.stores.backend()->CompactAll(&stops_);
+    const Status status = mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/true, &stops_);
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
@@ -89,11 +160,10 @@ void StoreJobs::Defragment(Responder responder) {
 void StoreJobs::Hash(Responder responder) {
   Run(std::move(responder), [this] {
     const MonoTime start = p_.clock.Now();
-    StatusOr<uint32_t> hash = p_.store.View().HashAll();
+    StatusOr<uint32_t> hash = p_.store.View().HashAll(&stops_);
     hash_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
-      MS_LOG(kError, "failed to hash the store").Error(Message(hash.status()));
-      return Reply{.error = Error::kInternal};
+      return HashFailed(hash.status());
     }
     Reply reply = CurrentReply(p_.shared);
     reply.body = HashResult{*hash};
@@ -104,11 +174,12 @@ void StoreJobs::Hash(Responder responder) {
 // If the pool is full no hash is kept, and HashKV computes one with the new watermark.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
-  const bool taken = p_.pool.TrySubmit([this, generation, begun = std::move(begun)] {
+  const bool taken = p_.pool.TrySubmit([this, generation, begun = std::move(begun)]() mutable {
+    const std::shared_ptr<const void> delay = std::exchange(begun.before, {}).DelayRemoval();
     const StatusOr<mvcc::ReadView::KvHash> hash =
-        begun.after.HashKvWith(begun.revision, begun.previous);
+        std::move(begun.after).HashKvWith(begun.revision, begun.previous, &stops_);
     if (!hash.ok()) {
-      MS_LOG(kError, "failed to hash the store at a compaction").Error(Message(hash.status()));
+      HashFailed(hash.status());
       return;
     }
     compaction_hashes_.Store(*hash, generation);
@@ -131,15 +202,15 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
       return reply;
     }
     const MonoTime start = p_.clock.Now();
-    const mvcc::ReadView view = p_.store.View();
-    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = view.HashKv(revision);
+    mvcc::ReadView view = p_.store.View();
+    const int64_t newest = view.revision();
+    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, &stops_);
     hash_rev_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
-      MS_LOG(kError, "failed to hash the store").Error(Message(hash.status()));
-      return Reply{.error = Error::kInternal};
+      return HashFailed(hash.status());
     }
     Reply reply = Reply{.error = hash->error()};
-    reply.revision = view.revision();
+    reply.revision = newest;
     if (hash->ok()) {
       reply.body = HashKvResult{(*hash)->hash, (*hash)->compact_revision, (*hash)->hash_revision};
     }

@@ -1,12 +1,14 @@
-// server::StoreJobs: requests whose work grows with the store: defragmentation and hashes.
+// server::StoreJobs: work that grows with the store. Clients ask for defragmentation and hashes;
+// saving the index and giving back space begin by themselves.
 //
-// Threads  Any; the work runs on the pool. Stop(): the owner.
+// Threads  Any; the work runs on the pool. Tick(): "timer". Stop(): the owner.
 // Errors   kTooManyRequests if the pool is full, kStopped, kInternal if the engine fails.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <map>
+#include <string_view>
 
 #include "absl/functional/any_invocable.h"
 
@@ -36,13 +38,23 @@ class StoreJobs {
   void HashKv(int64_t revision, Responder responder);
   // Keeps the hash at a compaction for later comparisons. No row is removed until that is done.
   void HashCompaction(CompactionBegun begun);
+  // About once a second, while the store is sound.
+  void Tick(MonoTime now);
   // Waits for the requests that run, and answers the others with kStopped.
   void Stop();
+  // On the caller's thread, for some seconds at the most.
+  void SaveIndexForStop();
 
   bool defragmenting() const { return defragmenting_.load() > 0; }
   CompactionHashes& compaction_hashes() { return compaction_hashes_; }
 
  private:
+  // Runs `work` unless that chore is under way or has just failed.
+  void StartChore(std::atomic<MonoTime>& next,
+                  MonoTime now,
+                  std::string_view failure,
+                  absl::AnyInvocable<Status()> work);
+  Reply HashFailed(const Status& status) const;
   void Run(Responder responder, absl::AnyInvocable<Reply()> work);
   Responder TakeResponder(uint64_t job);
 
@@ -54,6 +66,8 @@ class StoreJobs {
   CompactionHashes compaction_hashes_;
   std::atomic<int> defragmenting_{0};
   std::atomic<bool> stops_{false};
+  // When each chore may begin again; kNever while it runs.
+  std::atomic<MonoTime> next_index_{MonoTime(0)}, next_reclaim_{MonoTime(0)};
   Mutex mu_;
   uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);

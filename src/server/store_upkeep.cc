@@ -4,8 +4,6 @@
 #include <memory>
 #include <utility>
 
-#include "common/log.h"
-
 namespace mainstay::server {
 namespace {
 
@@ -30,7 +28,6 @@ StoreUpkeep::StoreUpkeep(Params params, const raft::InitialState& log, MonoTime 
 
 void StoreUpkeep::Tick(MonoTime now) {
   MaybeFlush(now);
-  MaybeTuneStore();
   MaybeReleaseLog();
 }
 
@@ -51,14 +48,6 @@ void StoreUpkeep::MaybeFlush(MonoTime now) {
     flush_at_ = now;
     flush_asked_ = applied;
     backend->RequestFlush();
-  }
-}
-
-void StoreUpkeep::MaybeTuneStore() {
-  std::shared_ptr<backend::Backend> backend = p_.stores.backend();
-  if (backend->WantsTuning() &&
-      !p_.pool.TrySubmit([backend = std::move(backend)] { backend->Tune(); })) {
-    MS_LOG(kWarn, "the store is not tuned now: the pool is full");
   }
 }
 

@@ -8,7 +8,7 @@
 #include <functional>
 #include <optional>
 
-#include "env/executor.h"
+#include "env/clock.h"
 #include "request/options.h"
 #include "request/shared_state.h"
 #include "storage/store_registry.h"
@@ -21,7 +21,6 @@ class StoreUpkeep {
     const Options& options;
     SharedState& shared;
     StoreRegistry& stores;
-    WorkPool& pool;
     std::function<std::optional<raft::SnapshotMeta>(Index)> meta_at;  // Applier::MetaAt()
     std::function<std::optional<Index>()> hold_from;                  // SnapshotSender::HoldFrom()
     std::function<void(Index)> compact_log;                           // RaftDriver::CompactLog()
@@ -32,7 +31,6 @@ class StoreUpkeep {
 
  private:
   void MaybeFlush(MonoTime now);
-  void MaybeTuneStore();
   void MaybeReleaseLog();
 
   const Params p_;

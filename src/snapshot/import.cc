@@ -9,7 +9,6 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
-#include "common/crc32c.h"
 #include "mvcc/request.h"
 #include "mvcc/rows.h"
 #include "snapshot/bolt_reader.h"
@@ -88,7 +87,6 @@ class Importer {
   }
 
  private:
-  // One row of the history: two rows here.
   Status ImportRecord(std::string_view key, std::string_view record) {
     row_key_.assign("r").append(key);
     const auto id = mvcc::ParseRevisionRowKey(row_key_);
@@ -111,17 +109,10 @@ class Importer {
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
       return damaged("claims another revision");
     }
-    PutRecord(id->revision, fields.key, record);
+    mvcc::AddRecord(batch_, &address_, id->revision, id->tombstone, fields, record);
+    ++out_.records;
     last_ = id->revision;
     return absl::OkStatus();
-  }
-
-  // REQUIRES: row_key_ is that of the revision row.
-  void PutRecord(Revision revision, std::string_view user_key, std::string_view record) {
-    batch_.Put(mvcc::RecordRowKey(user_key, revision), record);
-    batch_.Put(row_key_, mvcc::EncodeRevisionRow(
-                             {user_key, static_cast<uint32_t>(record.size()), Crc32c(record)}));
-    ++out_.records;
   }
 
   Status ImportMeta(std::string_view key, std::string_view value) {
@@ -161,8 +152,8 @@ class Importer {
                                          options_.bump_revision, out_.image_revision));
     }
     const Revision to{out_.image_revision + static_cast<int64_t>(options_.bump_revision), 0};
-    row_key_ = mvcc::RevisionRowKey(to, false);
-    PutRecord(to, "", "");
+    mvcc::AddRecord(batch_, &address_, to, /*tombstone=*/false, {}, "");
+    ++out_.records;
     backend::PutRow(batch_, "meta", kScheduled, mvcc::RevisionKey(to, false));
     out_.revision = out_.compact_revision = to.main;
     return absl::OkStatus();
@@ -181,6 +172,7 @@ class Importer {
   const ImportOptions& options_;
   backend::WriteBatch batch_;
   Revision last_;
+  uint64_t address_ = 0;
   uint64_t read_bytes_ = 0;
   std::string row_key_;
   Imported out_;

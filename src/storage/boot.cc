@@ -11,6 +11,7 @@
 #include "request/removal.h"
 #include "storage/conf_state_json.h"
 #include "storage/first_entries.h"
+#include "storage/format_upgrade.h"
 #include "storage/log_salvage.h"
 #include "storage/side_state.h"
 
@@ -90,6 +91,7 @@ Status OpenBackend(const BootContext& boot, BootResult& out) {
 }
 
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
+  MS_RETURN_IF_ERROR(UpgradeFormat(boot.env.files, out.dir, *out.backend));
   MS_ASSIGN_OR_RETURN(
       out.store, mvcc::Store::Open(
                      *out.backend,

@@ -120,9 +120,12 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
 // Comes before the first write of a start, since the disk may be full. Unlike Remove(), RemoveTree()
 // gives the space back at once.
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
-  for (const std::string& folder : {dir.wal, dir.member}) {
-    MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, folder));
-    for (const std::string& name : names) {
+  for (const std::string& folder : {dir.wal, dir.member, dir.store}) {
+    const StatusOr<Names> names = NamesIn(files, folder);
+    if (!names.ok() && folder != dir.store) {  // which is reported when it is opened
+      return names.status();
+    }
+    for (const std::string& name : names.value_or(Names())) {
       if (name.ends_with(".tmp")) {
         MS_RETURN_IF_ERROR(files.RemoveTree(folder + "/" + name));
       }

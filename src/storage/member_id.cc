@@ -12,8 +12,8 @@ namespace {
 
 constexpr uint64_t kMemberIdBytesMax = 4096;
 
-std::string MemberIdText(const LogIdentity& identity) {
-  const std::string text = fmt::format("format {} {}", kDataDirFormat, identity.ToString());
+std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
+  const std::string text = fmt::format("format {} {}", format, identity.ToString());
   return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
 }
 
@@ -37,13 +37,23 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
-  if (text.ok() && *text == MemberIdText(identity)) {
+  if (text.ok() && *text == MemberIdText(identity, format)) {
     return identity;
   }
   MS_LOG(kWarn, "ignoring a damaged copy of the member's identity")
       .Str("path", path)
       .Error(text.ok() ? "checksum mismatch" : Message(text.status()));
   return std::nullopt;
+}
+
+Status RaiseFormat(FileSystem& files,
+                   const std::string& dir,
+                   const std::optional<LogIdentity>& identity) {
+  // A copy that is missing or damaged is written by ConfirmDataDir().
+  const std::string text =
+      ReadWholeFile(files, dir + kMemberIdFile, kMemberIdBytesMax).value_or("");
+  return identity && text == MemberIdText(*identity, 2) ? WriteMemberId(files, dir, *identity)
+                                                        : absl::OkStatus();
 }
 
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {

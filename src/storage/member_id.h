@@ -17,12 +17,16 @@
 namespace mainstay::server {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
-// Format 1 had no member.id and no sync marks.
-inline constexpr unsigned kDataDirFormat = 2;
+// Format 1 had no member.id and no sync marks, format 2 no record files.
+inline constexpr unsigned kDataDirFormat = 3;
 
 using LogIdentity = wal::Metadata;
 
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
+// Brings a copy of an earlier format up to date, so that earlier versions refuse the directory.
+Status RaiseFormat(FileSystem& files,
+                   const std::string& dir,
+                   const std::optional<LogIdentity>& identity);
 // Durable when it returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
 

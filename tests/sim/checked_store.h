@@ -52,7 +52,13 @@ class CheckedStore : public backend::Backend {
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
-  Status CompactAll(std::atomic<bool>* canceled) override { return inner_->CompactAll(canceled); }
+  Status Reclaim(const backend::ReclaimJob& job) override { return inner_->Reclaim(job); }
+  uint64_t records_end() const override { return inner_->records_end(); }
+  Status ReadRecords(const backend::Snapshot* snapshot,
+                     std::span<const backend::RecordRef> refs,
+                     backend::RecordVisitor visit) const override {
+    return inner_->ReadRecords(snapshot, refs, visit);
+  }
 
  private:
   const std::unique_ptr<backend::Backend> inner_;

@@ -43,7 +43,7 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   return (hash ^ bytes.size()) * 0x9E3779B97F4A7C15;
 }
 
-Change ReadChange(const mvcc::RecordRow& row, std::string_view record) {
+Change ReadChange(const mvcc::RevisionRow& row, std::string_view record) {
   mvcc::Record fields;
   MS_CHECK(mvcc::DecodeRecord(record, &fields));
   Change out;
@@ -77,6 +77,7 @@ bool InRange(std::string_view key, std::string_view from, std::string_view end) 
 
 void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedMark mark, Reader* reader) {
   std::map<int64_t, Commit> commits;
+  size_t records = 0;
   for (size_t i = 0; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
     if (change.key.front() == 's') {
@@ -86,12 +87,14 @@ void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedMark mar
         compacted_ = std::max(compacted_, to->revision.main);
       }
       SetRow(reader, change);
-    } else if (change.key.front() == 'k' && !change.is_delete) {
-      const std::optional<mvcc::RecordRow> row = mvcc::ParseRecordRowKey(change.key);
-      MS_CHECK(row.has_value());
-      Commit& commit = commits[row->revision.main];
-      commit.hash = Mix(Mix(commit.hash, change.key), change.value);
-      commit.changes.push_back(ReadChange(*row, change.value));
+    } else if (change.key.front() == 'r' && !change.is_delete) {
+      const mvcc::RevisionRow row = mvcc::DecodeRevisionRow(change.key, change.value).value();
+      MS_CHECK_LT(records, batch.records().size());
+      const backend::NewRecord& record = batch.records()[records++];
+      MS_CHECK_EQ(record.address, row.version.address);
+      Commit& commit = commits[row.version.mod];
+      commit.hash = Mix(Mix(commit.hash, change.key), record.bytes.view());
+      commit.changes.push_back(ReadChange(row, record.bytes.view()));
     }
   }
   if (reader->loads) {

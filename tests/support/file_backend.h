@@ -71,7 +71,13 @@ class FileBackend : public backend::Backend {
     return memory_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return memory_->FilesBytes(); }
-  Status CompactAll(std::atomic<bool>* canceled) override { return memory_->CompactAll(canceled); }
+  Status Reclaim(const backend::ReclaimJob& job) override { return memory_->Reclaim(job); }
+  uint64_t records_end() const override { return memory_->records_end(); }
+  Status ReadRecords(const backend::Snapshot* snapshot,
+                     std::span<const backend::RecordRef> refs,
+                     backend::RecordVisitor visit) const override {
+    return memory_->ReadRecords(snapshot, refs, visit);
+  }
 
  private:
   Status Load() {

@@ -58,7 +58,7 @@ class Bench {
   }
   void Settle() {
     MS_CHECK(backend_->Flush().ok());
-    MS_CHECK(backend_->CompactAll(nullptr).ok());
+    MS_CHECK(ReclaimSpace(*backend_, true, nullptr).ok());
   }
 
  private:
@@ -134,15 +134,6 @@ void StoreList(benchmark::State& state) {
   state.SetItemsProcessed(records);
 }
 BENCHMARK(StoreList)->ArgName("keys")->Arg(10'000)->Arg(100'000)->Unit(benchmark::kMillisecond);
-
-void EncodeRowKey(benchmark::State& state) {
-  const std::string key = bench::ObjectKey(77);
-  int64_t revision = 1;
-  for (auto _ : state) {
-    benchmark::DoNotOptimize(RecordRowKey(key, {revision++, 0}));
-  }
-}
-BENCHMARK(EncodeRowKey);
 
 void CodeRecord(benchmark::State& state) {
   const std::string key = bench::ObjectKey(77);

@@ -165,9 +165,24 @@ class DiskFaultTest(unittest.TestCase):
         member.stop()
         self.assertEqual(len(member.segments()), 2)
 
+    def test_space_comes_back_and_the_index_is_saved_without_being_asked_for(self):
+        member, = self.cluster(1).members
+        member.start()
+        store = member.dir / 'member' / 'store'
+        for i in range(70):  # a long key counts as thousands of changes of the index
+            written = member.put({'k' * 1000000: str(i)})
+        until((store / 'key-index').exists, member.log)
+        member.call('kv/compaction', {'revision': 71, 'physical': True})
+        until(lambda: not (store / f'{0:016x}.rec').exists(), member.log)
+        written |= member.put(pairs('later', 3))
+        member.kill()
+        member.start()
+        self.assertNotIn('of no use', member.log())
+        self.assertTrue(member.contents() == written)
+
     def test_a_directory_of_each_format_opens(self):
         """Each holds stored0..2 in its store and, after kill -9, logged0..2 in its log alone."""
-        for number in 1, 2:
+        for number in 1, 2, 3:
             member, = self.cluster(1).members
             with tarfile.open(pathlib.Path(__file__).with_name(f'format{number}.tar.gz')) as archive:
                 archive.extractall(member.dir)
@@ -175,7 +190,7 @@ class DiskFaultTest(unittest.TestCase):
                 member.start()
                 self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
                 member.kill()
-            self.assertTrue((member.dir / 'member' / 'member.id').read_text().startswith('format 2 '))
+            self.assertTrue((member.dir / 'member' / 'member.id').read_text().startswith('format 3 '))
 
 
 unittest.main()

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "backend/backend.h"
-#include "common/crc32c.h"
 #include "common/go_text.h"
 #include "mvcc/request.h"
 #include "mvcc/rows.h"
@@ -21,67 +20,71 @@ namespace {
 constexpr char kUsage[] = R"(Usage: damage_store DATA_DIR WHAT WHICH [WAL_DIR]
   key KEY      changes the newest value of the key
   revision N   changes each value that revision N wrote
-  page N       inverts the Nth 4 KiB (from 0) of the store's table files, in the order of their names
+  page N       inverts the Nth 4 KiB (from 0) of the store's record and table files, in name order
 A changed value gets valid checksums, so only a comparison with other members finds it.
 Stop the member with SIGTERM: after SIGKILL its newest writes are in the log, not in the store.
 )";
 
-struct StoredPut {
-  std::string key;
-  Revision revision;
-};
-
-// Returns the puts of `key`, or those of `revision` if the key is empty, oldest first.
-StatusOr<std::vector<StoredPut>> FindPuts(const backend::Backend& store,
-                                          const std::string& key,
-                                          int64_t revision) {
-  std::vector<StoredPut> puts;
-  const auto rows =
-      store.NewIterator(nullptr, mvcc::RevisionRowLower(0), mvcc::RevisionRowLower(INT64_MAX));
+// The version of the newest put of `key`.
+StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& key) {
+  Revision newest;
+  const auto rows = store.NewIterator(nullptr, mvcc::kRevisionRows, mvcc::kRevisionRowsEnd);
   for (; rows->Valid(); rows->Next()) {
-    const auto id = mvcc::ParseRevisionRowKey(rows->key());
-    const auto row = mvcc::DecodeRevisionRow(rows->value());
-    if (!id || !row) {
-      return DataLoss("a revision row is damaged already");
-    }
-    if (!id->tombstone && (key.empty() ? id->revision.main == revision : row->user_key == key)) {
-      puts.push_back({std::string(row->user_key), id->revision});
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionRow row,
+                        mvcc::DecodeRevisionRow(rows->key(), rows->value()));
+    if (!row.version.tombstone && row.user_key == key) {
+      newest = row.version.revision();
     }
   }
   MS_RETURN_IF_ERROR(rows->status());
-  return puts;
+  return newest;
 }
 
-Status ChangeValue(backend::Backend& store, const StoredPut& put) {
-  const std::string row_key = mvcc::RecordRowKey(put.key, put.revision);
-  std::string before;
-  MS_ASSIGN_OR_RETURN(const bool found, store.Get(nullptr, row_key, &before));
+// Appends the row's record anew.
+Status Rewrite(backend::Backend& store, mvcc::RevisionRow row, bool changes) {
+  std::string bytes;
+  const backend::RecordRef ref = row.version.ref();
+  MS_RETURN_IF_ERROR(store.ReadRecords(nullptr, {&ref, 1},
+                                       [&](size_t, std::string_view found) { bytes = found; }));
   mvcc::Record record;
-  if (!found || !mvcc::DecodeRecord(before, &record)) {
+  if (!mvcc::DecodeRecord(bytes, &record)) {
     return DataLoss("the record is damaged already");
   }
   std::string value(record.value.empty() ? " " : record.value);
-  ++value[0];
-  record.value = value;
+  if (changes) {
+    std::printf("changing %s at revision %ld\n", GoQuote(row.user_key).c_str(), row.version.mod);
+    ++value[0];
+    record.value = value;
+  }
   std::string after(mvcc::EncodedSize(record), '\0');
   mvcc::EncodeRecord(record, after.data());
   backend::WriteBatch batch;
-  batch.Put(row_key, after);
-  batch.Put(mvcc::RevisionRowKey(put.revision, false),
-            mvcc::EncodeRevisionRow({put.key, static_cast<uint32_t>(after.size()), Crc32c(after)}));
-  std::printf("changing %s at revision %ld\n", GoQuote(put.key).c_str(), put.revision.main);
+  uint64_t address = store.records_end();
+  mvcc::AddRecord(batch, &address, row.version.revision(), row.version.tombstone, record, after);
   return store.Write(batch, store.applied());
 }
 
+// Addresses ascend with revisions, so all records behind a changed one move too.
 Status ChangeValues(const std::string& dir, const std::string& key, int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
-  MS_ASSIGN_OR_RETURN(const std::vector<StoredPut> puts, FindPuts(*store, key, revision));
-  if (puts.empty()) {
+  MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));
+  bool changed = false;
+  const auto rows = store->NewIterator(nullptr, mvcc::kRevisionRows, mvcc::kRevisionRowsEnd);
+  for (; rows->Valid(); rows->Next()) {
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionRow row,
+                        mvcc::DecodeRevisionRow(rows->key(), rows->value()));
+    const bool changes = !row.version.tombstone && (key.empty() ? row.version.mod == revision
+                                                                : row.version.revision() == newest);
+    changed = changed || changes;
+    if (changed) {
+      MS_RETURN_IF_ERROR(Rewrite(*store, row, changes));
+    }
+  }
+  MS_RETURN_IF_ERROR(rows->status());
+  if (!changed) {
     return NotFound("the store has no such value");
   }
-  for (size_t i = key.empty() ? 0 : puts.size() - 1; i < puts.size(); ++i) {
-    MS_RETURN_IF_ERROR(ChangeValue(*store, puts[i]));
-  }
+  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(dir + server::kSavedIndexFile));
   return store->Flush();
 }
 
@@ -89,7 +92,7 @@ Status InvertPage(const std::string& dir, int64_t page) {
   constexpr int64_t kPageBytes = 4096;
   std::vector<std::string> tables;
   for (const auto& entry : std::filesystem::directory_iterator(dir)) {
-    if (entry.path().extension() == ".sst") {
+    if (entry.path().extension() == ".sst" || entry.path().extension() == ".rec") {
       tables.push_back(entry.path());
     }
   }

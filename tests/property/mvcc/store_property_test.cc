@@ -277,7 +277,7 @@ class Pair {
   void Reopen() {
     if (engine_ == Engine::kRocks) {
       ASSERT_TRUE(backend_->Flush().ok());
-      if (generator_.Below(4) != 0) {
+      if (generator_.Below(4) == 0) {
         SaveIndex();
       }
     }
@@ -318,8 +318,9 @@ class Pair {
 
   void Flush() {
     if (generator_.Below(2) == 0) {
-      ASSERT_TRUE(backend_->Flush().ok());
       SaveIndex();  // is outdated, most likely, when the store is opened
+    } else if (generator_.Below(2) == 0) {
+      ASSERT_EQ(ReclaimSpace(*backend_, false, nullptr), absl::OkStatus());
     } else {
       backend_->RequestFlush();
     }
@@ -340,6 +341,10 @@ class Pair {
     const auto found = view.Range(request);
     ASSERT_TRUE(found.ok()) << found.status().ToString();
     ASSERT_EQ(found->ok(), wanted.has_value());
+    if (const std::optional<RangeResult> point = view.TryPointRead(request)) {
+      ASSERT_TRUE(wanted.has_value());
+      ASSERT_EQ(DescribeRange(*point), Describe(*wanted));
+    }
     if (!wanted) {
       return;
     }
@@ -388,7 +393,7 @@ class Pair {
  private:
   void SaveIndex() {
     if (engine_ == Engine::kRocks) {
-      const Status saved = store_->SaveIndex(saved_index_, [] { return true; });
+      const Status saved = store_->SaveIndex([] { return true; });
       ASSERT_TRUE(saved.ok()) << saved;
     }
   }
@@ -397,12 +402,13 @@ class Pair {
       backend_ = left != nullptr ? std::move(left) : backend::NewMemoryBackend();
       return;
     }
-    auto opened =
-        backend::OpenRocks(dir_ + "/store", {.memtable_bytes = 1 << 20, .on_error = nullptr});
+    auto opened = backend::OpenRocks(dir_ + "/store",
+                                     {.memtable_bytes = 1 << 20, .record_file_bytes_min = 600});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     backend_ = *std::move(opened);
   }
   void OpenStore() {
+    const bool had_index = std::filesystem::exists(saved_index_.path);
     auto opened = Store::Open(*backend_, {.record_cache_bytes = 512,
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
@@ -410,6 +416,8 @@ class Pair {
                                           .saved_index = saved_index_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
+    ASSERT_EQ(std::filesystem::exists(saved_index_.path), had_index) << "it was of no use";
+    store_->CheckInvariants();
   }
 
   std::string ApplyToTwin(const Change& change) {
@@ -546,15 +554,16 @@ class Pair {
     ASSERT_EQ(at, rows.size());
     // Nothing else is left in the engine.
     size_t revision_rows = 0;
-    size_t record_rows = 0;
     for (auto scan = backend_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
       ++revision_rows;
     }
-    for (auto scan = backend_->NewIterator(nullptr, "k", "l"); scan->Valid(); scan->Next()) {
-      ++record_rows;
-    }
     ASSERT_EQ(revision_rows, rows.size());
-    ASSERT_EQ(record_rows, rows.size());
+    ASSERT_EQ(ReclaimSpace(*backend_, true, nullptr), absl::OkStatus());
+    uint64_t bytes = 0;
+    for (const TwinRow& row : rows) {
+      bytes += backend::kRecordHeadBytes + EncodeTwin(row.kv, row.tombstone).size();
+    }
+    ASSERT_EQ(backend_->RecordFilesBytes(), engine_ == Engine::kRocks ? bytes : 0);
   }
 
   void FinishCompaction() {
@@ -628,7 +637,7 @@ TEST(StorePropertyTest, IsItsTwinInMemory) {
 }
 
 TEST(StorePropertyTest, IsItsTwinOnRocks) {
-  RunSeeds(Engine::kRocks, 3, 100);
+  RunSeeds(Engine::kRocks, 10, 100);
 }
 
 }  // namespace

@@ -182,7 +182,8 @@ class RoundTrip {
     ASSERT_EQ(leased, twin_.LeasedKeys());
     const size_t rows = twin_.Rows().size();
     ASSERT_EQ(CountRows("r", "s"), rows);
-    ASSERT_EQ(CountRows("k", "l"), rows);
+    ASSERT_TRUE(mvcc::ReclaimSpace(*backend_, true, nullptr).ok());
+    ASSERT_EQ(CountRows("v", "w"), rows) << "the records of a backend in memory";
   }
 
   void CompareSideRows(bool with_auth) {

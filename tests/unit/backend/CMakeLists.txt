@@ -1,1 +1,1 @@
-mainstay_test(backend_test SRCS memtable_test.cc tuning_test.cc DEPS backend env)
+mainstay_test(backend_test SRCS memtable_test.cc record_log_test.cc DEPS backend env sim_disk)

@@ -1,17 +1,20 @@
-// Goal: what only many rows bring about, on the real engine: loading by several threads, and lists
-// that walk over the rows because the record cache holds few of them.
+// Goal: what only many rows bring about, on the real engine: an index of many blocks, lists of
+// which the record cache holds little, and the upgrade from records in rows.
 #include <gtest/gtest.h>
 
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <future>
 #include <iterator>
 #include <map>
 #include <thread>
 
 #include "common/coding.h"
+#include "common/crc32c.h"
 #include "env/random.h"
+#include "mvcc/rows.h"
 #include "mvcc/store.h"
 
 namespace mainstay::mvcc {
@@ -34,10 +37,11 @@ class ManyKeysTest : public testing::Test {
     std::filesystem::remove_all(dir_);
   }
   size_t sort_bytes_max_ = Store::Options().sort_bytes_max;
+  backend::RocksOptions rocks_{.memtable_bytes = 1 << 20, .record_file_bytes_min = 1 << 20};
   void Open() {
     store_ = nullptr;
     backend_ = nullptr;
-    auto backend = backend::OpenRocks(dir_, {.memtable_bytes = 1 << 20, .on_error = nullptr});
+    auto backend = backend::OpenRocks(dir_, rocks_);
     ASSERT_TRUE(backend.ok()) << backend.status();
     backend_ = *std::move(backend);
     auto store = Store::Open(*backend_, {.record_cache_bytes = 4 << 20,
@@ -104,6 +108,45 @@ class ManyKeysTest : public testing::Test {
     EXPECT_EQ(expected, values_.end());
   }
 
+  // Changes and deletes some keys, and compacts all history away.
+  void Churn() {
+    for (int i = 0; i < 300; ++i) {
+      const std::string key = "/objects/" + std::to_string(1'000'000 + random_.Below(31'000));
+      Put(key, 10);
+      if (i % 2 == 0) {
+        WriteContext context{batch_, leases_, changes_};
+        store_->DeleteRange({.key = key}, context);
+        values_.erase(key);
+      }
+    }
+    ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
+    for (EndBatch(); store_->compacting(); EndBatch()) {
+      ASSERT_TRUE(store_->CompactSome(batch_)) << "a view is held";
+    }
+  }
+  void ExpectSameAfterOpen() {
+    const int64_t revision = store_->revision();
+    const int64_t bytes = store_->logical_bytes();
+    ASSERT_TRUE(backend_->Flush().ok());
+    Open();
+    EXPECT_EQ(store_->revision(), revision);
+    EXPECT_EQ(store_->logical_bytes(), bytes);
+    store_->CheckInvariants();
+    ExpectAll(256 << 10);
+  }
+  void CloseAndDamage(std::string_view extension) {
+    ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
+    store_ = nullptr;
+    backend_ = nullptr;
+    for (const auto& file : std::filesystem::directory_iterator(dir_)) {
+      if (file.path().extension() == extension) {
+        std::fstream out(file.path(), std::ios::in | std::ios::out | std::ios::binary);
+        out.seekp(static_cast<std::streamoff>(file.file_size() / 4));
+        out << "damage";
+      }
+    }
+  }
+
   // As the engine's newest file of options says.
   bool EngineCompacts() const {
     std::filesystem::path newest;
@@ -155,85 +198,158 @@ TEST_F(ManyKeysTest, M20SortedRangesShareABudget) {
   EXPECT_TRUE(store_->View().OpenRange(range).ok()) << "all of it was given back";
 }
 
-TEST_F(ManyKeysTest, SeveralThreadsLoadWhatOneWrote) {
+TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
   Fill(30'000);
-  ASSERT_TRUE(backend_->Flush().ok());
-  ASSERT_TRUE(backend_->CompactAll(nullptr).ok());
-  // As many keys in each part, by and large.
-  const std::vector<std::string> cuts = backend_->Cuts("k", "l", 4);
-  ASSERT_EQ(cuts.size(), 3U);
-  for (size_t i = 0; i < cuts.size(); ++i) {
-    size_t keys = 0;
-    const std::string lower = i == 0 ? "k" : cuts[i - 1];
-    for (auto it = backend_->NewIterator(nullptr, lower, cuts[i]); it->Valid(); it->Next()) {
-      ++keys;
-    }
-    EXPECT_GT(keys, 5'000U);
-    EXPECT_LT(keys, 20'000U);
-  }
-  const int64_t revision = store_->View().revision();
-  const int64_t bytes = store_->logical_bytes();
-  Open();
-  EXPECT_EQ(store_->View().revision(), revision);
-  EXPECT_EQ(store_->logical_bytes(), bytes);
-  ExpectAll(256 << 10);
-  // What held the engine's own work back during the load is gone.
-  Fill(3'000);
-  ASSERT_TRUE(backend_->Flush().ok());
-  ExpectAll(256 << 10);
+  Churn();
+  Churn();
+  ExpectSameAfterOpen();
+  EXPECT_EQ(store_->index_lag().changes, store_->index_lag().size);
+  const auto removals = backend_->NewIterator(nullptr, kRemovalRows, kRemovalRowsEnd);
+  removals->Next();
+  EXPECT_FALSE(removals->Valid()) << "only the last removal row is needed";
 }
 
-TEST_F(ManyKeysTest, ASavedIndexSparesAStartTheRecords) {
+TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
   Fill(30'000);
-  EXPECT_EQ(backend_->ContentName(), "") << "some of it is in memory only";
-  ASSERT_TRUE(backend_->Flush().ok());
-  const std::string content = backend_->ContentName();
-  ASSERT_NE(content, "");
-  ASSERT_TRUE(store_->SaveIndex(saved_index_, [] { return true; }).ok());
-  const int64_t revision = store_->View().revision();
-  const int64_t bytes = store_->logical_bytes();
-  Open();
-  EXPECT_EQ(backend_->ContentName(), content);
-  EXPECT_FALSE(saved_index_.files->Exists(saved_index_.path));
-  EXPECT_EQ(store_->View().revision(), revision);
-  EXPECT_EQ(store_->logical_bytes(), bytes);
-  ExpectAll(256 << 10);
-  Fill(1);
-  ASSERT_TRUE(backend_->Flush().ok());
-  EXPECT_NE(backend_->ContentName(), content);
+  int blocks = 0;
+  ASSERT_EQ(store_->SaveIndex([&] {
+    Churn();
+    return ++blocks > 0;
+  }),
+            absl::OkStatus());
+  EXPECT_GT(blocks, 2);
+  Churn();
+  for (int start = 0; start < 2; ++start, Churn()) {
+    ExpectSameAfterOpen();
+    EXPECT_GT(store_->index_lag().changes, 0);
+    EXPECT_LT(store_->index_lag().changes, 5'000);
+  }
+}
+
+TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
+  Fill(3'000);
+  ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
+  EXPECT_TRUE(absl::IsUnavailable(store_->SaveIndex([] { return false; })));
+  EXPECT_TRUE(std::filesystem::exists(saved_index_.path));
+  EXPECT_FALSE(std::filesystem::exists(saved_index_.path + ".tmp"));
+  Churn();
+  ExpectSameAfterOpen();
+  EXPECT_FALSE(std::filesystem::exists(saved_index_.path));
+}
+
+TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
+  Fill(3'000);
+  size_t left = 0;
+  RevisionImage image = RevisionImage::Open(store_->View(), [&](std::string_view, size_t bytes) {
+                          if (std::exchange(left, left + bytes) == 0) {
+                            Churn();
+                          }
+                          return absl::OkStatus();
+                        }).value();
+  const uint64_t before = backend_->RecordFilesBytes();
+  ASSERT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
+  EXPECT_LT(backend_->RecordFilesBytes(), before);
+  EXPECT_FALSE(image
+                   .Read(SIZE_MAX,
+                         [&](std::string_view, std::string_view record) {
+                           left -= record.size();
+                           return absl::OkStatus();
+                         })
+                   .value());
+  EXPECT_EQ(left, 0U);
+}
+
+TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
+  Fill(3'000);
+  std::atomic<bool> done = false;
+  std::thread upkeep([&] {
+    while (!done) {
+      EXPECT_EQ(ReclaimSpace(*backend_, true, nullptr), absl::OkStatus());
+    }
+  });
+  for (int i = 0; i < 30; ++i) {
+    Churn();
+    ExpectAll(256 << 10);
+  }
+  done = true;
+  upkeep.join();
+  ExpectSameAfterOpen();
 }
 
 // The index alone would not show it until somebody reads there.
-TEST_F(ManyKeysTest, DamagedRecordsAreFoundAtTheStartWithASavedIndexToo) {
-  Fill(3'000);
-  ASSERT_TRUE(backend_->Flush().ok());
-  ASSERT_TRUE(store_->SaveIndex(saved_index_, [] { return true; }).ok());
-  store_ = nullptr;
-  backend_ = nullptr;
-  for (const auto& file : std::filesystem::directory_iterator(dir_)) {
-    if (file.path().extension() == ".sst") {
-      std::fstream out(file.path(), std::ios::in | std::ios::out | std::ios::binary);
-      out.seekp(static_cast<std::streamoff>(file.file_size() / 2));
-      out << "damage";
-    }
+TEST_F(ManyKeysTest, DamageIsFoundAtTheStartWithASavedIndexToo) {
+  for (const std::string_view extension : {".sst", ".rec"}) {
+    Fill(3'000);
+    CloseAndDamage(extension);
+    backend_ = backend::OpenRocks(dir_, {}).value();
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.saved_index = saved_index_}).status()));
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
+    backend_ = nullptr;
+    std::filesystem::remove_all(dir_);
+    Open();
   }
-  backend_ = backend::OpenRocks(dir_, {.on_error = nullptr}).value();
-  EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.saved_index = saved_index_}).status()));
-  Store::Options without;
-  EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, without).status()));
+}
+
+TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
+  Put("/k", 1000);
+  EndBatch();
+  CloseAndDamage(".rec");
+  const auto found = std::make_shared<std::promise<Status>>();
+  std::future<Status> damage = found->get_future();
+  rocks_.check_at_once_bytes_max = 0;
+  rocks_.on_error = [found](const Status& status) { found->set_value(status); };
+  Open();
+  EXPECT_TRUE(absl::IsDataLoss(damage.get()));
+  EXPECT_FALSE(store_->View().TryPointRead({.key = "/k"}));
+  EXPECT_TRUE(absl::IsDataLoss(store_->View().Range({.key = "/k"}).status()));
+  WriteContext context{batch_, leases_, changes_};
+  TxnRequest refused;
+  refused.compare.emplace_back().key = "/k";
+  refused.compare.back().target = CompareTarget::kValue;
+  refused.success.push_back({PutRequest{.key = "/absent", .ignore_value = true}});
+  ASSERT_FALSE(store_->Txn(refused, context).ok());
+  EXPECT_TRUE(absl::IsDataLoss(batch_.status()));
+  batch_.Clear();
+  ASSERT_TRUE(store_->Put({.key = "/k", .ignore_value = true}, context).ok());
+  EXPECT_TRUE(absl::IsDataLoss(backend_->Write(batch_, {Index(++applied_), Term(1)})));
+}
+
+TEST_F(ManyKeysTest, AnUpgradeGoesOnWhereItStopped) {
+  backend::WriteBatch last;
+  for (int64_t main = 2; main < 3'000; ++main) {
+    const std::string name = "/" + std::to_string(main * 7919 % 3001), key = name + '\0';
+    const Record fields{key, values_[key] = name + std::string(1000, 'v'), main, main, 1};
+    std::string record(EncodedSize(fields), '\0'), row(4, '\0');
+    EncodeRecord(fields, record.data());
+    StoreBE32(row.data(), Crc32c(record));
+    AppendVarint(&row, record.size());
+    batch_.Put(RevisionRowKey({main, 0}, false), row + key);
+    std::string record_key = "k" + name + std::string("\0\xFF\0\1", 4);
+    AppendBE64(&record_key, ~static_cast<uint64_t>(main));
+    AppendBE64(&record_key, ~uint64_t{0});
+    (main == 2'500 ? last : batch_).Put(record_key, record);
+  }
+  EndBatch();
+  EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
+  EXPECT_GT(backend_->records_end(), 0U) << "a part is done";
+  ASSERT_TRUE(backend_->Write(last, backend_->applied()).ok());
+  ASSERT_TRUE(backend_->Flush().ok());
+  Open();
+  EXPECT_EQ(store_->revision(), 2'999);
+  ExpectSameAfterOpen();
 }
 
 // A member that was defragmenting took a minute to stop.
-TEST_F(ManyKeysTest, CompactAllEndsWhenCanceled) {
+TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   Status compacted;
   while (compacted.ok()) {  // it may be done before
     Fill(3'000);
     std::atomic<bool> canceled = false;
-    std::thread compacts([&] { compacted = backend_->CompactAll(&canceled); });
+    std::thread compacts([&] { compacted = ReclaimSpace(*backend_, true, &canceled); });
     canceled = true;
     compacts.join();
   }
-  EXPECT_TRUE(backend_->CompactAll(nullptr).ok());
+  EXPECT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
 }
 
 TEST_F(ManyKeysTest, TheEngineLeavesLoadingTheCoresAndCompactsFromTheFirstWriteOn) {
@@ -257,10 +373,13 @@ TEST_F(ManyKeysTest, AListThatComesAgainIsSoonCached) {
   };
   EXPECT_LT(pages_cached(), 10);
   for (int i = 0; i < 200; ++i) {
-    const auto list =
-        store_->View().Range({.key = "/objects/1005000", .range_end = "/objects/1008000"});
+    auto list =
+        store_->View().OpenRange({.key = "/objects/1005000", .range_end = "/objects/1008000"});
     ASSERT_TRUE(list.ok() && list->ok());
-    ASSERT_EQ((*list)->kvs.size(), 3'000U);
+    ASSERT_EQ((*list)->kv_count(), 3'000U);
+    for (BufferChain all; !(*list)->done();) {
+      ASSERT_TRUE((*list)->Read(256 << 10, &all).ok());
+    }
   }
   EXPECT_EQ(pages_cached(), 50);
 }

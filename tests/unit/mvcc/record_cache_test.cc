@@ -70,8 +70,8 @@ TEST(RecentRecords, TheOldestGoFirst) {
     --oldest;
   }
   const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
-  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 4 - 200);  // the quarter that is its
-  EXPECT_LE(kept * 100, kBytesMax / 4);
+  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);  // its share
+  EXPECT_LE(kept * 100, kBytesMax / 8);
   for (int64_t revision = 1; revision <= kWritten; ++revision) {
     ASSERT_EQ(cache.Contains({revision, 0}), revision >= oldest) << revision;
   }
@@ -80,7 +80,7 @@ TEST(RecentRecords, TheOldestGoFirst) {
 TEST(RecentRecords, ALargeOneIsNotKeptAndLeavesTheOthers) {
   RecordCache cache(kBytesMax);
   Write(cache, 1, {1, 1});
-  Write(cache, 3, {1}, kBytesMax / 4);
+  Write(cache, 3, {1}, kBytesMax / 8);
   Write(cache, 4, {1, 1});
   for (const int64_t revision : {1, 2, 4, 5}) {
     EXPECT_EQ(cache.Get({revision, 0}).view(), TextOf({revision, 0}));

@@ -13,8 +13,8 @@
 namespace mainstay::mvcc {
 namespace {
 
-constexpr std::string_view kContent = "store/17";
-constexpr IndexTotals kTotals{.bytes = int64_t{1} << 40, .revision = 987'654'321};
+constexpr uint64_t kStoreId = 17;
+constexpr IndexTotals kTotals{.next_address = uint64_t{1} << 56, .next_removal = 987};
 
 class SavedIndexTest : public testing::Test {
  protected:
@@ -27,12 +27,13 @@ class SavedIndexTest : public testing::Test {
       if (keys_.contains(key)) {
         continue;
       }
-      std::vector<VersionInfo> versions(random_.Below(10) == 0 ? 1 + random_.Below(5) : 1);
-      for (VersionInfo& v : versions) {
+      std::vector<KeyVersion> versions(random_.Below(10) == 0 ? 1 + random_.Below(5) : 1);
+      for (KeyVersion& v : versions) {
         v = {.mod = Number(),
              .create = Number(),
              .version = Number(),
-             .lease = Number(),
+             .lease = -Number(),
+             .address = static_cast<uint64_t>(Number()) >> 8,
              .sub = static_cast<uint32_t>(Number()),
              .bytes = static_cast<uint32_t>(Number()) & 0x7FFFFFFF,
              .tombstone = random_.Below(2) == 0};
@@ -47,11 +48,16 @@ class SavedIndexTest : public testing::Test {
   }
   // Of any length in bits.
   int64_t Number() { return static_cast<int64_t>(random_.Next64() >> (1 + random_.Below(63))); }
-  Status Save() {
-    return SaveIndex(files_, path_, kContent, tree_.root(), kTotals, [] { return true; });
+  Status Save() { return Save(tree_.root()); }
+  Status Save(const Node* root) {
+    auto state = std::make_shared<PublishedState>();
+    state->root = root;
+    state->totals = kTotals;
+    return WriteIndex(*files_.Open(path_, OpenMode::kCreate).value(), kStoreId,
+                      [&] { return state; });
   }
   Status Load() {
-    const StatusOr<LoadedIndex> index = LoadIndex(files_, path_, kContent);
+    const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
     if (index.ok()) {
       Free(*index);
     }
@@ -64,16 +70,11 @@ class SavedIndexTest : public testing::Test {
       ASSERT_TRUE(cursor.Valid());
       ASSERT_EQ(cursor.record()->key(), key);
       const VersionInfo* found = &cursor.record()->newest;
-      for (const VersionInfo& v : versions) {
+      for (const KeyVersion& v : versions) {
         ASSERT_NE(found, nullptr);
-        ASSERT_EQ(found->mod, v.mod);
-        ASSERT_EQ(found->create, v.create);
-        ASSERT_EQ(found->version, v.version);
-        ASSERT_EQ(found->lease, v.lease);
-        ASSERT_EQ(found->sub, v.sub);
-        ASSERT_EQ(found->bytes, v.bytes);
-        ASSERT_EQ(found->tombstone, v.tombstone);
-        found = found->older;
+        ASSERT_EQ(found->Unpack(), v);
+        ASSERT_EQ(found->revision(), v.revision());
+        found = found->older();
       }
       ASSERT_EQ(found, nullptr);
       cursor.Next();
@@ -87,42 +88,33 @@ class SavedIndexTest : public testing::Test {
                             testing::UnitTest::GetInstance()->current_test_info()->name();
   SeededRandom random_{5};
   TreeEditor tree_{nullptr};
-  std::map<std::string, std::vector<VersionInfo>> keys_;  // newest first
+  std::map<std::string, std::vector<KeyVersion>> keys_;  // newest first
 };
 
 TEST_F(SavedIndexTest, ComesBackAsItWas) {
   ASSERT_TRUE(Save().ok());
-  const StatusOr<LoadedIndex> index = LoadIndex(files_, path_, kContent);
+  const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
   ASSERT_TRUE(index.ok()) << index.status();
   EXPECT_GT(index->keys.size(), 2U) << "several blocks were meant";
-  EXPECT_EQ(index->bytes, kTotals.bytes);
-  EXPECT_EQ(index->revision, kTotals.revision);
+  EXPECT_EQ(index->place.records_end, kTotals.next_address);
+  EXPECT_EQ(index->place.removals_from, kTotals.next_removal);
   TreeEditor loaded(nullptr);
   loaded.BulkLoad(index->keys);
   ExpectSame(loaded.root());
   DestroyTree(loaded.root());
 }
 
-TEST_F(SavedIndexTest, AnEmptyOneReplacesALongOne) {
-  ASSERT_TRUE(Save().ok());
-  ASSERT_TRUE(SaveIndex(files_, path_, kContent, nullptr, {}, [] { return true; }).ok());
-  const StatusOr<LoadedIndex> index = LoadIndex(files_, path_, kContent);
+TEST_F(SavedIndexTest, MayBeEmpty) {
+  ASSERT_TRUE(Save(nullptr).ok());
+  const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
   ASSERT_TRUE(index.ok()) << index.status();
   EXPECT_TRUE(index->keys.empty());
 }
 
-TEST_F(SavedIndexTest, IsOfNoUseForAnotherContent) {
+TEST_F(SavedIndexTest, IsOfNoUseForAnotherStore) {
   EXPECT_TRUE(absl::IsNotFound(Load()));
   ASSERT_TRUE(Save().ok());
-  EXPECT_TRUE(absl::IsFailedPrecondition(LoadIndex(files_, path_, "store/18").status()));
-}
-
-TEST_F(SavedIndexTest, NoFileIsLeftOfOneThatTookTooLong) {
-  int blocks = 0;
-  const Status saved =
-      SaveIndex(files_, path_, kContent, tree_.root(), kTotals, [&blocks] { return ++blocks < 3; });
-  EXPECT_TRUE(absl::IsUnavailable(saved)) << saved;
-  EXPECT_FALSE(files_.Exists(path_));
+  EXPECT_TRUE(absl::IsFailedPrecondition(ReadIndex(files_, path_, kStoreId + 1).status()));
 }
 
 TEST_F(SavedIndexTest, DamageAndTornEndsAreSeen) {

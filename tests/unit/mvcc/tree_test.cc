@@ -23,7 +23,7 @@ std::string KeyOf(uint64_t i) {
 
 struct Kept {
   const Node* root;
-  std::map<std::string, VersionInfo> model;
+  std::map<std::string, KeyVersion> model;
 };
 
 void Compare(const Kept& kept) {
@@ -58,7 +58,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   SeededRandom random(11);
   TreeEditor tree(nullptr);
   Garbage garbage;
-  std::map<std::string, VersionInfo> model;
+  std::map<std::string, KeyVersion> model;
   std::vector<Kept> versions;
   Position hint;  // of this key, of another one, or out of date
   for (int64_t step = 1; step <= 60'000; ++step) {
@@ -76,7 +76,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
       tree.Remove(key, &garbage);
       model.erase(known);
     } else {
-      const VersionInfo version{.mod = step, .tombstone = random.Below(4) == 0};
+      const KeyVersion version{.mod = step, .tombstone = random.Below(4) == 0};
       tree.Set(tree.Find(key, hint), KeyRecord::Make(key, version), &garbage);
       model[key] = version;
     }

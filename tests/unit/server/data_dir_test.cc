@@ -126,8 +126,8 @@ TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
 TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
   const std::string path = options_.data_dir + "/member/member.id";
   Touch(path);
-  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 3 and what else it holds").ok());
-  EXPECT_NE(RefusalText().find("says format 3"), std::string::npos) << RefusalText();
+  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 4 and what else it holds").ok());
+  EXPECT_NE(RefusalText().find("says format 4"), std::string::npos) << RefusalText();
 }
 
 TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {

@@ -183,7 +183,7 @@ TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
   options_.snapshot_catchup_entries = 10;
   Index released;
   std::optional<Index> held = Index(50);
-  StoreUpkeep upkeep({options_, shared_, stores_, pool_,
+  StoreUpkeep upkeep({options_, shared_, stores_,
                       [](Index index) {
                         return raft::SnapshotMeta{{}, index, Term(2)};
                       },

@@ -21,9 +21,8 @@ using Kind = HashVerdict::Kind;
 void PutRows(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
   const Revision id{static_cast<int64_t>(revision), 0};
   const std::string record = key + " at " + std::to_string(revision);
-  batch.Put(mvcc::RecordRowKey(key, id), record);
-  batch.Put(mvcc::RevisionRowKey(id, false),
-            mvcc::EncodeRevisionRow({key, static_cast<uint32_t>(record.size()), Crc32c(record)}));
+  static uint64_t address = 0;  // differs among members
+  mvcc::AddRecord(batch, &address, id, false, {.key = key}, record);
 }
 
 // Applies entries (from, to] of term 1, each a put.

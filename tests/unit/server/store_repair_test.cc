@@ -44,12 +44,9 @@ class StoreRepairTest : public DiskClusterTest {
   // The member forgets that `key` was ever written, and does not know it.
   void Lose(size_t i, const std::string& key) {
     ChangeStore(i, [&](backend::Backend& store, backend::WriteBatch& batch) {
-      for (const auto it = store.NewIterator(nullptr, "k", "l"); it->Valid(); it->Next()) {
-        const auto row = mvcc::ParseRecordRowKey(it->key());
-        ASSERT_TRUE(row.has_value());
-        if (row->user_key == key) {
+      for (const auto it = store.NewIterator(nullptr, "r", "s"); it->Valid(); it->Next()) {
+        if (mvcc::DecodeRevisionRow(it->key(), it->value()).value().user_key == key) {
           batch.Delete(it->key());
-          batch.Delete(mvcc::RevisionRowKey(row->revision, false));
         }
       }
       ASSERT_GT(batch.count(), 0u);
@@ -57,7 +54,7 @@ class StoreRepairTest : public DiskClusterTest {
   }
   // A row that makes no sense: what a flipped bit is for the engine.
   void Damage(size_t i) {
-    ChangeStore(i, [](backend::Backend&, backend::WriteBatch& batch) { batch.Put("k?", "?"); });
+    ChangeStore(i, [](backend::Backend&, backend::WriteBatch& batch) { batch.Put("r?", "?"); });
   }
 
   bool Faulty(size_t i) { return !At(i).store_ok(); }

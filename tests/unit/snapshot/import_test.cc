@@ -159,7 +159,7 @@ TEST_F(ImportTest, AnImportThatWasCutOffIsNoStore) {
   buckets_["meta"]["scheduledCompactRev"] = "short";
   EXPECT_EQ(Refusal({.batch_bytes = 1}),
             "snapshot: row scheduledCompactRev of bucket \"meta\" is no revision");
-  EXPECT_TRUE(to_->NewIterator(nullptr, "k", "l")->Valid());
+  EXPECT_TRUE(to_->NewIterator(nullptr, "r", "s")->Valid());
   // It is not loaded over either.
   buckets_["meta"].erase("scheduledCompactRev");
   WriteImage();
@@ -201,12 +201,12 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
     store.Publish([](std::vector<mvcc::EventBatch>&&) {});
   }
   EXPECT_EQ((*store.View().HashKv(0))->hash, hash);
-  // k and the record of the bump are left, in both of their rows.
+  // k and the record of the bump are left.
   size_t rows = 0;
-  for (auto scan = to_->NewIterator(nullptr, "k", "s"); scan->Valid(); scan->Next()) {
+  for (auto scan = to_->NewIterator(nullptr, "r", "s"); scan->Valid(); scan->Next()) {
     ++rows;
   }
-  EXPECT_EQ(rows, 4u);
+  EXPECT_EQ(rows, 2u);
   // Out again, and the same hash by the other road; once more in, with a second bump.
   disk_ = std::make_unique<sim::Disk>();
   BucketRows out;

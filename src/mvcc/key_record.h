@@ -1,0 +1,102 @@
+// What the index knows of a key and its versions. Every key is in memory, so these are packed: 24
+// bytes, then what is seldom needed as varints (usually 4 bytes), then the key.
+//
+// Ownership  Each is one block of malloc(), immutable once made.
+#pragma once
+
+#include <cstdint>
+#include <cstring>
+#include <span>
+#include <string_view>
+
+#include "backend/backend.h"
+#include "common/coding.h"
+#include "common/types.h"
+
+namespace mainstay::mvcc {
+
+// One version of a key, unpacked.
+struct KeyVersion {
+  int64_t mod = 0;
+  int64_t create = 0;
+  int64_t version = 0;
+  int64_t lease = 0;
+  uint64_t address = 0;  // of its record; below 2^56
+  uint32_t sub = 0;
+  uint32_t bytes = 0;  // of its record
+  bool tombstone = false;
+  Revision revision() const { return {mod, sub}; }
+  backend::RecordRef ref() const { return {address, bytes}; }
+  friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
+};
+
+// A packed version. Its tail follows it in memory: the pointer to the older version if there is one,
+// then sub, mod - create, version and lease.
+struct VersionInfo {
+  VersionInfo() = default;
+  VersionInfo(const VersionInfo&) = delete;
+  VersionInfo& operator=(const VersionInfo&) = delete;
+
+  int64_t mod;
+  uint64_t address : 56;
+  uint64_t tail_bytes : 6;
+  bool tombstone : 1;
+  bool has_older : 1;
+  uint32_t bytes;
+  uint32_t key_bytes;  // behind the tail, in a KeyRecord only
+
+  const char* tail() const { return reinterpret_cast<const char*>(this + 1); }
+  const char* numbers() const { return tail() + (has_older ? sizeof(void*) : 0); }
+  const VersionInfo* older() const {
+    const VersionInfo* out = nullptr;
+    if (has_older) {
+      std::memcpy(&out, tail(), sizeof(void*));
+    }
+    return out;
+  }
+  Revision revision() const {
+    const auto first = static_cast<uint8_t>(*numbers());
+    return {mod, first < 0x80 ? first : Unpack().sub};
+  }
+  backend::RecordRef ref() const { return {address, bytes}; }
+  KeyVersion Unpack() const;
+};
+static_assert(sizeof(VersionInfo) == 24);
+
+// A key and its versions, newest first.
+struct KeyRecord {
+  VersionInfo newest;
+  std::string_view key() const { return {newest.tail() + newest.tail_bytes, newest.key_bytes}; }
+  bool live() const { return !newest.tombstone; }
+  // The version that a reader at `revision` sees; null if the key had none then. May be a
+  // tombstone.
+  const VersionInfo* At(int64_t revision) const {
+    const VersionInfo* v = &newest;
+    while (v != nullptr && v->mod > revision) {
+      v = v->older();
+    }
+    return v;
+  }
+  // The newest version visible at `revision`; null if the key was deleted by then.
+  const VersionInfo* LiveAt(int64_t revision) const {
+    const VersionInfo* v = At(revision);
+    return v != nullptr && !v->tombstone ? v : nullptr;
+  }
+  // The versions of `before`, if there is one, follow `newest`; its older ones are shared.
+  static KeyRecord* Make(std::string_view key,
+                         const KeyVersion& newest,
+                         const KeyRecord* before = nullptr);
+  // `versions`: newest first. REQUIRES: there is one.
+  static KeyRecord* MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions);
+};
+
+// Bytes that etcd's page layout takes for a version: element, revision key and record.
+inline int64_t RowBytes(const KeyVersion& v) {
+  return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
+}
+// What it costs to save or load one version of `key`, counted in versions of short keys.
+inline int64_t IndexWeight(std::string_view key) {
+  return 1 + static_cast<int64_t>(key.size() / 256);
+}
+
+}  // namespace mainstay::mvcc
