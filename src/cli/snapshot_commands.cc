@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <utility>
 
 #include "cli/commands.h"
 #include "cli/session.h"
@@ -34,6 +35,7 @@ class NewFile {
   }
 
   absl::Status Append(std::string_view bytes) {
+    size_ += static_cast<off_t>(bytes.size());
     while (!bytes.empty()) {
       const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
       if (n < 0 && errno != EINTR) {
@@ -41,7 +43,7 @@ class NewFile {
       }
       bytes.remove_prefix(n < 0 ? 0 : static_cast<size_t>(n));
     }
-    return absl::OkStatus();
+    return size_ - written_back_ < kWriteBackBytes ? absl::OkStatus() : WriteBack();
   }
 
   absl::Status Commit() {
@@ -66,6 +68,26 @@ class NewFile {
   const std::string& part() const { return part_; }
 
  private:
+  static constexpr off_t kWriteBackBytes = 4 << 20;
+
+  // The disk writes one stretch while the next one arrives. What it has written leaves the page
+  // cache, where a member on this machine keeps its values.
+  absl::Status WriteBack() {
+    const off_t at = std::exchange(written_back_, written_back_ + kWriteBackBytes);
+    const off_t old = at - 2 * kWriteBackBytes;
+    if (::sync_file_range(fd_, at, kWriteBackBytes, SYNC_FILE_RANGE_WRITE) != 0 ||
+        (old >= 0 &&
+         ::sync_file_range(fd_, old, kWriteBackBytes, SYNC_FILE_RANGE_WAIT_BEFORE) != 0)) {
+      // Where the call is missing or forbidden, Commit() does all the work.
+      const bool missing = errno == ENOSYS || errno == EPERM || errno == EINVAL;
+      return missing ? absl::OkStatus() : Failed("write", part_);
+    }
+    if (old >= 0) {
+      ::posix_fadvise(fd_, old, kWriteBackBytes, POSIX_FADV_DONTNEED);  // only a hint
+    }
+    return absl::OkStatus();
+  }
+
   static absl::Status Failed(std::string_view what, const std::string& path) {
     std::string text = ErrnoStatus("", errno).ToString();
     text = text.substr(text.rfind(": ") + 2);
@@ -77,6 +99,8 @@ class NewFile {
 
   const std::string path_, part_;
   int fd_ = -1;
+  off_t size_ = 0;
+  off_t written_back_ = 0;
 };
 
 int RunSave(Invocation& in) {

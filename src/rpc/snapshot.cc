@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <optional>
 #include <utility>
 
@@ -63,7 +64,8 @@ class Sending {
       : services_(services),
         version_(std::move(version)),
         began_(services.clock().Now()),
-        state_(std::move(state)) {}
+        state_(std::move(state)),
+        revision_(state_->view.revision()) {}
   Sending(const Sending&) = delete;
   Sending& operator=(const Sending&) = delete;
   ~Sending() {
@@ -91,22 +93,32 @@ class Sending {
       step.parts.push_back(EncodeChunk(0, sha_.Finish(), version_));
       step.done = true;
     }
-    pace.EndStep();
+    if (OthersWrite()) {
+      pace.EndStep();
+    }
     return step;
   }
 
  private:
+  // Otherwise what preempts a step is most likely the snapshot's own sending and receiving.
+  bool OthersWrite() {
+    const MonoTime now = services_.clock().Now();
+    if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
+      revision_ = revision;
+      polite_until_ = now + std::chrono::seconds(1);
+    }
+    return now < polite_until_;
+  }
   mainstay::Status Open() {
     MS_ASSIGN_OR_RETURN(image_, services_.open_snapshot()(*std::exchange(state_, std::nullopt),
                                                           [this] { return wanted_.load(); }));
     return {};
   }
   mainstay::Status AddChunk(ResponseStreamer::Step* step) {
-    std::string blob;
-    MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob));
-    sha_.Add(blob);
-    sent_ += blob.size();
-    step->parts.push_back(EncodeChunk(image_->size() - sent_, blob, version_));
+    MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob_));
+    sha_.Add(blob_);
+    sent_ += blob_.size();
+    step->parts.push_back(EncodeChunk(image_->size() - sent_, blob_, version_));
     return {};
   }
 
@@ -115,7 +127,10 @@ class Sending {
   const MonoTime began_;
   std::optional<server::PinnedState> state_;
   std::unique_ptr<ByteStream> image_;
+  std::string blob_;
   uint64_t sent_ = 0;
+  int64_t revision_;  // the newest that was seen
+  MonoTime polite_until_{0};
   Sha256 sha_;
   std::atomic<bool> wanted_{true};
 };

@@ -1,5 +1,6 @@
 #include "snapshot/bolt_writer.h"
 
+#include <cstddef>
 #include <utility>
 
 #include "common/check.h"
@@ -9,14 +10,20 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kFill = kPageBytes * 9 / 10;
+// A leaf takes one more page rather than leave more than this part of its room empty.
+constexpr size_t kEmptyPart = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
 
 template <class T>
 void AppendLE(std::string* to, T v) {
-  to->resize(to->size() + sizeof v);
-  StoreLE(to->data() + to->size() - sizeof v, v);
+  char bytes[sizeof v];
+  StoreLE(bytes, v);
+  to->append(bytes, sizeof v);
+}
+
+size_t WholePages(size_t bytes) {
+  return (bytes + kPageBytes - 1) / kPageBytes;
 }
 
 std::string PageHeader(uint64_t id, uint16_t flags, size_t count, size_t overflow) {
@@ -32,7 +39,7 @@ std::string PageHeader(uint64_t id, uint16_t flags, size_t count, size_t overflo
 
 void BoltWriter::BeginBucket(std::string_view name) {
   MS_CHECK(buckets_.empty() || buckets_.back().name < name);
-  MS_CHECK(elements_.empty() && leaves_.empty());  // The previous bucket was ended.
+  MS_CHECK(elements_.empty() && levels_.empty());  // The previous bucket was ended.
   bucket_ = name;
 }
 
@@ -51,8 +58,8 @@ void BoltWriter::AddUnread(std::string_view key, size_t value_bytes) {
 void BoltWriter::Place(std::string_view key, size_t value_bytes) {
   MS_CHECK(!key.empty() && (elements_.empty() || last_key_ < key));
   const size_t size = kElementBytes + key.size() + value_bytes;
-  if ((elements_.size() >= 2 && leaf_bytes_ >= kFill) ||
-      (!elements_.empty() && leaf_bytes_ + size > kPageBytes) || elements_.size() == kElementsMax) {
+  const size_t room = WholePages(leaf_bytes_) * kPageBytes;
+  if (leaf_bytes_ + size > room && room - leaf_bytes_ <= room / kEmptyPart) {
     FlushLeaf(0);
   }
   Append(key, value_bytes);
@@ -67,103 +74,112 @@ void BoltWriter::Append(std::string_view key, size_t value_bytes) {
   leaf_bytes_ += kElementBytes + key.size() + value_bytes;
 }
 
-// Elements and data, without the page header; zeros for what is not known.
-std::string BoltWriter::LeafBody(uint32_t element_flags) const {
-  std::string out;
-  out.reserve(leaf_bytes_);
-  size_t data = 0;
-  for (size_t i = 0; i < elements_.size(); ++i) {
-    AppendLE<uint32_t>(&out, element_flags);
-    AppendLE<uint32_t>(&out, static_cast<uint32_t>(kElementBytes * (elements_.size() - i) + data));
-    AppendLE<uint32_t>(&out, elements_[i].key_bytes);
-    AppendLE<uint32_t>(&out, elements_[i].value_bytes);
-    data += elements_[i].key_bytes + elements_[i].value_bytes;
+// Appends elements and data, with zeros for what is not known, and empties the leaf.
+void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
+  if (out != nullptr) {
+    size_t data = 0;
+    for (size_t i = 0; i < elements_.size(); ++i) {
+      AppendLE<uint32_t>(out, element_flags);
+      AppendLE<uint32_t>(out, static_cast<uint32_t>(kElementBytes * (elements_.size() - i) + data));
+      AppendLE<uint32_t>(out, elements_[i].key_bytes);
+      AppendLE<uint32_t>(out, elements_[i].value_bytes);
+      data += elements_[i].key_bytes + elements_[i].value_bytes;
+    }
+    out->append(data_).append(data - data_.size(), '\0');
   }
-  out += data_;
-  out.resize(leaf_bytes_ - kHeaderBytes, '\0');
-  return out;
-}
-
-void BoltWriter::MakePage(uint16_t flags, size_t count, size_t body_bytes, std::string_view body) {
-  MS_CHECK_LE(count, kElementsMax);
-  MS_CHECK(pages_ == nullptr || body.size() == body_bytes);  // Measuring gives the same layout.
-  const size_t pages = (kHeaderBytes + body_bytes + kPageBytes - 1) / kPageBytes;
-  if (pages_ != nullptr) {
-    const size_t end = pages_->size() + pages * kPageBytes;
-    *pages_ += PageHeader(next_page_, flags, count, pages - 1);
-    *pages_ += body;
-    pages_->resize(end, '\0');
-  }
-  next_page_ += pages;
-}
-
-void BoltWriter::FlushLeaf(uint32_t element_flags) {
-  leaves_.push_back({first_key_, next_page_});
-  MakePage(kLeafPage, elements_.size(), leaf_bytes_ - kHeaderBytes,
-           pages_ != nullptr ? LeafBody(element_flags) : std::string());
   elements_.clear();
   data_.clear();
   leaf_bytes_ = kHeaderBytes;
 }
 
-uint64_t BoltWriter::BuildTree(std::vector<Child> level) {
-  while (level.size() > 1) {
-    std::vector<Child> above;
-    for (size_t at = 0; at < level.size();) {
-      size_t end = at;
-      size_t bytes = kHeaderBytes;
-      while (end < level.size() && end - at < kElementsMax &&
-             (end - at < 2 || bytes + kElementBytes + level[end].first.size() <= kFill)) {
-        bytes += kElementBytes + level[end++].first.size();
-      }
-      if (level.size() - end == 1) {
-        // A branch needs two children: the last one takes one over, or joins this page.
-        end = end - at > 2 ? end - 1 : end + 1;
-      }
-      const size_t count = end - at;
-      std::string body;
-      size_t data = 0;
-      for (size_t i = 0; i < count; ++i) {
-        AppendLE<uint32_t>(&body, static_cast<uint32_t>(kElementBytes * (count - i) + data));
-        AppendLE<uint32_t>(&body, static_cast<uint32_t>(level[at + i].first.size()));
-        AppendLE<uint64_t>(&body, level[at + i].page);
-        data += level[at + i].first.size();
-      }
-      for (size_t i = 0; i < count; ++i) {
-        body += level[at + i].first;
-      }
-      above.push_back({level[at].first, next_page_});
-      MakePage(kBranchPage, count, body.size(), body);
-      at = end;
-    }
-    level = std::move(above);
+// `bytes` includes the header.
+void BoltWriter::BeginPage(uint16_t flags, size_t count, size_t bytes) {
+  MS_CHECK_LE(count, kElementsMax);
+  if (pages_ != nullptr) {
+    *pages_ += PageHeader(next_page_, flags, count, WholePages(bytes) - 1);
   }
-  return level[0].page;
+}
+
+// Returns the page's number.
+uint64_t BoltWriter::EndPage(size_t bytes) {
+  if (pages_ != nullptr) {
+    pages_->append(WholePages(bytes) * kPageBytes - bytes, '\0');
+  }
+  return std::exchange(next_page_, next_page_ + WholePages(bytes));
+}
+
+void BoltWriter::FlushLeaf(uint32_t element_flags) {
+  const size_t bytes = leaf_bytes_;
+  BeginPage(kLeafPage, elements_.size(), bytes);
+  TakeLeaf(element_flags, pages_);
+  AddChild(0, {first_key_, EndPage(bytes)});
+}
+
+void BoltWriter::AddChild(size_t height, Child child) {
+  if (height == levels_.size()) {
+    levels_.emplace_back();
+  }
+  Level& level = levels_[height];
+  level.bytes += kElementBytes + child.first.size();
+  level.children.push_back(std::move(child));
+  // A branch needs two children, so two stay behind for the last one.
+  if (level.children.size() >= 4 && kHeaderBytes + level.bytes > kPageBytes) {
+    FlushBranch(height, level.children.size() - 2);
+  }
+}
+
+// Makes a page of the first `count` children.
+void BoltWriter::FlushBranch(size_t height, size_t count) {
+  std::vector<Child>& children = levels_[height].children;
+  std::string body;
+  std::string keys;
+  for (size_t i = 0; i < count; ++i) {
+    AppendLE<uint32_t>(&body, static_cast<uint32_t>(kElementBytes * (count - i) + keys.size()));
+    AppendLE<uint32_t>(&body, static_cast<uint32_t>(children[i].first.size()));
+    AppendLE<uint64_t>(&body, children[i].page);
+    keys += children[i].first;
+  }
+  body += keys;
+  BeginPage(kBranchPage, count, kHeaderBytes + body.size());
+  if (pages_ != nullptr) {
+    *pages_ += body;
+  }
+  Child made{std::move(children.front().first), EndPage(kHeaderBytes + body.size())};
+  children.erase(children.begin(), children.begin() + static_cast<std::ptrdiff_t>(count));
+  levels_[height].bytes -= body.size();
+  AddChild(height + 1, std::move(made));
+}
+
+// Returns the root. Only the top level can have a single child.
+uint64_t BoltWriter::FinishTree() {
+  size_t height = 0;
+  for (; levels_[height].children.size() > 1; ++height) {
+    FlushBranch(height, levels_[height].children.size());
+  }
+  MS_CHECK(height + 1 == levels_.size());
+  return std::exchange(levels_, {}).back().children.front().page;
 }
 
 void BoltWriter::EndBucket() {
   std::string header;
-  if (leaves_.empty() && leaf_bytes_ <= kInlineMax) {
+  if (levels_.empty() && leaf_bytes_ <= kInlineMax) {
     // Small enough to live in the root's leaf: root page 0, then a page image.
     AppendLE<uint64_t>(&header, 0);
     AppendLE<uint64_t>(&header, 0);
     header += PageHeader(0, kLeafPage, elements_.size(), 0);
-    header += LeafBody(0);
-    elements_.clear();
-    data_.clear();
-    leaf_bytes_ = kHeaderBytes;
+    TakeLeaf(0, &header);
   } else {
     if (!elements_.empty()) {
       FlushLeaf(0);
     }
-    AppendLE<uint64_t>(&header, BuildTree(std::exchange(leaves_, {})));
+    AppendLE<uint64_t>(&header, FinishTree());
     AppendLE<uint64_t>(&header, 0);
   }
   buckets_.push_back({bucket_, std::move(header)});
 }
 
 BoltWriter::Layout BoltWriter::Finish() {
-  MS_CHECK(elements_.empty() && leaves_.empty());  // The last bucket was ended.
+  MS_CHECK(elements_.empty() && levels_.empty());  // The last bucket was ended.
   for (const Bucket& bucket : buckets_) {
     const size_t size = kElementBytes + bucket.name.size() + bucket.header.size();
     if (!elements_.empty() && leaf_bytes_ + size > kPageBytes) {
@@ -174,7 +190,7 @@ BoltWriter::Layout BoltWriter::Finish() {
     data_ += bucket.header;
   }
   FlushLeaf(kBucketElement);
-  const uint64_t root = BuildTree(std::exchange(leaves_, {}));
+  const uint64_t root = FinishTree();
   return {root, next_page_};
 }
 

@@ -5,8 +5,8 @@
 //             bbolt's own checker. Measuring gives the same layout as writing. Each bucket is
 //             ended before the next one begins.
 // Threads     One.
-// Limits      Memory: one leaf page, a first key per page already made, and what the caller leaves
-//             in `pages`.
+// Limits      Memory: one leaf, one branch page for each level of the tree, and what the caller
+//             leaves in `pages`.
 // Sources     docs/on-disk-format.md, "Snapshot file".
 #pragma once
 
@@ -38,6 +38,7 @@ class BoltWriter {
     uint64_t root_page = 0;
     uint64_t pages = 0;  // with the first two
     uint64_t bytes() const { return pages * kPageBytes; }
+    friend bool operator==(const Layout&, const Layout&) = default;
   };
   // Once, at the end.
   Layout Finish();
@@ -55,12 +56,20 @@ class BoltWriter {
     std::string first;
     uint64_t page;
   };
+  // The children of a branch page that is not made yet.
+  struct Level {
+    std::vector<Child> children;
+    size_t bytes = 0;
+  };
   void Place(std::string_view key, size_t value_bytes);
   void Append(std::string_view key, size_t value_bytes);
-  std::string LeafBody(uint32_t element_flags) const;
+  void TakeLeaf(uint32_t element_flags, std::string* out);
   void FlushLeaf(uint32_t element_flags);
-  uint64_t BuildTree(std::vector<Child> level);
-  void MakePage(uint16_t flags, size_t count, size_t body_bytes, std::string_view body);
+  void AddChild(size_t height, Child child);
+  void FlushBranch(size_t height, size_t count);
+  uint64_t FinishTree();
+  void BeginPage(uint16_t flags, size_t count, size_t bytes);
+  uint64_t EndPage(size_t bytes);
 
   std::string* const pages_ = nullptr;
   uint64_t next_page_ = 2;
@@ -70,7 +79,7 @@ class BoltWriter {
   std::string data_;
   size_t leaf_bytes_ = 16;
   std::string first_key_, last_key_;
-  std::vector<Child> leaves_;
+  std::vector<Level> levels_;    // from the leaves up
   std::vector<Bucket> buckets_;  // for the root
 };
 

@@ -113,6 +113,34 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
   }
 }
 
+// Keys this long give five levels of branches, each of which ends in every state.
+TEST(BoltTest, BranchesAreMadeOnTheWayAndHaveTwoChildren) {
+  Tree tree;
+  for (int count = 1; count <= 70; ++count) {
+    tree["key"][std::to_string(100 + count) + std::string(1500, 'k')] = std::string(2500, 'v');
+    const std::string image = Write(tree);
+    ASSERT_TRUE(Read(image).value() == tree) << count;
+    size_t first_branch = image.size();
+    for (size_t at = 2 * kPageBytes; at < image.size(); at += kPageBytes) {
+      if (image[at + 8] == kBranchPage) {
+        first_branch = std::min(first_branch, at);
+        EXPECT_GE(image[at + 10], 2) << count;
+      }
+    }
+    EXPECT_LE(first_branch, 6 * kPageBytes) << count;
+  }
+}
+
+TEST(BoltTest, LittleRoomIsEmptyWhateverTheSizeOfValues) {
+  for (const size_t bytes : {300u, 1070u, 2100u, 4100u}) {
+    Tree tree;
+    for (int i = 1000; i < 2000; ++i) {
+      tree["key"][std::to_string(i)] = std::string(bytes, 'v');
+    }
+    EXPECT_LT(Write(tree).size(), 1080 * (kElementBytes + 4 + bytes) + 5 * kPageBytes) << bytes;
+  }
+}
+
 TEST(BoltTest, EqualContentHasEqualBytes) {
   EXPECT_EQ(Write(RandomTree(3)), Write(RandomTree(3)));
 }
