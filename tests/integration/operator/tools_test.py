@@ -41,6 +41,12 @@ class Texts(OperatorTest):
         member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
         self.assertEqual({line['flag'] for line in lines(member, 'this flag has no effect in Mainstay')}, set(flags))
 
+    def test_a_quota_beyond_8_gb_brings_no_warning(self):
+        member = self.member(f'--quota-backend-bytes={100 << 30}')
+        member.put({'key': 'value'})
+        self.assertEqual(int(member.call('maintenance/status', {})['dbSizeQuota']), 100 << 30)
+        self.assertNotRegex(member.log(), '"level":"warn".*quota')
+
     def test_a_restart_finishes_an_interrupted_compaction(self):
         member = self.member('--compaction-batch-limit=1', '--compaction-sleep-interval=1h')
         for i in range(10):
