@@ -1,4 +1,4 @@
-// SpooledFile: a file that its last owner removes. It holds a snapshot that is sent or received.
+// SpooledFile: a file that its last owner removes. It holds a snapshot that is received.
 #pragma once
 
 #include <cstdint>

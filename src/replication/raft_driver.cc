@@ -153,6 +153,7 @@ bool RaftDriver::Tick(MonoTime now) {
       seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
   reads_.Tick(now, leaderless);
+  snapshots_.Tick(now);
   return true;
 }
 

@@ -14,19 +14,10 @@
 namespace mainstay::server {
 namespace {
 
-Status Fill(const PrepareParams& params,
-            const std::string& image,
-            std::string_view v2_store,
-            PreparedStore* out) {
-  MS_ASSIGN_OR_RETURN(out->backend, params.open_backend(out->dir));
-  snapshot::ImportOptions import;
-  // The message's term, which the log will know: images of before etcd 3.5 bear none. And its
-  // configuration, which Raft goes by.
-  import.mark = backend::AppliedMark{out->meta.index, out->meta.term};
-  import.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
-                  ConfStateToJson(out->meta.conf_state)}};
-  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                      snapshot::ImportImage(params.files, image, *out->backend, import));
+Status LoadImported(const PrepareParams& params,
+                    const snapshot::Imported& imported,
+                    std::string_view v2_store,
+                    PreparedStore* out) {
   if (imported.image_mark.index != out->meta.index) {
     return DataLoss("the snapshot's image is of index " +
                     std::to_string(imported.image_mark.index.value()) + ", its message of index " +
@@ -55,14 +46,20 @@ Status Fill(const PrepareParams& params,
 // An image and the store that it is made of, which a newer one may replace meanwhile.
 class PinnedImage : public ByteStream {
  public:
-  PinnedImage(std::shared_ptr<const backend::Backend> backend, std::unique_ptr<ByteStream> image)
-      : backend_(std::move(backend)), image_(std::move(image)) {}
+  PinnedImage(std::shared_ptr<const backend::Backend> backend,
+              std::unique_ptr<ByteStream> image,
+              std::function<void()> on_read)
+      : backend_(std::move(backend)), image_(std::move(image)), on_read_(std::move(on_read)) {}
   uint64_t size() const override { return image_->size(); }
-  Status Read(size_t length, std::string* out) override { return image_->Read(length, out); }
+  Status Read(size_t length, std::string* out) override {
+    on_read_();
+    return image_->Read(length, out);
+  }
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
-  const std::unique_ptr<ByteStream> image_;  // goes first
+  const std::unique_ptr<ByteStream> image_;  // goes before the backend
+  const std::function<void()> on_read_;
 };
 
 StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
@@ -73,16 +70,21 @@ StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const std::function<bool()>& wanted) {
-  MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows, SideRows(state));
-  state.rows.reset();
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<ByteStream> image,
-                      snapshot::OpenImage(state.view, std::move(rows), wanted));
-  return std::make_unique<PinnedImage>(std::move(state.backend), std::move(image));
+  MS_ASSIGN_OR_RETURN(transport::OutgoingImage image,
+                      OpenSnapshotForPeer(std::move(state), wanted, [] {}));
+  return std::move(image.database);
 }
 
-Status ExportSnapshot(const PinnedState& state, FileSystem& files, const std::string& path) {
+StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
+                                                       const std::function<bool()>& wanted,
+                                                       const std::function<void()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows, SideRows(state));
-  return snapshot::ExportImage(state.view, std::move(rows), files, path);
+  state.rows.reset();
+  MS_ASSIGN_OR_RETURN(snapshot::ImageForms forms,
+                      snapshot::OpenImageForms(std::move(state.view), std::move(rows), wanted));
+  return transport::OutgoingImage{
+      std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
+      std::make_unique<PinnedImage>(state.backend, std::move(forms.rows), on_read)};
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
@@ -95,23 +97,52 @@ StatusOr<Buffer> SnapshotData(const PinnedState& state) {
   return Buffer::Copy(EncodeV2Store(*cluster->view()));
 }
 
-StatusOr<PreparedStore> PrepareStore(const PrepareParams& params,
-                                     const raft::Snapshot& sent,
-                                     const std::string& image) {
-  PreparedStore out;
-  out.meta = sent.meta;
-  out.dir = NewStoreDir(params.files, params.member_dir, sent.meta.index);
-  if (Status status = Fill(params, image, sent.data.view(), &out); !status.ok()) {
-    out.store.reset();
-    out.backend.reset();
-    if (const Status removed = params.files.RemoveTree(out.dir); !removed.ok()) {
-      MS_LOG(kWarn, "failed to remove a store that was half made")
-          .Str("path", out.dir)
-          .Error(Message(removed));
-    }
-    return status;
+ArrivingStore::ArrivingStore(const PrepareParams& params, const raft::Snapshot& sent)
+    : params_(params), v2_store_(sent.data), made_(std::make_unique<PreparedStore>()) {
+  made_->meta = sent.meta;
+  made_->dir = NewStoreDir(params.files, params.member_dir, sent.meta.index);
+}
+
+ArrivingStore::~ArrivingStore() {
+  if (made_ == nullptr) {
+    return;
   }
-  return out;
+  const std::string dir = made_->dir;
+  import_.reset();
+  made_.reset();
+  if (const Status removed = params_.files.RemoveTree(dir); !removed.ok()) {
+    MS_LOG(kWarn, "failed to remove a store that was half made")
+        .Str("path", dir)
+        .Error(Message(removed));
+  }
+}
+
+Status ArrivingStore::Begin(transport::ImageForm form) {
+  MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
+  snapshot::ImportOptions options;
+  // The message's term, which the log will know: images of before etcd 3.5 bear none. And its
+  // configuration, which Raft goes by.
+  options.mark = backend::AppliedMark{made_->meta.index, made_->meta.term};
+  options.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
+                   ConfStateToJson(made_->meta.conf_state)}};
+  if (form == transport::ImageForm::kRows) {
+    MS_ASSIGN_OR_RETURN(import_, snapshot::BeginRowImport(*made_->backend, std::move(options)));
+    return absl::OkStatus();
+  }
+  const std::string spool = params_.spool_dir + "/in.snap.db";
+  if (params_.files.Exists(spool)) {
+    MS_RETURN_IF_ERROR(params_.files.Remove(spool));  // the last one's removal has failed
+  }
+  MS_ASSIGN_OR_RETURN(import_, snapshot::BeginSpooledImport(params_.files, spool, *made_->backend,
+                                                            std::move(options)));
+  return absl::OkStatus();
+}
+
+StatusOr<std::unique_ptr<PreparedStore>> ArrivingStore::Finish() {
+  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported, import_->Finish());
+  import_.reset();
+  MS_RETURN_IF_ERROR(LoadImported(params_, imported, v2_store_.view(), made_.get()));
+  return std::move(made_);
 }
 
 }  // namespace mainstay::server

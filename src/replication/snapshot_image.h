@@ -9,6 +9,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "auth/view.h"
@@ -22,15 +23,19 @@
 #include "mvcc/store.h"
 #include "raft/types.h"
 #include "request/options.h"
+#include "snapshot/import.h"
 #include "storage/pinned_state.h"
+#include "transport/peers.h"
 
 namespace mainstay::server {
 
 // The image of `state`, made while it is read. An rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const std::function<bool()>& wanted);
-// Writes it into the new file `path`.
-Status ExportSnapshot(const PinnedState& state, FileSystem& files, const std::string& path);
+// The same for another member. `on_read` is called for each piece, and lives as long as the image.
+StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
+                                                       const std::function<bool()>& wanted,
+                                                       const std::function<void()>& on_read);
 // What goes into the Raft message beside the image: the v2 store, while the cluster version admits
 // members that read it.
 StatusOr<Buffer> SnapshotData(const PinnedState& state);
@@ -53,11 +58,29 @@ struct PrepareParams {
   MetricRegistry& metrics;
   const BackendFactory& open_backend;
   std::string member_dir;
+  std::string spool_dir;
 };
-// Makes a new store in `member_dir` out of a leader's snapshot. Durable when it returns;
-// what a failure leaves is removed here or at the next start.
-StatusOr<PreparedStore> PrepareStore(const PrepareParams& params,
-                                     const raft::Snapshot& sent,
-                                     const std::string& image);
+
+// Makes a new store in `member_dir` out of a leader's snapshot, one at a time. What was not finished
+// is removed by the destructor, or at the next start. Of no use after an error.
+class ArrivingStore {
+ public:
+  // `params` outlives this.
+  ArrivingStore(const PrepareParams& params, const raft::Snapshot& sent);
+  ArrivingStore(const ArrivingStore&) = delete;
+  ArrivingStore& operator=(const ArrivingStore&) = delete;
+  ~ArrivingStore();
+
+  Status Begin(transport::ImageForm form);
+  Status Feed(std::string_view bytes) { return import_->Feed(bytes); }
+  // The store is durable when this returns.
+  StatusOr<std::unique_ptr<PreparedStore>> Finish();
+
+ private:
+  const PrepareParams& params_;
+  const Buffer v2_store_;
+  std::unique_ptr<PreparedStore> made_;
+  std::unique_ptr<snapshot::GradualImport> import_;
+};
 
 }  // namespace mainstay::server

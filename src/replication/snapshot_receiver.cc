@@ -5,68 +5,150 @@
 #include "common/log.h"
 
 namespace mainstay::server {
+namespace {
 
-std::shared_ptr<SpooledFile> SnapshotReceiver::NewSpool() {
-  if (busy_.load()) {
-    return nullptr;  // better than to refuse what has come a long way
-  }
-  return std::make_shared<SpooledFile>(
-      p_.prepare.files, p_.spool_dir + "/in-" + std::to_string(++spools_) + ".snap.db");
+Status GaveWay() {
+  return Unavailable("the snapshot has given way to another one");
 }
 
-void SnapshotReceiver::Receive(raft::Message message,
-                               std::shared_ptr<SpooledFile> image,
-                               absl::AnyInvocable<void(Status)> done) {
+}  // namespace
+
+class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
+ public:
+  ArrivalSink(SnapshotReceiver& to, Arrival arrival)
+      : to_(to), arrival_(std::make_shared<Arrival>(std::move(arrival))) {}
+  ~ArrivalSink() override {
+    if (current()) {
+      to_.arriving_.store(0);
+    }
+    if (!finished_ &&
+        !to_.p_.pool.TrySubmit([&to = to_, number = arrival_->number] { to.Discard(number); })) {
+      MS_LOG(kWarn, "a store that was half made stays until the next snapshot: the pool is full");
+    }
+  }
+
+  void Write(std::vector<Buffer> pieces, Done done) override {
+    if (!current()) {
+      return done(GaveWay());
+    }
+    to_.heard_at_ = to_.p_.clock.Now();
+    Submit(std::move(done), [&to = to_, arrival = arrival_, pieces = std::move(pieces)](Done then) {
+      then(to.Write(*arrival, pieces));
+    });
+  }
+
+  void Finish(Done done) override {
+    if (!current()) {
+      return done(GaveWay());
+    }
+    to_.loading_.store(true);
+    to_.arriving_.store(0);
+    finished_ = Submit(std::move(done), [&to = to_, arrival = arrival_](Done then) {
+      to.Install(*arrival, std::move(then));
+    });
+    if (!finished_) {
+      to_.loading_.store(false);
+    }
+  }
+
+ private:
+  bool current() const { return to_.arriving_.load() == arrival_->number; }
+  bool Submit(Done done, absl::AnyInvocable<void(Done)> job) {
+    // Shared, so that it is still here if the pool refuses.
+    const auto then = std::make_shared<Done>(std::move(done));
+    const bool taken =
+        to_.p_.pool.TrySubmit([then, job = std::move(job)]() mutable { job(std::move(*then)); });
+    if (!taken) {
+      (*then)(ResourceExhausted("too much work is waiting"));
+    }
+    return taken;
+  }
+
+  SnapshotReceiver& to_;
+  const std::shared_ptr<const Arrival> arrival_;
+  bool finished_ = false;
+};
+
+StatusOr<std::unique_ptr<transport::ImageSink>> SnapshotReceiver::Begin(raft::Message message,
+                                                                        transport::ImageForm form) {
   if (!message.snapshot || message.snapshot->meta.index == Index(0)) {
-    done(InvalidArgument("the message holds no snapshot"));
-    return;
+    return InvalidArgument("the message holds no snapshot");
   }
-  if (busy_.exchange(true)) {
-    done(Unavailable("another snapshot is being installed"));
-    return;
+  const MonoTime now = p_.clock.Now();
+  if (loading_.load() || (arriving_.load() != 0 && now - heard_at_ < kSilenceMax)) {
+    return Unavailable("another snapshot is being installed");
   }
-  // Shared, so that it is still here if the pool refuses.
-  auto arrival =
-      std::make_shared<Arrival>(Arrival{std::move(message), std::move(image), std::move(done)});
-  if (!p_.pool.TrySubmit([this, arrival] { Load(std::move(*arrival)); })) {
-    busy_.store(false);
-    arrival->done(ResourceExhausted("too much work is waiting"));
-  }
+  heard_at_ = now;
+  arriving_.store(++last_number_);
+  return std::make_unique<ArrivalSink>(*this, Arrival{last_number_, std::move(message), form});
 }
 
-void SnapshotReceiver::Load(Arrival arrival) {
-  const raft::SnapshotMeta& meta = arrival.message.snapshot->meta;
-  IncomingSnapshot incoming;
-  // The commit index only grows: what it has passed is not wanted any more, and the leader learns
-  // so by the answer to the message alone. Unless the store is to be replaced.
+// The commit index only grows: what it has passed is not wanted any more, and the leader learns so
+// by the answer to the message alone. Unless the store is to be replaced.
+bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
+  const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool for_parked =
-      p_.shared.repair.apply_stopped() && meta.index.value() >= p_.shared.applied_index.load();
-  if (for_parked || meta.index.value() > p_.shared.commit_index.load()) {
+      p_.shared.repair.apply_stopped() && index >= p_.shared.applied_index.load();
+  return for_parked || index > p_.shared.commit_index.load();
+}
+
+Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>& pieces) {
+  MutexLock lock(mu_);
+  if (arriving_.load() != arrival.number) {
+    return GaveWay();
+  }
+  const bool first = std::exchange(begun_, arrival.number) != arrival.number;
+  if (!Wanted(arrival)) {
+    store_.reset();
+  } else if (first) {
+    const raft::Snapshot& sent = *arrival.message.snapshot;
     MS_LOG(kInfo, "loading a snapshot of the leader")
         .Hex("from", arrival.message.from.value())
-        .Unsigned("snapshot-index", meta.index.value())
-        .Unsigned("snapshot-term", meta.term.value());
-    StatusOr<PreparedStore> prepared =
-        PrepareStore(p_.prepare, *arrival.message.snapshot, arrival.image->path());
-    if (!prepared.ok()) {
-      MS_LOG(kError, "failed to load a snapshot of the leader").Error(Message(prepared.status()));
-      busy_.store(false);
-      arrival.done(prepared.status());
-      return;
-    }
-    incoming.prepared = std::make_shared<PreparedStore>(*std::move(prepared));
+        .Unsigned("snapshot-index", sent.meta.index.value())
+        .Unsigned("snapshot-term", sent.meta.term.value());
+    MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
   }
-  arrival.image.reset();
-  incoming.message = std::move(arrival.message);
-  incoming.decided = [this, done = std::move(arrival.done)](
-                         std::shared_ptr<PreparedStore> unwanted) mutable {
+  for (size_t i = 0; store_ && i < pieces.size(); ++i) {
+    MS_RETURN_IF_ERROR(store_->Feed(pieces[i].view()));
+  }
+  return absl::OkStatus();
+}
+
+// Null if it is not wanted.
+StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arrival& arrival) {
+  MutexLock lock(mu_);
+  StatusOr<std::unique_ptr<PreparedStore>> out = std::unique_ptr<PreparedStore>();
+  if (begun_ != arrival.number) {
+    out = InvalidArgument("the snapshot has no image");
+  } else if (store_) {
+    out = store_->Finish();
+  }
+  store_.reset();
+  return out;
+}
+
+void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
+  StatusOr<std::unique_ptr<PreparedStore>> prepared = FinishStore(arrival);
+  if (!prepared.ok()) {
+    MS_LOG(kError, "failed to load a snapshot of the leader").Error(Message(prepared.status()));
+    loading_.store(false);
+    return done(prepared.status());
+  }
+  auto decided = [this, done = std::move(done)](std::shared_ptr<PreparedStore> unwanted) mutable {
     if (unwanted != nullptr) {
       p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store)});
     }
-    busy_.store(false);
+    loading_.store(false);
     done(absl::OkStatus());
   };
-  p_.driver.snapshots().Install(std::move(incoming));
+  p_.driver.snapshots().Install({arrival.message, *std::move(prepared), std::move(decided)});
+}
+
+void SnapshotReceiver::Discard(uint64_t number) {
+  MutexLock lock(mu_);
+  if (begun_ == number) {
+    store_.reset();
+  }
 }
 
 }  // namespace mainstay::server

@@ -1,59 +1,77 @@
-// server::SnapshotReceiver: turns a leader's image into a store beside the one in use, and lets the
-// driver decide whether it takes its place.
+// server::SnapshotReceiver: turns a leader's image, while it arrives, into a store beside the one in
+// use, and lets the driver decide whether it takes its place.
 //
-// Threads  Receive(), NewSpool(): "peer"; the work is done on the pool.
-// Errors   `done` gets them; the leader then sends another one.
-// Limits   One image at a time: while one is loaded or waits for its decision, others are refused
-//          (Unavailable).
+// Threads  Begin() and the sinks: "peer". busy(): any. The work is done on the pool, and no job waits
+//          for the network.
+// Errors   The sink's `done` gets them; the leader then sends another one.
+// Limits   One image at a time: others are refused (Unavailable) until the decision. But an image of
+//          which nothing came for kSilenceMax gives way, since its sender may be gone.
 #pragma once
 
 #include <atomic>
+#include <chrono>
+#include <cstdint>
 #include <memory>
-#include <string>
+#include <optional>
+#include <utility>
+#include <vector>
 
-#include "absl/functional/any_invocable.h"
-
+#include "common/mutex.h"
 #include "common/status.h"
+#include "env/clock.h"
 #include "env/executor.h"
-#include "env/spooled_file.h"
 #include "raft/types.h"
 #include "replication/raft_driver.h"
 #include "replication/snapshot_image.h"
 #include "request/shared_state.h"
 #include "storage/store_registry.h"
+#include "transport/peers.h"
 
 namespace mainstay::server {
 
 class SnapshotReceiver {
  public:
+  static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(5);
   struct Params {
     PrepareParams prepare;
-    std::string spool_dir;
-    WorkPool& pool;
+    Clock& clock;
+    WorkPool& pool;  // must drop its jobs before this goes
     SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
 
-  void Receive(raft::Message message,
-               std::shared_ptr<SpooledFile> image,
-               absl::AnyInvocable<void(Status)> done);
-  // Null: another one is being installed.
-  std::shared_ptr<SpooledFile> NewSpool();
-  bool busy() const { return busy_.load(); }
+  StatusOr<std::unique_ptr<transport::ImageSink>> Begin(raft::Message message,
+                                                        transport::ImageForm form);
+  bool busy() const { return arriving_.load() != 0 || loading_.load(); }
 
  private:
+  class ArrivalSink;
+  using Done = transport::ImageSink::Done;
   struct Arrival {
+    uint64_t number = 0;
     raft::Message message;
-    std::shared_ptr<SpooledFile> image;
-    absl::AnyInvocable<void(Status)> done;
+    transport::ImageForm form{};
   };
-  void Load(Arrival arrival);
+  bool Wanted(const Arrival& arrival) const;
+  // ---- jobs
+  Status Write(const Arrival& arrival, const std::vector<Buffer>& pieces);
+  StatusOr<std::unique_ptr<PreparedStore>> FinishStore(const Arrival& arrival);
+  void Install(const Arrival& arrival, Done done);
+  void Discard(uint64_t number);
 
   const Params p_;
-  std::atomic<bool> busy_{false};
-  std::atomic<uint64_t> spools_{0};
+  // ---- "peer"
+  uint64_t last_number_ = 0;
+  MonoTime heard_at_{0};
+  // ---- any thread
+  std::atomic<uint64_t> arriving_{0};  // the number of the image that may still write; 0: none
+  std::atomic<bool> loading_{false};   // from the last byte to the decision
+  // ---- jobs, which hold it while they wait for the disk
+  Mutex mu_;
+  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;                  // the image that `store_` belongs to
+  std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // none if that is not wanted
 };
 
 }  // namespace mainstay::server

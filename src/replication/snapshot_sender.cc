@@ -9,9 +9,6 @@
 namespace mainstay::server {
 namespace {
 
-// Once may be the link's fault.
-constexpr int kFailuresMax = 2;
-
 // A member ignores a snapshot whose configuration does not contain it, as etcd's members do.
 bool Names(const raft::ConfState& conf, MemberId peer) {
   const auto in = [peer](const std::vector<MemberId>& ids) {
@@ -20,178 +17,149 @@ bool Names(const raft::ConfState& conf, MemberId peer) {
   return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
 }
 
+// Lives as long as the image, wherever that is dropped.
+class ImageOnWay {
+ public:
+  ImageOnWay(Clock& clock, std::shared_ptr<FollowerNeed> need)
+      : clock_(clock), need_(std::move(need)) {
+    Moved();
+  }
+  ImageOnWay(const ImageOnWay&) = delete;
+  ImageOnWay& operator=(const ImageOnWay&) = delete;
+  ~ImageOnWay() {
+    Moved();
+    need_->on_way.store(false);
+  }
+  void Moved() { need_->moved_at.store(clock_.Now()); }
+
+ private:
+  Clock& clock_;
+  const std::shared_ptr<FollowerNeed> need_;
+};
+
 }  // namespace
 
-void SnapshotSender::Request(MemberId peer) {
-  std::optional<OutgoingSnapshot> ready;
+void SnapshotSender::Enqueue(ImageOrder order) {
+  std::vector<ImageOrder> refused;
   {
     MutexLock lock(mu_);
-    const MonoTime now = p_.clock.Now();
-    DropOldImage(now);
-    if (const auto retry = retries_.find(peer); retry != retries_.end() && now < retry->second.at) {
-      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, peer});  // the core asks again soon
-      return;
-    }
-    if (image_ && image_->file != nullptr && Names(image_->meta.conf_state, peer)) {
-      ready = OutgoingSnapshot{{peer}, image_->meta, image_->file, false, image_->data};
-    } else {
-      waiting_.push_back(peer);
-      if (std::exchange(making_, true)) {
-        return;
+    const auto retry = retries_.find(order.peer);
+    const bool on_way = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
+      return hold.peer == order.peer && hold.need->on_way.load();
+    });
+    if ((retry != retries_.end() && p_.clock.Now() < retry->second.at) ||
+        (order.store_only && on_way)) {
+      refused.push_back(order);
+    } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
+      orders_.push_back(order);
+      if (orders_.size() == 1) {
+        StartNext(&refused);
       }
     }
   }
-  SendOrMake(std::move(ready));
+  Refuse(refused);
 }
 
-void SnapshotSender::RequestStore(MemberId peer, Index at) {
-  std::optional<OutgoingSnapshot> ready;
-  {
-    MutexLock lock(mu_);
-    const MonoTime now = p_.clock.Now();
-    DropOldImage(now);
-    const auto retry = retries_.find(peer);
-    if (stores_on_way_.contains(peer) || (retry != retries_.end() && now < retry->second.at)) {
-      return;
-    }
-    if (image_ && image_->file != nullptr && image_->meta.index >= at &&
-        Names(image_->meta.conf_state, peer)) {
-      ready = OutgoingSnapshot{{peer}, image_->meta, image_->file, true};
-      stores_on_way_.insert(peer);
-    } else {
-      if (std::find(waiting_for_store_.begin(), waiting_for_store_.end(), peer) ==
-          waiting_for_store_.end()) {
-        waiting_for_store_.push_back(peer);
-      }
-      if (std::exchange(making_, true)) {
-        return;
-      }
-    }
+void SnapshotSender::StartNext(std::vector<ImageOrder>* refused) {
+  while (!orders_.empty() && !p_.pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
+    MS_LOG(kWarn, "no snapshot is made for a follower now: the pool is full");
+    PutOff(orders_.front().peer);
+    refused->push_back(orders_.front());
+    orders_.pop_front();
   }
-  SendOrMake(std::move(ready));
 }
 
-void SnapshotSender::SendOrMake(std::optional<OutgoingSnapshot> ready) {
-  if (ready) {
-    p_.driver.snapshots().Send(*std::move(ready));
-  } else if (!p_.pool.TrySubmit([this] { Make(); })) {
-    Finish(ResourceExhausted("the pool is full"), {}, nullptr);
+void SnapshotSender::Refuse(const std::vector<ImageOrder>& orders) {
+  for (const ImageOrder& order : orders) {
+    if (!order.store_only) {
+      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});  // the core asks again
+    }
   }
 }
 
 void SnapshotSender::Sent(MemberId peer, bool ok) {
   MutexLock lock(mu_);
-  stores_on_way_.erase(peer);
   if (ok) {
     retries_.erase(peer);
-    return;
-  }
-  PutOff(peer, p_.clock.Now());
-  if (image_ && image_->file != nullptr && ++image_->failures >= kFailuresMax) {
-    image_.reset();
+  } else {
+    PutOff(peer);
   }
 }
 
-void SnapshotSender::PutOff(MemberId peer, MonoTime now) {
+void SnapshotSender::PutOff(MemberId peer) {
   Retry& retry = retries_[peer];
   retry.delay = std::clamp(2 * retry.delay, p_.limits.retry_min, p_.limits.retry_max);
-  retry.at = now + retry.delay;
+  retry.at = p_.clock.Now() + retry.delay;
 }
 
-void SnapshotSender::Make() {
+void SnapshotSender::Make(ImageOrder order) {
+  StatusOr<OutgoingSnapshot> made = Open(order);
+  std::vector<ImageOrder> refused;
+  {
+    MutexLock lock(mu_);
+    if (!made.ok()) {
+      PutOff(order.peer);
+    }
+    orders_.pop_front();
+    StartNext(&refused);
+  }
+  if (made.ok()) {
+    p_.driver.snapshots().Send(*std::move(made));
+  } else {
+    MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again")
+        .Error(Message(made.status()));
+    refused.push_back(order);
+  }
+  Refuse(refused);
+}
+
+StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
   const MonoTime start = p_.clock.Now();
-  uint64_t number = 0;
-  const PinnedState state = p_.pin();
-  const raft::SnapshotMeta meta{state.conf_state, state.applied_index, state.applied_term};
+  PinnedState state = p_.pin();
+  OutgoingSnapshot out{.peer = order.peer,
+                       .meta = {state.conf_state, state.applied_index, state.applied_term},
+                       .store_only = order.store_only,
+                       .need = std::make_shared<FollowerNeed>()};
+  if (!order.store_only && !Names(out.meta.conf_state, order.peer)) {
+    return FailedPrecondition("the state does not name the follower yet");
+  }
+  out.need->log_from.store(out.meta.index.value());
+  const auto on_way = std::make_shared<ImageOnWay>(p_.clock, out.need);
   {
     MutexLock lock(mu_);
-    // Before the file is there: the log behind it must not go while it is written.
-    Image next{meta, nullptr, meta.index, start, start, p_.log_bytes()};
-    if (image_) {
-      // Of before a member came: others may still install it.
-      next.hold_from = std::min(meta.index, image_->hold_from);
-      next.pinned_at = image_->pinned_at;
-      next.log_bytes = image_->log_bytes;
-    }
-    image_ = std::move(next);
-    number = ++made_;
+    DropOldHolds();
+    holds_.push_back({order.peer, out.need, p_.log_bytes()});
   }
-  auto file = std::make_shared<SpooledFile>(
-      p_.files, p_.spool_dir + "/out-" + std::to_string(number) + ".snap.db");
-  const StatusOr<Buffer> data = SnapshotData(state);
-  Status status = data.ok() ? ExportSnapshot(state, p_.files, file->path()) : data.status();
-  if (status.ok()) {
-    MS_LOG(kInfo, "made a snapshot for followers that lag too far behind")
-        .Unsigned("snapshot-index", meta.index.value())
-        .Unsigned("snapshot-term", meta.term.value())
-        .Duration("took", p_.clock.Now() - start);
-  }
-  Finish(std::move(status), {meta, data.value_or(Buffer())}, std::move(file));
+  MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
+  MS_ASSIGN_OR_RETURN(
+      out.image, OpenSnapshotForPeer(std::move(state), p_.running, [on_way] { on_way->Moved(); }));
+  out.need->image_bytes.store(out.image.rows->size());
+  MS_LOG(kInfo, "made a snapshot for a follower that lags too far behind")
+      .Unsigned("snapshot-index", out.meta.index.value())
+      .Unsigned("snapshot-term", out.meta.term.value())
+      .Duration("took", p_.clock.Now() - start);
+  return out;
 }
 
-void SnapshotSender::Finish(Status status,
-                            const raft::Snapshot& made,
-                            std::shared_ptr<SpooledFile> file) {
-  const raft::SnapshotMeta& meta = made.meta;
-  std::vector<MemberId> peers;
-  std::vector<MemberId> for_store;
-  {
-    MutexLock lock(mu_);
-    making_ = false;
-    peers.swap(waiting_);
-    for_store.swap(waiting_for_store_);
-    if (!status.ok()) {
-      image_.reset();
-      for (const MemberId peer : peers) {
-        PutOff(peer, p_.clock.Now());
-      }
-    } else {
-      stores_on_way_.insert(for_store.begin(), for_store.end());
-      if (image_) {
-        image_->file = file;
-        image_->data = made.data;
-        image_->used_at = p_.clock.Now();
-      }
-    }
-  }
-  if (status.ok()) {
-    const auto named = std::stable_partition(
-        peers.begin(), peers.end(), [&](MemberId peer) { return Names(meta.conf_state, peer); });
-    for (auto peer = named; peer != peers.end(); ++peer) {
-      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, *peer});  // the core asks again
-    }
-    peers.erase(named, peers.end());
-    if (!for_store.empty()) {
-      p_.driver.snapshots().Send({std::move(for_store), meta, file, true});
-    }
-    p_.driver.snapshots().Send({std::move(peers), meta, std::move(file), false, made.data});
-    return;
-  }
-  MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again").Error(Message(status));
-  for (const MemberId peer : peers) {
-    p_.driver.Report({PeerReport::Kind::kSnapshotFailed, peer});
-  }
-}
-
-void SnapshotSender::DropOldImage(MonoTime now) {
-  if (!image_) {
-    return;
-  }
-  if (image_->file == nullptr || image_->file.use_count() > 1) {
-    image_->used_at = now;  // made, or on its way
-  }
-  const bool idle = now - image_->used_at >= p_.limits.after_sent;
-  const bool too_long = now - image_->pinned_at >= p_.limits.time_max ||
-                        p_.log_bytes() - image_->log_bytes >= p_.limits.log_bytes_max;
-  if (idle || too_long) {
-    image_.reset();
-  }
+void SnapshotSender::DropOldHolds() {
+  std::erase_if(holds_, [this](const LogHold& hold) {
+    const FollowerNeed& need = *hold.need;
+    const auto patience = need.on_way.load() ? p_.limits.stalled_max : p_.limits.after_sent;
+    return p_.clock.Now() - need.moved_at.load() >= patience ||
+           p_.log_bytes() - hold.log_bytes >=
+               std::max(p_.limits.log_bytes_max, need.image_bytes.load());
+  });
 }
 
 std::optional<Index> SnapshotSender::HoldFrom() {
   MutexLock lock(mu_);
-  DropOldImage(p_.clock.Now());
-  return image_ ? std::optional(image_->hold_from) : std::nullopt;
+  DropOldHolds();
+  std::optional<Index> out;
+  for (const LogHold& hold : holds_) {
+    const Index from(hold.need->log_from.load());
+    out = std::min(out.value_or(from), from);
+  }
+  return out;
 }
 
 }  // namespace mainstay::server

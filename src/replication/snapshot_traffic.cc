@@ -7,53 +7,77 @@
 #include "replication/snapshot_image.h"
 
 namespace mainstay::server {
+namespace {
+
+// Null: not a member any more, or this one does not lead any more.
+const raft::PeerStatus* FindFollower(const raft::CoreStatus& status, MemberId peer) {
+  const auto at = std::find_if(status.peers.begin(), status.peers.end(),
+                               [&](const raft::PeerStatus& p) { return p.id == peer; });
+  return at == status.peers.end() ? nullptr : &*at;
+}
+
+}  // namespace
 
 bool SnapshotTraffic::RunOutgoing(Index applied) {
   outgoing_.Drain([this](OutgoingSnapshot& snapshot) { early_.push_back(std::move(snapshot)); });
-  const size_t offered = std::erase_if(early_, [&](const OutgoingSnapshot& snapshot) {
+  const size_t waiting = early_.size();
+  for (OutgoingSnapshot& snapshot : std::exchange(early_, {})) {
     if (snapshot.meta.index <= applied) {
-      Offer(snapshot);
+      Offer(std::move(snapshot));
+    } else {
+      early_.push_back(std::move(snapshot));
     }
-    return snapshot.meta.index <= applied;
-  });
-  return offered > 0;
+  }
+  return early_.size() < waiting;
 }
 
 // A member that lost only its store lacks nothing as far as Raft knows (repair/store_repair.h).
-void SnapshotTraffic::SendBesideLog(const OutgoingSnapshot& snapshot) {
-  for (const MemberId peer : snapshot.peers) {
-    raft::Message message;
-    message.type = raft::MessageType::kSnap;
-    message.to = peer;
-    message.from = c_.self;  // without a term: the sender need not be the leader
-    message.snapshot = raft::Snapshot{.meta = snapshot.meta};
-    MS_LOG(kInfo, "sending a store to a member that lost its own")
-        .Hex("to", peer.value())
-        .Unsigned("snapshot-index", snapshot.meta.index.value());
-    c_.peers->SendSnapshot(std::move(message), snapshot.image);
-  }
+void SnapshotTraffic::SendBesideLog(OutgoingSnapshot snapshot) {
+  raft::Message message;
+  message.type = raft::MessageType::kSnap;
+  message.to = snapshot.peer;
+  message.from = c_.self;  // without a term: the sender need not be the leader
+  message.snapshot = raft::Snapshot{.meta = snapshot.meta};
+  MS_LOG(kInfo, "sending a store to a member that lost its own")
+      .Hex("to", snapshot.peer.value())
+      .Unsigned("snapshot-index", snapshot.meta.index.value());
+  c_.peers->SendSnapshot(std::move(message), std::move(snapshot.image));
 }
 
-void SnapshotTraffic::Offer(const OutgoingSnapshot& snapshot) {
+void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   if (snapshot.store_only) {
-    return SendBesideLog(snapshot);
+    return SendBesideLog(std::move(snapshot));
+  }
+  const MemberId peer = snapshot.peer;
+  const raft::CoreStatus status = c_.core.GetStatus();
+  const raft::PeerStatus* const at = FindFollower(status, peer);
+  if (at == nullptr || images_.contains(peer)) {
+    return;  // a second image in one round must not go out with the first one's message
+  }
+  if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
+    return c_.core.ReportSnapshot(peer, false);  // it caught up while the image was measured
+  }
+  images_[peer] = std::move(snapshot.image);
+  catching_up_[peer] = std::move(snapshot.need);
+  commit_at_last_tick_ = status.commit;
+  c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
+}
+
+void SnapshotTraffic::Tick(MonoTime now) {
+  if (catching_up_.empty()) {
+    return;
   }
   const raft::CoreStatus status = c_.core.GetStatus();
-  for (const MemberId peer : snapshot.peers) {
-    const auto at = std::find_if(status.peers.begin(), status.peers.end(),
-                                 [&](const raft::PeerStatus& p) { return p.id == peer; });
-    if (at == status.peers.end()) {
-      continue;  // not a member any more, or this one does not lead any more
+  std::erase_if(catching_up_, [&](const auto& follower) {
+    const raft::PeerStatus* const at = FindFollower(status, follower.first);
+    FollowerNeed& need = *follower.second;
+    if (at != nullptr && at->match.value() > need.log_from.load()) {
+      need.log_from.store(at->match.value());
+      need.moved_at.store(now);
     }
-    const bool log_will_do =
-        at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer);
-    if (log_will_do) {
-      c_.core.ReportSnapshot(peer, false);  // it caught up while the image was made
-      continue;
-    }
-    images_[peer] = snapshot.image;
-    c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
-  }
+    return at == nullptr || at->match >= commit_at_last_tick_;
+  });
+  commit_at_last_tick_ = status.commit;
 }
 
 void SnapshotTraffic::SendImages(std::vector<raft::Message>* messages) {

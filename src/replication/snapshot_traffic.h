@@ -9,6 +9,7 @@
 // Limits      One outgoing snapshot for each member, and one incoming at a time.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -22,6 +23,26 @@
 #include "replication/driver_context.h"
 
 namespace mainstay::server {
+
+// What a follower that gets an image needs of the log. Any thread.
+struct FollowerNeed {
+  std::atomic<uint64_t> log_from{0};
+  std::atomic<uint64_t> image_bytes{0};
+  std::atomic<bool> on_way{true};  // the image still exists
+  std::atomic<MonoTime> moved_at{
+      MonoTime{0}};  // when it last took bytes of it, or entries behind it
+};
+
+// An image for a follower, ready to be sent.
+struct OutgoingSnapshot {
+  MemberId peer;
+  raft::SnapshotMeta meta;
+  // For a member whose log is whole: sent beside the protocol, which goes on with it meanwhile.
+  bool store_only = false;
+  std::shared_ptr<FollowerNeed> need;
+  transport::OutgoingImage image{};
+  Buffer data{};  // for the Raft message
+};
 
 class SnapshotTraffic {
  public:
@@ -37,6 +58,8 @@ class SnapshotTraffic {
   void SendImages(std::vector<raft::Message>* messages);
   // Drops the images that the core did not send.
   void EndRound() { images_.clear(); }
+  // Notes how far the followers that got an image have come, until they have caught up.
+  void Tick(MonoTime now);
   // The log cannot be read back for `peer`, although it reaches far enough.
   void OnLogUnreadable(MemberId peer) { unreadable_for_.insert(peer); }
 
@@ -54,8 +77,8 @@ class SnapshotTraffic {
     uint64_t seq;
     std::shared_ptr<PreparedStore> prepared;
   };
-  void Offer(const OutgoingSnapshot& snapshot);
-  void SendBesideLog(const OutgoingSnapshot& snapshot);
+  void Offer(OutgoingSnapshot snapshot);
+  void SendBesideLog(OutgoingSnapshot snapshot);
   void Step(IncomingSnapshot& incoming);
   bool SwitchStore(IncomingSnapshot& incoming);
   void PassToApply(std::shared_ptr<PreparedStore> prepared);
@@ -64,7 +87,9 @@ class SnapshotTraffic {
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
   std::vector<OutgoingSnapshot> early_;  // ahead of the core's applied index
-  std::map<MemberId, std::shared_ptr<SpooledFile>> images_;
+  std::map<MemberId, transport::OutgoingImage> images_;
+  std::map<MemberId, std::shared_ptr<FollowerNeed>> catching_up_;
+  Index commit_at_last_tick_{};
   std::set<MemberId> unreadable_for_;
   Inbox<IncomingSnapshot> incoming_{c_};
   std::shared_ptr<PreparedStore> offered_;     // while the core decides

@@ -14,7 +14,6 @@
 #include "common/queue.h"
 #include "common/types.h"
 #include "env/clock.h"
-#include "env/spooled_file.h"
 #include "raft/output.h"
 #include "raft/types.h"
 #include "request/responder.h"
@@ -42,15 +41,6 @@ struct PendingRead {
   MonoTime deadline{0};
 };
 
-// An image for followers, ready to be sent.
-struct OutgoingSnapshot {
-  std::vector<MemberId> peers;
-  raft::SnapshotMeta meta;
-  std::shared_ptr<SpooledFile> image;
-  // For members whose log is whole: sent beside the protocol, which goes on with them meanwhile.
-  bool store_only = false;
-  Buffer data{};  // for the Raft message
-};
 // A leader's snapshot: its message, and the store that was made of its image; null if the commit
 // index had passed it already.
 struct IncomingSnapshot {

@@ -136,10 +136,9 @@ Housekeeper::Params Member::HousekeeperParams() {
 
 SnapshotSender::Params Member::SenderParams() {
   return {.clock = env_.clock,
-          .files = env_.files,
           .pool = upkeep_pool_,
           .driver = driver_,
-          .spool_dir = boot_.dir.spool,
+          .running = [this] { return shared_.accepting.load(); },
           .pin = [this] { return PinState(); },
           .log_bytes = [this] { return wal_task_.log_bytes(); },
           .limits = {}};
@@ -150,8 +149,9 @@ SnapshotReceiver::Params Member::ReceiverParams() {
                       .files = env_.files,
                       .metrics = env_.metrics,
                       .open_backend = env_.open_backend,
-                      .member_dir = boot_.dir.member},
-          .spool_dir = boot_.dir.spool,
+                      .member_dir = boot_.dir.member,
+                      .spool_dir = boot_.dir.spool},
+          .clock = env_.clock,
           .pool = upkeep_pool_,
           .shared = shared_,
           .driver = driver_,
@@ -394,7 +394,7 @@ bool Member::GiveStore(const StoreRequest& request) {
   if (shared_.applied_index.load() < request.at.value()) {
     return false;
   }
-  snapshot_sender_.RequestStore(request.member, request.at);
+  snapshot_sender_.RequestStore(request.member);
   return true;
 }
 

@@ -40,17 +40,12 @@ bool PeerHost::OnMessage(raft::Message message) {
   return !p_.log_repair.Admit(message) || p_.driver.Step(std::move(message));
 }
 
-void PeerHost::OnSnapshot(raft::Message message,
-                          std::shared_ptr<SpooledFile> image,
-                          absl::AnyInvocable<void(Status)> done) {
-  if (const Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
-    return done(checked);
+StatusOr<std::unique_ptr<transport::ImageSink>> PeerHost::OnSnapshot(raft::Message message,
+                                                                     transport::ImageForm form) {
+  if (Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
+    return checked;
   }
-  p_.snapshots_in.Receive(std::move(message), std::move(image), std::move(done));
-}
-
-std::shared_ptr<SpooledFile> PeerHost::NewSpool() {
-  return p_.snapshots_in.NewSpool();
+  return p_.snapshots_in.Begin(std::move(message), form);
 }
 
 void PeerHost::OnSnapshotSent(MemberId to, bool ok) {

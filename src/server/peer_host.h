@@ -34,10 +34,8 @@ class PeerHost : public transport::Host {
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
   bool OnMessage(raft::Message message) override;
-  void OnSnapshot(raft::Message message,
-                  std::shared_ptr<SpooledFile> image,
-                  absl::AnyInvocable<void(Status)> done) override;
-  std::shared_ptr<SpooledFile> NewSpool() override;
+  StatusOr<std::unique_ptr<transport::ImageSink>> OnSnapshot(raft::Message message,
+                                                             transport::ImageForm form) override;
   void OnSnapshotSent(MemberId to, bool ok) override;
   void OnUnreachable(MemberId peer) override;
   void OnConnected(MemberId peer) override;

@@ -8,13 +8,15 @@
 #include "mvcc/rows.h"
 #include "snapshot/bolt_writer.h"
 #include "snapshot/buckets.h"
+#include "snapshot/row_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
 
 constexpr size_t kPieceBytes = 256 << 10;
 
-void AddBucket(BoltWriter& writer,
+template <class Writer>
+void AddBucket(Writer& writer,
                std::string_view name,
                const std::map<std::string, std::string>& rows) {
   writer.BeginBucket(name);
@@ -24,33 +26,25 @@ void AddBucket(BoltWriter& writer,
   writer.EndBucket();
 }
 
+// What both forms are made of.
+struct ImageContent {
+  BucketRows rows;
+  std::optional<mvcc::RevisionImage> revisions;  // until they are read
+};
+
+template <class Writer>
 class Image : public ByteStream {
  public:
-  explicit Image(BucketRows rows) : rows_(std::move(rows)), writer_(&ready_) {}
+  using Measured = decltype(Writer().Finish());
+  // `head` comes before all that the writer makes.
+  Image(std::shared_ptr<ImageContent> content, Measured measured, uint64_t size, std::string head)
+      : content_(std::move(content)),
+        measured_(measured),
+        size_(size),
+        ready_(std::move(head)),
+        writer_(&ready_) {}
 
-  // Finds out what the image begins with.
-  Status Measure(const mvcc::ReadView& view, const std::function<bool()>& wanted) {
-    BoltWriter writer;
-    for (const std::string_view name : kBuckets) {
-      if (name != "key") {
-        AddBucket(writer, name, rows_[std::string(name)]);
-        continue;
-      }
-      writer.BeginBucket(name);
-      MS_ASSIGN_OR_RETURN(revisions_,
-                          mvcc::RevisionImage::Open(view, [&](std::string_view key, size_t bytes) {
-                            writer.AddUnread(key, bytes);
-                            return wanted() ? absl::OkStatus()
-                                            : absl::CancelledError("the image is no longer needed");
-                          }));
-      writer.EndBucket();
-    }
-    layout_ = writer.Finish();
-    ready_ = BoltWriter::FirstPages(layout_);
-    return absl::OkStatus();
-  }
-
-  uint64_t size() const override { return layout_.bytes(); }
+  uint64_t size() const override { return size_; }
 
   Status Read(size_t length, std::string* out) override {
     while (ready_.size() - taken_ < length && !complete_) {
@@ -71,27 +65,25 @@ class Image : public ByteStream {
   Status Make() {
     if (bucket_ == kBuckets.size()) {
       complete_ = true;
-      revisions_.reset();
-      const BoltWriter::Layout made = writer_.Finish();
-      return made.root_page == layout_.root_page && made.pages == layout_.pages
-                 ? absl::OkStatus()
-                 : Internal("the image is not what was measured");
+      content_->revisions.reset();
+      return writer_.Finish() == measured_ ? absl::OkStatus()
+                                           : Internal("the image is not what was measured");
     }
     const std::string_view name = kBuckets[bucket_];
     if (name != "key") {
-      AddBucket(writer_, name, rows_[std::string(name)]);
+      AddBucket(writer_, name, content_->rows[std::string(name)]);
       ++bucket_;
       return absl::OkStatus();
     }
     if (!std::exchange(in_keys_, true)) {
       writer_.BeginBucket(name);
     }
-    MS_ASSIGN_OR_RETURN(
-        const bool more,
-        revisions_->Read(kPieceBytes, [this](std::string_view key, std::string_view record) {
-          writer_.Add(key, record);
-          return absl::OkStatus();
-        }));
+    MS_ASSIGN_OR_RETURN(const bool more,
+                        content_->revisions->Read(
+                            kPieceBytes, [this](std::string_view key, std::string_view record) {
+                              writer_.Add(key, record);
+                              return absl::OkStatus();
+                            }));
     if (!more) {
       writer_.EndBucket();
       ++bucket_;
@@ -99,22 +91,53 @@ class Image : public ByteStream {
     return absl::OkStatus();
   }
 
-  std::optional<mvcc::RevisionImage> revisions_;
-  BucketRows rows_;
-  BoltWriter::Layout layout_;
+  const std::shared_ptr<ImageContent> content_;
+  const Measured measured_;
+  const uint64_t size_;
   std::string ready_;  // made, from `taken_` on not read
   size_t taken_ = 0;
-  BoltWriter writer_;
+  Writer writer_;
   size_t bucket_ = 0;     // of kBuckets, the next one
   bool in_keys_ = false;  // the large one has begun
   bool complete_ = false;
 };
 
+// Finds out the sizes, and what a database begins with.
+StatusOr<ImageForms> Measure(mvcc::ReadView view,
+                             BucketRows side,
+                             const std::function<bool()>& wanted) {
+  const auto content = std::make_shared<ImageContent>(ImageContent{std::move(side), std::nullopt});
+  BoltWriter pages;
+  RowStreamWriter rows;
+  const auto add = [&](std::string_view key, size_t bytes) {
+    pages.AddUnread(key, bytes);
+    rows.AddUnread(key, bytes);
+    return wanted() ? absl::OkStatus() : absl::CancelledError("the image is no longer needed");
+  };
+  // All ten buckets always: etcdutl takes them for granted.
+  for (const std::string_view name : kBuckets) {
+    if (name != "key") {
+      AddBucket(pages, name, content->rows[std::string(name)]);
+      AddBucket(rows, name, content->rows[std::string(name)]);
+      continue;
+    }
+    pages.BeginBucket(name);
+    rows.BeginBucket(name);
+    MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionImage::Open(std::move(view), add));
+    pages.EndBucket();
+  }
+  const BoltWriter::Layout layout = pages.Finish();
+  const uint64_t bytes = rows.Finish();
+  return ImageForms{std::make_unique<Image<BoltWriter>>(content, layout, layout.bytes(),
+                                                        BoltWriter::FirstPages(layout)),
+                    std::make_unique<Image<RowStreamWriter>>(content, bytes, bytes, "")};
+}
+
 }  // namespace
 
-StatusOr<std::unique_ptr<ByteStream>> OpenImage(const mvcc::ReadView& view,
-                                                BucketRows rows,
-                                                const std::function<bool()>& wanted) {
+StatusOr<ImageForms> OpenImageForms(mvcc::ReadView view,
+                                    BucketRows rows,
+                                    const std::function<bool()>& wanted) {
   std::map<std::string, std::string>& meta = rows["meta"];
   // What the image holds is what a finished compaction leaves, however far this store's own removal
   // is.
@@ -126,10 +149,14 @@ StatusOr<std::unique_ptr<ByteStream>> OpenImage(const mvcc::ReadView& view,
   if (!auth.contains("authRevision")) {
     auth["authRevision"] = std::string("\0\0\0\0\0\0\0\1", 8);
   }
-  // All ten buckets always: etcdutl takes them for granted.
-  auto image = std::make_unique<Image>(std::move(rows));
-  MS_RETURN_IF_ERROR(image->Measure(view, wanted));
-  return image;
+  return Measure(std::move(view), std::move(rows), wanted);
+}
+
+StatusOr<std::unique_ptr<ByteStream>> OpenImage(mvcc::ReadView view,
+                                                BucketRows rows,
+                                                const std::function<bool()>& wanted) {
+  MS_ASSIGN_OR_RETURN(ImageForms forms, OpenImageForms(std::move(view), std::move(rows), wanted));
+  return std::move(forms.database);
 }
 
 Status ExportImage(const mvcc::ReadView& view,

@@ -24,11 +24,20 @@ using BucketRows = std::map<std::string, std::map<std::string, std::string>, std
 // root, so all rows but no records are walked over first; ends with Cancelled as soon as `wanted`
 // says no to that. Must not outlive the view's backend. The SHA-256 trailer is the caller's.
 StatusOr<std::unique_ptr<ByteStream>> OpenImage(
-    const mvcc::ReadView& view, BucketRows rows, const std::function<bool()>& wanted = [] {
+    mvcc::ReadView view, BucketRows rows, const std::function<bool()>& wanted = [] {
       return true;
     });
 
-// The same into the new file `path`.
+// The same in both forms, for a reader that chooses later. Only one of them may be read.
+struct ImageForms {
+  std::unique_ptr<ByteStream> database;
+  std::unique_ptr<ByteStream> rows;  // row_stream.h
+};
+StatusOr<ImageForms> OpenImageForms(mvcc::ReadView view,
+                                    BucketRows rows,
+                                    const std::function<bool()>& wanted);
+
+// The image into the new file `path`.
 Status ExportImage(const mvcc::ReadView& view,
                    BucketRows rows,
                    FileSystem& files,

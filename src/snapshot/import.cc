@@ -9,10 +9,12 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "env/spooled_file.h"
 #include "mvcc/request.h"
 #include "mvcc/rows.h"
 #include "snapshot/bolt_reader.h"
 #include "snapshot/buckets.h"
+#include "snapshot/row_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -178,15 +180,77 @@ class Importer {
   Imported out_;
 };
 
+Status RequireEmpty(const backend::Backend& to) {
+  if (to.applied().index != Index(0) || to.NewIterator(nullptr, "", "\xFF")->Valid()) {
+    return FailedPrecondition("snapshot: the store to load into is not empty");
+  }
+  return absl::OkStatus();
+}
+
+class RowImport : public GradualImport {
+ public:
+  RowImport(backend::Backend& to, ImportOptions options)
+      : options_(std::move(options)),
+        importer_(to, options_),
+        reader_(std::bind_front(&Importer::ImportPair, &importer_)) {}
+  Status Feed(std::string_view bytes) override { return reader_.Feed(bytes); }
+  StatusOr<Imported> Finish() override {
+    MS_RETURN_IF_ERROR(reader_.Finish());
+    return importer_.Finish();
+  }
+
+ private:
+  const ImportOptions options_;
+  Importer importer_;
+  RowStreamReader reader_;
+};
+
+class SpooledImport : public GradualImport {
+ public:
+  SpooledImport(FileSystem& files,
+                std::unique_ptr<File> file,
+                backend::Backend& to,
+                ImportOptions options)
+      : spool_(files, file->path()),
+        file_(std::move(file)),
+        to_(to),
+        options_(std::move(options)) {}
+  Status Feed(std::string_view bytes) override {
+    return file_->WriteAt(std::exchange(size_, size_ + bytes.size()), bytes);
+  }
+  StatusOr<Imported> Finish() override {
+    return ImportImage(spool_.files(), spool_.path(), to_, options_);
+  }
+
+ private:
+  const SpooledFile spool_;
+  const std::unique_ptr<File> file_;
+  backend::Backend& to_;
+  const ImportOptions options_;
+  uint64_t size_ = 0;
+};
+
 }  // namespace
+
+StatusOr<std::unique_ptr<GradualImport>> BeginRowImport(backend::Backend& to,
+                                                        ImportOptions options) {
+  MS_RETURN_IF_ERROR(RequireEmpty(to));
+  return std::make_unique<RowImport>(to, std::move(options));
+}
+
+StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
+                                                            const std::string& spool,
+                                                            backend::Backend& to,
+                                                            ImportOptions options) {
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, files.Open(spool, OpenMode::kCreate));
+  return std::make_unique<SpooledImport>(files, std::move(file), to, std::move(options));
+}
 
 StatusOr<Imported> ImportImage(FileSystem& files,
                                const std::string& path,
                                backend::Backend& to,
                                const ImportOptions& options) {
-  if (to.applied().index != Index(0) || to.NewIterator(nullptr, "", "\xFF")->Valid()) {
-    return FailedPrecondition("snapshot: the store to load into is not empty");
-  }
+  MS_RETURN_IF_ERROR(RequireEmpty(to));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_RETURN_IF_ERROR(CheckDigest(*file, options.digest));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));

@@ -15,8 +15,10 @@
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "backend/backend.h"
@@ -59,5 +61,22 @@ StatusOr<Imported> ImportImage(FileSystem& files,
                                const std::string& path,
                                backend::Backend& to,
                                const ImportOptions& options);
+
+// The same for a snapshot that arrives in pieces, cut anywhere. Of no use after an error.
+class GradualImport {
+ public:
+  virtual ~GradualImport() = default;
+  virtual Status Feed(std::string_view bytes) = 0;
+  virtual StatusOr<Imported> Finish() = 0;
+};
+// Rows (row_stream.h) go into `to` as they come; the mark follows once their checksum is right.
+StatusOr<std::unique_ptr<GradualImport>> BeginRowImport(backend::Backend& to,
+                                                        ImportOptions options);
+// The pages of a database come in any order, so they wait in the new file `spool`, which goes with
+// the result.
+StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
+                                                            const std::string& spool,
+                                                            backend::Backend& to,
+                                                            ImportOptions options);
 
 }  // namespace mainstay::snapshot

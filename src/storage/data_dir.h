@@ -11,7 +11,7 @@
 //     store.faulty              names the last store that was found faulty, which is kept
 //     members.copy              who the others are, for when the store cannot say so
 //     store.lock                held while a process uses the directory
-//     spool/                    snapshots on their way, out and in
+//     spool/                    an etcd's snapshot while it arrives
 //     snap                      a file in the place of etcd's folder, so that etcd does not start
 //     takeover.part/            a takeover of etcd's data that is not finished
 //

@@ -170,8 +170,13 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
                    Buffer::Copy(ProbeAnswer(context.loop.clock().WallNow())));
     return deaf();
   }
+  if (head.path == kSnapshotRowsPath && head.method == "GET") {
+    stream.SendHead(kHttpNoContent, {});
+    stream.End();
+    return deaf();
+  }
   const bool is_stream = head.path.starts_with(kStreams);
-  const bool is_snapshot = head.path == "/raft/snapshot";
+  const bool is_snapshot = head.path == kSnapshotPath || head.path == kSnapshotRowsPath;
   if (is_stream || is_snapshot || head.path == "/raft") {
     const std::string_view method = is_stream ? "GET" : "POST";
     if (head.method != method) {
@@ -226,7 +231,7 @@ std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) 
     return std::make_unique<DeafSink>();
   }
   return std::make_unique<SnapshotReceiver>(
-      stream,
+      stream, stream.head().path == kSnapshotRowsPath ? ImageForm::kRows : ImageForm::kDatabase,
       [this, share = snapshots_] { return links_ != nullptr ? &links_->context() : nullptr; },
       [this](const raft::Message& message) { return CheckMessage(message); });
 }

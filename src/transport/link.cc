@@ -107,7 +107,7 @@ void Link::Flush() {
   app_writer_.Flush();
 }
 
-void Link::SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
+void Link::SendSnapshot(raft::Message message, OutgoingImage image) {
   if (snapshots_.size() >= kSnapshotsMax) {
     return context_.host.OnSnapshotSent(id_, false);
   }

@@ -37,7 +37,7 @@ class Link : private StreamEvents, private ReaderEvents {
   // After a batch of Send()s.
   void Flush();
   // Host::OnSnapshotSent() follows.
-  void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image);
+  void SendSnapshot(raft::Message message, OutgoingImage image);
   // Every LinkTimes::heartbeat.
   void Beat();
   // The member dialled one of its streams. REQUIRES: kind() == kMember.

@@ -50,7 +50,7 @@ class NetworkImpl : public Network {
   void Stop() override;
   void SetMembers(Members members) override;
   void Send(std::vector<raft::Message> messages) override;
-  void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) override;
+  void SendSnapshot(raft::Message message, OutgoingImage image) override;
   void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
   MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
 
@@ -247,7 +247,7 @@ void NetworkImpl::Drain() {
   running_->links.Send(std::move(messages));
 }
 
-void NetworkImpl::SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
+void NetworkImpl::SendSnapshot(raft::Message message, OutgoingImage image) {
   OnLoop([message = std::move(message), image = std::move(image)](Running& running) mutable {
     if (Link* const link = running.links.FindMember(message.to); link != nullptr) {
       link->SendSnapshot(std::move(message), std::move(image));

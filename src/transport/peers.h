@@ -19,11 +19,12 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "common/buffer.h"
 #include "common/http_status.h"
 #include "common/status.h"
 #include "common/types.h"
+#include "env/byte_stream.h"
 #include "env/clock.h"
-#include "env/spooled_file.h"
 #include "raft/types.h"
 
 namespace mainstay::transport {
@@ -45,6 +46,28 @@ struct CallAnswer {
 // still have been executed.
 using CallDone = absl::AnyInvocable<void(StatusOr<CallAnswer>)>;
 
+// A snapshot's image is an etcd database, which every member takes, or rows, which a member that
+// knows them imports as they arrive.
+enum class ImageForm : uint8_t { kDatabase, kRows };
+
+// The links read one of the two, which waits for the disk, and keep it until the member has answered.
+struct OutgoingImage {
+  std::unique_ptr<ByteStream> database;
+  std::unique_ptr<ByteStream> rows;
+};
+
+// Takes an image as it arrives. Thread "peer", one call at a time: the next one after `done`, which
+// comes on any thread, and none after an error. Destroying it before Finish() abandons the image.
+// Must not outlive Peers::Stop().
+class ImageSink {
+ public:
+  using Done = absl::AnyInvocable<void(Status)>;
+  virtual ~ImageSink() = default;
+  virtual void Write(std::vector<Buffer> pieces, Done done) = 0;
+  // The image is whole. `done` says whether the store accepted it, which goes to the sender.
+  virtual void Finish(Done done) = 0;
+};
+
 // The member behind the links. All methods: thread "peer" (in the simulator: the network's step);
 // none may block.
 class Host {
@@ -53,13 +76,9 @@ class Host {
   // A message of an authenticated member of this cluster. False: the inbox is full, the message is
   // dropped.
   virtual bool OnMessage(raft::Message message) = 0;
-  // A leader's snapshot, whole: `message` is a kSnap, `image` an etcd database image. `done` says
-  // whether the store accepted it, on any thread; the result goes to the sender.
-  virtual void OnSnapshot(raft::Message message,
-                          std::shared_ptr<SpooledFile> image,
-                          absl::AnyInvocable<void(Status)> done) = 0;
-  // A path for the image of a snapshot that is about to come; null: refuse it.
-  virtual std::shared_ptr<SpooledFile> NewSpool() = 0;
+  // A leader's snapshot begins: `message` is a kSnap. An error refuses it.
+  virtual StatusOr<std::unique_ptr<ImageSink>> OnSnapshot(raft::Message message,
+                                                          ImageForm form) = 0;
   // The result of a Peers::SendSnapshot().
   virtual void OnSnapshotSent(MemberId to, bool ok) = 0;
   // Messages to `peer` could not be delivered.
@@ -102,7 +121,7 @@ class Peers {
   // and reported by Host::OnUnreachable(). No kSnap.
   virtual void Send(std::vector<raft::Message> messages) = 0;
   // Sends a kSnap with its image; Host::OnSnapshotSent() follows once.
-  virtual void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) = 0;
+  virtual void SendSnapshot(raft::Message message, OutgoingImage image) = 0;
   // An exchange with a member. `done` comes later, never from inside this call.
   virtual void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
   // Since when a link to `peer` has been up without a break; kNever: it is not. Self: kNever.

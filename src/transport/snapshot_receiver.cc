@@ -12,22 +12,17 @@
 
 namespace mainstay::transport {
 
-// The image file. The pool owns it while disk_ is busy, and the loop otherwise.
-struct SnapshotReceiver::Target {
-  std::shared_ptr<SpooledFile> spool;
-  std::unique_ptr<File> file;
-  uint64_t size = 0;
-  Status status;
-};
-
-SnapshotReceiver::SnapshotReceiver(net::Stream& stream, Context context, Check check)
+SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
+                                   ImageForm form,
+                                   Context context,
+                                   Check check)
     : stream_(stream),
+      form_(form),
       find_context_(std::move(context)),
       check_(std::move(check)),
       cluster_(find_context_()->identity.cluster),
       began_(stream.loop().clock().Now()),
-      gate_(net::LoopGate::Open(stream.loop())),
-      disk_(stream.loop(), find_context_()->pool) {
+      gate_(net::LoopGate::Open(stream.loop())) {
   head_.Want(8);
 }
 
@@ -78,11 +73,11 @@ void SnapshotReceiver::ReadMessage() {
   }
   metrics_ = std::make_unique<SnapshotMetrics>(
       context->metrics, "receive", MetricLabels{{"From", HexId(message_.from.value())}});
-  target_ = std::make_shared<Target>();
-  target_->spool = context->host.NewSpool();
-  if (target_->spool == nullptr) {
-    return Fail(kHttpInternalError, "failed to save KV snapshot (there is no place for it)");
+  StatusOr<std::unique_ptr<ImageSink>> sink = context->host.OnSnapshot(message_, form_);
+  if (!sink.ok()) {
+    return Answered(sink.status());
   }
+  sink_ = *std::move(sink);
   MS_LOG(kInfo, "receiving database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value());
@@ -90,44 +85,32 @@ void SnapshotReceiver::ReadMessage() {
 }
 
 void SnapshotReceiver::WriteNext() {
-  if (disk_.busy()) {
+  if (writing_) {
     return;
+  }
+  if (find_context_() == nullptr) {
+    return Fail(kHttpUnavailable, "stopped");
   }
   if (waiting_.empty()) {
     return complete_ ? Complete() : void();
   }
-  waiting_bytes_ = 0;
-  disk_.Run(
-      [target = target_, pieces = std::exchange(waiting_, {})] {
-        Target& t = *target;
-        if (t.file == nullptr) {
-          StatusOr<std::unique_ptr<File>> file =
-              t.spool->files().Open(t.spool->path(), OpenMode::kCreateOrOpen);
-          if (!file.ok()) {
-            t.status = file.status();
-            return;
-          }
-          t.file = *std::move(file);
-          t.status = t.file->Truncate(0);
-        }
-        for (const Buffer& piece : pieces) {
-          if (!t.status.ok()) {
-            return;
-          }
-          t.status = t.file->WriteAt(t.size, piece.view());
-          t.size += piece.size();
-        }
-      },
-      [this] {
-        if (!target_->status.ok()) {
-          return Fail(kHttpInternalError,
-                      fmt::format("failed to save KV snapshot ({})", Message(target_->status)));
-        }
-        if (!complete_) {
-          stream_.SetInputPaused(false);
-        }
-        WriteNext();
-      });
+  writing_ = true;
+  image_bytes_ += std::exchange(waiting_bytes_, 0);
+  sink_->Write(std::exchange(waiting_, {}), [this, gate = gate_](const Status& status) {
+    gate->Post([this, status] { Written(status); });
+  });
+}
+
+void SnapshotReceiver::Written(const Status& status) {
+  writing_ = false;
+  if (!status.ok()) {
+    return Fail(kHttpInternalError,
+                fmt::format("failed to save KV snapshot ({})", Message(status)));
+  }
+  if (!complete_) {
+    stream_.SetInputPaused(false);
+  }
+  WriteNext();
 }
 
 void SnapshotReceiver::OnEnd() {
@@ -140,21 +123,15 @@ void SnapshotReceiver::OnEnd() {
 }
 
 void SnapshotReceiver::Complete() {
-  const LinkContext* const context = find_context_();
-  if (context == nullptr) {
-    return Fail(kHttpUnavailable, "stopped");
-  }
   MS_LOG(kInfo, "received and saved database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value())
-      .Unsigned("incoming-snapshot-size-bytes", target_->size)
+      .Unsigned("incoming-snapshot-size-bytes", image_bytes_)
       .Duration("download-took", stream_.loop().clock().Now() - began_);
   state_ = State::kInstalling;
-  target_->file = nullptr;
-  context->host.OnSnapshot(std::move(message_), std::move(target_->spool),
-                           [this, gate = gate_](const Status& status) {
-                             gate->Post([this, status] { Answered(status); });
-                           });
+  sink_->Finish([this, gate = gate_](const Status& status) {
+    gate->Post([this, status] { Answered(status); });
+  });
 }
 
 void SnapshotReceiver::Answered(const Status& status) {
@@ -181,6 +158,7 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
     metrics_->failures.Add();
   }
   waiting_.clear();
+  sink_.reset();
   // The rest of the image is not needed.
   RespondError(stream_, status, text, cluster_);
 }
@@ -190,6 +168,7 @@ void SnapshotReceiver::OnClosed() {
     metrics_->failures.Add();
   }
   gate_->Close();
+  sink_.reset();
 }
 
 }  // namespace mainstay::transport

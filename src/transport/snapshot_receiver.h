@@ -1,9 +1,9 @@
-// SnapshotReceiver: POST /raft/snapshot, the other end of SnapshotSender: the message, then an etcd
-// database image that goes straight to disk.
+// SnapshotReceiver: the other end of SnapshotSender's POST: the message, then an image that goes to
+// the member's ImageSink as it comes.
 //
-// Threads  The loop's; the image is written on the pool.
-// Limits   The message: kSnapshotMessageMax. In memory: kSnapshotHeld bytes of the image; beyond
-//          that the sender waits.
+// Threads  The loop's.
+// Limits   The message: kSnapshotMessageMax. In memory: kSnapshotHeld bytes of the image, and as
+//          many at the sink; beyond that the sender waits.
 #pragma once
 
 #include <functional>
@@ -11,10 +11,9 @@
 #include <string>
 #include <vector>
 
-#include "env/spooled_file.h"
 #include "net/http.h"
+#include "net/loop_gate.h"
 #include "transport/link_context.h"
-#include "transport/pool_runner.h"
 #include "transport/stream_codec.h"
 
 namespace mainstay::transport {
@@ -32,7 +31,7 @@ class SnapshotReceiver : public net::StreamSink {
   };
   using Check = std::function<Refusal(const raft::Message&)>;
   using Context = std::function<const LinkContext*()>;
-  SnapshotReceiver(net::Stream& stream, Context context, Check check);
+  SnapshotReceiver(net::Stream& stream, ImageForm form, Context context, Check check);
   ~SnapshotReceiver() override;
 
   void OnBody(Buffer data) override;
@@ -40,14 +39,15 @@ class SnapshotReceiver : public net::StreamSink {
   void OnClosed() override;
 
  private:
-  struct Target;
   void ReadMessage();
   void WriteNext();
+  void Written(const Status& status);
   void Complete();
   void Answered(const Status& status);
   void Fail(int status, std::string_view text);
 
   net::Stream& stream_;
+  const ImageForm form_;
   const Context find_context_;
   const Check check_;
   const ClusterId cluster_;
@@ -56,13 +56,14 @@ class SnapshotReceiver : public net::StreamSink {
   State state_ = State::kLength;
   ByteCollector head_;
   raft::Message message_;
-  std::shared_ptr<Target> target_;
+  std::unique_ptr<ImageSink> sink_;
+  bool writing_ = false;
+  uint64_t image_bytes_ = 0;
   std::unique_ptr<SnapshotMetrics> metrics_;
-  std::vector<Buffer> waiting_;  // for the disk
+  std::vector<Buffer> waiting_;  // for the sink
   size_t waiting_bytes_ = 0;
   bool complete_ = false;  // the request has ended
   const std::shared_ptr<net::LoopGate> gate_;
-  PoolRunner disk_;
 };
 
 }  // namespace mainstay::transport

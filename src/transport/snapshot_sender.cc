@@ -13,62 +13,66 @@
 
 namespace mainstay::transport {
 
-// The image file. The pool owns it while disk_ is busy, and the loop otherwise.
+// The pool owns it while disk_ is busy, and the loop otherwise.
 struct SnapshotSender::Source {
-  std::shared_ptr<SpooledFile> image;
-  std::unique_ptr<File> file;
+  std::unique_ptr<ByteStream> image;
   uint64_t size = 0;
-  std::string chunk;
+  std::string read;
+  Buffer chunk;
   Status status;
 };
 
 SnapshotSender::SnapshotSender(const LinkContext& context,
                                raft::Message message,
-                               std::shared_ptr<SpooledFile> image,
+                               OutgoingImage image,
                                UrlPicker& urls,
                                Done done)
     : context_(context),
       message_(std::move(message)),
       urls_(urls),
       done_(std::move(done)),
+      offered_(std::move(image)),
       source_(std::make_shared<Source>()),
       metrics_(std::make_unique<SnapshotMetrics>(
           context.metrics, "send", MetricLabels{{"To", HexId(message_.to.value())}})),
       began_(context.loop.clock().Now()),
+      start_(context.loop),
       answer_deadline_(context.loop),
       disk_(context.loop, context.pool) {
-  source_->image = std::move(image);
-  disk_.Run(
-      [source = source_] {
-        StatusOr<std::unique_ptr<File>> file =
-            source->image->files().Open(source->image->path(), OpenMode::kRead);
-        if (!file.ok()) {
-          source->status = file.status();
-          return;
-        }
-        source->file = *std::move(file);
-        const StatusOr<uint64_t> size = source->file->Size();
-        source->status = size.status();
-        source->size = size.ok() ? *size : 0;
-      },
-      [this] { Begin(); });
+  start_.Set(std::chrono::nanoseconds(0),
+             [this] { AskForForm(); });  // `done` must not come from here
 }
 
 SnapshotSender::~SnapshotSender() = default;
 
-void SnapshotSender::Begin() {
-  if (!source_->status.ok() || urls_.size() == 0) {
-    return Finish(urls_.size() == 0 ? "the member has no URL"
-                                    : std::string(Message(source_->status)));
+// Each time anew, since the member may have been replaced by another program.
+void SnapshotSender::AskForForm() {
+  if (urls_.size() == 0) {
+    return Finish("the member has no URL");
   }
+  url_ = urls_.Pick();
+  exchange_ = context_.posts.Start(url_,
+                                   {.path = kSnapshotRowsPath,
+                                    .headers = HeadersOf(context_.identity),
+                                    .timeout = kSnapshotFormAnswerMax},
+                                   *this);
+}
+
+void SnapshotSender::Begin(ImageForm form) {
+  const bool rows = form == ImageForm::kRows;
+  source_->image = std::move(rows ? offered_.rows : offered_.database);
+  source_->size = source_->image->size();
+  offered_ = {};
+  status_ = 0;
+  answer_.clear();
   MS_LOG(kInfo, "sending database snapshot")
       .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
       .Hex("remote-peer-id", message_.to.value())
+      .Str("form", rows ? "rows" : "database")
       .Unsigned("bytes", source_->size);
-  url_ = urls_.Pick();
   net::ClientRequest request;
   request.method = "POST";
-  request.path = "/raft/snapshot";
+  request.path = rows ? kSnapshotRowsPath : kSnapshotPath;
   request.headers = HeadersOf(context_.identity);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
   AppendFrame(message_, &request.body);
@@ -77,6 +81,9 @@ void SnapshotSender::Begin() {
 }
 
 void SnapshotSender::OnDrained() {
+  if (source_->image == nullptr) {
+    return;
+  }
   if (offset_ < source_->size && !disk_.busy()) {
     ReadNext();
   } else if (offset_ == source_->size && !answer_deadline_.armed()) {
@@ -89,10 +96,11 @@ void SnapshotSender::ReadNext() {
       [source = source_, offset = offset_] {
         const size_t n =
             static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source->size - offset));
-        source->status = source->file->ReadAt(offset, n, &source->chunk);
-        if (source->status.ok() && source->chunk.size() != n) {
-          source->status = DataLoss(source->image->path() + ": the file shrank");
+        source->status = source->image->Read(n, &source->read);
+        if (source->status.ok() && source->read.size() != n) {
+          source->status = Internal("the image is shorter than it announced");
         }
+        source->chunk = Buffer::Copy(source->read);
       },
       [this] {
         if (!source_->status.ok()) {
@@ -100,7 +108,7 @@ void SnapshotSender::ReadNext() {
         }
         offset_ += source_->chunk.size();
         MS_CHECK_LE(offset_, source_->size);  // I1
-        exchange_->Write(Buffer::Copy(source_->chunk));
+        exchange_->Write(std::exchange(source_->chunk, {}));
       });
 }
 
@@ -113,6 +121,10 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
+  if (ended.ok() && source_->image == nullptr &&
+      (status_ == kHttpNoContent || status_ == kHttpNotFound)) {
+    return Begin(status_ == kHttpNoContent ? ImageForm::kRows : ImageForm::kDatabase);
+  }
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
   }

@@ -1,5 +1,5 @@
-// SnapshotSender: one snapshot on its way to a member: POST /raft/snapshot with the message, then
-// the image's bytes.
+// SnapshotSender: one snapshot on its way to a member: a GET that asks whether it takes rows, then a
+// POST with the message and the image's bytes.
 //
 // Invariants  I1 the body never exceeds the announced length.
 // Threads     The loop's; the image is read on the pool.
@@ -13,13 +13,15 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "env/spooled_file.h"
 #include "transport/link_context.h"
 #include "transport/pool_runner.h"
 #include "transport/url_picker.h"
 
 namespace mainstay::transport {
 
+inline constexpr char kSnapshotPath[] = "/raft/snapshot";
+inline constexpr char kSnapshotRowsPath[] = "/mainstay/snapshot";
+inline constexpr std::chrono::nanoseconds kSnapshotFormAnswerMax = std::chrono::seconds(10);
 inline constexpr size_t kSnapshotChunk = 256 << 10;
 inline constexpr std::chrono::nanoseconds kSnapshotAnswerMax = std::chrono::hours(1);
 
@@ -30,7 +32,7 @@ class SnapshotSender : public net::ResponseSink {
   using Done = absl::AnyInvocable<void(const std::string& failure)>;
   SnapshotSender(const LinkContext& context,
                  raft::Message message,
-                 std::shared_ptr<SpooledFile> image,
+                 OutgoingImage image,
                  UrlPicker& urls,
                  Done done);
   ~SnapshotSender() override;
@@ -42,7 +44,8 @@ class SnapshotSender : public net::ResponseSink {
 
  private:
   struct Source;
-  void Begin();
+  void AskForForm();
+  void Begin(ImageForm form);
   void ReadNext();
   void Finish(std::string failure);
 
@@ -50,6 +53,7 @@ class SnapshotSender : public net::ResponseSink {
   const raft::Message message_;
   UrlPicker& urls_;
   Done done_;
+  OutgoingImage offered_;  // until the form is known
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;
@@ -58,6 +62,7 @@ class SnapshotSender : public net::ResponseSink {
   int status_ = 0;
   std::string answer_;
   std::unique_ptr<net::Exchange> exchange_;
+  net::LoopTimer start_;
   net::LoopTimer answer_deadline_;
   PoolRunner disk_;
 };

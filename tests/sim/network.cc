@@ -11,7 +11,10 @@ namespace {
 
 // A message on the way back of a call, or news of a link.
 constexpr Span kNewsMax = std::chrono::milliseconds(2);
-constexpr uint64_t kImageMax = uint64_t{1} << 30;
+// Snapshots go as to an etcd, and have a bit flipped where a checksum covers it, this often.
+constexpr double kDatabasePercent = 25;
+constexpr double kDamagedPercent = 2;
+constexpr uint64_t kImagePieces = 4;
 
 }  // namespace
 
@@ -42,6 +45,8 @@ class Network::Links : public transport::Peers {
     }
     network_.Detach(*this, powered_());
     host = nullptr;
+    images_.clear();
+    sinks_.clear();
     std::map<uint64_t, transport::CallDone> asks = std::move(asks_);
     for (auto& [number, done] : asks) {
       done(Unavailable("the links have stopped"));
@@ -66,7 +71,7 @@ class Network::Links : public transport::Peers {
       Post(to, std::move(batch));
     }
   }
-  void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) override;
+  void SendSnapshot(raft::Message message, transport::OutgoingImage image) override;
   void Ask(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
 
   MonoTime ActiveSince(MemberId peer) const override {
@@ -97,6 +102,9 @@ class Network::Links : public transport::Peers {
   MemberId self;
 
  private:
+  struct Transfer;
+  void SendPiece(const std::shared_ptr<Transfer>& transfer);
+  void TakePiece(const std::shared_ptr<Transfer>& transfer, const std::string& piece);
   void Post(int to, std::vector<raft::Message>&& messages);
   void Settle(uint64_t number, StatusOr<transport::CallAnswer> answer);
 
@@ -106,6 +114,9 @@ class Network::Links : public transport::Peers {
   transport::Members members_;
   uint64_t next_ask_ = 1;
   std::map<uint64_t, transport::CallDone> asks_;
+  // The two ends of transfers, which go with their processes.
+  std::map<uint64_t, std::unique_ptr<ByteStream>> images_;
+  std::map<uint64_t, std::unique_ptr<transport::ImageSink>> sinks_;
 };
 
 // ---- messages
@@ -231,60 +242,96 @@ void Network::Links::Ask(MemberId to,
 
 // ---- snapshots
 
-namespace {
-
-// A receiver that ends before it has answered breaks the connection, and so the sender hears of it.
-class SnapshotAnswer {
- public:
-  explicit SnapshotAnswer(std::function<void(bool)> tell) : tell_(std::move(tell)) {}
-  SnapshotAnswer(const SnapshotAnswer&) = delete;
-  SnapshotAnswer& operator=(const SnapshotAnswer&) = delete;
-  ~SnapshotAnswer() { Give(false); }
-  void Give(bool ok) {
-    if (const auto tell = std::exchange(tell_, nullptr)) {
-      tell(ok);
+// A connection. It breaks when nobody goes on with it, and both ends hear of that.
+struct Network::Links::Transfer {
+  ~Transfer() {
+    const std::shared_ptr<Network*> alive = network.lock();
+    if (alive == nullptr) {
+      return;
+    }
+    if (Links* sender = (*alive)->Find(from, from_life)) {
+      sender->Later(kNewsMax, [id = number, peer = message.to, taken = ok](Links& own) {
+        own.images_.erase(id);
+        own.host->OnSnapshotSent(peer, taken);
+      });
+    }
+    if (Links* receiver = (*alive)->Find(to, to_life)) {
+      receiver->Later(kNoticeMax, [id = number](Links& own) { own.sinks_.erase(id); });
     }
   }
-
- private:
-  std::function<void(bool)> tell_;
+  std::weak_ptr<Network*> network;
+  uint64_t number = 0;
+  int from = 0, to = 0;
+  Life from_life = 0, to_life = 0;
+  raft::Message message;
+  transport::ImageForm form = transport::ImageForm::kRows;
+  bool ok = false;
 };
 
-}  // namespace
-
-void Network::Links::SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
+void Network::Links::SendSnapshot(raft::Message message, transport::OutgoingImage image) {
   if (host == nullptr) {
     return;
   }
   network_.spy_(node, message);
-  const MemberId to = message.to;
-  StatusOr<std::string> bytes = ReadWholeFile(image->files(), image->path(), kImageMax);
-  const Links* peer = network_.Find(to);
-  if (!bytes.ok() || peer == nullptr) {
-    return Later(kNewsMax, [to](Links& own) { own.host->OnSnapshotSent(to, false); });
+  const auto transfer = std::make_shared<Transfer>();
+  transfer->network = network_.self_;
+  transfer->number = network_.next_transfer_++;
+  transfer->from = node;
+  transfer->from_life = life;
+  transfer->message = std::move(message);
+  const Links* peer = network_.Find(transfer->message.to);
+  if (peer == nullptr) {
+    return;
   }
-  const Span took(static_cast<int64_t>(bytes->size() * uint64_t{1'000'000'000} / kBytesPerSecond));
-  network_.world_.After(
-      network_.Delay() + took,
-      [&network = network_, from = node, life = life, target = peer->node, target_life = peer->life,
-       to, message = std::move(message), bytes = *std::move(bytes)]() mutable {
-        const auto tell = [&network, from, life, to](bool ok) {
-          if (Links* own = network.Find(from, life)) {
-            own->Later(kNewsMax, [to, ok](Links& sender) { sender.host->OnSnapshotSent(to, ok); });
-          }
-        };
-        Links* there = network.Find(target, target_life);
-        if (there == nullptr || network.IsCut(from, target) || network.IsCut(target, from)) {
-          return tell(false);
-        }
-        const std::shared_ptr<SpooledFile> spool = there->host->NewSpool();
-        if (spool == nullptr || !WriteFileAtomically(spool->files(), spool->path(), bytes).ok()) {
-          return tell(false);
-        }
-        there->host->OnSnapshot(std::move(message), spool,
-                                [answer = std::make_unique<SnapshotAnswer>(tell)](
-                                    const Status& status) { answer->Give(status.ok()); });
-      });
+  transfer->to = peer->node;
+  transfer->to_life = peer->life;
+  const bool rows = !network_.world_.Chance(kDatabasePercent);
+  transfer->form = rows ? transport::ImageForm::kRows : transport::ImageForm::kDatabase;
+  images_[transfer->number] = std::move(rows ? image.rows : image.database);
+  SendPiece(transfer);
+}
+
+// The store lives on between the pieces. An empty one is the end.
+void Network::Links::SendPiece(const std::shared_ptr<Transfer>& transfer) {
+  ByteStream& image = *images_.at(transfer->number);
+  std::string piece;
+  if (!powered_() || !image.Read(image.size() / kImagePieces + 1, &piece).ok()) {
+    return;
+  }
+  if (transfer->form == transport::ImageForm::kRows && !piece.empty() &&
+      network_.quality_.lost_percent > 0 && network_.world_.Chance(kDamagedPercent)) {
+    piece[piece.size() / 2] ^= 1;
+  }
+  const Span took(static_cast<int64_t>(piece.size() * uint64_t{1'000'000'000} / kBytesPerSecond));
+  network_.world_.After(network_.Delay() + took,
+                        [&network = network_, transfer, piece = std::move(piece)] {
+                          Links* there = network.Find(transfer->to, transfer->to_life);
+                          if (there != nullptr && !network.IsCut(transfer->from, transfer->to) &&
+                              !network.IsCut(transfer->to, transfer->from)) {
+                            there->TakePiece(transfer, piece);
+                          }
+                        });
+}
+
+void Network::Links::TakePiece(const std::shared_ptr<Transfer>& transfer,
+                               const std::string& piece) {
+  std::unique_ptr<transport::ImageSink>& sink = sinks_[transfer->number];
+  if (sink == nullptr) {
+    auto begun = host->OnSnapshot(transfer->message, transfer->form);
+    if (!begun.ok()) {
+      return;
+    }
+    sink = *std::move(begun);
+  }
+  if (piece.empty()) {
+    return sink->Finish([transfer](const Status& status) { transfer->ok = status.ok(); });
+  }
+  sink->Write({Buffer::Copy(piece)}, [&network = network_, transfer](const Status& status) {
+    Links* sender = network.Find(transfer->from, transfer->from_life);
+    if (status.ok() && sender != nullptr) {
+      sender->Later(kNewsMax, [transfer](Links& own) { own.SendPiece(transfer); });
+    }
+  });
 }
 
 // ---- who is there

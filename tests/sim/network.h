@@ -84,6 +84,9 @@ class Network {
   const Spy spy_;
   Tap tap_;
   Life next_life_ = 1;
+  uint64_t next_transfer_ = 1;
+  // Transfers may be dropped after the network, with the world's last events.
+  const std::shared_ptr<Network*> self_ = std::make_shared<Network*>(this);
   std::map<int, Links*> links_;  // of processes that run
   std::map<Way, bool> cuts_;
   std::map<Way, MonoTime> up_;         // since when a link is up: smaller node first

@@ -131,7 +131,7 @@ class MemoryNetwork {
         network_.messages_.push_back(std::move(message));
       }
     }
-    void SendSnapshot(raft::Message, std::shared_ptr<SpooledFile>) override {
+    void SendSnapshot(raft::Message, transport::OutgoingImage) override {
       MS_CHECK_MSG(false, "no test of this network needs snapshots");
     }
     void Ask(MemberId to,

@@ -85,16 +85,14 @@ class Follower : public RecordingHost {
     }
     return RecordingHost::OnMessage(std::move(message));
   }
-  void OnSnapshot(Message message,
-                  std::shared_ptr<SpooledFile> image,
-                  absl::AnyInvocable<void(Status)> done) override {
+  void OnWholeSnapshot(Message message, std::shared_ptr<SpooledFile> image) override {
     last_ = message.snapshot->meta.index.value();
     network->Send({{.type = MessageType::kAppResp,
                     .to = message.from,
                     .from = message.to,
                     .term = message.term,
                     .index = Index(last_)}});
-    RecordingHost::OnSnapshot(std::move(message), std::move(image), std::move(done));
+    RecordingHost::OnWholeSnapshot(std::move(message), std::move(image));
   }
   Network* network = nullptr;
   std::atomic<bool> leads_{false};  // the test speaks, nobody else
@@ -256,7 +254,7 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
 
   // It goes back the way it came: etcd stores it, and ignores what it has already.
   std::swap(message.from, message.to);
-  network_->SendSnapshot(message, image);
+  network_->SendSnapshot(message, ImageOf(*image));
   ASSERT_TRUE(host_->WaitForEvent(etcds_, "sent")) << Log();
 
   const std::string log = Log();

@@ -30,7 +30,7 @@ class FakePeers : public transport::Peers {
   void Stop() override {}
   void SetMembers(transport::Members) override {}
   void Send(std::vector<raft::Message>) override {}
-  void SendSnapshot(raft::Message, std::shared_ptr<SpooledFile>) override {}
+  void SendSnapshot(raft::Message, transport::OutgoingImage) override {}
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
   void Ask(MemberId to,
            transport::Call call,

@@ -6,6 +6,7 @@
 
 #include <deque>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -44,16 +45,19 @@ class TestNet {
         net_.links_.erase(self_);
         host_ = nullptr;
         net_.DropCallsOf(self_);
+        net_.DropTransfersOf(self_);
       }
     }
     void SetMembers(transport::Members members) override { members_ = std::move(members); }
     void Send(std::vector<raft::Message> messages) override {
       for (raft::Message& message : messages) {
-        net_.queue_.push_back({self_, std::move(message), nullptr});
+        net_.queue_.push_back({self_, std::move(message)});
       }
     }
-    void SendSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) override {
-      net_.queue_.push_back({self_, std::move(message), std::move(image)});
+    void SendSnapshot(raft::Message message, transport::OutgoingImage image) override {
+      const bool rows = net_.form == transport::ImageForm::kRows;
+      net_.transfers_.push_back(
+          {self_, std::move(message), std::move(rows ? image.rows : image.database)});
     }
     void Ask(MemberId to,
              transport::Call call,
@@ -85,23 +89,30 @@ class TestNet {
   int snapshots() const { return snapshots_; }
   // Images stay on their way while it is set.
   bool hold_images = false;
+  transport::ImageForm form = transport::ImageForm::kRows;
   // Called with each image that is about to be handed over.
   std::function<void(MemberId to)> on_snapshot;
+  // Called with each piece of an image, which it may change.
+  std::function<void(std::string* piece)> on_piece;
+  // Its images neither move nor break.
+  MemberId silent;
+  // Messages for which it says so are lost.
+  std::function<bool(const raft::Message&)> lose;
 
   bool Run() {
     bool any = RunCalls();
-    std::deque<Letter> held;
-    while (!queue_.empty()) {
+    for (; !queue_.empty(); any = true) {
       Letter letter = std::move(queue_.front());
       queue_.pop_front();
-      if (letter.image != nullptr && hold_images) {
-        held.push_back(std::move(letter));
-      } else {
-        Deliver(std::move(letter));
-        any = true;
-      }
+      Deliver(std::move(letter));
     }
-    queue_.swap(held);
+    transfers_.remove_if([&](Transfer& transfer) {
+      if (hold_images || transfer.from == silent || !transfer.answer->has_value()) {
+        return false;
+      }
+      any = true;
+      return !Advance(transfer);
+    });
     return any;
   }
 
@@ -152,63 +163,81 @@ class TestNet {
   struct Letter {
     MemberId from;
     raft::Message message;
-    std::shared_ptr<SpooledFile> image;
   };
   void Deliver(Letter letter) {
     const MemberId to = letter.message.to;
     if (!Up(letter.from, to)) {
       if (const auto from = links_.find(letter.from); from != links_.end()) {
-        letter.image != nullptr ? from->second->host_->OnSnapshotSent(to, false)
-                                : from->second->host_->OnUnreachable(to);
+        from->second->host_->OnUnreachable(to);
       }
-      return;
+    } else if (!lose || !lose(letter.message)) {
+      links_[to]->host_->OnMessage(std::move(letter.message));
     }
-    transport::Host& host = *links_[to]->host_;
-    if (letter.image == nullptr) {
-      host.OnMessage(std::move(letter.message));
-      return;
-    }
-    if (on_snapshot) {
-      on_snapshot(to);
-    }
-    const std::shared_ptr<SpooledFile> spool = host.NewSpool();
-    const Status copied =
-        spool != nullptr ? Copy(*letter.image, *spool) : Unavailable("no place for it");
-    const auto report = [this, from = letter.from, to](bool ok) {
-      if (const auto sender = links_.find(from); sender != links_.end()) {
-        sender->second->host_->OnSnapshotSent(to, ok);
-      }
-    };
-    if (!copied.ok()) {
-      report(false);
-      return;
-    }
-    ++snapshots_;
-    // Also if the receiver dies before it has an answer: a link would break then.
-    struct Fate {
-      ~Fate() { report(ok); }
-      std::function<void(bool)> report;
-      bool ok = false;
-    };
-    auto fate = std::make_shared<Fate>();
-    fate->report = report;
-    host.OnSnapshot(std::move(letter.message), spool,
-                    [fate = std::move(fate), image = letter.image](const Status& status) mutable {
-                      fate->ok = status.ok();
-                      fate.reset();
-                    });
   }
-  static Status Copy(const SpooledFile& from, const SpooledFile& to) {
-    MS_ASSIGN_OR_RETURN(const std::string bytes,
-                        ReadWholeFile(from.files(), from.path(), uint64_t{1} << 30));
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                        to.files().Open(to.path(), OpenMode::kCreate));
-    return file->WriteAt(0, bytes);
+
+  static constexpr size_t kPieceBytes = 5000;
+  struct Transfer {
+    MemberId from;
+    raft::Message message;
+    std::unique_ptr<ByteStream> image;
+    std::unique_ptr<transport::ImageSink> sink = nullptr;
+    // Whether the last call of the sink went well; nothing while it runs.
+    std::shared_ptr<std::optional<bool>> answer = std::make_shared<std::optional<bool>>(true);
+    bool whole = false;
+  };
+  // False: it is over.
+  bool Advance(Transfer& transfer) {
+    const bool ok = **transfer.answer;
+    if (ok && !transfer.whole && Up(transfer.from, transfer.message.to) &&
+        SendPiece(transfer).ok()) {
+      return true;
+    }
+    Report(transfer, ok && transfer.whole);
+    return false;
+  }
+  Status SendPiece(Transfer& transfer) {
+    if (transfer.sink == nullptr) {
+      if (on_snapshot) {
+        on_snapshot(transfer.message.to);
+      }
+      MS_ASSIGN_OR_RETURN(transfer.sink,
+                          links_[transfer.message.to]->host_->OnSnapshot(transfer.message, form));
+    }
+    std::string piece;
+    MS_RETURN_IF_ERROR(transfer.image->Read(kPieceBytes, &piece));
+    *transfer.answer = std::nullopt;
+    const auto done = [answer = transfer.answer](const Status& status) { *answer = status.ok(); };
+    transfer.whole = piece.empty();
+    if (transfer.whole) {
+      ++snapshots_;
+      transfer.sink->Finish(done);
+    } else {
+      if (on_piece) {
+        on_piece(&piece);
+      }
+      transfer.sink->Write({Buffer::Copy(piece)}, done);
+    }
+    return absl::OkStatus();
+  }
+  void Report(const Transfer& transfer, bool ok) {
+    if (const auto sender = links_.find(transfer.from); sender != links_.end()) {
+      sender->second->host_->OnSnapshotSent(transfer.message.to, ok);
+    }
+  }
+  void DropTransfersOf(MemberId member) {
+    transfers_.remove_if([&](const Transfer& transfer) {
+      const bool broken = transfer.from == member || transfer.message.to == member;
+      if (broken) {
+        Report(transfer, false);
+      }
+      return broken;
+    });
   }
 
   std::map<MemberId, Links*> links_;
   std::set<MemberId> cut_;
   std::deque<Letter> queue_;
+  std::list<Transfer> transfers_;
   std::map<uint64_t, OpenCall> calls_;
   uint64_t next_call_ = 1;
   int snapshots_ = 0;

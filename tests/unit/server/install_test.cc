@@ -2,6 +2,7 @@
 //       clients and watchers stay; whatever happens meanwhile, nothing is lost, repeated or split.
 // Method: three members on simulated disks, stepped by hand (cluster_harness.h); the power goes at
 //         every disk step of an installation. Cases C08 and C47.
+#include <algorithm>
 #include <numeric>
 
 #include "common/coding.h"
@@ -39,6 +40,19 @@ class InstallTest : public DiskClusterTest {
     Pass(seconds(65));  // the store is flushed once a minute, and then the log is released
   }
   bool Installed(size_t i) { return nodes_[i]->disk.Exists("/data/member/store.current"); }
+  ptrdiff_t Stores(size_t i) {
+    const std::vector<std::string> names = nodes_[i]->disk.List("/data/member").value();
+    return std::count_if(names.begin(), names.end(), [](const std::string& name) {
+      return name == "store" || name.starts_with("store-");
+    });
+  }
+  size_t Spooled(size_t i) { return nodes_[i]->disk.List("/data/member/spool").value().size(); }
+  // Enough for the log to be released once more.
+  void WriteSome() {
+    for (int i = 0; i < 30; ++i) {
+      Put(*Leader(), "k" + std::to_string(i), "x");
+    }
+  }
   void Drain(size_t i, watch::StreamId stream, WatchSink& sink) {
     while (sink.unread > 0) {
       At(i).hub().OnDrained(stream, std::exchange(sink.unread, 0));
@@ -229,30 +243,127 @@ TEST_F(InstallTest, ASlowInstallationIsFollowedByTheLogForAnHourAtMost) {
   }
 }
 
-TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
+TEST_F(InstallTest, AnImageThatMovesMayTakeHoursAndOutlivesCompactions) {
   StartAll();
   const size_t lagging = Follower();
   LeaveBehind(lagging);
-  const size_t leader = *Leader();
-  int images = 0;
-  net_.on_snapshot = [&](MemberId) {
-    ++images;
-    if (images > 1) {
-      return;  // the second is the same file, broken once and for all
-    }
-    sim::Disk& disk = nodes_[leader]->disk;
-    const std::vector<std::string> names = disk.List("/data/member/spool").value();
-    for (const std::string& name : names) {
-      // The root page's number, in both meta pages.
-      disk.FlipBit("/data/member/spool/" + name, 16 + 16, 3);
-      disk.FlipBit("/data/member/spool/" + name, 4096 + 16 + 16, 3);
-    }
-  };
+  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
   net_.Heal();
+  for (int piece = 0; piece < 2; ++piece) {
+    Pass(seconds(2));
+    clock_.Advance(std::chrono::minutes(31));
+    Pass(seconds(5));
+    WriteSome();
+    const int64_t revision = At(*Leader()).View().revision();
+    ASSERT_EQ(Do(*Leader(), RequestKind::kCompaction, CompactBytes(revision)).error, Error::kOk);
+    Pass(seconds(65));
+    net_.hold_images = false;
+  }
+  EXPECT_EQ(net_.snapshots(), 0);
+  EXPECT_EQ(Stores(lagging), 2);
+  EXPECT_EQ(Spooled(lagging) + Spooled(*Leader()), 0u);
+  net_.on_piece = nullptr;
   Pass(seconds(10));
-  EXPECT_EQ(images, 3) << "the broken one twice, then a new one";
-  EXPECT_TRUE(Installed(lagging));
+  EXPECT_EQ(net_.snapshots(), 1);
   ExpectEqual();
+}
+
+TEST_F(InstallTest, TheLogWaitsForAFollowerThatCatchesUpSlowly) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.hold_images = true;
+  net_.Heal();
+  Pass(seconds(5));
+  for (int i = 0; i < 8; ++i) {
+    Put(*Leader(), "large", std::string(520 << 10, 'x'));  // a message each
+  }
+  Pass(seconds(1));
+  // The message that the follower needs gets through once in 20 s.
+  MonoTime next = clock_.Now();
+  net_.lose = [&](const raft::Message& message) {
+    if (message.to != Id(lagging) || message.entries.empty()) {
+      return false;
+    }
+    const bool early =
+        clock_.Now() < next || message.index.value() != At(lagging).GetStatus().raft_index;
+    next = early ? next : clock_.Now() + seconds(20);
+    return early;
+  };
+  net_.hold_images = false;
+  Pass(seconds(35));
+  WriteSome();
+  Pass(seconds(65));
+  EXPECT_LT(At(lagging).View().revision(), At(*Leader()).View().revision() - 30);
+  net_.lose = nullptr;
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, TheImageOfALeaderThatVanishedGivesWay) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  const MemberId old = Id(*Leader());
+  net_.on_piece = [&](std::string*) { net_.silent = old; };
+  net_.Heal();
+  Pass(seconds(2));
+  ASSERT_EQ(Stores(lagging), 2);
+  net_.Cut(old);
+  Pass(seconds(20));
+  EXPECT_TRUE(Installed(lagging));
+  net_.on_piece = nullptr;
+  net_.silent = {};
+  net_.Heal();
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  EXPECT_EQ(Stores(lagging), 1);
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
+  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+    net_.form = form;
+    net_.Heal();
+    Pass(seconds(5));
+    EXPECT_EQ(Stores(lagging), 2);
+    EXPECT_EQ(Spooled(lagging), form == transport::ImageForm::kRows ? 0u : 1u);
+    net_.Cut(Id(lagging));
+    net_.hold_images = false;
+    Run();
+    EXPECT_EQ(Stores(lagging), 1);
+    EXPECT_EQ(Spooled(lagging), 0u);
+  }
+}
+
+TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
+  StartAll();
+  const size_t lagging = Follower();
+  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+    LeaveBehind(lagging);
+    int images = 0;
+    int pieces = 0;
+    net_.form = form;
+    net_.on_snapshot = [&](MemberId) { ++images; };
+    net_.on_piece = [&](std::string* piece) {
+      if (++pieces == 1 && form == transport::ImageForm::kRows) {
+        piece->at(piece->find("aaaa")) = 'b';  // only the checksum can tell
+      } else if (pieces == 1) {
+        piece->at(16 + 16) ^= 8;  // the root page's number, in both meta pages
+        piece->at(4096 + 16 + 16) ^= 8;
+      }
+    };
+    net_.Heal();
+    Pass(seconds(40));
+    EXPECT_EQ(images, 2);
+    EXPECT_EQ(Stores(lagging), 1);
+    ExpectEqual();
+  }
 }
 
 TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {

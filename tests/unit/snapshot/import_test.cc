@@ -14,6 +14,7 @@
 #include "snapshot/bolt_writer.h"
 #include "snapshot/export.h"
 #include "snapshot/image_status.h"
+#include "snapshot/row_stream.h"
 #include "tests/sim/disk.h"
 
 namespace mainstay::snapshot {
@@ -67,6 +68,27 @@ class ImportTest : public testing::Test {
     to_ = backend::NewMemoryBackend();
     return ImportImage(*disk_, kImportPath, *to_, options);
   }
+  std::string AsRows() {
+    std::string out;
+    RowStreamWriter writer(&out);
+    for (const auto& [name, pairs] : buckets_) {
+      writer.BeginBucket(name);
+      for (const auto& [key, value] : pairs) {
+        writer.Add(key, value);
+      }
+    }
+    const uint64_t bytes = writer.Finish();
+    EXPECT_EQ(bytes, out.size());
+    return out;
+  }
+  Status ImportRows(std::string_view rows, size_t piece_bytes = 100) {
+    to_ = backend::NewMemoryBackend();
+    const auto gradual = BeginRowImport(*to_, {.batch_bytes = 1}).value();
+    for (size_t at = 0; at < rows.size(); at += piece_bytes) {
+      MS_RETURN_IF_ERROR(gradual->Feed(rows.substr(at, piece_bytes)));
+    }
+    return gradual->Finish().status();
+  }
   std::string Refusal(const ImportOptions& options = {}) {
     const auto imported = Import(options);
     EXPECT_EQ(to_->applied().index, Index(0));
@@ -96,6 +118,48 @@ TEST_F(ImportTest, TheWorkedExampleHasEtcdsHashes) {
            {2, 3305255506u}, {3, 1497393236u}, {4, 718558968u}, {0, 718558968u}}) {
     EXPECT_EQ((*(*store)->View().HashKv(at))->hash, hash) << at;
   }
+}
+
+TEST_F(ImportTest, RowsMayBeCutAnywhere) {
+  const std::string rows = AsRows();
+  for (size_t piece_bytes = 1; piece_bytes <= rows.size(); piece_bytes += 7) {
+    ASSERT_TRUE(ImportRows(rows, piece_bytes).ok());
+    EXPECT_EQ(to_->AfterCrash()->applied(), (backend::AppliedMark{Index(9), Term(2)}));
+    EXPECT_EQ(Row("members_removed", "2"), "removed");
+    EXPECT_EQ((*mvcc::Store::Open(*to_, {}).value()->View().HashKv(0))->hash, 718558968u);
+  }
+}
+
+TEST_F(ImportTest, DamagedRowsAreNoStore) {
+  const std::string rows = AsRows();
+  const auto refused = [&](const std::string& bytes) {
+    return !ImportRows(bytes).ok() && to_->applied().index == Index(0);
+  };
+  EXPECT_TRUE(refused(rows + "x"));
+  for (size_t at = 0; at < rows.size(); ++at) {
+    EXPECT_TRUE(refused(rows.substr(0, at))) << at;
+    for (int bit = 0; bit < 8; ++bit) {
+      std::string damaged = rows;
+      damaged[at] = static_cast<char>(damaged[at] ^ (1 << bit));
+      EXPECT_TRUE(refused(damaged)) << at;
+    }
+  }
+}
+
+TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
+  const auto refusal = [&](std::initializer_list<const char*> keys) {
+    std::string rows;
+    RowStreamWriter writer(&rows);
+    for (const char* key : keys) {
+      writer.Add(key, "lease");  // without a key it begins that bucket
+    }
+    writer.Finish();
+    return std::string(Message(ImportRows(rows)));
+  };
+  EXPECT_EQ(refusal({"a"}), "snapshot: a row is out of order");
+  EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: a row is out of order");
+  EXPECT_EQ(refusal({"", "a", ""}), "snapshot: a bucket is out of order");
+  EXPECT_EQ(Message(ImportRows(std::string(8, '\xff'))), "snapshot: a row is longer than 1 GiB");
 }
 
 TEST_F(ImportTest, AMarkThatIsGivenCounts) {

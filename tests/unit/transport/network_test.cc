@@ -320,7 +320,7 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
                                     .data = Buffer::Copy("members")};
   rusage before{};
   ::getrusage(RUSAGE_SELF, &before);
-  a.network->SendSnapshot(message, image);
+  a.network->SendSnapshot(message, ImageOf(*image));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "sent"));
   rusage after{};
   ::getrusage(RUSAGE_SELF, &after);
@@ -334,15 +334,17 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   EXPECT_TRUE(std::equal(std::istreambuf_iterator<char>(sent), std::istreambuf_iterator<char>(),
                          std::istreambuf_iterator<char>(came), std::istreambuf_iterator<char>()));
 
-  // The fate of a snapshot that the store does not take, that has no file, that has no member.
+  // The fate of a snapshot that the store does not take, that breaks off, that has no member.
   b.host->snapshot_answer = Internal("no");
-  a.network->SendSnapshot(message, image);
+  a.network->SendSnapshot(message, ImageOf(*image));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent"));
-  a.network->SendSnapshot(message,
-                          std::make_shared<SpooledFile>(PosixFileSystem(), a.dir + "/none"));
+  a.network->SendSnapshot(message, ImageOf(*image, 1));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent", 2));
+  ASSERT_TRUE(b.host->WaitForEvent(a.id, "sink closed", 3));
+  EXPECT_EQ(b.host->CountOf(a.id, "rows"), 3u);
+  EXPECT_EQ(b.host->TakeSnapshots().size(), 1u);
   message.to = MemberId(9);
-  a.network->SendSnapshot(message, image);
+  a.network->SendSnapshot(message, ImageOf(*image));
   ASSERT_TRUE(a.host->WaitForEvent(MemberId(9), "not sent"));
   EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
 }

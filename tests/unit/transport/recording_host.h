@@ -11,9 +11,26 @@
 
 #include "common/mutex.h"
 #include "env/file_system.h"
+#include "env/spooled_file.h"
 #include "transport/peers.h"
 
 namespace mainstay::transport {
+
+// The file's bytes in both forms, announced as `missing` bytes more than there are.
+inline OutgoingImage ImageOf(const SpooledFile& file, uint64_t missing = 0) {
+  struct FileBytes : ByteStream {
+    FileBytes(const SpooledFile& of, uint64_t more)
+        : from(of.files().Open(of.path(), OpenMode::kRead).value()),
+          bytes(from->Size().value() + more) {}
+    uint64_t size() const override { return bytes; }
+    Status Read(size_t length, std::string* out) override {
+      return from->ReadAt(std::exchange(at, at + length), length, out);
+    }
+    std::unique_ptr<File> from;
+    uint64_t bytes, at = 0;
+  };
+  return {std::make_unique<FileBytes>(file, missing), std::make_unique<FileBytes>(file, missing)};
+}
 
 class RecordingHost : public Host {
  public:
@@ -28,18 +45,15 @@ class RecordingHost : public Host {
       return true;
     });
   }
-  void OnSnapshot(raft::Message message,
-                  std::shared_ptr<SpooledFile> image,
-                  absl::AnyInvocable<void(Status)> done) override {
+  StatusOr<std::unique_ptr<ImageSink>> OnSnapshot(raft::Message message, ImageForm form) override {
+    Event(message.from, form == ImageForm::kRows ? "rows" : "database");
+    return std::make_unique<RecordingSink>(*this, std::move(message));
+  }
+  virtual void OnWholeSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
     Note([&] {
       snapshots_.emplace_back(std::move(message), std::move(image));
       return true;
     });
-    done(snapshot_answer);
-  }
-  std::shared_ptr<SpooledFile> NewSpool() override {
-    return std::make_shared<SpooledFile>(PosixFileSystem(),
-                                         spool_dir_ + "/spool-" + std::to_string(++spools_));
   }
   void OnSnapshotSent(MemberId to, bool ok) override { Event(to, ok ? "sent" : "not sent"); }
   void OnUnreachable(MemberId peer) override { Event(peer, "unreachable"); }
@@ -91,6 +105,34 @@ class RecordingHost : public Host {
   std::function<CallAnswer(const Call&)> answer;  // none: calls stay open
 
  private:
+  class RecordingSink : public ImageSink {
+   public:
+    RecordingSink(RecordingHost& host, raft::Message message)
+        : host_(host),
+          message_(std::move(message)),
+          image_(std::make_shared<SpooledFile>(
+              PosixFileSystem(), host.spool_dir_ + "/spool-" + std::to_string(++host.spools_))),
+          file_(PosixFileSystem().Open(image_->path(), OpenMode::kCreate).value()) {}
+    ~RecordingSink() override { host_.Event(message_.from, "sink closed"); }
+    void Write(std::vector<Buffer> pieces, Done done) override {
+      Status status;
+      for (const Buffer& piece : pieces) {
+        status.Update(file_->WriteAt(file_->Size().value(), piece.view()));
+      }
+      done(status);
+    }
+    void Finish(Done done) override {
+      host_.OnWholeSnapshot(message_, image_);
+      done(host_.snapshot_answer);
+    }
+
+   private:
+    RecordingHost& host_;
+    const raft::Message message_;
+    const std::shared_ptr<SpooledFile> image_;
+    const std::unique_ptr<File> file_;
+  };
+
   template <class Work>
   bool Note(Work work) {
     MutexLock lock(mu_);
