@@ -177,6 +177,8 @@ class Process {
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
     long_answer_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
     upkeep_pool_ = NewThreadPool("bg", kUpkeepThreads, kPoolPendingMax, kUpkeepNice);
+    // A snapshot that waited behind hashes and defragmentations would be given up as silent.
+    image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kUpkeepNice);
     executor_ = NewThreadExecutor(SystemClock());
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_));
     server::Options options = ServerOptions(config_);
@@ -292,6 +294,7 @@ class Process {
     read_pool_.reset();
     long_answer_pool_.reset();
     upkeep_pool_.reset();
+    image_pool_.reset();
     net_.reset();
     metrics_net_.reset();
     net_loops_.clear();
@@ -323,6 +326,7 @@ class Process {
   std::unique_ptr<WorkPool> read_pool_;
   std::unique_ptr<WorkPool> long_answer_pool_;
   std::unique_ptr<WorkPool> upkeep_pool_;
+  std::unique_ptr<WorkPool> image_pool_;
   std::unique_ptr<Executor> executor_;
   std::unique_ptr<net::TlsContext> tls_;
 
@@ -339,8 +343,8 @@ class Process {
         .ask_discovery = AskWith(DiscoveryTls(config_)),
         .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
     MS_ASSIGN_OR_RETURN(
-        peers_, transport::NewNetwork(std::move(network), {SystemClock(), *upkeep_pool_, *metrics_,
-                                                           PosixFileSystem()}));
+        peers_, transport::NewNetwork(std::move(network),
+                                      {SystemClock(), *image_pool_, *metrics_, PosixFileSystem()}));
     if (!server::HasMember(PosixFileSystem(), *options)) {
       return SetFirstBoot(config_, tools, options);
     }

@@ -31,10 +31,13 @@ class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
     if (!current()) {
       return done(GaveWay());
     }
-    to_.heard_at_ = to_.p_.clock.Now();
-    Submit(std::move(done), [&to = to_, arrival = arrival_, pieces = std::move(pieces)](Done then) {
-      then(to.Write(*arrival, pieces));
-    });
+    ++to_.writes_pending_;
+    auto written = [&to = to_, done = std::move(done)](const Status& status) mutable {
+      --to.writes_pending_;
+      done(status);
+    };
+    Submit(std::move(written), [&to = to_, arrival = arrival_, pieces = std::move(pieces)](
+                                   Done then) { then(to.Write(*arrival, pieces)); });
   }
 
   void Finish(Done done) override {
@@ -75,10 +78,11 @@ StatusOr<std::unique_ptr<transport::ImageSink>> SnapshotReceiver::Begin(raft::Me
     return InvalidArgument("the message holds no snapshot");
   }
   const MonoTime now = p_.clock.Now();
-  if (loading_.load() || (arriving_.load() != 0 && now - heard_at_ < kSilenceMax)) {
+  const bool moves = writes_pending_.load() > 0 || now - heard_at_.load() < kSilenceMax;
+  if (loading_.load() || (arriving_.load() != 0 && moves)) {
     return Unavailable("another snapshot is being installed");
   }
-  heard_at_ = now;
+  heard_at_.store(now);
   arriving_.store(++last_number_);
   return std::make_unique<ArrivalSink>(*this, Arrival{last_number_, std::move(message), form});
 }
@@ -110,6 +114,11 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   }
   for (size_t i = 0; store_ && i < pieces.size(); ++i) {
     MS_RETURN_IF_ERROR(store_->Feed(pieces[i].view()));
+    fed_bytes_ += pieces[i].size();
+  }
+  if (fed_bytes_ >= kProgressBytes) {
+    fed_bytes_ = 0;
+    heard_at_.store(p_.clock.Now());
   }
   return absl::OkStatus();
 }

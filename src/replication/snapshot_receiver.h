@@ -5,7 +5,8 @@
 //          for the network.
 // Errors   The sink's `done` gets them; the leader then sends another one.
 // Limits   One image at a time: others are refused (Unavailable) until the decision. But an image of
-//          which nothing came for kSilenceMax gives way, since its sender may be gone.
+//          which no kProgressBytes came for kSilenceMax, or that is not wanted, gives way. Waiting
+//          for this member's own disk is no silence.
 #pragma once
 
 #include <atomic>
@@ -32,6 +33,7 @@ namespace mainstay::server {
 class SnapshotReceiver {
  public:
   static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(5);
+  static constexpr uint64_t kProgressBytes = 64 << 10;
   struct Params {
     PrepareParams prepare;
     Clock& clock;
@@ -64,12 +66,14 @@ class SnapshotReceiver {
   const Params p_;
   // ---- "peer"
   uint64_t last_number_ = 0;
-  MonoTime heard_at_{0};
   // ---- any thread
+  std::atomic<MonoTime> heard_at_{MonoTime{0}};
+  std::atomic<int> writes_pending_{0};
   std::atomic<uint64_t> arriving_{0};  // the number of the image that may still write; 0: none
   std::atomic<bool> loading_{false};   // from the last byte to the decision
   // ---- jobs, which hold it while they wait for the disk
   Mutex mu_;
+  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;              // since `heard_at_`
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;                  // the image that `store_` belongs to
   std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // none if that is not wanted
 };

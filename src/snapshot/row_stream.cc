@@ -6,6 +6,7 @@
 namespace mainstay::snapshot {
 namespace {
 
+constexpr size_t kBucketNameBytesMax = 255;
 constexpr size_t kWordBytes = sizeof(uint32_t);
 constexpr size_t kRowHeadBytes = 2 * kWordBytes;  // the lengths of key and value
 
@@ -48,6 +49,9 @@ Status RowStreamReader::Feed(std::string_view bytes) {
     const uint64_t value_bytes = LoadLE<uint32_t>(rest.data() + kWordBytes);
     if (key_bytes + value_bytes > kStreamPairBytesMax) {
       return DataLoss("snapshot: a row is longer than 1 GiB");
+    }
+    if (key_bytes == 0 && value_bytes > kBucketNameBytesMax) {
+      return DataLoss("snapshot: a bucket's name is longer than 255 bytes");
     }
     if (rest.size() < kRowHeadBytes + key_bytes + value_bytes) {
       break;

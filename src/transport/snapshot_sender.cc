@@ -121,8 +121,9 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  if (ended.ok() && source_->image == nullptr &&
-      (status_ == kHttpNoContent || status_ == kHttpNotFound)) {
+  // Members say 404, but a proxy in between may refuse the path in another way.
+  const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
+  if (ended.ok() && source_->image == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? ImageForm::kRows : ImageForm::kDatabase);
   }
   if (ended.ok() && status_ == kHttpNoContent) {

@@ -68,6 +68,7 @@ class TestNet {
     MonoTime ActiveSince(MemberId peer) const override {
       return peer != self_ && net_.Up(self_, peer) ? MonoTime{0} : kNever;
     }
+    transport::Host& host() { return *host_; }
     const transport::Members& members() const { return members_; }
 
    private:

@@ -322,6 +322,26 @@ TEST_F(InstallTest, TheImageOfALeaderThatVanishedGivesWay) {
   ExpectEqual();
 }
 
+TEST_F(InstallTest, AnImageGivesWayIfItTricklesButNotIfOurDiskIsSlow) {
+  StartAll();
+  const size_t to = Follower();
+  raft::Message message{
+      .type = raft::MessageType::kSnap, .to = Id(to), .from = Id(*Leader()), .term = Term(2)};
+  message.snapshot = raft::Snapshot{.meta = {At(to).PinState().conf_state, Index(1000), Term(2)}};
+  const auto begin = [&] {
+    return nodes_[to]->links->host().OnSnapshot(message, transport::ImageForm::kDatabase);
+  };
+  const auto sink = begin().value();
+  for (const size_t bytes : {100'000u, 1u}) {
+    sink->Write({Buffer::Copy(std::string(bytes, 'x'))},
+                [](const Status& status) { EXPECT_TRUE(status.ok()); });
+    clock_.Advance(seconds(6));
+    EXPECT_FALSE(begin().ok());
+    pool_.Run();
+    EXPECT_EQ(begin().ok(), bytes == 1);
+  }
+}
+
 TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
   StartAll();
   const size_t lagging = Follower();

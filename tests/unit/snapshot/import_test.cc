@@ -160,6 +160,8 @@ TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
   EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: a row is out of order");
   EXPECT_EQ(refusal({"", "a", ""}), "snapshot: a bucket is out of order");
   EXPECT_EQ(Message(ImportRows(std::string(8, '\xff'))), "snapshot: a row is longer than 1 GiB");
+  EXPECT_EQ(Message(ImportRows(*Unhex("0000000000010000"))),
+            "snapshot: a bucket's name is longer than 255 bytes");
 }
 
 TEST_F(ImportTest, AMarkThatIsGivenCounts) {
