@@ -187,7 +187,13 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<std::string>* orph
     const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
     if (label && orphans != nullptr &&
         !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
-      orphans->push_back(folder_ + "snapshots/" + name);
+      // A listing may be stale, and the caller removes what is named here.
+      const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
+      if (absl::IsNotFound(manifest)) {
+        orphans->push_back(folder_ + "snapshots/" + name);
+      } else {
+        MS_RETURN_IF_ERROR(manifest);
+      }
     }
   }
   return out;

@@ -37,9 +37,26 @@ std::string ParentOf(const std::string& path) {
   return path.substr(0, path.rfind('/'));
 }
 
+// Makes the folders of `path` below `root`, and never `root` itself.
+Status MakeFolders(const std::string& root, const std::string& path) {
+  for (size_t at = path.find('/', root.size()); at != std::string::npos;
+       at = path.find('/', at + 1)) {
+    const std::string folder = path.substr(0, at);
+    if (::mkdir(folder.c_str(), 0700) == 0) {
+      MS_RETURN_IF_ERROR(PosixFileSystem().SyncDir(ParentOf(folder)));
+    } else if (errno != EEXIST) {
+      return ErrnoStatus("create directory " + folder, errno);
+    }
+  }
+  return absl::OkStatus();
+}
+
 // It follows no link, so the target's owner cannot direct the bytes into another file.
-Status WritePart(const std::string& part, uint64_t offset, std::string_view bytes) {
-  MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(ParentOf(part)));
+Status WritePart(const std::string& root,
+                 const std::string& part,
+                 uint64_t offset,
+                 std::string_view bytes) {
+  MS_RETURN_IF_ERROR(MakeFolders(root, part));
   const int fd = ::open(
       part.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (offset == 0 ? O_CREAT | O_EXCL : 0), 0600);
   if (fd < 0) {
@@ -67,9 +84,9 @@ Status WritePart(const std::string& part, uint64_t offset, std::string_view byte
   return absl::OkStatus();
 }
 
-Status PublishPart(const std::string& part, const std::string& path) {
+Status PublishPart(const std::string& root, const std::string& part, const std::string& path) {
   FileSystem& files = PosixFileSystem();
-  MS_RETURN_IF_ERROR(files.MakeDirs(ParentOf(path)));
+  MS_RETURN_IF_ERROR(MakeFolders(root, path));
   MS_RETURN_IF_ERROR(files.Rename(part, path));
   return files.SyncDir(ParentOf(path));
 }
@@ -86,10 +103,11 @@ class DirectoryTarget : public Target {
         proceed_(std::move(proceed)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
-    return Run([part = NewPart(name, "put"), path = *root_ + name, bytes = std::move(bytes)] {
-      Status status = WritePart(part, 0, bytes);
+    return Run([root = *root_, part = NewPart(name, "put"), path = *root_ + name,
+                bytes = std::move(bytes)] {
+      Status status = WritePart(root, part, 0, bytes);
       if (status.ok()) {
-        status = PublishPart(part, path);
+        status = PublishPart(root, part, path);
       }
       status.Update(RemoveIfPresent(part));
       return status;
@@ -154,12 +172,14 @@ class DirectoryTarget : public Target {
         : target_(target), part_(target.NewPart(name, "upload")), path_(*target.root_ + name) {}
     Status Append(std::string bytes) override {
       const uint64_t offset = std::exchange(size_, size_ + bytes.size());
-      return target_.Run([part = part_, offset, bytes = std::move(bytes)] {
-        return WritePart(part, offset, bytes);
+      return target_.Run([root = *target_.root_, part = part_, offset, bytes = std::move(bytes)] {
+        return WritePart(root, part, offset, bytes);
       });
     }
     Status Finish() override {
-      return target_.Run([part = part_, path = path_] { return PublishPart(part, path); });
+      return target_.Run([root = *target_.root_, part = part_, path = path_] {
+        return PublishPart(root, part, path);
+      });
     }
 
    private:

@@ -14,7 +14,6 @@
 namespace mainstay::backup {
 namespace {
 
-constexpr size_t kShippedBytesMax = 4 << 20;
 // The target cannot make a member allocate more. A larger last piece costs a new series.
 constexpr size_t kResumedBytesMax = 32 << 20;
 
@@ -84,14 +83,14 @@ StatusOr<std::optional<Manifest>> LogShipper::Resume(const LogHead& head) {
   return std::optional<Manifest>();
 }
 
-StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of) {
+StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
   MS_CHECK(series_ != 0);
   if (shipped_.index < head.point.index) {
     const uint64_t first = shipped_.index + 1;
     if (!head.in_log) {
       return absl::OutOfRangeError("the member's log does not have the entries that it applied");
     }
-    auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), kShippedBytesMax);
+    auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), bytes_max);
     if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
       unreadable_ = first;
       return absl::OutOfRangeError(entries.status().message());

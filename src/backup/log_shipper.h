@@ -5,7 +5,7 @@
 //             I2 it holds nothing back. Entries that the log has dropped meanwhile are a gap.
 // Threads     One at a time.
 // Errors      Those of Archive.
-// Limits      A piece holds 4 MiB, or one larger entry.
+// Limits      A piece holds `bytes_max`, or one larger entry.
 #pragma once
 
 #include <cstdint>
@@ -26,7 +26,7 @@ class LogShipper {
   // Sends at most one piece, and returns true if the target has reached `head`. All that was
   // acknowledged by `as_of` lies at or before `head`. OutOfRange for a gap, after which Resume()
   // must be called. REQUIRES: Resume() has succeeded.
-  StatusOr<bool> Ship(const LogHead& head, WallTime as_of);
+  StatusOr<bool> Ship(const LogHead& head, WallTime as_of, size_t bytes_max);
   uint32_t series() const { return series_; }
 
  private:

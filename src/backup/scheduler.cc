@@ -29,6 +29,10 @@ constexpr int kLogNice = 5;
 constexpr int kBackupNice = 15;
 constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
 constexpr std::chrono::minutes kRepeatedErrorPause{1};
+constexpr size_t kShippedBytesMin = 256 << 10;
+constexpr size_t kShippedBytesMax = 4 << 20;
+constexpr std::chrono::milliseconds kFastPieceTime{200};
+constexpr int kRoundsPerRecheck = 12;
 // After so many failures in a row the member offers the duty to the others.
 constexpr int kFailuresBeforeOffer = 2;
 
@@ -173,12 +177,16 @@ class RunningScheduler : public Scheduler {
     Archive archive(*log_target_, packer_, p_.cluster);
     Duty duty(archive, p_.clock, p_.settings.log_every);
     LogShipper shipper(archive, *p_.member);
+    uint64_t rounds = 0;
     Status logged;
     MonoTime logged_at(0);
     for (bool last = false; !last;) {
       last = stopping();
       const MonoTime began = p_.clock.Now();
-      const Status status = Round(duty, shipper);
+      Status status = Round(duty, shipper);
+      if (status.ok() && ++rounds % kRoundsPerRecheck == 0) {
+        status = RecheckNewest(archive);
+      }
       if (status.ok()) {
         log_failures_ = 0;
       } else if (!absl::IsCancelled(status)) {
@@ -210,11 +218,10 @@ class RunningScheduler : public Scheduler {
     const MonoTime began = p_.clock.Now();
     const WallTime as_of = p_.clock.WallNow();
     // A member without a quorum lets the duty lapse, but still ships what it has applied.
-    const bool current =
-        !stopping() &&
-        p_.member
-            ->CatchUp([this] { return stopping() ? absl::CancelledError() : absl::OkStatus(); })
-            .ok();
+    const Proceed until_stop = [this] {
+      return stopping() ? absl::CancelledError() : absl::OkStatus();
+    };
+    const bool current = !stopping() && p_.member->CatchUp(until_stop).ok();
     MS_ASSIGN_OR_RETURN(head_,
                         FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_proceed_));
     if (current) {
@@ -234,10 +241,8 @@ class RunningScheduler : public Scheduler {
     if (series_ == 0 || !saves_log()) {
       return absl::OkStatus();
     }
-    StatusOr<bool> complete = false;
-    do {
-      complete = shipper.Ship(head_, current ? as_of : WallTime(0));
-    } while (complete.ok() && !*complete && p_.clock.Now() < began + p_.settings.log_every);
+    const StatusOr<bool> complete =
+        ShipUntil(began + p_.settings.log_every, shipper, current ? as_of : WallTime(0));
     if (absl::IsOutOfRange(complete.status())) {
       series_ = 0;  // the next round looks at the target again, and a running backup goes on
     } else if (!complete.ok() && log_failures_ >= kFailuresBeforeOffer) {
@@ -249,12 +254,49 @@ class RunningScheduler : public Scheduler {
     return complete.status();
   }
 
+  // The size of the pieces follows the link's speed. If one took several rounds, the duty would
+  // lapse, and each change of the member on duty abandons the running backup.
+  StatusOr<bool> ShipUntil(MonoTime end, LogShipper& shipper, WallTime as_of) {
+    while (true) {
+      const MonoTime began = p_.clock.Now();
+      StatusOr<bool> complete = shipper.Ship(head_, as_of, piece_bytes_);
+      const bool more = complete.ok() && !*complete;
+      if (p_.clock.Now() - began > kFastPieceTime + p_.settings.log_every / 2) {
+        piece_bytes_ = std::max(piece_bytes_ / 4, kShippedBytesMin);
+      } else if (more) {
+        piece_bytes_ = std::min(piece_bytes_ * 2, kShippedBytesMax);
+      }
+      if (!more || p_.clock.Now() >= end) {
+        return complete;
+      }
+    }
+  }
+
+  // The log is useless without a backup, so the loss of one must not wait for the schedule.
+  Status RecheckNewest(Archive& archive) {
+    std::optional<Label> checked;
+    if (MutexLock lock(mu_); series_ != 0) {
+      checked = newest_;
+    }
+    Status status = checked ? archive.ReadManifest(*checked).status() : absl::OkStatus();
+    MutexLock lock(mu_);
+    if (checked != newest_) {
+      return absl::OkStatus();  // it may have expired meanwhile
+    }
+    if (IsBadObject(status)) {
+      metrics_.age.Set(kNever);
+      series_ = 0;
+    }
+    return status;
+  }
+
   void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
         .Bool("encrypted", packer_.encrypts())
         .Unsigned("series", series);
     MutexLock lock(mu_);
+    newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = p_.clock.Now();
     // A backup from the future tells nothing of its age.
     if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
@@ -365,6 +407,7 @@ class RunningScheduler : public Scheduler {
     metrics_.duration.Set(Seconds(took));
     metrics_.successes.Add();
     if (MutexLock lock(mu_); series_ == backup_series_) {
+      newest_ = manifest.label;
       due_ = began + p_.settings.every;
     }
     Tidy([&] { return Prune(archive, retention_, manifest.label); });
@@ -397,6 +440,7 @@ class RunningScheduler : public Scheduler {
   // ---- "backup-log"
   std::unique_ptr<Target> log_target_;
   LogHead head_;
+  size_t piece_bytes_ = kShippedBytesMin;
 
   // ---- "backup"
   std::unique_ptr<Target> backup_target_;
@@ -406,6 +450,7 @@ class RunningScheduler : public Scheduler {
   // ---- shared
   Mutex mu_;
   CondVar wake_;
+  std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
   std::atomic<MonoTime> troubled_until_{MonoTime(0)};  // until then others should have the duty

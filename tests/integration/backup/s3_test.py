@@ -135,6 +135,37 @@ class S3Test(unittest.TestCase):
         self.assertEqual(self.c.await_backup(self.m), self.c.restored_state())
         self.assertNotIn(abandoned, self.s3.call('GET', '?uploads=')[1])
 
+    def test_a_backlog_crosses_a_slow_link_in_small_pieces(self):
+        self.m.start()
+        self.c.await_saved(self.m)
+        self.link.fault = lambda request: (request.read_body(), error(503, 'SlowDown'))[1]
+        self.m.put({f'k{i}': random.Random(i).randbytes(100000).hex() for i in range(4)})
+        sizes = []
+
+        def slow(request):
+            if request.command == 'PUT' and '/log/' in request.path:
+                sizes.append(int(request.headers['content-length']))
+                threading.Event().wait(0.3)
+        self.link.fault = slow
+        self.assertEqual(self.c.await_saved(self.m), self.c.restored_state())
+        self.assertLess(max(sizes), 150000)
+
+    def test_a_stale_listing_costs_no_backup(self):
+        self.m.start()
+        self.c.await_saved(self.m)
+        self.m.stop()
+        first, = self.c.backups()
+
+        def hide_manifest(request):
+            status, body, etag = request.forward()
+            return status, body.replace(f'{first}.json<'.encode(), b'hidden<'), etag
+        self.link.fault = hide_manifest
+        self.m.start('--backup-every=100ms')
+        until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
+        self.m.stop()
+        self.link.heal()
+        self.c.utl('snapshot', 'ls', self.c.url, '--backup', first)
+
     def test_a_backup_that_reads_back_wrong_does_not_count(self):
         def flip(request):
             if request.command == 'GET' and '.db.' in request.path:
