@@ -176,7 +176,7 @@ Status Archive::PutAndCompare(const std::string& name, const std::string& bytes)
   return absl::OkStatus();
 }
 
-StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<std::string>* orphans) {
+StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
                       target_.List(folder_ + "snapshots/", ""));
   std::vector<Label> out;
@@ -190,7 +190,7 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<std::string>* orph
       // A listing may be stale, and the caller removes what is named here.
       const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
       if (absl::IsNotFound(manifest)) {
-        orphans->push_back(folder_ + "snapshots/" + name);
+        orphans->push_back(*label);
       } else {
         MS_RETURN_IF_ERROR(manifest);
       }
@@ -285,8 +285,10 @@ Status Archive::WritePiece(const LogPiece& piece) {
            piece.label.index == piece.before.index + piece.entries.size());
   const std::string name = PieceName(piece.label);
   std::string plain =
-      fmt::format(R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"keys":{}}})",
-                  kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.keys) +
+      fmt::format(
+          R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{}}})",
+          kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.as_of.count(),
+          piece.keys) +
       "\n";
   for (const raft::Entry& entry : piece.entries) {
     const size_t size = raft::EntrySize(entry);
@@ -308,6 +310,7 @@ StatusOr<LogPiece> Archive::ReadPiece(const Label& label, size_t bytes_max) {
   LogPiece out{.label = label,
                .before = {label.first - 1, json["follows"].String()},
                .not_before = WallTime(json["not_before"].Signed()),
+               .as_of = WallTime(json["as_of"].Signed()),
                .keys = json["keys"].Signed()};
   if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
       !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {

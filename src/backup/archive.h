@@ -82,6 +82,7 @@ struct LogPiece {
   Label label{};
   LogPoint before{};
   WallTime not_before{0};  // none of the entries was acknowledged earlier
+  WallTime as_of{0};       // no later entry was acknowledged by then; 0 if that is not known
   int64_t keys = 0;        // at label.revision
   std::vector<raft::Entry> entries{};
 };
@@ -98,8 +99,8 @@ class Archive {
   const std::string& folder() const { return folder_; }
   std::string SnapshotName(const Label& backup) const;
 
-  // Oldest first. `orphans` gets the names of snapshots that have no manifest.
-  StatusOr<std::vector<Label>> ListBackups(std::vector<std::string>* orphans = nullptr);
+  // Oldest first. `orphans` gets the snapshots that have no manifest.
+  StatusOr<std::vector<Label>> ListBackups(std::vector<Label>* orphans = nullptr);
   Status WriteManifest(const Manifest& manifest);
   // Also checks that the snapshot is there and has its size.
   StatusOr<Manifest> ReadManifest(const Label& backup);

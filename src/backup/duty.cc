@@ -33,7 +33,10 @@ StatusOr<DutyRecord> ParseDutyRecord(const Archive& archive, std::string_view do
   DutyRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
                  .offered = json["offered"].Bool(),
                  .point = {json["index"].Unsigned(), json["fingerprint"].String()},
-                 .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0))};
+                 .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
+                 .series = static_cast<uint32_t>(json["series"].Unsigned()),
+                 .saved = json["saved"].Unsigned(),
+                 .log_failing = json["log_failing"].Bool()};
   if (!json.ok()) {
     return DataLoss(DutyName(archive) + " is damaged");
   }
@@ -101,11 +104,17 @@ Status Duty::Write(const DutyRecord& own, const std::function<bool(const LogPoin
   const std::string name = DutyName(archive_);
   last_written_ = archive_.packer().Sign(
       name,
-      fmt::format(
-          R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}","nonce":{}}})",
-          own.member.value(), own.offered, own.point.index, own.point.fingerprint,
-          TimeText(own.as_of), SystemRandom().Next64()));
-  return archive_.target().Put(name, last_written_);
+      fmt::format(R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
+                  R"("series":{},"saved":{},"log_failing":{},"nonce":{}}})",
+                  own.member.value(), own.offered, own.point.index, own.point.fingerprint,
+                  TimeText(own.as_of), own.series, own.saved, own.log_failing,
+                  SystemRandom().Next64()));
+  Status status = archive_.target().Put(name, last_written_);
+  if (absl::IsResourceExhausted(status) && !held_) {
+    // The upload of a member that died may be what fills the target.
+    status.Update(archive_.target().AbortUploads(archive_.folder()));
+  }
+  return status;
 }
 
 }  // namespace mainstay::backup

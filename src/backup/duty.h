@@ -24,6 +24,9 @@ struct DutyRecord {
   bool offered = false;  // a follower whose own backups work should take over
   LogPoint point{};      // what the member had applied
   WallTime as_of{0};     // all that was acknowledged by then lies at or before `point`
+  uint32_t series = 0;
+  uint64_t saved = 0;  // the index up to which that series is on the target
+  bool log_failing = false;
 };
 StatusOr<DutyRecord> ReadDutyRecord(Archive& archive);
 

@@ -15,6 +15,7 @@
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/crc32c.h"
+#include "common/log.h"
 #include "env/this_thread.h"
 #include "mvcc/request.h"
 #include "replication/snapshot_image.h"
@@ -213,9 +214,10 @@ StatusOr<uint32_t> HashImage(const File& file,
 Status WriteBackup(Archive& archive,
                    server::PinnedState state,
                    const Proceed& proceed,
+                   const std::atomic<bool>& stops,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
-  MS_ASSIGN_OR_RETURN(const auto of_store, state.view.HashKv(0));
+  MS_ASSIGN_OR_RETURN(const auto of_store, mvcc::ReadView(state.view).HashKv(0, &stops));
   MS_CHECK(of_store.ok());
   manifest->hash = of_store->hash;
   manifest->compact_revision = of_store->compact_revision;
@@ -233,19 +235,22 @@ Status WriteBackup(Archive& archive,
     status = DataLoss(fmt::format("{} has the hash {}, but the store has {}", file.path(), *hash,
                                   manifest->hash));
   }
-  if (!status.ok()) {
-    status.Update(archive.target().Remove(file.path()));
-    return status;
-  }
-  return archive.WriteManifest(*manifest);
+  return status.ok() ? archive.WriteManifest(*manifest) : status;
 }
 
-Status RemoveLeftovers(Archive& archive) {
-  std::vector<std::string> orphans;
+Status RemoveLeftovers(Archive& archive, const Label& attempted) {
+  std::vector<Label> orphans;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
-  // If the manifests were lost, the snapshots may be all that is left.
-  for (size_t i = 0; i < orphans.size() && !backups.empty(); ++i) {
-    MS_RETURN_IF_ERROR(archive.target().Remove(orphans[i]));
+  for (const Label& orphan : orphans) {
+    // A snapshot that follows no backup of its series may have lost its manifest, and be all that
+    // is left of a history.
+    const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.series});
+    if (orphan == attempted || (first != backups.end() && *first < orphan)) {
+      MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));
+    } else {
+      MS_LOG(kWarn, "a snapshot has no manifest; remove it by hand when it is no longer needed")
+          .Str("name", orphan.Text());
+    }
   }
   return archive.target().AbortUploads(archive.folder());
 }

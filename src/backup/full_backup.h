@@ -9,18 +9,23 @@
 //             since the last compaction.
 #pragma once
 
+#include <atomic>
+
 #include "backup/archive.h"
 #include "storage/pinned_state.h"
 
 namespace mainstay::backup {
 
 // `manifest` comes with its label, fingerprint, member, version and keys, and gets the rest.
+// `stops` ends the hashing of the store, which cannot ask `proceed`.
 Status WriteBackup(Archive& archive,
                    server::PinnedState state,
                    const Proceed& proceed,
+                   const std::atomic<bool>& stops,
                    Manifest* manifest);
 
-// Removes what interrupted backups have left. REQUIRES: this member is on duty.
-Status RemoveLeftovers(Archive& archive);
+// Removes what interrupted backups have left. `attempted` is this member's last attempt.
+// REQUIRES: this member is on duty.
+Status RemoveLeftovers(Archive& archive, const Label& attempted);
 
 }  // namespace mainstay::backup

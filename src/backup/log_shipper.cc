@@ -102,6 +102,7 @@ StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t byte
         {.label = {series_, end.index, head.time, at_head ? head.revision : 0, first},
          .before = shipped_,
          .not_before = complete_as_of_,
+         .as_of = at_head ? as_of : WallTime(0),
          .keys = at_head ? head.keys : 0,
          .entries = *std::move(entries)}));
     shipped_ = end;

@@ -28,6 +28,7 @@ class LogShipper {
   // must be called. REQUIRES: Resume() has succeeded.
   StatusOr<bool> Ship(const LogHead& head, WallTime as_of, size_t bytes_max);
   uint32_t series() const { return series_; }
+  uint64_t shipped_index() const { return shipped_.index; }
 
  private:
   // The point at which the object ends. It has no fingerprint if the object is damaged.

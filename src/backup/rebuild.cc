@@ -1,10 +1,12 @@
 #include "backup/rebuild.h"
 
 #include <algorithm>
+#include <chrono>
 #include <cstdint>
 #include <iterator>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -26,6 +28,7 @@ namespace mainstay::backup {
 namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
+constexpr std::chrono::minutes kTimeDoubtMax{1};
 
 Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
   return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
@@ -87,23 +90,23 @@ StatusOr<Label> ChooseBase(Archive& archive,
     if (moment.time && earlier->time > *moment.time) {
       return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
     }
-    if (WentBack(*earlier, *base)) {
-      MS_LOG(kWarn, "the cluster was restored or made again; --backup selects its earlier history")
-          .Str("earlier-backup", earlier->Text());
-      if (!moment.time) {
-        break;
-      }
+    if (!moment.time && moment.revision == 0 && !moment.confirmed &&
+        earlier->revision > base->revision) {
+      return Ambiguous(
+          "the cluster was restored or started empty, and only --at latest accepts its lower "
+          "revision",
+          *earlier, *base);
     }
   }
   return *base;
 }
 
 // The proposer's clock says when a request was made, within the bounds that the piece proves.
-// Requests of an etcd member have no time, and count as late as possible.
-WallTime TimeOfRequest(const LogPiece& piece, const raft::Entry& entry) {
+// Requests of an etcd member have no time.
+std::optional<WallTime> TimeOfRequest(const LogPiece& piece, const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
-    return piece.label.time;
+    return std::nullopt;
   }
   return std::min(std::max(WallTime(decoded.header.wall_time_ns), piece.not_before),
                   piece.label.time);
@@ -161,9 +164,9 @@ class Rebuilder {
 
   Status FollowLog(const Label& base) {
     MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive_.ListPieces(base));
-    if (!pieces.empty() && pieces.back().series != base.series && !moment_.backup &&
-        !moment_.time && moment_.revision == 0) {
-      MS_LOG(kWarn, "the target has later log, which cannot be used because no backup precedes it")
+    if (!pieces.empty() && pieces.back().series != base.series && !moment_.time &&
+        moment_.revision == 0) {
+      MS_LOG(kWarn, "the target has later log, which does not follow this backup")
           .Str("last-piece", pieces.back().Text());
     }
     // They are sorted by their last index, so one that cannot be used is never needed later.
@@ -208,9 +211,20 @@ class Rebuilder {
           out_.revision));
     }
     for (const raft::Entry& entry : piece.entries) {
-      const WallTime time = IsRequest(entry) ? TimeOfRequest(piece, entry) : out_.time;
-      if (arrived_ || (moment_.time && time > *moment_.time)) {
+      if (arrived_) {
+        return absl::OkStatus();
+      }
+      const std::optional<WallTime> stamp =
+          IsRequest(entry) ? TimeOfRequest(piece, entry) : out_.time;
+      const WallTime time = stamp.value_or(piece.label.time);
+      if (moment_.time && time > *moment_.time) {
         arrived_ = true;
+        if (!stamp &&
+            *moment_.time - kTimeDoubtMax > std::max({piece.not_before, known_until_, out_.time})) {
+          return FailedPrecondition(fmt::format(
+              "the request after revision {} has no time and was saved late; use --revision",
+              out_.revision));
+        }
         return absl::OkStatus();
       }
       MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
@@ -224,7 +238,7 @@ class Rebuilder {
     if (piece.label.revision == 0) {
       return absl::OkStatus();
     }
-    known_until_ = piece.label.time;
+    known_until_ = std::max(known_until_, piece.as_of);
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
     if (view.revision() != piece.label.revision || CountKeys(view) != piece.keys) {
       return DataLoss(fmt::format(
@@ -267,8 +281,19 @@ class Rebuilder {
             DataLoss(fmt::format("the log does not reach the backup {}", backup.Text())));
       }
     }
+    const Label end{out_.base.label.series, out_.index, out_.time, out_.revision};
+    const auto next = std::find_if(backups.begin(), backups.end(), [&end](const Label& backup) {
+      return backup.series > end.series;
+    });
+    if (next != backups.end() && next->revision > end.revision && !WentBack(end, *next)) {
+      obstacle_.Update(DataLoss(fmt::format("the log does not reach the backup {}", next->Text())));
+    }
+    if (duty.series == end.series && duty.saved > end.index) {
+      obstacle_.Update(DataLoss("the last pieces of the log were saved, but are gone"));
+    }
+    out_.log_failing = duty.log_failing;
     if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
-      if (!moment_.time && !moment_.backup && duty.point.index > point_.index) {
+      if (!moment_.time && duty.point.index > point_.index) {
         MS_LOG(kWarn, "the cluster had later entries that are not on the target")
             .Unsigned("entries", duty.point.index - point_.index)
             .Str("as-of", TimeText(duty.as_of));

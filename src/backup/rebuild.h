@@ -23,6 +23,7 @@ struct Moment {
   int64_t revision = 0;
   std::optional<WallTime> time{};
   bool backup_only = false;
+  bool confirmed = false;  // the newest moment is wanted even if an earlier history came further
 };
 
 struct Rebuilt {
@@ -32,6 +33,7 @@ struct Rebuilt {
   WallTime time{0};  // of the last request, or of the backup
   uint32_t hash = 0;
   int64_t keys = 0;
+  bool log_failing = false;  // the cluster says that it cannot save its log
 };
 
 // Writes the new file `path`, and may use `path` + ".store" meanwhile.

@@ -3,7 +3,6 @@
 #include <chrono>
 #include <cstdint>
 #include <memory>
-#include <set>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -23,14 +22,14 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kAttemptsMax = 5;
-// In the middle of a large object a failure loses much work, so this bridges 40 seconds.
-constexpr int kAttemptsMidwayMax = 11;
+// After a success a failure is likely to pass, and may lose much work. This bridges 20 seconds.
+constexpr int kAttemptsMidwayMax = 10;
 constexpr size_t kXmlBytesMax = 4 << 20;
 // S3 takes at most 10,000 parts, of at least 5 MiB.
 constexpr uint64_t kPartBytesMin = 5 << 20;
 constexpr uint64_t kPartsMax = 9000;
 constexpr size_t kEtagBytesMax = 256;
-constexpr size_t kListedNameBytesMax = 128;  // ours are shorter
+constexpr size_t kListedNameBytesMax = 95;  // ours are shorter
 constexpr size_t kPagesMax = kNamesMax / 100;
 // A request that moves little data fails sooner than kCallTimeMax.
 constexpr size_t kSmallCallBytes = 64 << 10;
@@ -101,9 +100,7 @@ class S3Target : public Target {
   StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
     S3Request request{.path = PathOf(name)};
     request.headers["range"] = fmt::format("bytes={}-{}", offset, offset + length - 1);
-    MS_ASSIGN_OR_RETURN(
-        HttpAnswer answer,
-        Call(request, length, offset > kSmallCallBytes ? kAttemptsMidwayMax : kAttemptsMax));
+    MS_ASSIGN_OR_RETURN(HttpAnswer answer, Call(request, length));
     if (answer.status == kRangeNotSatisfiable) {
       return std::string();
     }
@@ -121,7 +118,7 @@ class S3Target : public Target {
     if (!after.empty()) {
       request.query["start-after"] = prefix + after;
     }
-    std::set<std::string> names;
+    std::vector<std::string> names;
     for (size_t page = 0; page < kPagesMax && names.size() <= kNamesMax; ++page) {
       MS_ASSIGN_OR_RETURN(XmlTexts xml, CallForXml(request, "/ListBucketResult"));
       for (const char* path :
@@ -130,12 +127,14 @@ class S3Target : public Target {
           std::string name = key.starts_with(prefix) ? key.substr(prefix.size()) : "";
           name = name.substr(0, name.find('/'));
           if (name > after && name.size() <= kListedNameBytesMax) {
-            names.insert(std::move(name));
+            names.push_back(std::move(name));
           }
         }
       }
       if (xml.First("/ListBucketResult/IsTruncated") != "true") {
-        return std::vector<std::string>(names.begin(), names.end());
+        std::sort(names.begin(), names.end());
+        names.erase(std::unique(names.begin(), names.end()), names.end());
+        return names;
       }
       const std::string next = xml.First("/ListBucketResult/NextContinuationToken");
       if (std::exchange(request.query["continuation-token"], next) == next) {
@@ -214,7 +213,7 @@ class S3Target : public Target {
                               .path = path_,
                               .query = {{"partNumber", std::to_string(parts_)}, {"uploadId", id_}},
                               .body = std::string_view(pending_).substr(0, part_bytes_)};
-      MS_ASSIGN_OR_RETURN(const HttpAnswer answer, target_.Call(request, 0, kAttemptsMidwayMax));
+      MS_ASSIGN_OR_RETURN(const HttpAnswer answer, target_.Call(request));
       if (answer.etag.empty() || answer.etag.size() > kEtagBytesMax ||
           answer.etag.find_first_of("<>&") != std::string::npos) {
         return Unavailable(fmt::format("PUT {}: the answer has no valid ETag", path_));
@@ -252,12 +251,12 @@ class S3Target : public Target {
   }
 
   // Every request is safe to repeat. The pauses double.
-  StatusOr<HttpAnswer> Call(const S3Request& request,
-                            size_t answer_bytes = 0,
-                            int attempts = kAttemptsMax) {
+  StatusOr<HttpAnswer> Call(const S3Request& request, size_t answer_bytes = 0) {
+    const int attempts = last_call_answered_ ? kAttemptsMidwayMax : kAttemptsMax;
     for (int attempt = 1;; ++attempt) {
       StatusOr<HttpAnswer> answer = CallOnce(request, answer_bytes);
-      if (!absl::IsUnavailable(answer.status()) || attempt == attempts) {
+      last_call_answered_ = !absl::IsUnavailable(answer.status());
+      if (last_call_answered_ || attempt == attempts) {
         return answer;
       }
       for (int i = 0; i < 1 << attempt; ++i) {
@@ -301,6 +300,7 @@ class S3Target : public Target {
   std::string host_;
   const Proceed proceed_;
   BlockingHttp http_;
+  bool last_call_answered_ = false;
 };
 
 }  // namespace

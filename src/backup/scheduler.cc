@@ -138,7 +138,8 @@ class RunningScheduler : public Scheduler {
     {
       MutexLock lock(mu_);
       stop_at_ =
-          p_.clock.Now() + (series_ != 0 && log_failures_ == 0 ? kLastRoundTimeMax : MonoTime(0));
+          p_.clock.Now() + (series_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
+      stops_ = true;
       wake_.notify_all();
     }
     for (std::thread& thread : threads_) {
@@ -160,7 +161,7 @@ class RunningScheduler : public Scheduler {
 
  private:
   bool saves_log() const { return retention_.log.count() > 0; }
-  bool stopping() const { return stop_at_.load() != kNever; }
+  bool stopping() const { return stops_; }
 
   void LogFailure(std::string_view message, const Status& status) const {
     MS_LOG(kError, message)
@@ -187,10 +188,8 @@ class RunningScheduler : public Scheduler {
       if (status.ok() && ++rounds % kRoundsPerRecheck == 0) {
         status = RecheckNewest(archive);
       }
-      if (status.ok()) {
-        log_failures_ = 0;
-      } else if (!absl::IsCancelled(status)) {
-        log_failures_ = std::min(log_failures_ + 1, kFailuresBeforeOffer);
+      round_succeeded_ = status.ok();
+      if (!status.ok() && !absl::IsCancelled(status)) {
         metrics_.log_failures.Add();
         if (status.code() != logged.code() || began > logged_at + kRepeatedErrorPause) {
           LogFailure("failed to update the backup target", status);
@@ -227,12 +226,18 @@ class RunningScheduler : public Scheduler {
     if (current) {
       const bool offered =
           (condition.leads_others && backup_series_ == 0) || began < troubled_until_.load();
-      MS_RETURN_IF_ERROR(
-          duty.Write({p_.self, offered, head_.point, as_of}, [this](const LogPoint& point) {
-            const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
-            return unprovable ? point.index <= head_.point.index
-                              : IsOwnHistory(*p_.member, head_, point);
-          }));
+      const DutyRecord own{p_.self,
+                           offered,
+                           head_.point,
+                           as_of,
+                           series_,
+                           shipper.shipped_index(),
+                           failed_pieces_ == kFailuresBeforeOffer};
+      MS_RETURN_IF_ERROR(duty.Write(own, [this](const LogPoint& point) {
+        const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
+        return unprovable ? point.index <= head_.point.index
+                          : IsOwnHistory(*p_.member, head_, point);
+      }));
     }
     if (duty.held() && current && series_ == 0) {
       MS_ASSIGN_OR_RETURN(const std::optional<Manifest> newest, shipper.Resume(head_));
@@ -243,9 +248,10 @@ class RunningScheduler : public Scheduler {
     }
     const StatusOr<bool> complete =
         ShipUntil(began + p_.settings.log_every, shipper, current ? as_of : WallTime(0));
+    failed_pieces_ = complete.ok() ? 0 : std::min(failed_pieces_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
       series_ = 0;  // the next round looks at the target again, and a running backup goes on
-    } else if (!complete.ok() && log_failures_ >= kFailuresBeforeOffer) {
+    } else if (failed_pieces_ == kFailuresBeforeOffer) {
       troubled_until_ = p_.clock.Now() + kRepeatedErrorPause;
     } else if (complete.value_or(false) && current) {
       metrics_.log_revision.Set(static_cast<double>(head_.revision));
@@ -343,7 +349,12 @@ class RunningScheduler : public Scheduler {
         if (failures == kFailuresBeforeOffer) {
           troubled_until_ = p_.clock.Now() + p_.settings.every;
         }
-        Tidy([&] { return RemoveLeftovers(archive); });
+        Tidy([&] { return RemoveLeftovers(archive, attempted_); });
+      } else if (!stopping()) {
+        metrics_.backup_failures.Add();
+        MS_LOG(kWarn,
+               "gave up a backup, because the duty has moved; if this repeats, raise "
+               "--backup-log-every");
       }
       backup_series_ = 0;
       earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
@@ -378,7 +389,7 @@ class RunningScheduler : public Scheduler {
   }
 
   Status BackUp(Archive& archive) {
-    Tidy([&] { return RemoveLeftovers(archive); });
+    Tidy([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
     deadline_ = began + p_.settings.timeout;
     MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_proceed_));
@@ -395,7 +406,9 @@ class RunningScheduler : public Scheduler {
                       .member = HexId(p_.self.value()),
                       .version = p_.version,
                       .keys = head.keys};
-    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, &manifest));
+    attempted_ = manifest.label;
+    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, stops_, &manifest));
+    attempted_ = {};
     const MonoTime took = p_.clock.Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
         .Str("name", manifest.label.Text())
@@ -440,12 +453,14 @@ class RunningScheduler : public Scheduler {
   // ---- "backup-log"
   std::unique_ptr<Target> log_target_;
   LogHead head_;
+  int failed_pieces_ = 0;  // in a row
   size_t piece_bytes_ = kShippedBytesMin;
 
   // ---- "backup"
   std::unique_ptr<Target> backup_target_;
   MonoTime deadline_{0};
   MonoTime last_began_{0};
+  Label attempted_;  // the last backup, if it failed
 
   // ---- shared
   Mutex mu_;
@@ -457,7 +472,8 @@ class RunningScheduler : public Scheduler {
   std::atomic<bool> on_duty_{false};
   std::atomic<uint32_t> series_{0};         // 0 until the member on duty has looked at the target
   std::atomic<uint32_t> backup_series_{0};  // of the running backup; 0 if none runs
-  std::atomic<int> log_failures_{0};        // in a row
+  std::atomic<bool> round_succeeded_{false};
+  std::atomic<bool> stops_{false};
 };
 
 }  // namespace

@@ -171,6 +171,9 @@ class Drill {
            fmt::format("{} entries, to {}", rebuilt.index - base.index,
                        backup::TimeText(rebuilt.time)),
            true);
+    if (rebuilt.log_failing) {
+      AddRow("later log", "saved", "the cluster fails to save it", false);
+    }
     MS_RETURN_IF_ERROR(server::RestoreMember(
         PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
         restore));

@@ -30,8 +30,7 @@ using TableRows = std::vector<std::vector<std::string>>;
 
 constexpr std::string_view kSourceHelp =
     " The source is a snapshot file, a stopped member's data directory, or the directory or URL of "
-    "backups. "
-    "Without --at, --revision or --backup its newest state is used.";
+    "backups. Without --at, --revision or --backup its newest state is used.";
 
 struct StoredChange {
   int64_t revision;
@@ -205,6 +204,12 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (in.args.size() != 2) {
     return InvalidArgument("snapshot get requires a source and a key");
   }
+  // Only the operator knows which of a prefix's deletions were mistakes.
+  if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
+      !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
+    return InvalidArgument(
+        "--deleted --prefix needs a moment before the deletion: --at, --revision or --backup");
+  }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
                       FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
@@ -213,13 +218,12 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
   if (!keys.ok() || keys->count() > 0 || !in.flags.Bool("deleted")) {
     return keys;
   }
-  if (deleted_at > 1) {
+  if (deleted_at > 1 && !in.flags.Bool("prefix")) {
     keys = ReadKeys(in, path, deleted_at - 1, &deleted_at);
   }
   if (keys.ok() ? keys->count() == 0 : absl::IsOutOfRange(keys.status())) {
     return NotFound(
-        "that state has no such key, also not in its history; name a moment before the deletion "
-        "with --at or --revision");
+        "that state has no such key; name a moment before the deletion with --at or --revision");
   }
   return keys;
 }
@@ -336,12 +340,11 @@ Command SnapshotGetCommand() {
   return {.name = "get",
           .arguments = "<source> <key>",
           .summary = "Prints a key as it was, or brings a deleted one back",
-          .description = fmt::format("Prints a key or a prefix.{} With --deleted it puts those "
-                                     "keys that a running cluster lacks back "
-                                     "into it, with the connection flags of mainstayctl. If the "
-                                     "state has none of them, it takes the "
-                                     "state just before their last deletion.",
-                                     kSourceHelp),
+          .description = fmt::format(
+              "Prints a key or a prefix.{} With --deleted it puts those keys that a running "
+              "cluster lacks back into it, with the connection flags of mainstayctl. A single key "
+              "that is deleted in that state gets its last value.",
+              kSourceHelp),
           .flags = std::move(flags),
           .run = RunSnapshotGet};
 }

@@ -40,6 +40,7 @@ StatusOr<backup::Moment> ReadMoment(const FlagSet& flags, const std::string& pre
           prefix));
     }
   }
+  out.confirmed = has_time;
   if (flags.Changed(prefix + "backup")) {
     out.backup = backup::Label::Parse(flags.String(prefix + "backup"));
     out.backup_only = !has_time && out.revision == 0;
@@ -117,13 +118,17 @@ std::string Describe(const backup::Rebuilt& rebuilt) {
                      rebuilt.keys, rebuilt.base.label.Text());
 }
 
+bool HoldsBackups(const std::string& source) {
+  FileSystem& files = PosixFileSystem();
+  return IsUrl(source) || (files.Exists(source + "/") && !files.Exists(source + "/member"));
+}
+
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& spare_path,
                                    const std::string& flag_prefix) {
   FileSystem& files = PosixFileSystem();
-  const bool is_member = files.Exists(source + "/member");
-  if (IsUrl(source) || (files.Exists(source + "/") && !is_member)) {
+  if (HoldsBackups(source)) {
     MS_RETURN_IF_ERROR(RebuildFrom(flags, source, spare_path, flag_prefix).status());
     return spare_path;
   }
@@ -132,7 +137,7 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
     return InvalidArgument(fmt::format(
         "{0} holds no backups, so --{1}at and --{1}backup do not apply", source, flag_prefix));
   }
-  if (!is_member) {
+  if (!files.Exists(source + "/member")) {
     return source;
   }
   if (const std::string of_etcd = source + "/member/snap/db"; files.Exists(of_etcd)) {

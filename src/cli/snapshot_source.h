@@ -36,6 +36,9 @@ StatusOr<backup::Rebuilt> RebuildFrom(const FlagSet& flags,
                                       const std::string& flag_prefix = "");
 std::string Describe(const backup::Rebuilt& rebuilt);
 
+// True for a URL, and for a directory that is not a member's.
+bool HoldsBackups(const std::string& source);
+
 // Returns a snapshot file for a URL, a directory of backups, a stopped member's data directory, or
 // a snapshot file. It writes `spare_path` if it has to make one.
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,

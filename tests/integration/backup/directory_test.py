@@ -113,6 +113,7 @@ class OneMemberTest(unittest.TestCase):
         c = self.c
         self.start()
         states = [self.save({'k': str(i)}) for i in range(3)]
+        until(lambda: (duty := json.loads(self.files('duty.json')[0].read_text())['content'])['saved'] == duty['index'], c.logs)
         self.m.stop()
         (snapshot, manifest), pieces = self.files('snapshots/*'), self.files('log/*')[-3:]
         for path in snapshot, manifest, pieces[1]:
@@ -123,7 +124,7 @@ class OneMemberTest(unittest.TestCase):
             self.assertRegex(c.refusal(), f'has a gap.*--revision {states[0][0]},')
             self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
         with replaced(pieces[2], None):
-            self.assertIn('later entries that are not on the target', c.attempt('snapshot', 'ls', c.url).stderr)
+            self.assertIn('were saved, but are gone', c.refusal())
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
@@ -166,6 +167,24 @@ class OneMemberTest(unittest.TestCase):
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
         self.assertIn('may be in two histories', c.refusal('--revision', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
+
+    def test_a_cluster_that_started_empty_neither_hides_nor_removes_the_old_one(self):
+        m, c = self.m, self.c
+        self.start('--backup-every=100ms')
+        m.put({'k': 'precious'})
+        c.await_backup(m)
+        m.stop()
+        manifests = self.files('snapshots/*.json')
+        shutil.rmtree(m.dir)
+        empty = self.start()
+        m.stop()
+        self.assertIn('restored or started empty', c.refusal())
+        self.assertEqual(c.restored_state('--at', 'latest'), empty)
+        for path in manifests:
+            path.unlink()
+        self.start('--backup-every=100ms')
+        until(lambda: metric(m, 'successes_total') > 1, m.log)
+        self.assertTrue(all(path.with_suffix('.db.zst').exists() for path in manifests))
 
     def test_two_copies_of_a_member_are_never_mixed(self):
         m, c = self.m, self.c
@@ -292,7 +311,8 @@ class OneMemberTest(unittest.TestCase):
         m.call('lease/revoke', {'ID': 7})
         newer = self.save({'p/0': 'newer'})[0]
         get = ('snapshot', 'get', '--deleted', f'--endpoints=127.0.0.1:{m.port}', '--command-timeout=60s', c.url)
-        self.assertIn(f'Restored 41 keys of revision {whole} in 1 txns', c.utl(*get, 'p/1', '--prefix'))
+        self.assertIn('needs a moment', c.attempt(*get, 'p/', '--prefix').stderr)
+        self.assertIn(f'Restored 41 keys of revision {whole} in 1 txns', c.utl(*get, 'p/1', '--prefix', '--revision', whole))
         self.assertEqual(state(m)[0], newer + 1)
         self.assertIn('in 2 txns; 42 exist, 1 were left out', c.utl(*get, 'p/', '--prefix', '--revision', whole))
         self.assertEqual(m.contents(), {**pairs, 'p/0': 'newer'})
@@ -374,6 +394,7 @@ class ThreeMembersTest(unittest.TestCase):
         saver.put({'after': 'the gap'})
         self.assertEqual(c.await_saved(saver), c.restored_state())
         self.assertIn(f'the last state before that is --revision {before[0]},', c.refusal('--revision', before[0] + 5))
+        self.assertIn('does not reach the backup', c.refusal('--backup', c.backups()[0], '--at', 'latest'))
 
     @unittest.skipUnless(ETCD, 'needs MAINSTAY_ETCD')
     def test_a_cluster_with_etcd_members(self):

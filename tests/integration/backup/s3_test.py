@@ -150,6 +150,14 @@ class S3Test(unittest.TestCase):
         self.assertEqual(self.c.await_saved(self.m), self.c.restored_state())
         self.assertLess(max(sizes), 150000)
 
+    def test_the_drill_fails_while_the_log_cannot_be_saved(self):
+        self.m.start()
+        self.c.await_saved(self.m)
+        self.link.fault = lambda r: r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(403, 'AccessDenied')
+        self.m.put({'k': 'v'})
+        until(lambda: metric(self.m, 'failures_total{step="log"}') > 2, self.m.log)
+        self.assertRegex(self.c.attempt('drill', '--from', self.c.url).stdout, 'later log.*FAILED')
+
     def test_a_stale_listing_costs_no_backup(self):
         self.m.start()
         self.c.await_saved(self.m)
@@ -177,6 +185,7 @@ class S3Test(unittest.TestCase):
         self.assertEqual((metric(self.m, 'successes_total'), self.c.backups()), (0, []))
         self.link.heal()
         self.c.await_backup(self.m)
+        self.assertNotIn('has no manifest', self.m.log())
 
     def test_a_bucket_that_forbids_removal_still_gets_backups(self):
         self.link.fault = lambda request: (request.command == 'DELETE' or 'uploads=' in request.path) and error(403, 'AccessDenied')

@@ -209,6 +209,15 @@ TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
   EXPECT_THAT(error(3h, "/b"), HasSubstr("a clock went back, so"));
 }
 
+TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
+  AddBackup(1, 1h);
+  const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
+  ASSERT_EQ(archive_.WritePiece({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
+            Status());
+  EXPECT_EQ(Rebuild(archive_, {.time = 1h + 5s}, dir_ + "/a").status(), Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(Rebuild(archive_, {.time = 2h}, dir_ + "/b").status()));
+}
+
 TEST_F(BackupArchiveTest, DutyMovesOnlyWhenItIsOfferedOrLapses) {
   Duty a(archive_, *this, 4s), b(archive_, *this, 4s);
   EXPECT_FALSE(Round(a, 1));  // a claim is not yet the duty
