@@ -45,7 +45,4 @@ Command CompletionCommand();
 Command ControlRoot();
 Command UtilityRoot();
 
-inline constexpr std::string_view kVersion = "3.7.4";
-inline constexpr std::string_view kApiVersion = "3.7";
-
 }  // namespace mainstay::cli

@@ -4,6 +4,7 @@
 #include "cli/commands.h"
 #include "cli/completion.h"
 #include "cli/session.h"
+#include "common/semver.h"
 
 namespace mainstay::cli {
 namespace {
@@ -11,7 +12,8 @@ namespace {
 constexpr std::string_view kUtilityGroup = "Utility commands";
 
 int RunVersion(Invocation& in) {
-  Out(fmt::format("{} version: {}\nAPI version: {}\n", in.program, kVersion, kApiVersion));
+  Out(fmt::format("{} version: {}\nAPI version: {}\n", in.program, kEtcdVersion,
+                  ParseServerVersion(kEtcdVersion)->Short()));
   return kExitOk;
 }
 

@@ -11,6 +11,7 @@
 #include <thread>
 #include <utility>
 
+#include "common/semver.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 #include "x509/names.h"
 #include "x509/verify.h"
@@ -18,7 +19,6 @@
 namespace mainstay::client {
 namespace {
 
-constexpr std::string_view kApiVersion = "3.7.4";
 // How long one look at an endpoint lasts while none is connected.
 constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
@@ -169,7 +169,7 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetMaxReceiveMessageSize(options.receive_bytes_max);
   args.SetMaxSendMessageSize(options.send_bytes_max);
-  args.SetUserAgentPrefix("mainstay-client/3.7.4");
+  args.SetUserAgentPrefix(std::string("mainstay-client/") + kEtcdVersion);
   return args;
 }
 
@@ -177,7 +177,7 @@ void PrepareAnonymous(grpc::ClientContext& context, Transport::TimePoint deadlin
   if (deadline != Transport::TimePoint::max()) {
     context.set_deadline(deadline);
   }
-  context.AddMetadata("client-api-version", std::string(kApiVersion));
+  context.AddMetadata("client-api-version", kEtcdVersion);
 }
 
 }  // namespace

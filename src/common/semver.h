@@ -11,6 +11,9 @@
 
 namespace mainstay {
 
+// The etcd release whose API and peer protocol all of Mainstay's programs announce.
+inline constexpr char kEtcdVersion[] = "3.7.4";
+
 struct Version {
   int major = 0;
   int minor = 0;

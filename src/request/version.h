@@ -9,7 +9,7 @@
 
 namespace mainstay::server {
 
-inline constexpr char kServerVersion[] = "3.7.4";
+inline constexpr const auto& kServerVersion = kEtcdVersion;
 // The oldest that a cluster can run, and what it runs while some member's version is unknown.
 inline constexpr char kClusterVersionMin[] = "3.0.0";
 

@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "common/metrics.h"
+#include "common/semver.h"
 #include "common/status.h"
 #include "env/clock.h"
 #include "env/executor.h"
@@ -32,7 +33,7 @@ namespace mainstay::transport {
 struct NetworkOptions {
   std::vector<std::string> listen_urls{};     // --listen-peer-urls; http(s) or unix(s)
   std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls: told to others
-  std::string version = "3.7.4";              // X-Server-Version; strict semver
+  std::string version = kEtcdVersion;         // X-Server-Version; strict semver
 
   // For listen URLs that are https: the peer certificate, --peer-client-cert-auth and its CA file,
   // CRL, allow-lists (etcd's peer port requires client certificates when a CA file is set).
