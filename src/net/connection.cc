@@ -8,6 +8,7 @@
 #include <array>
 #include <cerrno>
 #include <optional>
+#include <utility>
 
 #include "common/log.h"
 
@@ -30,6 +31,31 @@ constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 256 << 10;
 // With fewer free slots than this, unused connections are closed.
 constexpr size_t kFewSlots = 4;
+
+class TurnAwaySession : public Session {
+ public:
+  explicit TurnAwaySession(bool http2) : words_(http2 ? kHttp2 : kHttp1) {}
+  bool OnBytes(std::string_view) override { return false; }
+  bool FillOutput(OutQueue* out, size_t) override {
+    if (!words_.empty()) {
+      out->Copy(std::exchange(words_, {}));
+    }
+    return false;
+  }
+  void Shutdown() override {}
+  bool idle() const override { return true; }
+  bool OnTick(MonoTime) override { return true; }
+  void OnClosed() override {}
+
+ private:
+  static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // SETTINGS, empty
+                                     0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY
+                                     0, 0, 0, 0, 0, 0, 0, 0};  // no stream was processed; NO_ERROR
+  static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
+  static constexpr std::string_view kHttp1 =
+      "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+  std::string_view words_;
+};
 
 }  // namespace
 
@@ -195,8 +221,9 @@ void Connection::Begin(bool http2) {
     // After a FIN without close_notify the peer can still read its response.
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
-  session_ = http2 ? NewHttp2Session(*this, {&options_, &listener_})
-                   : NewHttp1Session(*this, {&options_, &listener_});
+  session_ = turned_away_ ? std::make_unique<TurnAwaySession>(http2)
+             : http2      ? NewHttp2Session(*this, {&options_, &listener_})
+                          : NewHttp1Session(*this, {&options_, &listener_});
   WantFlush();
 }
 

@@ -50,6 +50,8 @@ class Connection : public Pollable, public SessionHost {
   void Shutdown();
   // The same, but lets one in that is still saying hello.
   void SendAway();
+  // The client will be told to come again, and none of its requests is read. Call it first.
+  void TurnAway() { turned_away_ = true; }
 
  private:
   enum class Phase { kSniff, kHandshake, kVetting, kPreface, kServing, kLinger };
@@ -101,6 +103,7 @@ class Connection : public Pollable, public SessionHost {
   bool readable_ = false;  // the kernel may hold more input
   bool closing_ = false;   // close once output is out
   bool closed_ = false;
+  bool turned_away_ = false;
 };
 
 }  // namespace mainstay::net

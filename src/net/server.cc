@@ -60,6 +60,7 @@ struct Server::Impl {
             std::string address,
             std::string client,
             ConnectionLimit::Slot slot);
+  void StartAcceptors();
   // Counts one more connection of this address, unless it has all that it may have.
   bool Admit(const std::string& client) {
     if (options.connections_per_client_max == 0 || client.empty()) {
@@ -94,6 +95,8 @@ struct Server::Impl {
   std::unordered_map<std::string, size_t> by_client ABSL_GUARDED_BY(mu);
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
+  std::atomic<bool> holding{false};
+  std::chrono::nanoseconds hold_period{0};
   std::vector<std::unique_ptr<Loop>> loops;  // last: what they drop still counts in the above
 };
 
@@ -118,12 +121,24 @@ class Server::Impl::Acceptor : public Pollable {
   int fd() const override { return fd_; }
   void OnWritable() override {}
   void OnReadable() override {
+    if (!server_.holding.load()) {
+      AcceptQueued();
+    } else if (!resume_.armed()) {
+      resume_.Set(server_.hold_period, [this] { AcceptQueued(); });
+    }
+  }
+  void ResumeSoon() {
+    resume_.Set(std::chrono::nanoseconds(1), [this] { OnReadable(); });
+  }
+
+ private:
+  void AcceptQueued() {
     if (spare_ < 0) {
       spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     }
     for (int n = 0; !server_.stopping.load(); ++n) {
-      if (n == kAcceptsPerWakeup) {
-        return resume_.Set(std::chrono::nanoseconds(1), [this] { OnReadable(); });
+      if (n >= (server_.holding.load() ? kBacklog : kAcceptsPerWakeup)) {
+        return ResumeSoon();
       }
       SocketAddress from;
       from.length = sizeof from.storage;
@@ -142,8 +157,6 @@ class Server::Impl::Acceptor : public Pollable {
       return;  // EAGAIN: all are in
     }
   }
-
- private:
   void OnAccepted(int fd, const SocketAddress& from) {
     std::string address = listener_.unix_socket ? listener_.address : from.text();
     std::string client =
@@ -214,6 +227,9 @@ void Server::Impl::Hand(int fd,
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
+  if (holding.load()) {
+    connection->TurnAway();
+  }
   loop.Post([this, &loop, connection = std::move(connection)]() mutable {
     Connection* raw = connection.get();
     if (loop.Add(std::move(connection)) && stopping.load()) {
@@ -362,18 +378,39 @@ Status Server::Start() {
   return absl::OkStatus();
 }
 
-void Server::Accept() {
+void Server::Impl::StartAcceptors() {
   size_t i = 0;
-  for (Impl::Bound& bound : impl_->bound) {
-    if (bound.fd < 0) {
+  for (Bound& listener : bound) {
+    if (listener.fd < 0) {
       continue;
     }
-    Loop& loop = *impl_->loops[i++ % impl_->loops.size()];
-    const int fd = std::exchange(bound.fd, -1);
+    Loop& loop = *loops[i++ % loops.size()];
+    const int fd = std::exchange(listener.fd, -1);
     // Made here, so that a loop that stops before it runs this closes the socket all the same.
-    loop.Post([&loop, acceptor = std::make_unique<Impl::Acceptor>(*impl_, fd, *bound.options,
-                                                                  loop)]() mutable {
+    loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
+                                                            loop)]() mutable {
       loop.Add(std::move(acceptor));
+    });
+  }
+}
+
+void Server::Hold(std::chrono::nanoseconds period) {
+  impl_->hold_period = period;
+  impl_->holding.store(true);
+  impl_->StartAcceptors();
+}
+
+void Server::Accept() {
+  if (!impl_->holding.exchange(false)) {
+    return impl_->StartAcceptors();
+  }
+  for (const auto& loop : impl_->loops) {
+    loop->Post([at = loop.get()] {
+      at->ForEach([](Pollable& item) {
+        if (auto* acceptor = dynamic_cast<Impl::Acceptor*>(&item)) {
+          acceptor->ResumeSoon();
+        }
+      });
     });
   }
 }

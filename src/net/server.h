@@ -77,6 +77,10 @@ class Server {
   std::vector<int> ports() const;
   // Starts the loops. Makes the process ignore SIGPIPE.
   Status Start();
+  // Until Accept(), no request is read: connections queue in the kernel, and once in each `period`
+  // they are turned away with GOAWAY or status 503. To gRPC that is no failure, so its clients queue
+  // again at once instead of backing off for up to two minutes, and Accept() finds them waiting.
+  void Hold(std::chrono::nanoseconds period);
   // Lets connections in on all listeners.
   void Accept();
   // Tells the present clients to take another server: GOAWAY, or "connection: close". What they
