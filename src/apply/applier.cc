@@ -124,8 +124,10 @@ void Applier::HandleLeadership(bool leads, Term term) {
 
 // The leader's empty entry of its term: everything that earlier terms decided is applied now, so
 // deadlines may start. The leader before may have answered renewals until it notices: they count.
+// During a migration the source decides when a lease ends.
 void Applier::StartOfTerm(Term term) {
-  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term)) {
+  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
+      !p_.state.cluster.migrating()) {
     const lease::Time grace = saw_other_voters_ ? p_.options.deposed_leader_max() : lease::Time(0);
     p_.state.lessor.Promote(term, grace, p_.clock.Now());
   }
@@ -188,6 +190,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (effects.cluster_changed) {
     OnClusterChanged();
   }
+  if (effects.migration_step) {
+    AfterMigrationStep(effects, item.entry.term, start);
+  }
   if (effects.compaction) {
     compactions_begun_.push_back(*std::move(effects.compaction));
     metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
@@ -211,6 +216,17 @@ bool Applier::ApplyRequest(ApplyItem& item) {
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
   return effects.corruption_cleared;
+}
+
+void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
+  batch_entries_ = kBatchEntriesMax;  // Imported records share their batch with no other write.
+  if (!std::exchange(compacting_, p_.state.store.compacting())) {
+    compaction_began_ = now;
+  }
+  if (effects.cluster_changed) {
+    StartOfTerm(term);
+    p_.members_changed();
+  }
 }
 
 void Applier::WarnOfSlowApply(const DecodedEntry& entry,

@@ -104,6 +104,7 @@ class Applier : public Task {
   void StartOfTerm(Term term);
   // True if the state hash starts over after this entry.
   bool ApplyRequest(ApplyItem& item);
+  void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
   void StopAt(ApplyItem& item, Status why);
 

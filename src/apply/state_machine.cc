@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "apply/migration_step.h"
 #include "common/check.h"
 #include "common/go_text.h"
 #include "common/log.h"
@@ -127,6 +128,8 @@ class Execution : private mvcc::LeaseLookup {
         return Parsed(&Execution::SetMemberAttributes);
       case RequestKind::kDowngradeInfoSet:
         return Parsed(&Execution::SetDowngradeInfo);
+      case RequestKind::kMigrate:
+        return Parsed(&Execution::Migrate);
       case RequestKind::kAuthenticate:
         return Parsed(&Execution::LogIn);
       case RequestKind::kAuthEnable:
@@ -311,6 +314,25 @@ class Execution : private mvcc::LeaseLookup {
     return {};
   }
 
+  Reply Migrate(const migrationpb::StepRequest& step) {
+    const Operation admin{.access = Access::kAdmin};
+    if (const Error error = Authorize({&admin, 1}); error != Error::kOk) {
+      return {.error = error};
+    }
+    const bool was_migrating = s_.cluster.migrating();
+    MigrationOutcome outcome = ApplyMigrationStep(s_, step, context_);
+    ReattachLeasedKeys();
+    effects_.migration_step = outcome.result.refusal.empty();
+    effects_.cluster_changed = was_migrating != s_.cluster.migrating();
+    // With the source's version, that etcd can come back member by member.
+    if (!outcome.cluster_version.empty()) {
+      membershippb::ClusterVersionSetRequest version;
+      version.set_ver(outcome.cluster_version);
+      SetClusterVersion(version);
+    }
+    return {.body = std::move(outcome.result)};
+  }
+
   Reply LogIn(const etcdserverpb::InternalAuthenticateRequest& request) {
     return ReplyOf(s_.logins.Apply(request.name(), request.simple_token(), index_));
   }
@@ -356,6 +378,11 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
+  // Until the hand-over only the source's changes count, not even this cluster's auto-compaction.
+  if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
+      entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
+    return {.error = Error::kUnhealthy, .revision = store.revision()};
+  }
   const Error forbidden = scope == RequestScope::kKeys ? ForbiddenBy(alarms, entry) : Error::kOk;
   if (forbidden != Error::kOk) {
     return {.error = forbidden, .revision = store.revision()};

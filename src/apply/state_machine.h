@@ -27,6 +27,7 @@ namespace mainstay::server {
 struct ApplyEffects {
   bool over_quota = false;
   bool cluster_changed = false;
+  bool migration_step = false;
   bool corruption_cleared = false;  // by the operator: earlier differences no longer count
   bool awaits_removal = false;      // the reply waits until the compacted rows are gone
   std::optional<CompactionBegun> compaction;

@@ -44,6 +44,8 @@ class Store {
   // ---- apply
   // A snapshot replaced the store.
   void Adopt(View loaded) { Publish(std::move(loaded)); }
+  // Replaces all rows by those of `next`, which came from another cluster.
+  void Replace(View next, backend::WriteBatch& batch);
   Error Enable(backend::WriteBatch& batch);
   void Disable(backend::WriteBatch& batch);
   // `password` is bcrypt's text, which the proposer made; nullopt: the request has none that can be

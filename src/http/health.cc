@@ -19,6 +19,8 @@ namespace {
 
 using Done = absl::AnyInvocable<void(std::string_view error)>;
 
+constexpr std::string_view kAwaitsHandOver = "the cluster waits for mainstayctl migrate";
+
 std::string_view HealthAlarmName(server::AlarmType type) {
   switch (type) {
     case server::AlarmType::kNoSpace:
@@ -45,6 +47,7 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
 // A reason that is known before asking; empty if there is none.
 std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
   return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
+         : health.migrating    ? kAwaitsHandOver
          : health.disk_stalled ? "the disk of the log does not answer"
          : !health.serving     ? rpc::ErrorText(Error::kNoLeader)
                                : std::string_view();
@@ -81,6 +84,9 @@ void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const Exchange
     const std::string_view error = SerializableRead(health);
     return RespondHealth(metrics, *exchange,
                          error.empty() ? "" : "RANGE ERROR:" + std::string(error));
+  }
+  if (health.migrating) {
+    return RespondHealth(metrics, *exchange, kAwaitsHandOver);
   }
   if (!health.has_leader) {
     return RespondHealth(metrics, *exchange, "RAFT NO LEADER");

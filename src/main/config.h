@@ -40,7 +40,7 @@ struct Config {
   uint64_t heartbeat_ms = 100, election_ms = 1000;
   std::vector<std::string> listen_peer_urls{"http://localhost:2380"};
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
-  std::vector<std::string> listen_client_http_urls, listen_metrics_urls;
+  std::vector<std::string> listen_client_http_urls, listen_metrics_urls, listen_migration_urls;
   uint64_t max_txn_ops = 128;
   uint64_t max_client_memory_bytes = 512 << 20;
   uint32_t max_concurrent_streams = UINT32_MAX;

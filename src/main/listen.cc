@@ -138,4 +138,12 @@ Status ListenMetrics(const Config& config,
                   tls, server);
 }
 
+Status ListenMigration(const Config& config,
+                       net::Handler* grpc,
+                       net::TlsContext* tls,
+                       net::Server* server) {
+  return ListenOn(config.listen_migration_urls, net::Protocols::kGrpcOnly, grpc, nullptr, tls,
+                  server);
+}
+
 }  // namespace mainstay::main

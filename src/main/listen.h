@@ -39,5 +39,10 @@ Status ListenMetrics(const Config& config,
                      const Handlers& handlers,
                      net::TlsContext* tls,
                      net::Server* server);
+// Binds the migration URLs, which serve gRPC only.
+Status ListenMigration(const Config& config,
+                       net::Handler* grpc,
+                       net::TlsContext* tls,
+                       net::Server* server);
 
 }  // namespace mainstay::main

@@ -37,6 +37,7 @@
 #include "main/flag_table.h"
 #include "main/listen.h"
 #include "main/login_tokens.h"
+#include "main/migration_port.h"
 #include "main/open_files.h"
 #include "main/peer_links.h"
 #include "main/process_metrics.h"
@@ -70,14 +71,21 @@ constexpr int kLongAnswerNice = 10;
 constexpr int kUpkeepThreads = 4;
 constexpr int kUpkeepNice = 5;
 constexpr size_t kPoolPendingMax = 10000;
+constexpr size_t kMigrationMemoryBytes = 64 << 20;
+// gRPC gives up on a connection after 20 seconds, and then backs off.
+constexpr std::chrono::seconds kClientHoldPeriod(5);
 
 std::atomic<int> g_signal{0};
 int g_event = -1;
 
-void OnSignal(int signal) {
-  g_signal.store(signal);
+void WakeMainThread() {
   const uint64_t one = 1;
   [[maybe_unused]] const ssize_t n = ::write(g_event, &one, sizeof one);
+}
+
+void OnSignal(int signal) {
+  g_signal.store(signal);
+  WakeMainThread();
 }
 
 server::Options ServerOptions(const Config& config) {
@@ -217,7 +225,7 @@ class Process {
       server->AddMetrics(*metrics_);
       MS_RETURN_IF_ERROR(server->Start());
     }
-    return absl::OkStatus();
+    return config_.listen_migration_urls.empty() ? absl::OkStatus() : BuildMigrationPort();
   }
 
   // Starts the member; the metrics listener answers at once, the others once the member is ready.
@@ -248,6 +256,13 @@ class Process {
   bool failed() const { return failed_.load(); }
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
+
+  Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
+  bool migrating() const { return server_->Members()->migrating; }
+  void HoldClients() {
+    net_->Hold(kClientHoldPeriod);
+    MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
+  }
 
   void Serve() {
     net_->Accept();
@@ -285,6 +300,9 @@ class Process {
       net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
     }
     backups_.reset();
+    if (migration_ != nullptr) {
+      migration_->Shutdown();
+    }
     server_->Stop();
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
@@ -295,6 +313,7 @@ class Process {
     long_answer_pool_.reset();
     upkeep_pool_.reset();
     image_pool_.reset();
+    migration_.reset();
     net_.reset();
     metrics_net_.reset();
     net_loops_.clear();
@@ -308,6 +327,14 @@ class Process {
   }
 
  private:
+  Status BuildMigrationPort() {
+    net::ServerOptions options = NetOptions(config_, 1, *connections_);
+    options.name = options.loop_name = "migration";
+    options.memory_bytes_max = MemoryBudgetBytes(config_, kMigrationMemoryBytes);
+    migration_ = std::make_unique<MigrationPort>(config_, *services_, std::move(options));
+    return migration_->Listen(tls_.get());
+  }
+
   // Transfers leadership while clients are still served, so that their requests complete.
   void HandOver(std::chrono::nanoseconds timeout) {
     const auto done = std::make_shared<std::promise<void>>();
@@ -380,8 +407,9 @@ class Process {
         options, {files, SystemClock(), SystemRandom(), open, HasRecordLock}));
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
-        server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
-                                       *read_pool_, *upkeep_pool_, *metrics_, open, peers_.get()}));
+        server::Server::Open(
+            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_, *upkeep_pool_,
+                      *metrics_, open, peers_.get(), WakeMainThread}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));
@@ -416,6 +444,7 @@ class Process {
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_, metrics_net_;
   std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
+  std::unique_ptr<MigrationPort> migration_;
   std::atomic<bool> failed_{false}, ready_{false};
   Status fatal_;
 };
@@ -441,6 +470,30 @@ void Wait() {
   }
   uint64_t count;
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
+}
+
+// Returns after a signal, or when the member has failed.
+Status ServeUntilStopped(Process& process) {
+  MS_RETURN_IF_ERROR(process.OpenMigrationPort());
+  struct sigaction action {};
+  action.sa_handler = OnSignal;
+  sigaction(SIGTERM, &action, nullptr);
+  sigaction(SIGINT, &action, nullptr);
+  bool serves = !process.migrating();
+  serves ? process.Serve() : process.HoldClients();
+  NotifySystemd();
+  for (; g_signal.load() == 0 && !process.failed(); Wait()) {
+    const bool migrating = process.migrating();
+    if (serves && migrating) {
+      return FailedPrecondition(
+          "the cluster has begun to wait for mainstayctl migrate: start this member with "
+          "--listen-migration-urls too");
+    }
+    if (!migrating && !std::exchange(serves, true)) {
+      process.Serve();
+    }
+  }
+  return absl::OkStatus();
 }
 
 // Locks each page when it is first used. Reserved address space, such as stacks, stays free.
@@ -512,16 +565,8 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   while (!process->ready() && !process->failed()) {
     Wait();
   }
-  if (!process->failed()) {
-    struct sigaction action {};
-    action.sa_handler = OnSignal;
-    sigaction(SIGTERM, &action, nullptr);
-    sigaction(SIGINT, &action, nullptr);
-    process->Serve();
-    NotifySystemd();
-    while (g_signal.load() == 0 && !process->failed()) {
-      Wait();
-    }
+  if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {
+    return Fatal("the member cannot go on", ran);
   }
   if (process->failed()) {
     const Status status = process->fatal();

@@ -77,8 +77,13 @@ std::string CheckHosts(const std::vector<std::string>& urls) {
 }
 
 std::string CheckListeners(const Config& c) {
+  const auto is_tls = [](const std::string& url) { return IsTls(SplitUrl(url)); };
+  if (std::ranges::any_of(c.listen_client_urls, is_tls) &&
+      !std::ranges::all_of(c.listen_migration_urls, is_tls)) {
+    return "--listen-migration-urls must use TLS when --listen-client-urls do";
+  }
   for (const auto* urls : {&c.listen_peer_urls, &c.listen_client_urls, &c.listen_client_http_urls,
-                           &c.listen_metrics_urls}) {
+                           &c.listen_metrics_urls, &c.listen_migration_urls}) {
     if (std::string error = CheckBind(*urls); !error.empty()) {
       return error;
     }
@@ -136,7 +141,8 @@ std::string CheckTls(Config* c) {
     }
   }
   if (c->client_tls.empty() && !c->client_tls.auto_tls) {
-    for (const auto* urls : {&c->listen_client_urls, &c->listen_client_http_urls}) {
+    for (const auto* urls :
+         {&c->listen_client_urls, &c->listen_client_http_urls, &c->listen_migration_urls}) {
       for (const std::string& url : *urls) {
         if (IsTls(SplitUrl(url))) {
           return fmt::format(
@@ -396,7 +402,8 @@ void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
 }  // namespace
 
 bool Config::serves_client_tls() const {
-  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls}) {
+  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls,
+                           &listen_migration_urls}) {
     if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return IsTls(SplitUrl(url)); })) {
       return true;
     }

@@ -142,6 +142,7 @@ void Cluster::Publish(View next) {
   auto published = std::make_shared<const View>(std::move(next));
   MutexLock lock(mu_);
   view_.swap(published);
+  migrating_.store(view_->migrating, std::memory_order_release);
 }
 
 void Cluster::SetClusterId(ClusterId id) {
@@ -172,6 +173,9 @@ Status Cluster::LoadRow(std::string_view bucket, std::string_view key, std::stri
     next.cluster_version = std::string(value);
   } else if (bucket == kClusterBucket && key == kDowngradeKey) {
     MS_ASSIGN_OR_RETURN(next.downgrade, DowngradeFromJson(value));
+  } else if (bucket == kClusterBucket && (key == kMigratingKey || key == kMigratedKey)) {
+    next.migration = std::string(value);
+    next.migrating = key == kMigratingKey;
   }
   Publish(std::move(next));
   return {};
@@ -254,6 +258,17 @@ void Cluster::SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch) {
   View next = *view();
   PutRow(batch, kClusterBucket, kDowngradeKey, DowngradeToJson(info));
   next.downgrade = std::move(info);
+  Publish(std::move(next));
+}
+
+void Cluster::SetMigration(std::string state, bool migrating, backend::WriteBatch& batch) {
+  View next = *view();
+  if (!migrating) {
+    DeleteRow(batch, kClusterBucket, kMigratingKey);
+  }
+  PutRow(batch, kClusterBucket, migrating ? kMigratingKey : kMigratedKey, state);
+  next.migration = std::move(state);
+  next.migrating = migrating;
   Publish(std::move(next));
 }
 

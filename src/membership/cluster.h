@@ -4,12 +4,13 @@
 //             immutable views.
 // Invariants  I1 an id is a member or removed, never both, and never comes back once removed.
 //             I2 no two members share a peer URL. I3 the rows say what view() says.
-// Threads     view(), cluster_id(): any. All else: "apply" (and before it starts: recovery).
+// Threads     view(), migrating(): any. All else: "apply" (and before it starts: recovery).
 // Errors      As Validate() lists; malformed rows: Status DataLoss.
 // Limits      Learners: `learners_max` (--max-learners).
 // Sources     docs/on-disk-format.md, buckets members, members_removed, cluster.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -44,6 +45,9 @@ struct View {
   std::set<MemberId> removed;
   std::string cluster_version;  // "3.7.0"; empty = not decided
   DowngradeInfo downgrade;
+  // A migrationpb.State; empty if the cluster never waited for `mainstayctl migrate`.
+  std::string migration = {};
+  bool migrating = false;  // It still waits for the hand-over, and serves no client.
 
   const Member* Find(MemberId id) const;
   std::vector<MemberId> Voters() const;
@@ -96,14 +100,18 @@ class Cluster {
                       backend::WriteBatch& batch);
   void SetClusterVersion(std::string version, backend::WriteBatch& batch);
   void SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch);
+  void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
 
   // ---- reads
   std::shared_ptr<const View> view() const;
+  // As view()->migrating, without the lock.
+  bool migrating() const { return migrating_.load(std::memory_order_acquire); }
 
  private:
   void Publish(View next);
 
   const Options options_;
+  std::atomic<bool> migrating_{false};
   mutable Mutex mu_;
   std::shared_ptr<const View> view_ ABSL_GUARDED_BY(mu_);
 };

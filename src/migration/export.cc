@@ -129,6 +129,12 @@ bool AdaptPlan(Version version, ExportPlan* plan) {
   return lowered;
 }
 
+bool IsMigrationStep(const raft::Entry& entry) {
+  server::DecodedEntry request;
+  return !entry.is_conf_change() && server::DecodeAnyEntry(entry.data.view(), &request) &&
+         static_cast<server::RequestKind>(request.kind) == server::RequestKind::kMigrate;
+}
+
 Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
   MS_RETURN_IF_ERROR(files.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
@@ -238,6 +244,11 @@ Status ExportEtcdDir(FileSystem& files,
   MS_ASSIGN_OR_RETURN(plan.rows, server::LoadImageRows(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
+  if (plan.cluster.migrating || std::ranges::any_of(plan.log.entries, IsMigrationStep)) {
+    return FailedPrecondition(
+        "etcd cannot apply the steps of mainstayctl migrate that this member's store still lacks; "
+        "after the hand-over, start the member and stop it with SIGTERM");
+  }
   MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
   const bool lowered = AdaptPlan(options.version, &plan);
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {

@@ -31,8 +31,7 @@ struct WrittenRecord {
 class RecentRecords {
  public:
   explicit RecentRecords(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // REQUIRES: every main revision from the first one ever added on has a record here; they come in
-  // order.
+  // REQUIRES: they come in order. Get() may miss records behind a gap in the main revisions.
   void Add(std::span<WrittenRecord> records);
   // Empty if absent. May be a slice of a big block: copy what is kept for long.
   Buffer Get(Revision revision) const;

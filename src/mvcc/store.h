@@ -232,6 +232,12 @@ class Store {
   ErrorOr<TxnResult> Txn(const TxnRequest& request, WriteContext& context);
   // For a revoked lease. `keys` ascending. One revision, or none if no key is there.
   int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
+  // Appends one record of another cluster's history, without an event. Unlike in I1, revisions may
+  // have gaps, and one may go on in the next batch. A tombstone has only its key.
+  // REQUIRES: `at` is behind all records and compact_revision(); the batch has no other writes.
+  void Import(Revision at, bool tombstone, const Record& fields, WriteContext& context);
+  // Raises revision() to where the other cluster compacted. REQUIRES: Compact(revision) follows.
+  void SkipTo(int64_t revision);
   // Moves the watermark at once. kCompacted, kFutureRev, or kOk; the rows go in steps.
   Error Compact(int64_t revision, backend::WriteBatch& batch);
   // True while superseded rows of compactions wait to be removed.

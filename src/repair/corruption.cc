@@ -52,7 +52,7 @@ std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
 CorruptionMonitor::CorruptionMonitor(Params params)
     : p_(std::move(params)),
       start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialised ||
-                     p_.peers == nullptr),
+                     p_.cluster.migrating() || p_.peers == nullptr),
       next_periodic_(p_.clock.Now() + p_.options.corrupt_check_time),
       next_compaction_(p_.clock.Now() + p_.options.compact_hash_check_time) {}
 
@@ -61,7 +61,8 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  return p_.peers != nullptr && p_.shared.leadership.leads();
+  // During a migration two members may hold different parts of one revision.
+  return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
 }
 
 void CorruptionMonitor::Tick(MonoTime now) {

@@ -90,9 +90,11 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.id = out.waiter.id;
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
-  // Measured as etcd would measure it: without the fields that only we write.
+  // Measured as etcd would measure it: without the fields that only we write. A step of a migration
+  // wraps the largest put in a few more bytes; the limit on a gRPC message bounds it.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
-      p_.options.max_request_bytes) {
+          p_.options.max_request_bytes &&
+      proposal.kind != RequestKind::kMigrate) {
     return Error::kRequestTooLarge;
   }
   header.client_address = proposal.info.client_address;

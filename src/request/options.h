@@ -141,6 +141,8 @@ struct Environment {
   BackendFactory open_backend;
   // The links to other members; null: this member is alone and stays so.
   transport::Peers* peers = nullptr;
+  // Called on thread "apply" when membership::View::migrating may have changed. Must not block.
+  std::function<void()> cluster_changed = nullptr;
 };
 
 }  // namespace mainstay::server

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <variant>
 #include <vector>
 
@@ -60,6 +61,11 @@ struct DowngradeResult {
   std::string version;  // "3.7"
 };
 
+struct MigrateResult {
+  std::string_view refusal = {};  // a literal; if it is not empty, the step had no effect
+  std::string state = {};         // a migrationpb.State
+};
+
 struct MembersResult {
   MemberId changed;  // the member added, removed, updated or promoted
   std::shared_ptr<const membership::View> members;  // after it
@@ -78,6 +84,7 @@ using ReplyBody =
                  HashKvResult,
                  LoginResult,
                  DowngradeResult,
+                 MigrateResult,
                  MembersResult>;
 
 // When a write passed each stage, for the log of slow requests. Other replies have no `apply_began`.

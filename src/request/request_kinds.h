@@ -38,13 +38,15 @@ enum class RequestKind : uint32_t {
   kClusterMemberAttrSet = 1301,
   kDowngradeInfoSet = 1302,
   kDowngradeVersionTest = 9900,
+  kMigrate = 18000,  // Mainstay's own
 };
 
 enum class RequestScope : uint8_t {
-  kKeys,     // keys and leases; alarms can forbid these requests
-  kAuth,     // users, roles and tokens
-  kCluster,  // versions, member attributes, alarms and lease checkpoints
-  kNothing,  // reads, which only etcd members put into the log
+  kKeys,       // keys and leases; alarms can forbid these requests
+  kAuth,       // users, roles and tokens
+  kCluster,    // versions, member attributes, alarms and lease checkpoints
+  kMigration,  // the steps that fill a new cluster from another one
+  kNothing,    // reads, which only etcd members put into the log
 };
 
 struct RequestKindInfo {
@@ -86,6 +88,7 @@ inline constexpr RequestKindInfo kRequestKinds[] = {
     {RequestKind::kAuthRoleDelete, "AuthRoleDelete", RequestScope::kAuth},
     {RequestKind::kAuthUserList, "AuthUserList", RequestScope::kNothing},
     {RequestKind::kAuthRoleList, "AuthRoleList", RequestScope::kNothing},
+    {RequestKind::kMigrate, "Migrate", RequestScope::kMigration},
 };
 
 // The row for a field number; null if this version does not know it.

@@ -97,15 +97,18 @@ void NetLoop::Cancel(uint64_t timer) {
   }
 }
 
+std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
+                                             const Method& method,
+                                             net::GrpcCall& call) {
+  auto wire = std::allocate_shared<WireCall>(net::CachedBlockAllocator<WireCall>(),
+                                             NetLoop::Of(call.loop()), method, call);
+  services.Begin(wire);
+  return std::make_unique<WireSink>(std::move(wire));
+}
+
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
   const Method* method = services_.Find(call.path());
-  if (method == nullptr) {
-    return nullptr;
-  }
-  auto wire = std::allocate_shared<WireCall>(net::CachedBlockAllocator<WireCall>(),
-                                             NetLoop::Of(call.loop()), *method, call);
-  services_.Begin(wire);
-  return std::make_unique<WireSink>(std::move(wire));
+  return method != nullptr ? BeginGrpcCall(services_, *method, call) : nullptr;
 }
 
 bool GrpcFront::HasService(std::string_view service) const {

@@ -37,6 +37,11 @@ class NetLoop : public LoopHost {
   Loop rpc_loop_;
 };
 
+// Begins `call` as one of `method`, and returns the sink for its input.
+std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
+                                             const Method& method,
+                                             net::GrpcCall& call);
+
 class GrpcFront : public net::GrpcRouter {
  public:
   explicit GrpcFront(Services& services) : services_(services) {}

@@ -101,6 +101,8 @@ class Services {
   // By the gateway's HTTP path, "/v3/kv/range".
   const Method* FindRoute(std::string_view path) const;
   const std::vector<Method>& methods() const { return methods_; }
+  // A method that is not in the table needs this before its first call.
+  void MakeMethodMetrics(const Method& method);
 
   // The gate, in etcd's order: learner, client-api-version, hasleader. A unary call then waits for
   // its message; a stream gets its handler. A refused call is finished at once.
@@ -128,7 +130,6 @@ class Services {
   bool MustCatchUp(const Call& call);
   void Start(const CallPtr& call);
   void MakeMetrics();
-  void MakeMethodMetrics(const Method& method);
 
   Params p_;
   std::vector<Method> methods_;

@@ -178,6 +178,9 @@ Applier::Params Member::ApplierParams() {
             if (env_.peers != nullptr) {
               env_.peers->SetMembers(PeerMembers());
             }
+            if (env_.cluster_changed) {
+              env_.cluster_changed();
+            }
           },
       .removed = [this] { housekeeper_.OnRemoved(); },
       .store_failed = [this](const Status& status) { repairs_.store.MustEnd(status); },
@@ -458,6 +461,7 @@ HealthInfo Member::GetHealth() const {
   health.defragmenting = jobs_.defragmenting();
   health.fatal = shared_.fatal.raised();
   health.disk_stalled = driver_.disk_stalled();
+  health.migrating = boot_.cluster->migrating();
   health.store_faulty = !store_ok();
   health.log_incomplete = shared_.repair.log() != LogPhase::kWhole;
   const std::chrono::nanoseconds leaderless = shared_.leadership.LeaderlessFor(env_.clock.Now());

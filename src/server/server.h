@@ -100,6 +100,7 @@ struct HealthInfo {
   bool disk_stalled = false;    // the log's disk has not answered for an election timeout
   bool store_faulty = false;    // see Server::store_ok()
   bool log_incomplete = false;  // it lost entries and is fetching them; it does not vote
+  bool migrating = false;       // see membership::View
   // False: clients should use another member, because the disk hangs or there has been no leader
   // for three election timeouts. An ordinary election is no reason to move.
   bool serving = true;

@@ -1,0 +1,37 @@
+// MigrationPort: the listener of --listen-migration-urls, and the step with which a new cluster
+// begins to wait for `mainstayctl migrate`.
+//
+// Threads     The main thread.
+// Ownership   Borrows the Services and the TLS context. Destroy it after the pools.
+#pragma once
+
+#include <memory>
+
+#include "common/status.h"
+#include "main/config.h"
+#include "net/server.h"
+#include "rpc/grpc_handler.h"
+#include "rpc/migration.h"
+
+namespace mainstay::main {
+
+class MigrationPort {
+ public:
+  // REQUIRES: options.loops is 1.
+  MigrationPort(const Config& config, rpc::Services& services, net::ServerOptions options);
+  Status Listen(net::TlsContext* tls);
+  // Makes a new cluster wait, then accepts connections. Blocks until the cluster has agreed.
+  // FailedPrecondition if it has data of its own. REQUIRES: the member is ready.
+  Status Open();
+  void Shutdown() { net_->Shutdown({}); }
+
+ private:
+  const Config& config_;
+  rpc::Services& services_;
+  rpc::MigrationFront front_;
+  std::unique_ptr<net::Handler> handler_;
+  std::unique_ptr<rpc::NetLoop> loop_;
+  std::unique_ptr<net::Server> net_;  // last: its connections use the above
+};
+
+}  // namespace mainstay::main
