@@ -37,6 +37,7 @@ Command LockCommand();
 Command ElectCommand();
 Command CheckCommand();
 Command MakeMirrorCommand();
+Command LiveMigrateCommand();
 Command VersionCommand();
 Command OptionsCommand();
 Command CompletionCommand();

@@ -87,8 +87,8 @@ Command ControlRoot() {
               MoveLeaderCommand(), WatchCommand(),     VersionCommand(),    LeaseCommand(),
               MemberCommand(),     SnapshotCommand(),  LockCommand(),       ElectCommand(),
               AuthCommand(),       UserCommand(),      RoleCommand(),       CheckCommand(),
-              CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), OptionsCommand(),
-              HelpCommand()}};
+              CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), LiveMigrateCommand(),
+              OptionsCommand(),    HelpCommand()}};
 }
 
 }  // namespace mainstay::cli

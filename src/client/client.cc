@@ -2,8 +2,10 @@
 
 #include <utility>
 
+#include "client/migration_client.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
+#include "proto/migrationpb/migration.grpc.pb.h"
 
 namespace mainstay::client {
 namespace {
@@ -406,6 +408,32 @@ absl::StatusOr<pb::AuthRoleGrantPermissionResponse> Client::RoleGrantPermission(
 absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermission(
     const pb::AuthRoleRevokePermissionRequest& request, CallOptions call) {
   return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
+}
+
+StatusOr<MigrationClient> MigrationClient::Create(Options options, CallOptions login) {
+  MS_ASSIGN_OR_RETURN(std::shared_ptr<Transport> transport, Transport::Create(std::move(options)));
+  MigrationClient client(std::move(transport));
+  MS_RETURN_IF_ERROR(client.Login(login));
+  return client;
+}
+
+Status MigrationClient::Login(CallOptions call) {
+  return transport_->Login(transport_->Deadline(call));
+}
+
+StatusOr<migrationpb::State> MigrationClient::Step(const migrationpb::StepRequest& request,
+                                                   CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &migrationpb::Migration::Stub::Step);
+}
+
+StatusOr<pb::RangeResponse> MigrationClient::Range(const pb::RangeRequest& request,
+                                                   CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Range);
+}
+
+StatusOr<pb::HashKVResponse> MigrationClient::HashKv(const pb::HashKVRequest& request,
+                                                     CallOptions call) {
+  return Run(*transport_, Kind::kOnce, call, request, &pb::Maintenance::Stub::HashKV);
 }
 
 }  // namespace mainstay::client

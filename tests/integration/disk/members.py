@@ -33,6 +33,7 @@ class Member:
     def __init__(self, cluster, name):
         self.cluster, self.name, self.process = cluster, name, None
         self.program, self.headers = cluster.bin / 'mainstay', {}
+        self.own_flags = ['--socket-reuse-address']
         self.dir = cluster.work / name
         self.wal = self.dir / 'member' / 'wal'
         self.log_path = cluster.work / f'{name}.log'
@@ -47,7 +48,7 @@ class Member:
         with open(self.log_path, 'wb') as log:
             self.process = subprocess.Popen(
                 [*AS_USER, self.program, *self.identity_flags(), '--listen-peer-urls', self.peer_url,
-                 '--listen-client-urls', url, '--advertise-client-urls', url, '--socket-reuse-address',
+                 '--listen-client-urls', url, '--advertise-client-urls', url, *self.own_flags,
                  *self.cluster.flags, *flags], stdout=log, stderr=log)
 
     def log(self):

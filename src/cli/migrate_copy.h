@@ -1,0 +1,84 @@
+// ClusterCopy: brings the history, users and leases of the source to the new cluster, within one
+// session of `mainstayctl migrate`.
+//
+// Invariants  I1 one step is under way at a time, and none is repeated. After an error this object
+//                is dropped, and the next session goes on from the state that the new cluster has.
+// Threads     One.
+// Errors      Aborted if a new session can mend it; otherwise those of the two clients.
+// Limits      Memory: one step, 256 answers of the watch, and the ids of all leases. To go on after
+//             the source has compacted past the copy, also all keys without their values.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "cli/migrate_source.h"
+#include "client/migration_client.h"
+
+namespace mainstay::cli {
+
+// Shows how the migration stands: in place on a terminal, otherwise as a line now and then.
+class MigrationDisplay {
+ public:
+  void Progress(std::string_view text);
+  // Prints a line that stays.
+  void Say(std::string_view text);
+  void Clear();
+
+ private:
+  MonoTime next_{};
+  bool drawn_ = false;
+};
+
+class ClusterCopy {
+ public:
+  struct Params {
+    MigrationSource& source;
+    client::MigrationClient& target;
+    const CallBudget& budget;
+    MigrationDisplay& display;
+    std::string spool_dir;
+  };
+  ClusterCopy(Params params, migrationpb::State state)
+      : p_(std::move(params)), state_(std::move(state)) {}
+
+  const migrationpb::State& state() const { return state_; }
+  // Begins to follow the source. It copies a snapshot first, unless a watch can bring all that lacks.
+  Status Start();
+  // Copies the changes that have arrived; waits at most `wait` for the first.
+  Status CopyEvents(std::chrono::nanoseconds wait);
+  // Copies up to `revision` at least, or up to what the source has now.
+  Status CatchUpTo(int64_t revision);
+  Status CatchUp();
+  // REQUIRES: the copy has reached `revision`.
+  Status CompactAt(int64_t revision);
+  // Catches up with keys, leases and compactions. Aborted if users or roles have changed.
+  Status SyncAll();
+
+ private:
+  Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
+  Status Append(migrationpb::Change change);
+  Status Flush(bool whole);
+  Status CopySnapshot(int64_t head);
+  Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
+  Status AppendEvents(client::WatchAnswer& answer);
+  Status SyncLeases();
+
+  Params p_;
+  migrationpb::State state_;
+  std::unique_ptr<client::Watch> watch_;
+  bool following_ = false;
+  migrationpb::StepRequest batch_;
+  size_t batch_bytes_ = 0;
+  // The leases of the new cluster. False: a key has named it since, so it may have been granted again.
+  std::map<int64_t, bool> leases_;
+};
+
+}  // namespace mainstay::cli

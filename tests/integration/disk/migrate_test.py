@@ -1,0 +1,380 @@
+"""mainstayctl migrate between real clusters. Usage: migrate_test.py BIN [TEST...]
+
+The source is Mainstay. tests/conformance/migration runs the same tests with a stock etcd as the source.
+"""
+import contextlib
+import http.client
+import itertools
+import json
+import os
+import pathlib
+import pty
+import re
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import unittest
+
+from member_state import disarm, log_in, revision
+from members import TIMEOUT_S, Cluster, encode, until
+
+WAITS = 'serving no client until'
+# A busy machine must not make the command give up.
+PATIENT = ['--max-pause=1m', '--command-timeout=30s']
+KILL_COMMAND = '--stop-source=kill -9 $PPID'
+EVERY_KEY = {'key': encode('\0'), 'range_end': encode('\0')}
+
+
+def post(member, path, request):
+    """One attempt; returns the status and the body."""
+    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', member.port, timeout=TIMEOUT_S)) as connection:
+        connection.request('POST', '/v3/' + path, json.dumps(request), member.headers)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def alarms(member):
+    return [alarm['alarm'] for alarm in member.call('maintenance/alarm', {}).get('alarms', [])]
+
+
+def compact(member):
+    member.call('kv/compaction', {'revision': revision(member)})
+
+
+def hash_kv(member, at):
+    status, body = post(member, 'maintenance/hashkv', {'revision': at})
+    if status == 404:  # The gateway of etcd 3.4 lacks it.
+        body = member.cluster.run('mainstayctl', f'--endpoints=127.0.0.1:{member.port}', '--user=root:secret', 'endpoint', 'hashkv', f'--rev={at}', '-wjson')
+        return json.loads(body)[0]['HashKV']
+    return json.loads(body)
+
+
+def history(member, last):
+    """Everything that a client can read of the revisions up to `last`; of a long history, a sample."""
+    compacted = int(hash_kv(member, 0)['compact_revision'])
+    first = max(compacted, 1)
+    revisions = {*range(first, last, 1 + (last - first) // 8), last}
+    return (compacted, {at: hash_kv(member, at)['hash'] for at in revisions - {first}},
+            [member.call('kv/range', {**EVERY_KEY, 'revision': at}).get('kvs') for at in (first, last)])
+
+
+def leases(member):
+    found = (member.call('lease/timetolive', {'ID': lease['ID'], 'keys': True}) for lease in member.call('lease/leases', {}).get('leases', []))
+    return {lease['ID']: (lease['grantedTTL'], sorted(lease.get('keys', []))) for lease in found}
+
+
+class Writer(threading.Thread):
+    """Writes to one member whenever that lets it, and notes key, revision and time of each success."""
+
+    def __init__(self, member, prefix):
+        super().__init__(daemon=True)
+        self.member, self.prefix, self.done, self.stopping = member, prefix, [], threading.Event()
+        self.start()
+
+    def run(self):
+        for n in itertools.takewhile(lambda _: not self.stopping.wait(0.005), itertools.count()):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                key = encode(f'{self.prefix}{n}')
+                status, body = post(self.member, 'kv/put', {'key': key, 'value': key})
+                if status == 200:
+                    self.done.append((key, int(json.loads(body)['header']['revision']), time.monotonic()))
+
+    def advance(self, count=10):
+        goal = len(self.done) + count
+        until(lambda: len(self.done) >= goal, self.member.log)
+
+
+class Fixture(unittest.TestCase):
+    bin, etcd = None, None
+
+    def cluster(self, size, *flags):
+        cluster = Cluster(self.bin, size, '--bcrypt-cost=4', '--heartbeat-interval=50', '--election-timeout=500', *flags)
+        self.addCleanup(cluster.close)
+        return cluster.members
+
+    def start_source(self, size=1, *flags, prepare=lambda member: None):
+        self.sources = self.cluster(size, *flags)
+        for member in self.sources:
+            member.program, member.own_flags, member.url = self.etcd or member.program, [], f'127.0.0.1:{member.port}'
+            prepare(member)
+            member.launch()
+        for member in self.sources:
+            self.assertTrue(member.serves(), member.log())
+            until(lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log)
+        return self.sources[0]
+
+    def start_target(self, size=1, *flags, scheme='http'):
+        self.targets = self.cluster(size, *flags)
+        for member in self.targets:
+            member.url = f'{scheme}://127.0.0.1:{member.cluster.reserve_port()}'
+            member.own_flags = ['--listen-migration-urls', member.url]
+        self.restart(*self.targets)
+        return self.targets[0]
+
+    def restart(self, *members, says=WAITS):
+        for member in members:
+            member.kill()
+            member.launch()
+        for member in members:
+            self.assertTrue(member.says(says), member.log())
+
+    def spawn(self, *flags, stderr=subprocess.STDOUT):
+        command = subprocess.Popen(
+            [self.bin / 'mainstayctl', 'migrate', '--from', ','.join(m.url for m in self.sources), '--to', ','.join(m.url for m in self.targets),
+             '--spool-dir', self.sources[0].cluster.work, *PATIENT, *flags], stdout=subprocess.PIPE, stderr=stderr, text=True)
+        limit = threading.Timer(3 * TIMEOUT_S, command.terminate)
+        limit.start()
+        self.addCleanup(lambda: (limit.cancel(), command.kill(), command.wait(), command.stdout.close()))
+        return command
+
+    def migrate(self, *flags, code=0):
+        command = self.spawn(*flags)
+        said = command.communicate(timeout=3 * TIMEOUT_S)[0]
+        self.assertEqual(command.returncode, code, said)
+        return said
+
+    def read_until(self, command, pattern):
+        said = ''
+        while not re.search(pattern, said):
+            line = command.stdout.readline()
+            self.assertTrue(line, said)
+            said += line
+        return said
+
+    def follow(self, *flags):
+        command = self.spawn('--follow', *flags)
+        self.read_until(command, 'hashes are equal')
+        return command
+
+    def start_writers(self):
+        writers = Writer(self.sources[-1], 'old'), Writer(self.targets[-1], 'new')
+        for writer in writers:
+            self.addCleanup(writer.stopping.set)
+        writers[0].advance()
+        return writers
+
+    def check_moved(self):
+        old = self.sources[0]
+        self.assertIn('corrupt cluster', post(old, 'kv/put', {'key': encode('late')})[1])
+        last = revision(old)
+        expected = history(old, last)
+        for member in self.targets:
+            self.assertGreaterEqual(revision(member), last)
+            self.assertTrue(history(member, last) == expected, 'the histories differ')
+            self.assertEqual((leases(member), alarms(member)), (leases(old), []))
+
+    def check_writers(self, old, new):
+        """Returns the time in which neither cluster took a write."""
+        new.advance()
+        for writer in (old, new):
+            writer.stopping.set()
+            writer.join()
+        self.assertLess(old.done[-1][1], new.done[0][1])
+        stored = {(kv['key'], int(kv['mod_revision'])) for kv in self.targets[0].call('kv/range', EVERY_KEY)['kvs']}
+        self.assertEqual({write[:2] for write in old.done + new.done} - stored, set())
+        self.check_moved()
+        return new.done[0][2] - old.done[-1][2]
+
+
+class MigrateTest(Fixture):
+    def test_three_members_under_load_with_restarts(self):
+        old = self.start_source()
+        self.start_target(3)
+        for turn in range(3):
+            old.put({f'key{i}': f'value{turn}' for i in range(4)})
+        old.call('kv/deleterange', {'key': encode('key1'), 'range_end': encode('key3')})
+        compact(old)
+        for lease in (1, 2, 3):
+            old.call('lease/grant', {'ID': lease, 'TTL': 1000 * lease})
+            old.call('kv/put', {'key': encode(f'leased{lease}'), 'lease': lease})
+        writers = self.start_writers()
+        command = self.follow()
+        old.call('lease/revoke', {'ID': 2})
+        old.call('lease/grant', {'ID': -4, 'TTL': 4000})
+        old.call('kv/put', {'key': encode('leased3'), 'lease': -4})
+        compact(old)
+        self.restart(*self.targets)
+        writers[0].advance()
+        self.assertIsNone(command.poll())
+        command.kill()
+        self.assertEqual(writers[1].done, [])
+        self.migrate()
+        self.check_writers(*writers)
+        self.restart(*self.targets, says='ready to serve client requests')
+        self.check_moved()
+        self.assertIn('handed over', self.migrate())
+        self.assertIn('the hand-over is done', self.migrate('--abort', code=1))
+        self.assertEqual(alarms(old), ['CORRUPT'])
+
+    def test_large_values_txns_and_deletes(self):
+        old = self.start_source(1, '--max-txn-ops=1000')
+        self.start_target()
+
+        def write(prefix):
+            old.put({prefix: 'x' * (1572864 - 32)})
+            old.call('kv/txn', {'success': [{'request_put': {'key': encode(f'{prefix}/{i:01000}')}} for i in range(1000)]})
+            old.call('kv/deleterange', {'key': encode(prefix), 'range_end': encode(f'{prefix}/{990:01000}')})
+        write('a')
+        self.follow().kill()
+        write('b')
+        self.assertNotIn('snapshot', self.migrate())
+        self.check_moved()
+
+    def test_resumes_after_the_source_has_compacted_past_the_copy(self):
+        old, new = self.start_source(), self.start_target()
+        old.put({key: '1' for key in 'abcdef'})
+        for gone, again in ('ab', 'cd'):
+            command = self.follow()
+            command.kill()
+            command.wait()
+            for key in (gone, again):
+                old.call('kv/deleterange', {'key': encode(key)})
+            old.put({again: '2', 'f': gone, 'last': '1'})
+            old.call('kv/deleterange', {'key': encode('last')})
+            old.call('kv/compaction', {'revision': revision(old), 'physical': True})
+        self.assertIn('copying a snapshot', self.migrate())
+        self.check_moved()
+        new.stop()
+        new.start()
+        self.check_moved()
+
+    def test_resumes_inside_a_revision_after_the_quota_was_raised(self):
+        old, new = self.start_source(), self.start_target(1, '--quota-backend-bytes=400000')
+        old.call('kv/txn', {'success': [{'request_put': {'key': encode(f'k{i}'), 'value': encode('v' * 8000)}} for i in range(100)]})
+        self.assertIn('database space exceeded', self.migrate(code=1))
+        new.stop()
+        new.cluster.flags = ()
+        self.restart(new)
+        self.migrate()
+        self.check_moved()
+
+    def test_an_unfinished_hand_over_is_taken_back_or_finished(self):
+        old, new = self.start_source(), self.start_target()
+        writers = self.start_writers()
+        self.assertIn('--stop-source has failed', self.migrate('--stop-source=false', code=1))
+        self.assertIn('--max-pause', self.migrate('--max-pause=1us', code=1))
+        for take_back in (lambda: self.migrate('--abort'), lambda: disarm(old), None):
+            writers[0].advance()
+            self.migrate(KILL_COMMAND, code=-signal.SIGKILL)
+            self.restart(new)
+            self.assertEqual((alarms(old), writers[1].done), (['CORRUPT'], []))
+            if take_back:
+                take_back()
+        old.kill()
+        self.assertIn('the source does not answer', self.migrate('--command-timeout=1s', code=1))
+        self.migrate('--command-timeout=1s', '--stop-source=true')
+        old.start()
+        self.check_writers(*writers)
+
+    def test_wrong_clusters_are_refused(self):
+        old, new = self.start_source(), self.start_target()
+        old.put({'a': '1'})
+        self.migrate()
+        url, new.url = new.url, f'127.0.0.1:{new.port}'
+        self.assertIn('is not one of the --listen-migration-urls', self.migrate(code=1))
+        read = subprocess.run([self.bin / 'mainstayctl', '--endpoints', url, 'get', 'a'], capture_output=True, text=True)
+        self.assertIn('Unimplemented', read.stderr)
+        self.start_target()
+        self.assertIn('not of this migration', self.migrate(code=1))
+        self.migrate('--abort')
+        self.assertEqual(alarms(old), ['CORRUPT'])
+        old.kill()
+        old.dir = old.dir.with_suffix('.again')
+        old.start()
+        self.assertIn('behind its copy', self.migrate(code=1))
+        old.put({'a': '2'})
+        self.assertIn('the hashes differ at revision 2', self.migrate(code=1))
+        self.assertEqual(alarms(old), [])
+        self.start_source()
+        self.assertIn('a copy of another source', self.migrate(code=1))
+
+    def test_tls_and_authentication(self):
+        work = self.cluster(1)[0].cluster.work
+        tls = {}
+        for side in ('old', 'new'):
+            cert, key = work / f'{side}.crt', work / f'{side}.key'
+            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-noenc', '-subj', '/CN=' + side,
+                            '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert], check=True, capture_output=True)
+            tls[side] = ['--client-cert-auth', f'--trusted-ca-file={cert}', f'--cert-file={cert}', f'--key-file={key}']
+        flags = [f'--{prefix}{flag}={work}/{side}.{end}' for prefix, side in (('', 'old'), ('dest-', 'new'))
+                 for flag, end in (('cacert', 'crt'), ('cert', 'crt'), ('key', 'key'))]
+
+        def add_tls_port(member):
+            member.url = f'https://127.0.0.1:{member.cluster.reserve_port()}'
+            member.own_flags = [f'--listen-client-urls=http://127.0.0.1:{member.port},{member.url}']
+        old, new = self.start_source(1, *tls['old'], prepare=add_tls_port), self.start_target(1, *tls['new'], scheme='https')
+        old.put({'open': '1', 'secret': '2'})
+        for name in ('root', 'reader', 'gone'):
+            old.call('auth/role/add', {'name': name})
+            old.call('auth/user/add', {'name': name, 'password': 'secret'})
+            old.call('auth/user/grant', {'user': name, 'role': name})
+        old.call('auth/role/grant', {'name': 'reader', 'perm': {'key': encode('open')}})
+        self.follow(*flags).kill()
+        old.call('auth/enable', {})
+        log_in(old)
+        self.follow(*flags, '--user=root:secret').kill()
+        self.assertRegex(self.migrate(*flags, '--user=reader:secret', code=1), '--to .*permission denied')
+        self.assertRegex(self.migrate(*flags, code=1), '--to .*user name not found')
+        old.call('auth/user/changepw', {'name': 'reader', 'password': 'changed'})
+        old.call('auth/user/delete', {'name': 'gone'})
+        self.migrate(*flags, '--user=root:secret')
+        new.stop()
+        new.start()
+        log_in(new)
+        self.check_moved()
+        self.assertEqual(new.call('auth/user/list', {})['users'], ['reader', 'root'])
+        new.headers = {'Authorization': new.call('auth/authenticate', {'name': 'reader', 'password': 'changed'})['token']}
+        self.assertEqual([post(new, 'kv/range', {'key': encode(key)})[0] for key in ('open', 'secret')], [200, 403])
+
+
+class TargetTest(Fixture):
+    def test_clients_are_turned_away_even_without_the_flag(self):
+        new = self.start_target()
+        new.stop()
+        export = subprocess.run([self.bin / 'mainstayutl', 'export', '--in-place', '--storage-version=3.7', '--data-dir', new.dir],
+                                capture_output=True, text=True)
+        self.assertIn('steps of mainstayctl migrate', export.stderr)
+        metrics = new.cluster.reserve_port()
+        new.own_flags = [f'--listen-metrics-urls=http://127.0.0.1:{metrics}']
+        self.restart(new)
+        for path, status in (('/livez', 200), ('/readyz', 503), ('/health', 503)):
+            with contextlib.closing(http.client.HTTPConnection('127.0.0.1', metrics)) as probe:
+                probe.request('GET', path)
+                self.assertEqual(probe.getresponse().status, status)
+        with socket.create_connection(('127.0.0.1', new.port), TIMEOUT_S) as grpc, grpc.makefile('rb') as answer:
+            grpc.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
+            self.assertEqual(post(new, 'kv/range', EVERY_KEY), (503, ''))
+            self.assertEqual(answer.read(), bytes.fromhex('000000040000000000' '000008070000000000' '0000000000000000'))
+
+    def test_a_cluster_with_data_does_not_begin_to_wait(self):
+        used = self.start_source()
+        written = used.put({'a': '1'})
+        used.kill()
+        self.assertIn('has data of its own', used.refusal('--listen-migration-urls=http://127.0.0.1:0'))
+        used.start()
+        self.assertEqual(used.contents(), written)
+
+    def test_a_member_that_serves_ends_when_its_cluster_begins_to_wait(self):
+        late, *others = self.cluster(3)
+        self.restart(*others, says='ready to serve client requests')
+        late.launch('--listen-migration-urls=http://127.0.0.1:0')
+        ended = until(lambda: [member for member in others if member.process.poll() == 1], late.log)
+        self.assertIn('has begun to wait', ended[0].log())
+
+    def test_a_terminal_shows_the_lag(self):
+        old = self.start_source()
+        self.start_target()
+        ours, theirs = pty.openpty()
+        self.addCleanup(os.close, ours)
+        self.read_until(self.spawn('--follow', stderr=theirs), 'hashes are equal')
+        os.close(theirs)
+        old.put({'a': '1'})
+        until(lambda: b'\rfollowing: revision 2, lag 0 revisions\x1b[K' in os.read(ours, 4096), old.log)
+
+
+if __name__ == '__main__':
+    Fixture.bin = pathlib.Path(sys.argv.pop(1)).resolve()
+    unittest.main()
