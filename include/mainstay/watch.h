@@ -5,7 +5,8 @@
 //             I2 fragments of one revision are joined before delivery.
 // Threads     Next() from one thread at a time; RequestProgress() and Cancel() from any.
 // Errors      The last answer is `canceled` and has the reason: compact_revision or the status.
-// Limits      At most `pending_max` answers wait; beyond that the stream is not read.
+// Limits      At most `pending_max` answers wait; beyond that the stream is not read. A large answer
+//             counts once more for each 256 KiB.
 #pragma once
 
 #include <chrono>

@@ -76,13 +76,19 @@ class IgnoredSignals {
       {SIGINT, nullptr}, {SIGTERM, nullptr}, {SIGHUP, nullptr}};
 };
 
+// ResourceExhausted if it took too long; what it has begun elsewhere may then still happen.
 Status RunStopCommand(std::string command) {
   std::string shell = "/bin/sh";
   std::string flag = "-c";
   char* const argv[] = {shell.data(), flag.data(), command.data(), nullptr};
   pid_t child = 0;
-  if (const int error = ::posix_spawn(&child, argv[0], nullptr, nullptr, argv, environ);
-      error != 0) {
+  // In a group of its own, Ctrl-C does not reach it, and the timeout reaches all its parts.
+  posix_spawnattr_t attributes;
+  ::posix_spawnattr_init(&attributes);
+  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
+  const int error = ::posix_spawn(&child, argv[0], nullptr, &attributes, argv, environ);
+  ::posix_spawnattr_destroy(&attributes);
+  if (error != 0) {
     return ErrnoStatus("--stop-source", error);
   }
   const MonoTime end = SystemClock().Now() + kStopSourceTimeMax;
@@ -90,8 +96,8 @@ Status RunStopCommand(std::string command) {
   pid_t ended = 0;
   while ((ended = ::waitpid(child, &how, WNOHANG)) == 0) {
     if (SystemClock().Now() > end) {
-      ::kill(child, SIGKILL);
-      return FailedPrecondition("--stop-source did not end within a minute");
+      ::kill(-child, SIGKILL);
+      return ResourceExhausted("--stop-source did not end within a minute");
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
@@ -109,6 +115,9 @@ class LiveMigration {
   int Run() {
     Status status = Attempt();
     while (IsWorthRetrying(status) && failures_++ < flags_.Uint("retries")) {
+      if (!may_be_closed_) {
+        ignored_.reset();
+      }
       display_.Say(fmt::format("trying again: {}", Message(status)));
       std::this_thread::sleep_for(kMigrateRetryPause);
       // The member that was in use may be the one that has failed.
@@ -132,15 +141,12 @@ class LiveMigration {
  private:
   Status Attempt() {
     MS_RETURN_IF_ERROR(ConnectTarget());
-    if (state_.phase() == migrationpb::State::DONE) {
-      may_be_closed_ = false;
-      return flags_.Bool("abort") ? FailedPrecondition(
-                                        "the hand-over is done, and the source is out of date; "
-                                        "docs/migration.md has the way back")
-                                  : ReportDone();
-    }
     if (own_session_ != 0 && state_.session() > own_session_) {
+      may_be_closed_ = false;
       return FailedPrecondition("another mainstayctl migrate has taken over");
+    }
+    if (state_.phase() == migrationpb::State::DONE) {
+      return ResumeDone();
     }
     const bool sealed = state_.phase() == migrationpb::State::SEALED;
     may_be_closed_ = may_be_closed_ || sealed;
@@ -189,19 +195,29 @@ class LiveMigration {
   }
 
   Status ConnectTarget() {
+    const int64_t before = state_.revision();
     MS_ASSIGN_OR_RETURN(target_, ConnectMember(to_.endpoints.front(), &state_));
+    if (state_.phase() == migrationpb::State::COPYING && state_.revision() > before) {
+      failures_ = 0;
+    }
     return absl::OkStatus();
   }
 
+  // Takes the first member that answers.
   Status ConnectSource() {
-    client::Options one = from_;
-    one.endpoints.resize(1);
-    StatusOr<MigrationSource> source = MigrationSource::Connect(one, budget_);
-    if (!source.ok()) {
-      return WithContext("--from " + one.endpoints.front(), source.status());
+    for (size_t tried = 1;; ++tried) {
+      client::Options one = from_;
+      one.endpoints.resize(1);
+      StatusOr<MigrationSource> source = MigrationSource::Connect(one, budget_);
+      if (source.ok()) {
+        source_ = *std::move(source);
+        return absl::OkStatus();
+      }
+      if (!IsWorthRetrying(source.status()) || tried == from_.endpoints.size()) {
+        return WithContext("--from " + one.endpoints.front(), source.status());
+      }
+      std::rotate(from_.endpoints.begin(), from_.endpoints.begin() + 1, from_.endpoints.end());
     }
-    source_ = *std::move(source);
-    return absl::OkStatus();
   }
 
   // ---- sessions and alarms
@@ -209,7 +225,11 @@ class LiveMigration {
   Status Step(StepRequest::Action action, StepRequest step = {}) {
     step.set_action(action);
     step.set_session(state_.session());
-    MS_ASSIGN_OR_RETURN(state_, target_->Step(step, budget_.Next()));
+    // While the source is closed, a member that hangs is soon given up for the next.
+    const bool urgent = action == StepRequest::SEAL || action == StepRequest::OPEN;
+    const client::CallOptions call =
+        urgent ? client::CallOptions{flags_.Duration("max-pause")} : budget_.Next();
+    MS_ASSIGN_OR_RETURN(state_, target_->Step(step, call));
     return absl::OkStatus();
   }
 
@@ -237,6 +257,8 @@ class LiveMigration {
       }
     }
     may_be_closed_ = source_stopped_ = false;
+    closed_at_.reset();
+    ignored_.reset();
     return absl::OkStatus();
   }
 
@@ -348,6 +370,12 @@ class LiveMigration {
     return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
   }
 
+  // If this fails, the next session does it, or the last error says that the source may be closed.
+  void DisarmUnsealed() {
+    const auto disarm = [this] { return source_->Disarm(AlarmIdOf(state_)).ok(); };
+    may_be_closed_ = !disarm() && !(ConnectSource().ok() && disarm());
+  }
+
   Status HandOver(ClusterCopy& copy, bool with_hash) {
     if (pauses_ == kPausesMax) {
       return FailedPrecondition(
@@ -355,7 +383,7 @@ class LiveMigration {
     }
     MS_RETURN_IF_ERROR(Rehearse(copy));
     display_.Say("closing the source for writes");
-    const IgnoredSignals ignored;
+    ignored_.emplace();
     ++pauses_;
     may_be_closed_ = true;
     closed_at_ = SystemClock().Now();
@@ -363,21 +391,27 @@ class LiveMigration {
     const Status copied = CloseAndCopyRest(copy, with_hash);
     budget_.end = kNever;
     if (!copied.ok()) {
-      may_be_closed_ = !source_->Disarm(AlarmIdOf(state_)).ok();
+      DisarmUnsealed();
       return WithContext("the hand-over failed", copied);
     }
     StepRequest seal;
     seal.set_revision(copy.state().revision());
     const Status sealed = Step(StepRequest::SEAL, seal);
     if (absl::IsFailedPrecondition(sealed)) {  // It was refused, so it can never take effect.
-      may_be_closed_ = !source_->Disarm(AlarmIdOf(state_)).ok();
+      DisarmUnsealed();
     }
     return sealed.ok() ? StopSourceAndOpen() : sealed;
   }
 
   Status StopSourceAndOpen() {
+    if (!ignored_) {
+      ignored_.emplace();
+    }
     if (!flags_.String("stop-source").empty() && !source_stopped_) {
       if (const Status stopped = RunStopCommand(flags_.String("stop-source")); !stopped.ok()) {
+        if (absl::IsResourceExhausted(stopped)) {
+          return stopped;
+        }
         Status back = ConnectSource();
         back = back.ok() ? BeginSession(StepRequest::UNSEAL) : back;
         return back.ok()
@@ -390,37 +424,66 @@ class LiveMigration {
     return ReportDone();
   }
 
-  StatusOr<bool> SourceIsAsSealed() {
+  StatusOr<bool> SourceIsStillClosed() {
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     MS_ASSIGN_OR_RETURN(const int64_t head, source_->Head());
-    if (head != state_.revision() || alarms.size() != 1 ||
-        alarms[0].memberid() != AlarmIdOf(state_)) {
-      return false;
-    }
-    return source_->HasAuthState(state_.auth_revision(), state_.auth_enabled());
+    return head == state_.revision() && alarms.size() == 1 &&
+           alarms[0].memberid() == AlarmIdOf(state_);
   }
 
   Status ResumeSealed() {
-    Status reached;
-    for (size_t i = 0; i < from_.endpoints.size() && !source_stopped_; ++i) {
-      reached = ConnectSource();
-      if (!IsWorthRetrying(reached)) {
-        MS_RETURN_IF_ERROR(reached);
-        MS_ASSIGN_OR_RETURN(const bool unchanged, SourceIsAsSealed());
-        if (unchanged) {
-          break;
-        }
-        MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
-        return absl::AbortedError("the source has changed since the copy was sealed");
-      }
-      std::rotate(from_.endpoints.begin(), from_.endpoints.begin() + 1, from_.endpoints.end());
+    if (source_stopped_) {
+      return StopSourceAndOpen();
     }
-    if (!reached.ok() && flags_.String("stop-source").empty()) {
+    const Status reached = ConnectSource();
+    if (IsWorthRetrying(reached)) {
+      return flags_.Bool("source-is-gone")
+                 ? StopSourceAndOpen()
+                 : FailedPrecondition(
+                       "the copy is sealed, but the source does not answer; if it is stopped for "
+                       "good and its alarm was never disarmed, add --source-is-gone");
+    }
+    MS_RETURN_IF_ERROR(reached);
+    MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
+    MS_ASSIGN_OR_RETURN(const bool same_users,
+                        source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
+    if (closed && same_users) {
+      return StopSourceAndOpen();
+    }
+    MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
+    return absl::AbortedError("the source has changed since the copy was sealed");
+  }
+
+  // The new cluster may be left from a rehearsal, so its word alone does not count.
+  Status ResumeDone() {
+    may_be_closed_ = false;
+    if (flags_.Bool("abort") || flags_.Bool("follow")) {
       return FailedPrecondition(
-          "the copy is sealed, but the source does not answer; if it is stopped for good, give "
-          "--stop-source=true");
+          "the hand-over is done, and the source is out of date; docs/migration.md has the way "
+          "back");
     }
-    return StopSourceAndOpen();
+    if (source_stopped_) {
+      return ReportDone();
+    }
+    const Status reached = ConnectSource();
+    if (IsWorthRetrying(reached)) {
+      display_.Say(
+          fmt::format("cluster {:x} was handed over at revision {} before; --from does not answer, "
+                      "and was not checked",
+                      state_.source_cluster_id(), state_.revision()));
+      return absl::OkStatus();
+    }
+    MS_RETURN_IF_ERROR(reached);
+    MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
+    if (!closed) {
+      return FailedPrecondition(
+          "the new cluster serves since an earlier hand-over, but this source is not closed by it; "
+          "stop one of them");
+    }
+    if (!flags_.String("stop-source").empty()) {
+      MS_RETURN_IF_ERROR(RunStopCommand(flags_.String("stop-source")));
+    }
+    return ReportDone();
   }
 
   Status ReportDone() {
@@ -450,6 +513,7 @@ class LiveMigration {
   uint64_t failures_ = 0;
   int pauses_ = 0;
   std::optional<MonoTime> closed_at_;
+  std::optional<IgnoredSignals> ignored_;
   bool may_be_closed_ = false;
   bool source_stopped_ = false;
 };
@@ -509,10 +573,12 @@ Command LiveMigrateCommand() {
            {"follow", 0, kBool, "false", "copy, compare and keep following, without a hand-over"},
            {"stop-source", 0, kString, "",
             "shell command that stops the old cluster, run just before the new one opens"},
+           {"source-is-gone", 0, kBool, "false",
+            "finish an interrupted hand-over although the source does not answer"},
            {"abort", 0, kBool, "false", "take back an unfinished hand-over"},
            {"max-pause", 0, kDuration, "750ms",
             "open the source again if copying the rest takes longer"},
-           {"retries", 0, kUint, "20", "failures in a row after which to give up"},
+           {"retries", 0, kUint, "20", "failures without progress after which to give up"},
            {"spool-dir", 0, kString, "/var/tmp", "folder with room for a snapshot of the source"},
            {"dest-cert", 0, kString, "", "certificate for the new cluster, instead of --cert"},
            {"dest-key", 0, kString, "", "key file of that certificate"},

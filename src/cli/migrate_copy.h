@@ -5,7 +5,7 @@
 //                is dropped, and the next session goes on from the state that the new cluster has.
 // Threads     One.
 // Errors      Aborted if a new session can mend it; otherwise those of the two clients.
-// Limits      Memory: one step, 256 answers of the watch, and the ids of all leases. To go on after
+// Limits      Memory: one step, 64 MiB and an answer of the watch, and all lease ids. To go on after
 //             the source has compacted past the copy, also all keys without their values.
 #pragma once
 

@@ -37,8 +37,8 @@ class AnswerQueue {
     if (answers_.empty()) {
       return std::nullopt;
     }
-    Answer answer = std::move(answers_.front());
-    answers_.pop_front();
+    Answer answer = std::move(answers_.front().first);
+    DropOldest();
     changed_.notify_all();
     return answer;
   }
@@ -60,12 +60,13 @@ class AnswerQueue {
     MutexLock lock(mu_);
     return stopped_;
   }
-  void Push(Answer answer) {
+  void Push(Answer answer, size_t counts_as = 1) {
     MutexLock lock(mu_);
-    while (answers_.size() >= count_max_ && !stopped_) {
-      when_full_ == WhenFull::kWait ? changed_.wait(mu_) : answers_.pop_front();
+    while (count_ >= count_max_ && !stopped_) {
+      when_full_ == WhenFull::kWait ? changed_.wait(mu_) : DropOldest();
     }
-    answers_.push_back(std::move(answer));
+    answers_.emplace_back(std::move(answer), counts_as);
+    count_ += counts_as;
     changed_.notify_all();
   }
   // Sets the call that Stop() cancels, or null. Returns false if stopped.
@@ -82,11 +83,17 @@ class AnswerQueue {
   }
 
  private:
+  void DropOldest() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    count_ -= answers_.front().second;
+    answers_.pop_front();
+  }
+
   const size_t count_max_;
   const WhenFull when_full_;
   Mutex mu_;
   CondVar changed_;
-  std::deque<Answer> answers_ ABSL_GUARDED_BY(mu_);
+  std::deque<std::pair<Answer, size_t>> answers_ ABSL_GUARDED_BY(mu_);
+  size_t count_ ABSL_GUARDED_BY(mu_) = 0;
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
   grpc::ClientContext* call_ ABSL_GUARDED_BY(mu_) = nullptr;
 };

@@ -11,6 +11,7 @@ namespace mainstay::client {
 namespace {
 
 constexpr std::chrono::milliseconds kResumePause{50};
+constexpr size_t kBytesPerPendingAnswer = 256 << 10;
 
 }  // namespace
 
@@ -160,7 +161,11 @@ class Watch::Impl {
     next_revision_ = answer.events.empty()
                          ? std::max(next_revision_, response.header().revision() + 1)
                          : answer.events.back().kv().mod_revision() + 1;
-    answers_.Push(std::move(answer));
+    size_t bytes = 0;
+    for (const mvccpb::Event& event : answer.events) {
+      bytes += event.ByteSizeLong();
+    }
+    answers_.Push(std::move(answer), 1 + bytes / kBytesPerPendingAnswer);
   }
 
   void Canceled(const etcdserverpb::WatchResponse& response) {

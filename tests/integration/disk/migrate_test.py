@@ -10,6 +10,7 @@ import os
 import pathlib
 import pty
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -264,8 +265,8 @@ class MigrateTest(Fixture):
             if take_back:
                 take_back()
         old.kill()
-        self.assertIn('the source does not answer', self.migrate('--command-timeout=1s', code=1))
-        self.migrate('--command-timeout=1s', '--stop-source=true')
+        self.assertIn('the source does not answer', self.migrate('--command-timeout=1s', '--stop-source=true', code=1))
+        self.migrate('--command-timeout=1s', '--source-is-gone')
         old.start()
         self.check_writers(*writers)
 
@@ -273,6 +274,9 @@ class MigrateTest(Fixture):
         old, new = self.start_source(), self.start_target()
         old.put({'a': '1'})
         self.migrate()
+        self.start_source()
+        self.assertIn('this source is not closed by it', self.migrate(code=1))
+        self.sources = [old]
         url, new.url = new.url, f'127.0.0.1:{new.port}'
         self.assertIn('is not one of the --listen-migration-urls', self.migrate(code=1))
         read = subprocess.run([self.bin / 'mainstayctl', '--endpoints', url, 'get', 'a'], capture_output=True, text=True)
@@ -363,6 +367,22 @@ class TargetTest(Fixture):
         late.launch('--listen-migration-urls=http://127.0.0.1:0')
         ended = until(lambda: [member for member in others if member.process.poll() == 1], late.log)
         self.assertIn('has begun to wait', ended[0].log())
+
+    def test_the_source_opens_again_when_the_target_hangs_in_the_pause(self):
+        old, new = self.start_source(), self.start_target()
+        listener = socket.create_server(('127.0.0.1', 0))
+        old.url = f'127.0.0.1:{listener.getsockname()[1]}'
+
+        def relay():
+            with listener, listener.accept()[0] as near, socket.create_connection(('127.0.0.1', old.port)) as far, contextlib.suppress(OSError):
+                while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+                    if ready is near and re.search(b'\x08\x01\x10[\x80-\xff]{4,9}[\0-\x7f]\x18\x02', data):  # the request for the alarm
+                        new.process.send_signal(signal.SIGSTOP)
+                    (far if ready is near else near).sendall(data)
+        threading.Thread(target=relay, daemon=True).start()
+        self.assertIn('the hand-over failed', self.migrate('--max-pause=2s', '--retries=0', code=1))
+        self.assertTrue(old.says('alarm disarmed'))
+        old.put({'a': '1'})
 
     def test_a_terminal_shows_the_lag(self):
         old = self.start_source()
