@@ -23,6 +23,7 @@
 #include "backend/backend.h"
 #include "cli/commands.h"
 #include "cli/snapshot_source.h"
+#include "common/log.h"
 #include "common/text.h"
 #include "mainstay/client.h"
 #include "storage/restore.h"
