@@ -26,7 +26,7 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kLogNice = 5;
-constexpr int kBackupNice = 15;
+constexpr int kBackupNice = 10;
 constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
 constexpr std::chrono::minutes kRepeatedErrorPause{1};
 constexpr size_t kShippedBytesMin = 256 << 10;
