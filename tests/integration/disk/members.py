@@ -94,8 +94,8 @@ class Member:
             finally:
                 connection.close()
             assert response.status in (200, 503), body
-            return response.status == 200 and body
-        return until(attempt, self.log)
+            return response.status == 200 and [body]  # etcd 3.4 has answers that are empty
+        return until(attempt, self.log)[0]
 
     def version(self):
         connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)
