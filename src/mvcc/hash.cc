@@ -10,6 +10,7 @@ namespace mainstay::mvcc {
 namespace {
 
 constexpr size_t kRowsPerStep = 4096;  // some milliseconds
+constexpr uint64_t kJumpBytesMin = 16 << 20;
 
 // The addresses, ascending, of the versions up to `compacted` other than the one that `keeps` picks
 // for each key. This is all that long scans need a view for.
@@ -118,34 +119,45 @@ RevisionImage::RevisionImage(const PublishedState& version)
   });
 }
 
-std::unique_ptr<backend::Iterator> RevisionImage::Scan() const {
-  return backend_->NewIterator(content_.get(), kRevisionRows, RevisionRowLower(revision_ + 1));
+std::unique_ptr<backend::Iterator> RevisionImage::Scan(std::string_view from) const {
+  return backend_->NewIterator(content_.get(), from, RevisionRowLower(revision_ + 1));
 }
 
 StatusOr<RevisionImage> RevisionImage::Open(
     ReadView view, const std::function<Status(std::string_view, size_t)>& row) {
   RevisionImage out(*view.version_);
   view = {};
+  uint64_t end = 0;
   MS_RETURN_IF_ERROR(ForEachKept(
-      *out.Scan(), out.left_out_,
-      [&](std::string_view key, const RevisionRow& kept) { return row(key, kept.version.bytes); }));
+      *out.Scan(kRevisionRows), out.left_out_, [&](std::string_view key, const RevisionRow& kept) {
+        if (kept.version.address - end >= kJumpBytesMin) {
+          out.jumps_[end] = RevisionRowKey(kept.version.revision(), kept.version.tombstone);
+        }
+        end = kept.version.ref().end();
+        return row(key, kept.version.bytes);
+      }));
   return out;
 }
 
 StatusOr<bool> RevisionImage::Read(
     size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& row) {
   if (rows_ == nullptr) {
-    rows_ = Scan();
+    rows_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionRows);
   }
   std::vector<backend::RecordRef> refs;
   std::vector<std::string> keys;
   for (size_t bytes = 0; bytes < bytes_min && rows_->Valid(); refs.clear()) {
-    for (; bytes < bytes_min && refs.size() < kRowsPerStep && rows_->Valid(); rows_->Next()) {
+    while (bytes < bytes_min && refs.size() < kRowsPerStep && rows_->Valid()) {
       MS_ASSIGN_OR_RETURN(const RevisionRow next, DecodeRevisionRow(rows_->key(), rows_->value()));
       if (!std::binary_search(left_out_.begin(), left_out_.end(), next.version.address)) {
         refs.push_back(next.version.ref());
         keys.emplace_back(rows_->key().substr(1));
         bytes += next.version.bytes;
+      }
+      if (const auto jump = jumps_.find(next.version.ref().end()); jump != jumps_.end()) {
+        rows_->Seek(jump->second);
+      } else {
+        rows_->Next();
       }
     }
     Status taken;
@@ -192,7 +204,7 @@ StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
     MS_RETURN_IF_ERROR(bucket(name));
   }
   crc = Crc32cExtend(crc, "key");
-  MS_RETURN_IF_ERROR(HashRows(*image.Scan(), image.left_out_, canceled, &crc));
+  MS_RETURN_IF_ERROR(HashRows(*image.Scan(kRevisionRows), image.left_out_, canceled, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

@@ -18,6 +18,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -161,12 +162,15 @@ class RevisionImage {
  private:
   friend class ReadView;
   explicit RevisionImage(const PublishedState& version);
-  std::unique_ptr<backend::Iterator> Scan() const;
+  std::unique_ptr<backend::Iterator> Scan(std::string_view from) const;
 
   const backend::Backend* backend_;
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
   std::unique_ptr<backend::Iterator> rows_;  // at the row to go on with
+  // The row behind each long stretch of removed ones, by the address where that begins. A receiver
+  // would give up while Read() walks over millions of them.
+  std::map<uint64_t, std::string> jumps_;
   std::vector<uint64_t> left_out_;  // the addresses of what a finished compaction drops, ascending
 };
 

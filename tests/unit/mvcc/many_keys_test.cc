@@ -259,6 +259,27 @@ TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
   EXPECT_EQ(left, 0U);
 }
 
+TEST_F(ManyKeysTest, AnImageLosesNoRowBesideLongStretchesOfRemovedOnes) {
+  for (const char* key : {"/a", "/b"}) {
+    Put(key, 17 << 20);
+    Put(key, 1);
+  }
+  ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
+  EndBatch();
+  RevisionImage image = RevisionImage::Open(store_->View(), [](std::string_view, size_t) {
+                          return absl::OkStatus();
+                        }).value();
+  std::string keys;
+  EXPECT_FALSE(image
+                   .Read(SIZE_MAX,
+                         [&](std::string_view key, std::string_view) {
+                           keys += key;
+                           return absl::OkStatus();
+                         })
+                   .value());
+  EXPECT_EQ(keys, RevisionKey({3, 0}, false) + RevisionKey({5, 0}, false));
+}
+
 TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
   Fill(3'000);
   std::atomic<bool> done = false;
