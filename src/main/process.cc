@@ -70,6 +70,8 @@ constexpr int kLongAnswerThreads = 2;
 constexpr int kLongAnswerNice = 10;
 constexpr int kUpkeepThreads = 4;
 constexpr int kUpkeepNice = 5;
+// A larger store is checked while it serves, so that the start need not wait for it.
+constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // gRPC gives up on a connection after 20 seconds, and then backs off.
@@ -402,6 +404,7 @@ class Process {
     FileSystem& files = PosixFileSystem();
     backend::RocksOptions rocks;
     rocks.open_files_max = open_files_.store;
+    rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
     const auto open = [rocks](const std::string& dir) { return backend::OpenRocks(dir, rocks); };
     MS_RETURN_IF_ERROR(migration::TakeOverEtcdDir(
         options, {files, SystemClock(), SystemRandom(), open, HasRecordLock}));
