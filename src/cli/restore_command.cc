@@ -15,6 +15,7 @@
 #include "membership/member.h"
 #include "migration/export.h"
 #include "mvcc/store.h"
+#include "mvcc/upgrade.h"
 #include "storage/data_dir.h"
 #include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
@@ -300,6 +301,11 @@ Status SnapshotOfDataDir(const std::string& data_dir, const std::string& path) {
   options.data_dir = data_dir;
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> engine, OpenStore(dir.store));
+  MS_ASSIGN_OR_RETURN(const uint64_t upgrade_bytes, mvcc::UpgradeBytes(*engine));
+  if (upgrade_bytes > 0) {  // looking at a directory must not change its format
+    return FailedPrecondition(
+        "the store has an earlier format; a start or `mainstayutl defrag` upgrades it");
+  }
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<mvcc::Store> store, mvcc::Store::Open(*engine, {}));
   MS_LOG(kInfo, "reading the member's store; after a crash its log may hold later revisions")
       .Num("revision", store->revision());

@@ -1,6 +1,7 @@
 """faults_test.py BIN_DIR [TEST...]: operators' mistakes and damaged directories, tried on the real programs."""
 import pathlib
 import shutil
+import subprocess
 import sys
 import tarfile
 import unittest
@@ -186,6 +187,8 @@ class DiskFaultTest(unittest.TestCase):
             member, = self.cluster(1).members
             with tarfile.open(pathlib.Path(__file__).with_name(f'format{number}.tar.gz')) as archive:
                 archive.extractall(member.dir)
+            look = subprocess.run([member.cluster.bin / 'mainstayutl', 'snapshot', 'ls', member.dir], capture_output=True, text=True)
+            self.assertEqual('earlier format' in look.stderr, number < 3, look.stderr)
             for _ in range(2):
                 member.start()
                 self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
