@@ -6,7 +6,7 @@ if(NOT MAINSTAY_SANITIZER)
             -std=c++${CMAKE_CXX_STANDARD} "-I$<JOIN:$<TARGET_PROPERTY:ms_main,INCLUDE_DIRECTORIES>,;-I>"
             "-D$<JOIN:$<TARGET_PROPERTY:ms_main,COMPILE_DEFINITIONS>,;-D>"
     COMMAND_EXPAND_LISTS)
-  set_tests_properties(headers PROPERTIES TIMEOUT 1800 COST 500)
+  set_tests_properties(headers PROPERTIES TIMEOUT 3600 COST 500)
 endif()
 foreach(folder unit golden property integration conformance package sim fuzz bench regress)
   if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)

@@ -204,7 +204,7 @@ class OneMemberTest(unittest.TestCase):
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another history', c.refusal())
         os.remove(foreign)
-        other.start('--backup-to', c.url, '--backup-log-every=300ms')
+        other.start('--backup-to', c.url, '--backup-log-every=1s')
         until(lambda: 'another cluster with the same id' in other.log() + m.log(), other.log)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), ours)
 

@@ -88,6 +88,7 @@ class S3Test(unittest.TestCase):
         self.s3.set_full(False)
         self.c.await_backup(self.m)
         self.c.await_saved(self.m)
+        self.m.stop()  # or it might prune the backup that the restore has just chosen
         self.assertEqual(self.c.restored_state('--revision', during[0]), during)
 
     def test_a_multipart_upload_survives_a_cut_in_every_request_and_every_answer(self):

@@ -419,14 +419,14 @@ TEST_F(StoreRepairTest, AMemberThatIsAloneSaysWhatToDo) {
     auto store = testing::FileBackend::Open(nodes_[0]->disk, StoreDir(0));
     ASSERT_TRUE(store.ok());
     backend::WriteBatch batch;
-    batch.Put("k?", "?");
+    batch.Put("r?", "?");
     ASSERT_TRUE((*store)->Write(batch, (*store)->applied()).ok());
     ASSERT_TRUE((*store)->Flush().ok());
   }
   const Status status = TryStart(0);
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_EQ(Message(status),
-            "store: a record row's key does not decode; no other member has the data: restore a "
+            "store: a revision row does not decode; no other member has the data: restore a "
             "snapshot into a new --data-dir");
   EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
 }
