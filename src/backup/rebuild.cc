@@ -117,6 +117,7 @@ class Rebuilder {
   Rebuilder(Archive& archive, const Moment& moment, const std::string& path)
       : archive_(archive), moment_(moment), path_(path) {}
 
+  bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
     // This comes before the listing, so that it is not ahead of the pieces by more than a round.
     const StatusOr<DutyRecord> duty = ReadDutyRecord(archive_);
@@ -125,6 +126,7 @@ class Rebuilder {
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
     if (const Status status = Download(base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
+      base_is_gone_ = absl::IsNotFound(status);
       return DataLoss(
           fmt::format("{}; an older backup may do: see `snapshot ls --backups`, and use --backup "
                       "NAME --at latest",
@@ -315,11 +317,18 @@ class Rebuilder {
   WallTime known_until_{0};
   Status obstacle_;  // why the pieces after `point_` cannot be used
   bool arrived_ = false;
+  bool base_is_gone_ = false;
 };
 
 }  // namespace
 
 StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path) {
+  Rebuilder first(archive, moment, path);
+  if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
+    return rebuilt;
+  }
+  // A running cluster may have pruned it since the listing. An older one then reaches the moment.
+  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path));
   return Rebuilder(archive, moment, path).Run();
 }
 
