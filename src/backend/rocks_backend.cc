@@ -306,6 +306,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.table_cache_numshardbits = 3;          // Each shard rounds its part of that limit up.
     o.avoid_unnecessary_blocking_io = true;  // such as to delete files where a reader ends
     o.use_fsync = false;
+    o.advise_random_on_open = false;  // rows are scanned, so the kernel should read ahead
     o.info_log = std::make_shared<WarningsOnly>();
     // Not for what a flush writes: an engine compaction soon rewrites it.
     o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
