@@ -61,7 +61,7 @@ StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
   if (Status fits =
           server::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
       !fits.ok()) {
-    return dir.installed == applied
+    return server::PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)
                ? DataLoss("the member was installing a snapshot; start it once first")
                : fits;
   }

@@ -51,7 +51,7 @@ Status LoadSideState(BootResult& out,
 // A leader's snapshot became the store, and the power went before the log was restarted behind it:
 // that is done now (docs/on-disk-format.md).
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
-  if (out.dir.installed != out.applied ||
+  if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
       CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
     return absl::OkStatus();
   }

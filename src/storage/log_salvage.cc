@@ -39,6 +39,10 @@ Status CheckLogFitsStore(raft::EntryId before,
   return absl::OkStatus();
 }
 
+bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit) {
+  return dir.installed == applied && std::max(before, commit) < applied.index;
+}
+
 StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,
                                                                    const DataDir& dir,
                                                                    const backend::Backend& store) {
@@ -69,7 +73,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   }
   kept.metadata = dir.identity.value_or(log.metadata);
   plan.damage = log.damage;
-  if (plan.damage.empty() && dir.installed != applied) {  // a start finishes an installation
+  if (plan.damage.empty() &&  // a start finishes an installation
+      !PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)) {
     plan.damage =
         Message(CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied));
   }

@@ -35,6 +35,10 @@ Status CheckLogFitsStore(raft::EntryId before,
                          Index commit,
                          raft::EntryId applied);
 
+// Whether a log that does not fit the store is the one that a leader's snapshot was to replace. A log
+// that has committed the snapshot's index, or begins behind it, was written later: it is damaged.
+bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit);
+
 // The members by members.copy, else by `store`, which may lag behind the log.
 StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,
                                                                    const DataDir& dir,

@@ -139,6 +139,35 @@ TEST(RecoveryTest, M30InAClusterItFetchesWhatItLacks) {
   }
 }
 
+// Until its first flush, an installed store looks as it does when a crash interrupts the installation.
+TEST(RecoveryTest, M30AfterALeadersSnapshotEachSegmentMayBeLost) {
+  for (const bool store_was_faulty : {false, true}) {
+    for (size_t lost = 0, count = 1; lost < count; ++lost) {
+      Rig rig(1, 3);
+      ASSERT_TRUE(rig.AllServeEverything());
+      rig.Run(seconds(5));
+      Disk& disk = rig.Kill(0);
+      rig.node(0).options().max_wals = 1;
+      if (store_was_faulty) {
+        ASSERT_TRUE(disk.RemoveTree(rig.node(0).store_dir()).ok());
+      } else {
+        rig.Run(seconds(5));
+        rig.Write(40, /*through=*/1);
+        rig.Run(seconds(65));  // The others flush their stores, and then release their logs.
+      }
+      ASSERT_TRUE(rig.AllServeEverything());
+      ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
+      rig.Write(40);
+      const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
+      count = segments.size();
+      ASSERT_GT(count, 2u);
+      SCOPED_TRACE(segments[lost]);
+      ASSERT_TRUE(disk.RemoveTree(segments[lost]).ok());
+      ASSERT_TRUE(rig.AllServeEverything());
+    }
+  }
+}
+
 // Writes are on members 0 and 1 alone; then 1 loses them, and is started beside 2.
 void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   ASSERT_TRUE(rig.AllServeEverything());
