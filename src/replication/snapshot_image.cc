@@ -1,5 +1,6 @@
 #include "replication/snapshot_image.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/log.h"
@@ -125,6 +126,10 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
   options.mark = backend::AppliedMark{made_->meta.index, made_->meta.term};
   options.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
+  // A row comes from one request, which may have been accepted under a higher limit.
+  options.row_bytes_max =
+      std::max(options.row_bytes_max,
+               4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
   if (form == transport::ImageForm::kRows) {
     MS_ASSIGN_OR_RETURN(import_, snapshot::BeginRowImport(*made_->backend, std::move(options)));
     return absl::OkStatus();

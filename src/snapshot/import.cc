@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/crc32c.h"
 #include "env/spooled_file.h"
 #include "mvcc/request.h"
 #include "mvcc/rows.h"
@@ -21,6 +22,9 @@ namespace {
 
 constexpr std::string_view kScheduled = "scheduledCompactRev";
 constexpr std::string_view kFinished = "finishedCompactRev";
+// Revisions and versions must leave room to count on. A bump leaves room below that, too.
+constexpr int64_t kCounterMax = int64_t{3} << 61;
+constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
 // The newest schema that is understood.
 constexpr int kMajor = 3;
 constexpr int kMinor = 7;
@@ -51,6 +55,9 @@ class Importer {
 
   Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
     read_bytes_ += key.size() + value.size();
+    if (bucket == "key" || bucket.starts_with("auth")) {
+      out_.content_crc = Crc32cExtend(Crc32cExtend(out_.content_crc, key), value);
+    }
     if (bucket == "key") {
       MS_RETURN_IF_ERROR(ImportRecord(key, value));
     } else if (!IsBucket(bucket)) {
@@ -92,7 +99,7 @@ class Importer {
   Status ImportRecord(std::string_view key, std::string_view record) {
     row_key_.assign("r").append(key);
     const auto id = mvcc::ParseRevisionRowKey(row_key_);
-    if (!id || id->revision.main < 1 || id->revision.sub < 0 ||
+    if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
       return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
     }
@@ -104,7 +111,7 @@ class Importer {
       return damaged("is there twice");
     }
     mvcc::Record fields;
-    if (!mvcc::DecodeRecord(record, &fields)) {
+    if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
       return damaged("does not decode");
     }
     // The empty record is what an earlier restore with --bump-revision left.
@@ -130,7 +137,7 @@ class Importer {
     }
     if (key == kScheduled || key == kFinished) {
       const auto id = mvcc::ParseRevisionRowKey("r" + std::string(value));
-      if (!id || id->tombstone || id->revision.main < 0) {
+      if (!id || id->tombstone || id->revision.main < 0 || id->revision.main > kCounterMax) {
         return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no revision", key));
       }
       out_.compact_revision = std::max(out_.compact_revision, id->revision.main);
@@ -148,7 +155,7 @@ class Importer {
 
   Status Bump() {
     const auto room =
-        static_cast<uint64_t>(std::numeric_limits<int64_t>::max() - out_.image_revision);
+        static_cast<uint64_t>(std::max<int64_t>(kBumpedRevisionMax - out_.image_revision, 0));
     if (options_.bump_revision >= room) {
       return InvalidArgument(fmt::format("--bump-revision {} on revision {} is out of range",
                                          options_.bump_revision, out_.image_revision));
@@ -192,7 +199,7 @@ class RowImport : public GradualImport {
   RowImport(backend::Backend& to, ImportOptions options)
       : options_(std::move(options)),
         importer_(to, options_),
-        reader_(std::bind_front(&Importer::ImportPair, &importer_)) {}
+        reader_(std::bind_front(&Importer::ImportPair, &importer_), options_.row_bytes_max) {}
   Status Feed(std::string_view bytes) override { return reader_.Feed(bytes); }
   StatusOr<Imported> Finish() override {
     MS_RETURN_IF_ERROR(reader_.Finish());

@@ -43,6 +43,8 @@ struct ImportOptions {
   // is marked as compacted. As etcdutl, by an empty record at the new revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
+  // Of one key and its value in a stream of rows, where they are held in memory while they arrive.
+  uint64_t row_bytes_max = 32 << 20;
   // Called after each batch with the bytes of keys and values that were read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
 };
@@ -54,6 +56,7 @@ struct Imported {
   int64_t revision = 0;
   int64_t compact_revision = -1;
   uint64_t records = 0;
+  uint32_t content_crc = 0;     // of revisions, users and roles: what all members hold alike
   std::string storage_version;  // empty before etcd 3.6
 };
 

@@ -1,5 +1,7 @@
 #include "snapshot/row_stream.h"
 
+#include "fmt/format.h"
+
 #include "common/coding.h"
 #include "common/crc32c.h"
 
@@ -47,8 +49,10 @@ Status RowStreamReader::Feed(std::string_view bytes) {
   while (!ended_ && rest.size() >= kRowHeadBytes) {
     const uint64_t key_bytes = LoadLE<uint32_t>(rest.data());
     const uint64_t value_bytes = LoadLE<uint32_t>(rest.data() + kWordBytes);
-    if (key_bytes + value_bytes > kStreamPairBytesMax) {
-      return DataLoss("snapshot: a row is longer than 1 GiB");
+    if (key_bytes + value_bytes > pair_bytes_max_) {
+      return DataLoss(fmt::format(
+          "snapshot: a row has {} bytes, and the limit is {}; raise --max-request-bytes",
+          key_bytes + value_bytes, pair_bytes_max_));
     }
     if (key_bytes == 0 && value_bytes > kBucketNameBytesMax) {
       return DataLoss("snapshot: a bucket's name is longer than 255 bytes");

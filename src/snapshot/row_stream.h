@@ -5,7 +5,7 @@
 //             only buckets and keys that ascend.
 // Threads     One at a time.
 // Errors      DataLoss, saying what is wrong. A reader is of no use after an error.
-// Limits      The reader holds the last piece and what has arrived of one pair, kStreamPairBytesMax.
+// Limits      The reader holds the last piece and what has arrived of one pair.
 // Sources     docs/peer-protocol.md, "Snapshots".
 #pragma once
 
@@ -18,8 +18,6 @@
 #include "common/status.h"
 
 namespace mainstay::snapshot {
-
-inline constexpr uint64_t kStreamPairBytesMax = uint64_t{1} << 30;
 
 // Is used as a BoltWriter is.
 class RowStreamWriter {
@@ -46,7 +44,9 @@ class RowStreamReader {
  public:
   using Visitor =
       std::function<Status(std::string_view bucket, std::string_view key, std::string_view value)>;
-  explicit RowStreamReader(Visitor visit) : visit_(std::move(visit)) {}
+  // A longer pair is refused as soon as its head has arrived.
+  RowStreamReader(Visitor visit, uint64_t pair_bytes_max)
+      : visit_(std::move(visit)), pair_bytes_max_(pair_bytes_max) {}
 
   // The next bytes, cut anywhere. What was visited counts only once Finish() has said OK.
   Status Feed(std::string_view bytes);
@@ -56,6 +56,7 @@ class RowStreamReader {
   Status Take(std::string_view key, std::string_view value);
 
   const Visitor visit_;
+  const uint64_t pair_bytes_max_;
   std::string unread_;
   std::string bucket_, last_key_;
   uint32_t crc_ = 0;

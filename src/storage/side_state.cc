@@ -51,11 +51,12 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
 
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend) {
   std::vector<std::string> out;
-  MS_RETURN_IF_ERROR(backend::ForEachRow(backend, nullptr, kAlarmBucket,
-                                         [&](std::string_view key, std::string_view) {
-                                           out.emplace_back(key);
-                                           return absl::OkStatus();
-                                         }));
+  // They are checked here, while a store that has just arrived can still be refused.
+  MetricRegistry unused;
+  Alarms checked(unused);
+  MS_RETURN_IF_ERROR(backend::ForEachRow(
+      backend, nullptr, kAlarmBucket,
+      [&](std::string_view key, std::string_view) { return checked.Load(out.emplace_back(key)); }));
   return out;
 }
 

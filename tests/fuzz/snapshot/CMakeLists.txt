@@ -6,3 +6,7 @@ mainstay_fuzzer(bolt_fuzz
        ${CMAKE_SOURCE_DIR}/src/mvcc/request.cc
   DEPS common env
   LIBS OpenSSL::Crypto)
+
+mainstay_fuzzer(rows_fuzz
+  SRCS rows_fuzz.cc ${CMAKE_SOURCE_DIR}/src/snapshot/row_stream.cc
+  DEPS common)

@@ -6,6 +6,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "request/alarms.h"
 #include "storage/conf_state_json.h"
+#include "storage/side_state.h"
 
 namespace mainstay::server {
 namespace {
@@ -75,6 +76,14 @@ TEST(AlarmsTest, LeaveWithTheirMember) {
             (std::vector<AlarmMember>{{MemberId(6), AlarmType::kNoSpace}}));
   EXPECT_FALSE(alarms.corrupt());
   EXPECT_TRUE(alarms.no_space());
+}
+
+TEST(AlarmRowsTest, ADamagedOneIsFoundBeforeItsStoreIsPutToUse) {
+  const auto store = backend::NewMemoryBackend();
+  backend::WriteBatch batch;
+  backend::PutRow(batch, kAlarmBucket, "\xff", "");
+  ASSERT_TRUE(store->Write(batch, {Index(1), Term(1)}).ok());
+  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "alarm row is no AlarmMember");
 }
 
 }  // namespace

@@ -159,7 +159,9 @@ TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
   EXPECT_EQ(refusal({"a"}), "snapshot: a row is out of order");
   EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: a row is out of order");
   EXPECT_EQ(refusal({"", "a", ""}), "snapshot: a bucket is out of order");
-  EXPECT_EQ(Message(ImportRows(std::string(8, '\xff'))), "snapshot: a row is longer than 1 GiB");
+  EXPECT_EQ(Message(ImportRows(*Unhex("0100000000000002"))),
+            "snapshot: a row has 33554433 bytes, and the limit is 33554432; raise "
+            "--max-request-bytes");
   EXPECT_EQ(Message(ImportRows(*Unhex("0000000000010000"))),
             "snapshot: a bucket's name is longer than 255 bytes");
 }
@@ -285,6 +287,14 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   ASSERT_TRUE(second.ok()) << second.status().ToString();
   EXPECT_EQ(second->revision, 1010);
   EXPECT_TRUE(mvcc::Store::Open(*again, {}).ok());
+}
+
+TEST_F(ImportTest, ARevisionWithoutRoomForTheNextOneIsRefused) {
+  buckets_["key"][Rev(INT64_MAX, 0, true)] = *Unhex("0a016b");
+  EXPECT_EQ(Refusal(), "snapshot: a key of the bucket \"key\" is no revision");
+  buckets_["key"].erase(Rev(INT64_MAX, 0, true));
+  buckets_["meta"]["scheduledCompactRev"] = Rev(INT64_MAX);
+  EXPECT_EQ(Refusal(), "snapshot: row scheduledCompactRev of bucket \"meta\" is no revision");
 }
 
 TEST_F(ImportTest, ABumpOutOfRangeIsRefused) {

@@ -1,0 +1,66 @@
+// Goal: no stream of rows from a peer makes its reader crash or pass on what it must not, and how
+//       the stream is cut into pieces changes nothing.
+// Method: libFuzzer. The first byte is the size of the pieces. With an odd one the right checksum
+//         is put behind the rest, so that whole streams are reached too.
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <tuple>
+#include <vector>
+
+#include "common/check.h"
+#include "common/coding.h"
+#include "common/crc32c.h"
+#include "snapshot/row_stream.h"
+
+namespace mainstay::snapshot {
+namespace {
+
+constexpr uint64_t kPairBytesMax = 64;
+
+struct Outcome {
+  std::vector<std::tuple<std::string, std::string, std::string>> rows;
+  bool whole = false;
+  friend bool operator==(const Outcome&, const Outcome&) = default;
+};
+
+Outcome Read(std::string_view stream, size_t piece_bytes) {
+  Outcome out;
+  RowStreamReader reader(
+      [&](std::string_view bucket, std::string_view key, std::string_view value) {
+        MS_CHECK(!bucket.empty() && !key.empty() && key.size() + value.size() <= kPairBytesMax);
+        MS_CHECK(out.rows.empty() ||
+                 std::tie(std::get<0>(out.rows.back()), std::get<1>(out.rows.back())) <
+                     std::tuple(std::string(bucket), std::string(key)));
+        out.rows.emplace_back(bucket, key, value);
+        return absl::OkStatus();
+      },
+      kPairBytesMax);
+  for (size_t at = 0; at < stream.size(); at += piece_bytes) {
+    if (!reader.Feed(stream.substr(at, piece_bytes)).ok()) {
+      return out;
+    }
+  }
+  out.whole = reader.Finish().ok();
+  return out;
+}
+
+void Fuzz(uint8_t choice, std::string stream) {
+  if (choice % 2 == 1) {
+    char checksum[sizeof(uint32_t)];
+    StoreLE(checksum, Crc32c(stream));
+    stream.append(checksum, sizeof checksum);
+  }
+  MS_CHECK(Read(stream, stream.size()) == Read(stream, size_t{1} + choice / 2));
+}
+
+}  // namespace
+}  // namespace mainstay::snapshot
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  if (size > 0) {
+    mainstay::snapshot::Fuzz(data[0],
+                             std::string(reinterpret_cast<const char*>(data) + 1, size - 1));
+  }
+  return 0;
+}
