@@ -21,12 +21,15 @@
 #include <thread>
 #include <tuple>
 
+#include "fmt/format.h"
+
 #include "backend/backend.h"
 #include "backend/file_checksum.h"
 #include "backend/memtable.h"
 #include "backend/record_log.h"
 #include "common/check.h"
 #include "common/coding.h"
+#include "common/crc32c.h"
 #include "common/log.h"
 #include "common/mutex.h"
 #include "env/file_system.h"
@@ -119,6 +122,50 @@ Status CheckTablesAreListed(const std::string& dir) {
   return absl::OkStatus();
 }
 
+// The index of the last flush, and its checksum. The file is not synced, so it may say less.
+constexpr char kFlushedFile[] = "/flushed";
+
+std::string FlushedNote(Index index) {
+  std::string out;
+  AppendBE64(&out, index.value());
+  AppendBE64(&out, Crc32c(out));
+  return out;
+}
+
+Status WriteFlushedNote(const std::string& dir, Index index) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      PosixFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
+  return file->WriteAt(0, FlushedNote(index));
+}
+
+// A list of tables that has lost its end looks like a crash to the engine. Opening it for writing
+// would delete the newer tables, and then their records.
+Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir) {
+  const std::string path = dir + kFlushedFile;
+  std::string note = ReadWholeFile(PosixFileSystem(), path, 16).value_or("");
+  note.resize(16);
+  const Index flushed(LoadBE64(note.data()));
+  if (note != FlushedNote(flushed)) {
+    return absl::OkStatus();
+  }
+  rocksdb::DB* opened = nullptr;
+  MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
+  const std::unique_ptr<rocksdb::DB> db(opened);
+  StoredMark mark;
+  std::string bytes;
+  if (const rocksdb::Status read = db->Get({}, ToSlice(kMarkKey), &bytes); !read.IsNotFound()) {
+    MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
+    MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
+  }
+  if (mark.applied.index >= flushed) {
+    return absl::OkStatus();
+  }
+  return DataLoss(fmt::format(
+      "store: {}/MANIFEST-* ends at index {}, but the store has been at {} (if the log still has "
+      "the entries between, remove {} to have them replayed)",
+      dir, mark.applied.index.value(), flushed.value(), path));
+}
+
 // Instead of RocksDB's own log file, which on a full disk ends the process by an assertion.
 class WarningsOnly : public rocksdb::Logger {
  public:
@@ -193,6 +240,10 @@ class Faults {
     {
       MutexLock lock(mu_);
       if (!first_.ok()) {
+        // Damage must not hide behind an error that may have passed, such as a full disk.
+        if (absl::IsDataLoss(status) && !absl::IsDataLoss(first_)) {
+          first_ = status;
+        }
         return;
       }
       first_ = status;
@@ -324,6 +375,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // Else the engine warns of a new store that it cannot read it.
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
     MS_RETURN_IF_ERROR(CheckTablesAreListed(dir));
+    MS_RETURN_IF_ERROR(CheckNoFlushIsLost(o, dir));
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);
@@ -474,24 +526,30 @@ class Rocks : public Backend, public rocksdb::EventListener {
   void OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
     SetNice(kCompactionNice);
   }
-  void OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo& info) override {
-    MutexLock lock(mu_);
-    while (!marks_.empty() && marks_.front().sequence <= info.largest_seqno) {
-      flushed_ = std::max(flushed_, marks_.front().index);
-      flushed_bytes_ = marks_.front().bytes;
-      marks_.pop_front();
+  void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo& info) override {
+    if (const Status noted = WriteFlushedNote(db->GetName(), AdvanceFlushed(info.largest_seqno));
+        !noted.ok()) {
+      MS_LOG(kWarn, "failed to note the index of a flush").Error(Message(noted));
     }
-    unflushed_ -= flushed_bytes_;
-    for (Mark& mark : marks_) {
-      mark.bytes -= flushed_bytes_;
-    }
-    flushed_bytes_ = 0;
   }
   void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
     faults_.Record(Convert(*error, "background work"));
   }
 
  private:
+  Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
+    MutexLock lock(mu_);
+    uint64_t bytes = 0;
+    for (; !marks_.empty() && marks_.front().sequence <= sequence; marks_.pop_front()) {
+      flushed_ = std::max(flushed_, marks_.front().index);
+      bytes = marks_.front().bytes;
+    }
+    unflushed_ -= bytes;
+    for (Mark& mark : marks_) {
+      mark.bytes -= bytes;
+    }
+    return flushed_;
+  }
   Status OpenRecords(const std::string& dir) {
     StoredMark mark;
     std::string bytes;
@@ -646,7 +704,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
   AppliedMark applied_ ABSL_GUARDED_BY(mu_);
   Index flushed_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t flushed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   std::deque<Mark> marks_ ABSL_GUARDED_BY(mu_);
 };
 
