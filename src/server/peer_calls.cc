@@ -8,6 +8,7 @@
 
 #include "common/http_status.h"
 #include "common/json.h"
+#include "common/log.h"
 #include "membership/member.h"
 #include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
@@ -157,7 +158,7 @@ std::optional<Reply> ReadPromoteAnswer(const CallAnswer& answer) {
   return std::nullopt;
 }
 
-void PeerCalls::Answer(const transport::Call& call, Done done) {
+void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
   const std::string_view path = call.path;
   std::string_view method;
   for (const Path& known : kPaths) {
@@ -180,6 +181,14 @@ void PeerCalls::Answer(const transport::Call& call, Done done) {
     return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
   }
   if (promote) {
+    // A Mainstay has checked its client already, who may have no token but a certificate.
+    if (const Error error = member_.Members()->Find(from) != nullptr
+                                ? Error::kOk
+                                : CheckIsAdmin(call.authorization);
+        error != Error::kOk) {
+      MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
+      return done(PromoteError(error));
+    }
     Promote(path.substr(std::size(kPromotePath) - 1), std::move(done));
   } else if (path == "/members") {
     done({kHttpOk, kJson, MembersToJson(*member_.Members())});
@@ -210,6 +219,18 @@ std::string PeerCalls::VersionJson() const {
   return "{\"etcdserver\":\"" + status.version + "\",\"etcdcluster\":\"" +
          or_else(status.cluster_version, "not_decided") + "\",\"storage\":\"" +
          or_else(status.storage_version, "unknown") + "\"}";
+}
+
+Error PeerCalls::CheckIsAdmin(std::string_view token) {
+  if (!member_.authorizer().enabled()) {
+    return Error::kOk;
+  }
+  RequestInfo who;
+  const Error error = member_.logins().Identify({token, std::nullopt}, &who);
+  const Operation admin{Access::kAdmin};
+  return error != Error::kOk
+             ? error
+             : member_.authorizer().Check({who.username, who.auth_revision}, {&admin, 1});
 }
 
 void PeerCalls::Promote(std::string_view text, Done done) {

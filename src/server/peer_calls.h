@@ -37,9 +37,11 @@ class PeerCalls {
  public:
   using Done = absl::AnyInvocable<void(transport::CallAnswer)>;
   explicit PeerCalls(Member& member) : member_(member) {}
-  void Answer(const transport::Call& call, Done done);
+  // `from`: kNoMember if the caller has not named itself, which etcd never does here.
+  void Answer(MemberId from, const transport::Call& call, Done done);
 
  private:
+  Error CheckIsAdmin(std::string_view token);
   void Promote(std::string_view id, Done done);
   void HashKv(std::string_view body, Done done);
   void Renew(std::string_view body, Done done);

@@ -41,10 +41,10 @@ class PeerHost : public transport::Host {
   void OnConnected(MemberId peer) override;
   void OnDisconnected(MemberId peer) override;
   void OnRemoved(MemberId by) override;
-  void OnCall(MemberId,
+  void OnCall(MemberId from,
               transport::Call call,
               absl::AnyInvocable<void(transport::CallAnswer)> done) override {
-    p_.calls.Answer(call, std::move(done));
+    p_.calls.Answer(from, call, std::move(done));
   }
 
  private:

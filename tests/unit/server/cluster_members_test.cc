@@ -297,9 +297,8 @@ class PeerCallsTest : public ClusterMembersTest {
  protected:
   transport::CallAnswer Call(int i, transport::Call call) {
     std::optional<transport::CallAnswer> answer;
-    PeerCalls(static_cast<Member&>(At(i))).Answer(call, [&](transport::CallAnswer a) {
-      answer = std::move(a);
-    });
+    PeerCalls(static_cast<Member&>(At(i)))
+        .Answer(raft::kNoMember, call, [&](transport::CallAnswer a) { answer = std::move(a); });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return answer.has_value(); }));
     return *std::move(answer);
   }
