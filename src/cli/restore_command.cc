@@ -73,10 +73,12 @@ Status RestoreFromBackups(const Invocation& in) {
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
-  MS_RETURN_IF_ERROR(server::CheckRestorePlaces(PosixFileSystem(), options.member));
   options.snapshot = scratch->path() + "/snapshot.db";
-  MS_ASSIGN_OR_RETURN(const backup::Rebuilt rebuilt,
-                      RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
+  backup::Rebuilt rebuilt;
+  options.make_snapshot = [&]() -> Status {
+    MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
+    return absl::OkStatus();
+  };
   MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
   Out(fmt::format("Restored {}\n", Describe(rebuilt)));
   return absl::OkStatus();
@@ -96,6 +98,16 @@ int RunRestore(Invocation& in) {
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));
 }
 
+Status CheckOwner(const std::string& folder) {
+  // Opening the store writes files, which the server could then not read.
+  struct stat info {};
+  if (::geteuid() == 0 && ::stat((folder + server::kLockFile).c_str(), &info) == 0 &&
+      info.st_uid != 0) {
+    return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
+  }
+  return absl::OkStatus();
+}
+
 // The directory of a member that does not run and has a store that may be opened.
 StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
   FileSystem& files = PosixFileSystem();
@@ -103,6 +115,7 @@ StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
       !files.Exists(options.data_dir + "/member/store.current")) {
     return NotFound("there is no store of Mainstay in it");
   }
+  MS_RETURN_IF_ERROR(CheckOwner(options.data_dir + "/member"));
   MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, options));
   if (!dir.fault.empty()) {
     return DataLoss(dir.fault);
@@ -186,16 +199,6 @@ int RunOfflineDefrag(Invocation& in) {
   return status.ok() ? kExitOk
                      : Fail(kExitError, fmt::format("Failed to defragment etcd data[{}] ({})",
                                                     data_dir, Message(status)));
-}
-
-Status CheckOwner(const std::string& folder) {
-  // Opening the store writes files, which the server could then not read.
-  struct stat info {};
-  if (::geteuid() == 0 && ::stat((folder + server::kLockFile).c_str(), &info) == 0 &&
-      info.st_uid != 0) {
-    return FailedPrecondition(fmt::format("run this as user {}, who owns the data", info.st_uid));
-  }
-  return absl::OkStatus();
 }
 
 Status ExportMember(const server::Options& member, const migration::ExportOptions& options) {
@@ -296,7 +299,6 @@ Command UtilityRestoreCommand() {
 }
 
 Status SnapshotOfDataDir(const std::string& data_dir, const std::string& path) {
-  MS_RETURN_IF_ERROR(CheckOwner(data_dir + "/member"));
   server::Options options;
   options.data_dir = data_dir;
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));

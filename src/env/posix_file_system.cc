@@ -319,7 +319,10 @@ class Posix : public FileSystem {
     return error == 0 ? absl::OkStatus() : ErrnoStatus("sync " + dir, error);
   }
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
-    const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0 && errno == EISDIR) {
+      fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    }
     if (fd < 0) {
       return ErrnoStatus("open " + path, errno);
     }

@@ -196,6 +196,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
       !out.dir.log_incomplete && out.log_fault.empty()) {
     if (const auto founders = FoundersOf(log, options); !founders.empty()) {
+      MS_RETURN_IF_ERROR(WriteOrigin(boot.env.files, out.dir.member, kEmptyOrigin));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(founders)));
     }
   }
@@ -210,6 +211,30 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
     return RemovedFromCluster();
   }
   AdoptLog(std::move(log), out);
+  return absl::OkStatus();
+}
+
+// A member may be renamed. But with the name and the URLs of another one, its directory is a copy,
+// and two processes would share one id.
+Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
+  const Options& options = boot.options;
+  if (options.force_new_cluster || out.dir.is_new) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
+  const membership::Member* const self = known->Find(out.self);
+  for (const auto& [id, other] : known->members) {
+    const auto is_other = [&other = other](const InitialMember& flags) {
+      return flags.name == other.name && flags.peer_urls == other.peer_urls;
+    };
+    if (self != nullptr && self->name != options.name && other.name == options.name &&
+        std::any_of(options.initial_cluster.begin(), options.initial_cluster.end(), is_other)) {
+      return FailedPrecondition(fmt::format(
+          "{} is the directory of member {} ({:x}), but the flags are those of member {} ({:x}); "
+          "empty it and start with --initial-cluster-state existing",
+          options.data_dir, self->name, out.self.value(), other.name, id.value()));
+    }
+  }
   return absl::OkStatus();
 }
 
@@ -255,8 +280,9 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 }
 
 // The configuration stays unknown, so that this member cannot lead; a leader finds it all the same.
-// Unless the fault is `permanent` the next start tries the store again.
-Status BootWithoutStore(const BootContext& boot, bool permanent, BootResult& out) {
+// Nothing is noted on disk until a leader can give another store (repair/store_repair.cc), so a
+// mistake that hit all members can be mended.
+Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
@@ -264,8 +290,8 @@ Status BootWithoutStore(const BootContext& boot, bool permanent, BootResult& out
   if (env.peers == nullptr || options.force_new_cluster || !members.ok() ||
       out.cluster->view()->members.size() < 2) {
     return DataLoss(fmt::format(
-        "{}; no other member has the data: {}restore a snapshot into a new --data-dir",
-        out.store_fault, permanent ? "" : "make " + out.dir.store + " readable again, or "));
+        "{}; no other member has the data: {}, or restore a snapshot into a new --data-dir",
+        out.store_fault, HowToMendStore(env.files, out.dir)));
   }
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
@@ -277,9 +303,6 @@ Status BootWithoutStore(const BootContext& boot, bool permanent, BootResult& out
   }
   MS_ASSIGN_OR_RETURN(RecoveredLog log, std::move(opened));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
-  if (permanent) {
-    MS_RETURN_IF_ERROR(MarkStoreFaulty(env.files, out.dir.member, out.dir.store, out.store_fault));
-  }
   out.self = log.identity.member;
   out.cluster->SetClusterId(log.identity.cluster);
   if (out.cluster->view()->removed.contains(out.self)) {
@@ -310,9 +333,8 @@ StatusOr<BootResult> Boot(const Options& options,
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(env.files, options));
   out.was_initialised = !out.dir.is_new;
   out.store_fault = out.dir.fault;
-  Status status;
   if (out.store_fault.empty()) {
-    status = BootFromStore(boot, out);
+    const Status status = BootFromStore(boot, out);
     if (out.store_fault.empty()) {
       MS_RETURN_IF_ERROR(status);
     }
@@ -324,8 +346,9 @@ StatusOr<BootResult> Boot(const Options& options,
     again.store_fault = out.store_fault;
     out.store.reset();  // before the backend that it borrows
     out = std::move(again);
-    MS_RETURN_IF_ERROR(BootWithoutStore(boot, absl::IsDataLoss(status), out));
+    MS_RETURN_IF_ERROR(BootWithoutStore(boot, out));
   }
+  MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
   MS_RETURN_IF_ERROR(DecideStanding(boot, out));
   MS_LOG(kInfo, out.was_initialised ? "restarting local member" : "starting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())

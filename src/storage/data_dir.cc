@@ -8,6 +8,7 @@
 
 #include "common/coding.h"
 #include "common/log.h"
+#include "common/text.h"
 #include "membership/member.h"
 #include "storage/etcd_guard.h"
 #include "wal/wal.h"
@@ -45,11 +46,16 @@ bool HasFile(const Names& names, std::string_view path) {
   return std::binary_search(names.begin(), names.end(), path.substr(path.rfind('/') + 1));
 }
 
+std::string StoreDirName(uint64_t index, unsigned number) {
+  return fmt::format("store-{:016x}-{}", index, number);
+}
+
+// Only the names that are made here, since such folders are removed: an operator's copy has another.
 bool IsStoreName(std::string_view name) {
-  constexpr std::string_view kPrefix = "store-";
+  const std::vector<std::string> parts = Split(name, '-');
   return name == "store" ||
-         (name.starts_with(kPrefix) &&
-          name.find_first_not_of("0123456789abcdef-", kPrefix.size()) == name.npos);
+         (parts.size() == 3 && name == StoreDirName(ToInteger<uint64_t>(parts[1], 16).value_or(0),
+                                                    ToInteger<unsigned>(parts[2]).value_or(0)));
 }
 
 std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
@@ -131,8 +137,29 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
       }
     }
   }
-  MS_RETURN_IF_ERROR(files.RemoveTree(dir.spool));
+  if (const Status removed = files.RemoveTree(dir.spool); !removed.ok()) {
+    MS_LOG(kWarn, "failed to empty the spool; a snapshot of an etcd may not fit")
+        .Error(Message(removed));
+  }
   return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
+}
+
+// NFS cannot lock a folder. That must not keep a member from starting.
+Status LockLog(FileSystem& files, DataDir* dir) {
+  if (!files.Exists(dir->wal)) {
+    return absl::OkStatus();
+  }
+  StatusOr<std::unique_ptr<FileLock>> lock = files.Lock(dir->wal);
+  if (absl::IsUnavailable(lock.status())) {
+    return FailedPrecondition("the log in " + dir->wal +
+                              " is in use by another process; give each member its own --wal-dir");
+  }
+  if (lock.ok()) {
+    dir->log_lock = *std::move(lock);
+  } else {
+    MS_LOG(kWarn, "failed to lock the log's folder").Error(Message(lock.status()));
+  }
+  return absl::OkStatus();
 }
 
 Status TestWritable(FileSystem& files, const std::string& dir) {
@@ -268,12 +295,13 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
                  "\"drwx------\" to prevent possible unprivileged access to the data");
   }
   MS_RETURN_IF_ERROR(FindStore(files, &dir));
-  MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
-  MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
-  MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
   if (dir.is_new) {
     MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
   }
+  MS_RETURN_IF_ERROR(LockLog(files, &dir));
+  MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
+  MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
   WarnOfStrangers(files, options.data_dir);
   MS_RETURN_IF_ERROR(files.SyncDir(options.data_dir));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.member));
@@ -325,6 +353,21 @@ Status MarkStoreFaulty(FileSystem& files,
              : files.RemoveTree(member_dir + "/" + before.name);
 }
 
+std::string HowToMendStore(FileSystem& files, const DataDir& dir) {
+  const std::string faulty = ReadFaultyStore(files, dir.member).name;
+  for (const std::string& name : NamesIn(files, dir.member).value_or(Names())) {
+    const std::string path = dir.member + "/" + name;
+    if (!dir.installed && IsStoreName(name) && path != dir.store && name != faulty &&
+        files.Exists(path + kMemberIdFile)) {
+      return fmt::format("if {} is the store in use, write the line \"{} 0 0\" to {}{}", path, name,
+                         dir.member, kCurrentFile);
+    }
+  }
+  return fmt::format(
+      "make {} whole and readable again{}", dir.store,
+      dir.store == dir.member + "/" + faulty ? " and remove " + dir.member + kFaultyFile : "");
+}
+
 Status WriteMembersCopy(FileSystem& files,
                         const std::string& member_dir,
                         const membership::View& members) {
@@ -360,8 +403,8 @@ Status LoadMembersCopy(FileSystem& files,
 
 std::string NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
   const std::string faulty = member_dir + "/" + ReadFaultyStore(files, member_dir).name;
-  for (int n = 1;; ++n) {
-    std::string path = fmt::format("{}/store-{:016x}-{}", member_dir, index.value(), n);
+  for (unsigned n = 1;; ++n) {
+    std::string path = member_dir + "/" + StoreDirName(index.value(), n);
     if (!files.Exists(path) && path != faulty) {
       return path;
     }

@@ -3,6 +3,7 @@
 //   <data-dir>/member.part/     a restore that is not finished
 //   <data-dir>/member/          0700
 //     member.id                 format and identity (member_id.h)
+//     origin                    what a founder began with (member_id.h)
 //     wal/                      the log, in etcd's format (or Options::wal_dir)
 //     log.newest, log.synced    how far the log went (wal/sync_mark.h)
 //     log.incomplete            the log lacks entries that were acknowledged: do not vote
@@ -37,7 +38,7 @@
 
 namespace mainstay::server {
 
-// In the store's own directory: the key index, from an orderly stop to the next start.
+// In the store's own directory: the key index as it was last saved.
 inline constexpr char kSavedIndexFile[] = "/key-index";
 inline constexpr char kLockFile[] = "/store.lock";
 // In the data directory: member/ while a restore makes it.
@@ -56,6 +57,7 @@ struct DataDir {
   std::optional<raft::EntryId> installed;
   std::string fault;  // why the store must not be opened; empty if it may
   std::unique_ptr<FileLock> lock;
+  std::unique_ptr<FileLock> log_lock;   // on the log's folder, which another directory may name too
   std::optional<LogIdentity> identity;  // nothing in format 1, or before the first start is through
   bool is_new = false;                  // only then do the flags about the initial cluster count
   bool has_log = false;                 // at least one *.wal
@@ -89,6 +91,9 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        std::string_view fault);
+
+// For the operator of a member that cannot use its store and has no other member to ask.
+std::string HowToMendStore(FileSystem& files, const DataDir& dir);
 
 // Keeps the membership beside the store, so that a member with a damaged store can ask its peers.
 Status WriteMembersCopy(FileSystem& files,

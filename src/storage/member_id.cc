@@ -12,9 +12,12 @@ namespace {
 
 constexpr uint64_t kMemberIdBytesMax = 4096;
 
-std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
-  const std::string text = fmt::format("format {} {}", format, identity.ToString());
+std::string LineWithChecksum(std::string_view text) {
   return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
+}
+
+std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
+  return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
 
 }  // namespace
@@ -28,15 +31,18 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   std::istringstream words(text.value_or(""));
   std::string label;
   unsigned format = 0;
-  if (words >> label >> format && label == "format" && format > kDataDirFormat) {
+  const bool newer = words >> label >> format && label == "format" && format > kDataDirFormat;
+  uint64_t cluster = 0, member = 0, instance = 0;
+  words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
+  const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
+  // If the checksum is that of this format, the number is what was damaged.
+  const std::string own = MemberIdText(identity);
+  if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
                     "the newer version that wrote it",
                     path, format, kDataDirFormat));
   }
-  uint64_t cluster = 0, member = 0, instance = 0;
-  words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
-  const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   if (text.ok() && *text == MemberIdText(identity, format)) {
     return identity;
   }
@@ -58,6 +64,22 @@ Status RaiseFormat(FileSystem& files,
 
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {
   return WriteFileAtomically(files, dir + kMemberIdFile, MemberIdText(identity));
+}
+
+Status WriteOrigin(FileSystem& files, const std::string& dir, std::string_view origin) {
+  return WriteFileAtomically(files, dir + kOriginFile, LineWithChecksum(origin));
+}
+
+std::string ReadOrigin(FileSystem& files, const std::string& dir) {
+  const StatusOr<std::string> line = ReadWholeFile(files, dir + kOriginFile, kMemberIdBytesMax);
+  const std::string origin = line.ok() ? line->substr(0, line->rfind(" crc ")) : "";
+  if (line.ok() && *line == LineWithChecksum(origin)) {
+    return origin;
+  }
+  if (!absl::IsNotFound(line.status())) {
+    MS_LOG(kWarn, "ignoring a damaged note of the cluster's origin").Str("path", dir + kOriginFile);
+  }
+  return "";
 }
 
 }  // namespace mainstay::server

@@ -114,12 +114,12 @@ raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMemb
   return meta;
 }
 
-Status MakeStore(FileSystem& files,
-                 const BackendFactory& open_backend,
-                 const RestoreOptions& options,
-                 const NewMember& who,
-                 const raft::SnapshotMeta& meta,
-                 const std::string& dir) {
+StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
+                                       const BackendFactory& open_backend,
+                                       const RestoreOptions& options,
+                                       const NewMember& who,
+                                       const raft::SnapshotMeta& meta,
+                                       const std::string& dir) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, open_backend(dir));
   snapshot::ImportOptions import;
   import.mark = {meta.index, meta.term};
@@ -145,7 +145,7 @@ Status MakeStore(FileSystem& files,
         .Num("new-latest-revision", imported.revision);
     MS_LOG(kInfo, "marking revision compacted").Num("revision", imported.compact_revision);
   }
-  return absl::OkStatus();
+  return imported;
 }
 
 Status MakeLog(FileSystem& files,
@@ -171,7 +171,14 @@ Status MakeMember(FileSystem& files,
   const raft::SnapshotMeta meta = MetaOf(entries, who);
   MS_RETURN_IF_ERROR(ClearAttempt(files, places));
   MS_RETURN_IF_ERROR(WriteMemberId(files, places.part, who.ids));
-  MS_RETURN_IF_ERROR(MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
+  if (options.make_snapshot) {
+    MS_RETURN_IF_ERROR(options.make_snapshot());
+  }
+  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
+                      MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
+  MS_RETURN_IF_ERROR(WriteOrigin(files, places.part,
+                                 fmt::format("a snapshot of revision {} with checksum {:08x}",
+                                             imported.revision, imported.content_crc)));
   MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));
@@ -203,10 +210,6 @@ void LogPlaces(std::string_view message, const RestoreOptions& options, const Pl
 }
 
 }  // namespace
-
-Status CheckRestorePlaces(FileSystem& files, const Options& member) {
-  return FindPlaces(files, member).status();
-}
 
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 
 #include "common/status.h"
@@ -21,15 +22,14 @@ namespace mainstay::server {
 
 struct RestoreOptions {
   std::string snapshot;
+  // Writes that file, if it is not there yet. It runs when I1 already holds.
+  std::function<Status()> make_snapshot = nullptr;
   // name, data_dir, wal_dir, initial_cluster, initial_cluster_token count.
   Options member;
   bool skip_hash_check = false;
   uint64_t bump_revision = 0;  // not 0: everything up to the new revision is marked as compacted
   bool disable_auth = false;   // for a drill, which has no password
 };
-
-// Whether RestoreMember() would accept the member's directories. It changes nothing.
-Status CheckRestorePlaces(FileSystem& files, const Options& member);
 
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,

@@ -46,6 +46,7 @@ class NetworkImpl : public Network {
   Status Listen();
   std::vector<int> ports() const override { return server_.ports(); }
 
+  void SetOrigin(std::string origin) override { origin_ = std::move(origin); }
   void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
   void Stop() override;
   void SetMembers(Members members) override;
@@ -70,6 +71,7 @@ class NetworkImpl : public Network {
   void OnLoop(absl::AnyInvocable<void(Running&)> work);
 
   const NetworkOptions options_;
+  std::string origin_;
   const NetworkParams params_;
   const LinkTimes times_;
   std::unique_ptr<net::TlsContext> server_tls_;
@@ -158,7 +160,8 @@ void NetworkImpl::Start(Host& host, ClusterId cluster, MemberId self, Members me
   Identity identity{.self = self,
                     .cluster = cluster,
                     .version = options_.version,
-                    .peer_urls = options_.advertise_urls};
+                    .peer_urls = options_.advertise_urls,
+                    .origin = origin_};
   loop.Post(
       [this, &loop, &host, identity = std::move(identity), members = std::move(members)]() mutable {
         running_ = std::make_unique<Running>(*this, loop, host, std::move(identity));

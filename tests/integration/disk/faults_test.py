@@ -1,4 +1,6 @@
 """faults_test.py BIN_DIR [TEST...]: operators' mistakes and damaged directories, tried on the real programs."""
+import contextlib
+import http.client
 import pathlib
 import shutil
 import subprocess
@@ -6,6 +8,7 @@ import sys
 import tarfile
 import unittest
 
+from member_state import log_in
 from members import Cluster, until
 
 BIN_DIR = sys.argv.pop(1)
@@ -81,6 +84,91 @@ class DiskFaultTest(unittest.TestCase):
         shutil.rmtree(member.dir / 'member' / 'store')
         (twin / 'store').rename(member.dir / 'member' / 'store')
         self.assertIn('foreign', member.refusal())
+
+    def test_M32_a_log_folder_serves_one_process(self):
+        member, written = self.killed_member()
+        twin, = self.cluster(1).members
+        shutil.copytree(member.dir, twin.dir)
+        member.start()
+        self.assertIn('in use by another process', twin.refusal('--wal-dir', member.wal))
+        self.assertEqual(member.contents(), written)
+
+    def test_M32_a_copy_of_another_members_directory_is_refused(self):
+        leader, follower, _ = self.cluster(3).start()
+        until(lambda: (leader.dir / 'member' / 'members.copy').read_text().count('clientURLs') == 3, leader.log)
+        leader.stop()
+        follower.kill()
+        shutil.rmtree(follower.dir)
+        shutil.copytree(leader.dir, follower.dir)
+        self.assertRegex(follower.refusal(), f'directory of member {leader.name} .* flags are those of member {follower.name}')
+
+    def test_M32_a_mistake_in_all_stores_can_be_taken_back(self):
+        members = self.cluster(3).start()
+        written = members[0].put(pairs('k', 3))
+        stores = [member.dir / 'member' / 'store' for member in members]
+        for member, store in zip(members, stores):
+            member.stop()
+            (store / 'CURRENT').rename(store / 'away')
+        for member in members:
+            member.launch()
+            self.assertTrue(member.says('the store is faulty'))
+        for member, store in zip(members, stores):
+            member.kill()
+            (store / 'away').rename(store / 'CURRENT')
+        self.assertEqual(members[0].cluster.start()[0].contents(), written)
+
+    def test_M33_a_list_of_tables_that_is_cut_costs_no_table(self):
+        member, written = self.killed_member()
+        member.start()
+        store = member.dir / 'member' / 'store'
+        manifest = store / (store / 'CURRENT').read_text().strip()
+        before_the_flush = manifest.read_bytes()
+        member.stop()
+        whole, files = manifest.read_bytes(), sorted(store.iterdir())
+        manifest.write_bytes(before_the_flush)
+        self.assertRegex(member.refusal(), 'MANIFEST.* ends at index')
+        self.assertEqual(sorted(store.iterdir()), files)
+        manifest.write_bytes(whole)
+        member.start()
+        self.assertEqual(member.contents(), written)
+
+    def test_M34_members_that_began_with_different_data_refuse_each_other(self):
+        cluster = self.cluster(3)
+        *restored, odd = cluster.start()
+        images = [cluster.work / 'older.db', cluster.work / 'newer.db']
+        for image in images:
+            written = odd.put({'k': image.name})
+            cluster.run('mainstayctl', f'--endpoints=127.0.0.1:{odd.port}', 'snapshot', 'save', image)
+        for odd_image in None, images[0]:
+            for member in cluster.members:
+                member.kill()
+                shutil.rmtree(member.dir)
+            if odd_image:
+                cluster.run('mainstayutl', 'snapshot', 'restore', odd_image, *odd.identity_flags())
+            odd.launch()
+            self.assertTrue(odd.says('added remote peer'))
+            for member in restored:
+                cluster.run('mainstayutl', 'snapshot', 'restore', images[1], *member.identity_flags())
+                member.launch()
+            self.assertTrue(odd.says('began with different data'))
+            self.assertTrue(restored[0].serves())
+            self.assertEqual(restored[0].contents(), written)
+            self.assertNotIn('ready to serve', odd.log())
+        odd.kill()
+        shutil.rmtree(odd.dir)
+        odd.start('--initial-cluster-state', 'existing')
+        self.assertEqual(odd.contents(), written)
+
+    def test_M01_the_peer_port_promotes_only_for_root(self):
+        member, = self.cluster(1, '--bcrypt-cost=4').start()
+        member.call('auth/user/add', {'name': 'root', 'password': 'secret'})
+        member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
+        member.call('auth/enable', {})
+        log_in(member)
+        for headers, status in ({}, 500), ({'Authorization': 'forged.1'}, 500), (member.headers, 404):
+            with contextlib.closing(http.client.HTTPConnection(member.peer_url.removeprefix('http://'))) as peer:
+                peer.request('POST', '/members/promote/1', headers=headers)
+                self.assertEqual(peer.getresponse().status, status)
 
     def test_M33_a_folder_that_cannot_be_listed_is_not_empty(self):
         member, written = self.killed_member()

@@ -107,10 +107,14 @@ TEST_F(DataDirTest, ADamagedNameOfTheStoreIsAFaultAndNothingIsRemoved) {
 
 TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
   const std::string member = options_.data_dir + "/member";
-  Touch(member + "/store-50-1/CURRENT");
+  Touch(member + "/store-0000000000000050-1/CURRENT");
   ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
   EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("is missing"));
-  EXPECT_TRUE(files_.Exists(member + "/store-50-1/CURRENT"));
+  EXPECT_TRUE(files_.Exists(member + "/store-0000000000000050-1/CURRENT"));
+  Touch(member + "/store-0000000000000050-1" + kMemberIdFile);
+  EXPECT_NE(HowToMendStore(files_, OpenDataDir(files_, options_).value())
+                .find("write the line \"store-0000000000000050-1 0 0\" to"),
+            std::string::npos);
 }
 
 TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
@@ -128,6 +132,28 @@ TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
   Touch(path);
   ASSERT_TRUE(WriteFileAtomically(files_, path, "format 4 and what else it holds").ok());
   EXPECT_NE(RefusalText().find("says format 4"), std::string::npos) << RefusalText();
+}
+
+TEST_F(DataDirTest, AFlippedBitIsNoNewerFormat) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + kMemberIdFile);
+  ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
+  std::string text = ReadWholeFile(files_, member + kMemberIdFile, 4096).value();
+  text[text.find(' ') + 1] ^= 4;
+  ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
+  EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt);
+}
+
+TEST_F(DataDirTest, CopiesThatAnOperatorHasMadeStay) {
+  const std::string member = options_.data_dir + "/member";
+  const char* const copies[] = {"/store-2026-12-25/CURRENT", "/store-bad/CURRENT", "/store-1-1/x"};
+  for (const char* file : {"/wal/0.wal", "/store/CURRENT", copies[0], copies[1], copies[2]}) {
+    Touch(member + file);
+  }
+  ASSERT_TRUE(ConfirmDataDir(files_, OpenDataDir(files_, options_).value(), {}).ok());
+  for (const char* file : copies) {
+    EXPECT_TRUE(files_.Exists(member + file)) << file;
+  }
 }
 
 TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {

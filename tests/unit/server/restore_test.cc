@@ -101,6 +101,12 @@ class RestoreTest : public ::testing::Test {
   std::unique_ptr<Server> server_;
 };
 
+TEST_F(RestoreTest, M34NoMemberStartsWhileTheSnapshotIsStillFetched) {
+  options_.make_snapshot = [this] { return OpenDataDir(files_, options_.member).status(); };
+  EXPECT_THAT(Refusal(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
+  EXPECT_FALSE(files_.Exists(options_.member.data_dir));
+}
+
 TEST_F(RestoreTest, OneMemberStartsWithTheData) {
   ASSERT_EQ(Refusal(), "");
   EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";
