@@ -11,11 +11,26 @@ namespace {
 
 constexpr uint64_t kAddressMax = (uint64_t{1} << 56) - 1;
 
+// The jump of a version that comes after `older`, and has a multiple of kJumpEvery older ones.
+VersionInfo::Jump JumpAfter(const VersionInfo* older) {
+  while (older->steps_to_jump() != 0) {
+    older = older->older();
+  }
+  const uint64_t depth = older->jump().depth + VersionInfo::kJumpEvery;
+  while (older->jump().depth > (depth & (depth - 1))) {
+    older = older->jump().to;
+  }
+  return {older, depth};
+}
+
 KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::string_view key) {
   MS_CHECK_LE(v.address, kAddressMax);
   const uint64_t numbers[] = {v.sub, static_cast<uint64_t>(v.mod) - static_cast<uint64_t>(v.create),
                               static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease)};
-  size_t tail_bytes = older != nullptr ? sizeof(void*) : 0;
+  const int steps = older != nullptr ? (older->steps_to_jump() + 1) % VersionInfo::kJumpEvery : 0;
+  const bool jumps = older != nullptr && steps == 0;
+  size_t tail_bytes =
+      (older != nullptr ? sizeof(void*) + 1 : 0) + (jumps ? sizeof(VersionInfo::Jump) : 0);
   for (const uint64_t number : numbers) {
     tail_bytes += VarintSize(number);
   }
@@ -34,6 +49,12 @@ KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::strin
   if (older != nullptr) {
     std::memcpy(to, &older, sizeof(void*));
     to += sizeof(void*);
+    *to++ = static_cast<char>(steps);
+  }
+  if (jumps) {
+    const VersionInfo::Jump jump = JumpAfter(older);
+    std::memcpy(to, &jump, sizeof jump);
+    to += sizeof jump;
   }
   for (const uint64_t number : numbers) {
     to = PutVarint(to, number);
@@ -57,6 +78,19 @@ KeyVersion VersionInfo::Unpack() const {
   out.version = static_cast<int64_t>(next());
   out.lease = static_cast<int64_t>(next());
   return out;
+}
+
+const VersionInfo* KeyRecord::UpTo(Revision revision) const {
+  const auto is_later = [&](const VersionInfo* v) {
+    return v != nullptr &&
+           (v->mod != revision.main ? v->mod > revision.main : v->revision() > revision);
+  };
+  const VersionInfo* v = &newest;
+  while (is_later(v)) {
+    const VersionInfo* const far = v->jump().to;
+    v = is_later(far) ? far : v->older();
+  }
+  return v;
 }
 
 KeyRecord* KeyRecord::Make(std::string_view key,

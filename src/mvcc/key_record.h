@@ -30,8 +30,10 @@ struct KeyVersion {
   friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
 };
 
-// A packed version. Its tail follows it in memory: the pointer to the older version if there is one,
-// then sub, mod - create, version and lease.
+// A packed version. Its tail follows it in memory: links if there is an older version, then sub,
+// mod - create, version and lease. The links are a pointer to that version and the number of older
+// ones modulo kJumpEvery, in one byte. Where that is 0 a Jump follows, so that a search in a long
+// history takes logarithmic time.
 struct VersionInfo {
   VersionInfo() = default;
   VersionInfo(const VersionInfo&) = delete;
@@ -45,8 +47,29 @@ struct VersionInfo {
   uint32_t bytes;
   uint32_t key_bytes;  // behind the tail, in a KeyRecord only
 
+  static constexpr uint8_t kJumpEvery = 16;
+  // From the version with `depth` older ones to that whose depth lacks the lowest bit of this one.
+  struct Jump {
+    const VersionInfo* to;
+    uint64_t depth;
+  };
+
   const char* tail() const { return reinterpret_cast<const char*>(this + 1); }
-  const char* numbers() const { return tail() + (has_older ? sizeof(void*) : 0); }
+  uint8_t steps_to_jump() const {
+    return has_older ? static_cast<uint8_t>(tail()[sizeof(void*)]) : 0;
+  }
+  bool has_jump() const { return has_older && steps_to_jump() == 0; }
+  // Zeros if there is none.
+  Jump jump() const {
+    Jump out{};
+    if (has_jump()) {
+      std::memcpy(&out, tail() + sizeof(void*) + 1, sizeof out);
+    }
+    return out;
+  }
+  const char* numbers() const {
+    return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0);
+  }
   const VersionInfo* older() const {
     const VersionInfo* out = nullptr;
     if (has_older) {
@@ -71,12 +94,10 @@ struct KeyRecord {
   // The version that a reader at `revision` sees; null if the key had none then. May be a
   // tombstone.
   const VersionInfo* At(int64_t revision) const {
-    const VersionInfo* v = &newest;
-    while (v != nullptr && v->mod > revision) {
-      v = v->older();
-    }
-    return v;
+    return newest.mod <= revision ? &newest : UpTo({revision, INT64_MAX});
   }
+  // The newest version that is not after `revision`; null if there is none.
+  const VersionInfo* UpTo(Revision revision) const;
   // The newest version visible at `revision`; null if the key was deleted by then.
   const VersionInfo* LiveAt(int64_t revision) const {
     const VersionInfo* v = At(revision);

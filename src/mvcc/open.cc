@@ -111,10 +111,8 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
       }
       totals.changes += IndexWeight(removal->user_key);
       const Position position = tree.Find(removal->user_key);
-      const VersionInfo* first = position.record != nullptr ? &position.record->newest : nullptr;
-      while (first != nullptr && first->revision() > removal->newest) {
-        first = first->older();
-      }
+      const VersionInfo* const first =
+          position.record != nullptr ? position.record->UpTo(removal->newest) : nullptr;
       if (first != nullptr) {
         DropVersions(position, first);
       }

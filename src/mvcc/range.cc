@@ -90,31 +90,32 @@ class LiveWalk {
   LiveWalk(const PublishedState& version, std::string_view from, int64_t at)
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
-    SkipTombstones();
   }
-  bool Valid() const { return cursor_.Valid(); }
-  // Of the next one. REQUIRES: Valid().
-  std::string_view key() const { return cursor_.record()->key(); }
+  // Whether another one lies in `range`. It looks at no key beyond that.
+  bool HasNextIn(KeyRange range) {
+    for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
+         cursor_.Next()) {
+      if (cursor_.record()->LiveAt(at_) != nullptr) {
+        return true;
+      }
+    }
+    return false;
+  }
+  // REQUIRES: there is one.
   Item Next() {
-    MS_CHECK(Valid());
-    const Item item{cursor_.record(), live_};
-    cursor_.Next();
-    SkipTombstones();
-    return item;
-  }
-
- private:
-  void SkipTombstones() {
-    for (; cursor_.Valid(); cursor_.Next()) {
-      live_ = cursor_.record()->LiveAt(at_);
-      if (live_ != nullptr) {
-        return;
+    while (true) {
+      MS_CHECK(cursor_.Valid());
+      const Item item{cursor_.record(), cursor_.record()->LiveAt(at_)};
+      cursor_.Next();
+      if (item.version != nullptr) {
+        return item;
       }
     }
   }
+
+ private:
   TreeCursor cursor_;
   int64_t at_;
-  const VersionInfo* live_ = nullptr;  // of the key at the cursor
 };
 
 // A range's part of Options::sort_bytes_max, given back when it is destroyed.
@@ -311,7 +312,7 @@ void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
       encoded_bytes_ += s.EncodedBytes(walk.Next());
     }
   } else {
-    for (; walk.Valid() && (range.open_ended() || walk.key() < range.end); ++count_) {
+    for (; walk.HasNextIn(range); ++count_) {
       const Item item = walk.Next();
       if (kvs < limit) {
         ++kvs;

@@ -6,6 +6,7 @@ namespace {
 
 // Records that a loop may look up by itself.
 constexpr int64_t kInlineRecordsMax = 64;
+constexpr int64_t kInlineTombstonesMax = 256;
 constexpr uint32_t kInlineReadBytesMax = 32 << 10;
 
 }  // namespace
@@ -49,6 +50,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
     return false;
   }
   int64_t seen = 0;
+  int64_t tombstones = 0;
   TreeCursor cursor(version_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
@@ -56,6 +58,9 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
       return true;
     }
     if (!record->live()) {
+      if (++tombstones > kInlineTombstonesMax) {
+        return false;
+      }
       continue;
     }
     if (request.limit > 0 && seen >= request.limit) {
@@ -134,10 +139,7 @@ namespace {
 
 // The version of `record` at exactly `revision`; null if compaction has taken it.
 const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
-  const VersionInfo* v = record != nullptr ? &record->newest : nullptr;
-  while (v != nullptr && v->revision() > revision) {
-    v = v->older();
-  }
+  const VersionInfo* const v = record != nullptr ? record->UpTo(revision) : nullptr;
   return v != nullptr && v->revision() == revision ? v : nullptr;
 }
 

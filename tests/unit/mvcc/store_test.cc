@@ -322,5 +322,18 @@ TEST_F(StoreTest, LogicalSizeIsExactAcrossRestart) {
   EXPECT_EQ(store_->logical_bytes(), size);
 }
 
+TEST_F(StoreTest, M22ALoopDoesNotWalkOverManyDeletedKeys) {
+  for (int i = 0; i < 1000; ++i) {
+    Put("k" + std::to_string(i), "v");
+  }
+  Put("a", "1");
+  const int64_t before = Put("z", "2");
+  Delete("k", "l");
+  EXPECT_TRUE(store_->View().AnswersWithoutDisk({.key = "a", .range_end = "b"}));
+  EXPECT_FALSE(store_->View().AnswersWithoutDisk({.key = "k", .range_end = "l"}));
+  EXPECT_EQ(Keys({.key = "a", .range_end = "zz"}), "a=1 z=2 ");
+  EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
+}
+
 }  // namespace
 }  // namespace mainstay::mvcc

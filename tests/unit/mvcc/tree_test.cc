@@ -5,9 +5,11 @@
 
 #include <gtest/gtest.h>
 
+#include <cstdlib>
 #include <iterator>
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "env/random.h"
@@ -93,6 +95,27 @@ TEST(TreeEditorTest, AgreesWithAMap) {
   }
   garbage.Free();
   DestroyTree(tree.root());
+}
+
+TEST(KeyRecordTest, M22ASearchFindsEachVersionOfALongHistory) {
+  // With a search that follows the chain, this would take hours.
+  constexpr int64_t kVersions = 1'000'003;
+  std::vector<KeyVersion> versions;
+  for (int64_t i = kVersions; i-- > 1;) {
+    versions.push_back({.mod = 2 * (i / 2), .sub = static_cast<uint32_t>(i % 2)});
+  }
+  KeyRecord* const loaded = KeyRecord::MakeWithHistory("k", versions);
+  const KeyRecord* const record = KeyRecord::Make("k", {.mod = kVersions + 1}, loaded);
+  std::free(loaded);
+  for (const KeyVersion& v : versions) {
+    ASSERT_EQ(record->UpTo(v.revision())->Unpack(), v);
+    ASSERT_EQ(record->At(v.mod + 1)->mod, v.mod);
+  }
+  EXPECT_EQ(record->UpTo({0, 0}), nullptr);
+  EXPECT_EQ(record->key(), "k");
+  for (const VersionInfo* v = &record->newest; v != nullptr;) {
+    std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
+  }
 }
 
 }  // namespace
