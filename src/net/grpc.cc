@@ -15,6 +15,7 @@
 #include "net/block_cache.h"
 #include "net/in_queue.h"
 #include "net/loop.h"
+#include "net/loop_timer.h"
 
 namespace mainstay::net {
 
@@ -149,6 +150,26 @@ char* PutPrefix(uint64_t length, char* to) {
   return to + kPrefixBytes;
 }
 
+// A connection yields by the bytes that it receives, and gzip multiplies them by a thousand. So a
+// loop inflates only this much, and one message more, each time that it wakes up.
+class InflateBudget {
+ public:
+  static InflateBudget& Of(const Loop& loop) {
+    static thread_local InflateBudget budget;
+    if (std::exchange(budget.woke_at_, loop.now()) != loop.now()) {
+      budget.bytes_ = 0;
+    }
+    return budget;
+  }
+  bool spent() const { return bytes_ >= kBytesMax; }
+  void Add(size_t bytes) { bytes_ += bytes; }
+
+ private:
+  static constexpr size_t kBytesMax = 64 << 10;
+  MonoTime woke_at_ = kNever;
+  size_t bytes_ = 0;
+};
+
 class ServerCall final : public StreamSink, public GrpcCall, public InCachedBlock {
  public:
   ServerCall(Stream& stream, GrpcRouter& router, GrpcOptions options)
@@ -205,7 +226,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       return;
     }
     // The usual case: one whole message in one piece, nothing before it.
-    if (input_.empty()) {
+    if (input_.empty() && !gzip_) {
       while (!finished_ && !paused_ && data.size() >= 5) {
         const uint32_t length = LoadBE32(data.data() + 1);
         if (!CheckLength(length) || data.size() - 5 < length) {
@@ -385,7 +406,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   }
   // Input goes on once neither the sink nor the output has a reason against it.
   void Throttle() {
-    const bool pause = sink_full_ || output_full_;
+    const bool pause = sink_full_ || output_full_ || (next_turn_ && next_turn_->armed());
     if (pause == paused_) {
       return;
     }
@@ -490,6 +511,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
                     "grpc: compressed flag set with identity or empty encoding");
       }
       Inflated plain = Gunzip(bytes.view(), options_.receive_bytes_max);
+      InflateBudget::Of(loop()).Add(plain.code == GrpcCode::kOk ? plain.message.size()
+                                                                : options_.receive_bytes_max);
       if (plain.code != GrpcCode::kOk) {
         return Fail(plain.code, plain.error);
       }
@@ -500,6 +523,13 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     if (sink_ != nullptr) {
       sink_->OnMessage(std::move(bytes));
     }
+  }
+  void WaitForNextTurn() {
+    if (!next_turn_) {
+      next_turn_ = std::make_unique<LoopTimer>(loop());
+    }
+    next_turn_->Set(std::chrono::milliseconds(1), [this] { Throttle(); });
+    Throttle();
   }
   // Delivers the complete messages. A nested call returns at once, and the outer one goes on.
   void Deframe() {
@@ -520,6 +550,10 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         break;
       }
       const char flag = input[0];
+      if (gzip_ && flag != 0 && InflateBudget::Of(loop()).spent()) {
+        WaitForNextTurn();
+        break;
+      }
       Buffer message = Buffer::Copy(input.substr(kPrefixBytes, length));
       input_.Consume(kPrefixBytes + length);
       Message(flag, std::move(message));
@@ -535,6 +569,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const GrpcOptions options_;
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
+  std::unique_ptr<LoopTimer> next_turn_;  // armed while a compressed message waits
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;
   size_t unanswered_bytes_ = 0;  // delivered since the last send; the service may still hold them
@@ -549,7 +584,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   bool half_close_told_ = false;
   bool sink_full_ = false;    // SetInputPaused()
   bool output_full_ = false;  // the peer does not read
-  bool paused_ = false;       // either
+  bool paused_ = false;       // either, or next_turn_
   bool deframing_ = false;
   bool finished_ = false;
 };

@@ -108,7 +108,7 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
 bool CanonicalizeRequest(DecodedEntry* entry) {
   const wire::Schema& schema = *EntrySchema().Child(entry->kind);
   const wire::Form form = schema.Inspect(entry->request);
-  if (form == wire::Form::kCanonical || form == wire::Form::kTooDeep) {
+  if (form == wire::Form::kCanonical || form == wire::Form::kTooComplex) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }

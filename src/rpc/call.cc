@@ -20,9 +20,14 @@ void Count(Counter* counter, double n = 1) {
 }
 
 // What etcd answers to a request that is not wire::Readable().
+// A txn may have so many compares and operations in each branch, each of up to 16 fields.
+size_t RequestFieldsMax(size_t txn_ops_max) {
+  return std::max(wire::kRequestFieldsMax, 3 * 16 * std::min<size_t>(txn_ops_max, UINT32_MAX));
+}
+
 GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
-  if (form == wire::Form::kTooDeep) {
-    return ToStatus(Error::kTooManyOps);  // only a txn can nest
+  if (form == wire::Form::kTooComplex) {
+    return ToStatus(Error::kTooManyOps);  // only a txn has a use for that
   }
   const std::string prefix = type == MethodType::kUnary
                                  ? "grpc: error unmarshalling request: "
@@ -187,7 +192,8 @@ void Call::Incoming(Buffer message) {
   ++trace_.uncharged.requests;
   trace_.uncharged.received_bytes += message.size();
   trace_.request_bytes += message.size();
-  const wire::Form form = method_.request_schema->Inspect(message.view());
+  const wire::Form form = method_.request_schema->Inspect(
+      message.view(), RequestFieldsMax(loop_.services().options().txn_ops_max));
   if (!wire::Readable(form)) {
     GrpcStatus status = UnreadableStatus(form, method_.type);
     if (handler_ != nullptr) {

@@ -13,6 +13,7 @@
 #include "proto/v3lockpb/v3lock.pb.h"
 #include "rpc/handler_util.h"
 #include "rpc/health.h"
+#include "wire/schema.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -49,6 +50,10 @@ class Handler : public StreamHandler {
  private:
   void Answer(const Request& request, Response* response) {
     const DescriptorPool& pool = Pool();
+    if (request.file_containing_symbol().size() > wire::kSymbolBytesMax ||
+        request.all_extension_numbers_of_type().size() > wire::kSymbolBytesMax) {
+      return SetError(Code::kNotFound, "not found: the name is too long", response);
+    }
     switch (request.message_request_case()) {
       case Request::kFileByFilename:
         return AddFile(pool.FindFileByName(request.file_by_filename()), request.file_by_filename(),

@@ -114,13 +114,14 @@ const Schema* Schema::Child(uint32_t number) const {
 // One depth-first pass over a message, so that it finds the same first error as Go.
 class Schema::Inspector {
  public:
-  Form Run(const Schema& schema, std::string_view bytes) {
+  Form Run(const Schema& schema, std::string_view bytes, size_t fields_max) {
     Level* level = &levels_.emplace_back(&schema, bytes);
     while (form_ < Form::kMalformed) {
       if (level->reader.Next()) {
+        ++fields_;
         if (const Schema* child = InspectField(level); child != nullptr) {
           level = &levels_.emplace_back(child, level->reader.bytes());
-          Expect(levels_.size() <= kDepthMax, Form::kTooDeep);
+          Expect(levels_.size() <= kDepthMax, Form::kTooComplex);
           Expect(levels_.size() <= kGoDepthMax, Form::kRecursionLimit);
         }
         continue;
@@ -133,6 +134,7 @@ class Schema::Inspector {
       }
       --level;
     }
+    Expect(fields_ <= fields_max, Form::kTooComplex);
     return form_;
   }
 
@@ -193,6 +195,7 @@ class Schema::Inspector {
     const bool ok = ForEachVarint(r, [&](uint64_t value) {
       Expect(Fits(kind, value), Form::kIrregular);
       shortest += VarintSize(value);
+      ++fields_;
       return true;
     });
     Expect(ok, Form::kMalformed);
@@ -201,11 +204,12 @@ class Schema::Inspector {
 
   absl::InlinedVector<Level, 6> levels_;
   Form form_ = Form::kCanonical;
+  size_t fields_ = 0;
 };
 
-Form Schema::Inspect(std::string_view bytes) const {
+Form Schema::Inspect(std::string_view bytes, size_t fields_max) const {
   Inspector inspector;
-  return inspector.Run(*this, bytes);
+  return inspector.Run(*this, bytes, fields_max);
 }
 
 }  // namespace mainstay::wire

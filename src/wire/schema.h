@@ -28,10 +28,17 @@ inline constexpr size_t kGoDepthMax = 10'000;
 // Our limit, because decoders recurse: a log entry, its txn, 1,024 more inside, and an operation.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
+// Decoding costs half a microsecond a field, which may take two bytes. This many in a client's request
+// hold up a loop for some tens of milliseconds.
+inline constexpr size_t kRequestFieldsMax = 1 << 17;
+
+// No longer name is looked up among the descriptors: protobuf's search is quadratic in its dots.
+inline constexpr size_t kSymbolBytesMax = 256;
+
 enum class Form : uint8_t {
   kCanonical,
-  kIrregular,  // valid, but not canonical
-  kTooDeep,    // valid, but nested deeper than kDepthMax
+  kIrregular,   // valid, but not canonical
+  kTooComplex,  // valid, but nested deeper than kDepthMax, or with more fields than allowed
   // Go's three errors:
   kMalformed,
   kInvalidUtf8,
@@ -48,7 +55,8 @@ class Schema {
   static const Schema& Of(const google::protobuf::Descriptor& type);
   static const Schema& Named(std::string_view full_name);
 
-  Form Inspect(std::string_view bytes) const;
+  // `fields_max` counts fields and elements of lists at all depths.
+  Form Inspect(std::string_view bytes, size_t fields_max = SIZE_MAX) const;
   // The schema of the message field `number`; null if there is no such field.
   const Schema* Child(uint32_t number) const;
   const google::protobuf::Descriptor& type() const { return *type_; }

@@ -4,6 +4,7 @@
 #include <openssl/sha.h>
 
 #include <functional>
+#include <future>
 #include <latch>
 #include <thread>
 
@@ -298,6 +299,56 @@ TEST_F(MaintenanceTest, TheGateRefusesBadMetadataAndCountsVersions) {
   EXPECT_NE(text.find("etcd_server_client_requests_total{"), std::string::npos);
   EXPECT_NE(text.find("client_api_version=\"3.7\""), std::string::npos);
   EXPECT_NE(text.find("grpc_server_handled_total{"), std::string::npos);
+}
+
+TEST_F(MaintenanceTest, M22ReflectionFindsSymbolsAndDoesNotSearchForLongNames) {
+  namespace reflection = ::grpc::reflection::v1;
+  const auto find = [&](const std::string& symbol) {
+    reflection::ServerReflectionRequest request;
+    request.set_file_containing_symbol(symbol);
+    reflection::ServerReflectionResponse response;
+    grpc::ClientContext context;
+    std::promise<grpc::Status> done;
+    grpc::TemplatedGenericStub<reflection::ServerReflectionRequest,
+                               reflection::ServerReflectionResponse>(channel_)
+        .UnaryCall(&context, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", {},
+                   &request, &response, [&](grpc::Status status) { done.set_value(status); });
+    EXPECT_TRUE(done.get_future().get().ok());
+    return response;
+  };
+  EXPECT_TRUE(find("etcdserverpb.KV").has_file_descriptor_response());
+  EXPECT_EQ(find("no.such").error_response().error_message(), "not found: no.such");
+  // A search for this would take an hour.
+  EXPECT_EQ(find(std::string(1 << 20, '.')).error_response().error_code(), StatusCode::NOT_FOUND);
+}
+
+TEST_F(MaintenanceTest, M22CompressedMessagesThatWaitForTheirTurnAreAllServed) {
+  grpc::ClientContext context;
+  context.set_compression_algorithm(GRPC_COMPRESS_GZIP);
+  const auto stream = watch_->Watch(&context);
+  pb::WatchRequest request;
+  request.mutable_create_request()->set_key(std::string(100'000, 'k'));
+  constexpr int kWatchers = 20;
+  for (int i = 0; i < kWatchers; ++i) {
+    ASSERT_TRUE(stream->Write(request));
+  }
+  for (int i = 0; i < kWatchers; ++i) {
+    pb::WatchResponse response;
+    ASSERT_TRUE(stream->Read(&response));
+    EXPECT_EQ(response.watch_id(), i);
+  }
+  context.TryCancel();
+}
+
+TEST_F(MaintenanceTest, M22ARequestOfAMillionFieldsIsNotDecoded) {
+  pb::MemberAddRequest request;
+  for (int i = 0; i < 1'000'000; ++i) {
+    request.add_peerurls();
+  }
+  pb::MemberAddResponse response;
+  EXPECT_EQ(
+      Call(*cluster_, &pb::Cluster::Stub::MemberAdd, request, &response),
+      (Outcome{StatusCode::INVALID_ARGUMENT, "etcdserver: too many operations in txn request"}));
 }
 
 }  // namespace

@@ -362,8 +362,8 @@ TEST(WireTest, M46NestingHasLimits) {
   const Schema& schema = Schema::Of(*pb::TxnRequest::descriptor());
   EXPECT_EQ(Canonicalize(schema, NestedTxn(kDepthMax)).view(), NestedTxn(kDepthMax));
   EXPECT_EQ(schema.Inspect(NestedTxn(kDepthMax)), Form::kCanonical);
-  EXPECT_EQ(schema.Inspect(NestedTxn(kDepthMax + 1)), Form::kTooDeep);
-  EXPECT_EQ(schema.Inspect(NestedTxn(kGoDepthMax)), Form::kTooDeep);
+  EXPECT_EQ(schema.Inspect(NestedTxn(kDepthMax + 1)), Form::kTooComplex);
+  EXPECT_EQ(schema.Inspect(NestedTxn(kGoDepthMax)), Form::kTooComplex);
   EXPECT_EQ(schema.Inspect(NestedTxn(kGoDepthMax + 1)), Form::kRecursionLimit);
 }
 

@@ -6,6 +6,7 @@
 #include <zlib.h>
 
 #include <map>
+#include <thread>
 
 #include "common/coding.h"
 #include "net/in_queue.h"
@@ -266,6 +267,25 @@ TEST_F(GrpcTest, AnUnknownEncodingIsUnimplemented) {
 }
 
 // Texts and codes as etcd 3.7.1 gave them for the same bytes.
+TEST_F(GrpcTest, M22OneWakeUpInflatesLittle) {
+  // The budget is the thread's, and this loop never wakes up again.
+  std::thread([this] {
+    stream.request().headers.Add("grpc-encoding", "gzip");
+    auto sink = Start();
+    std::string bytes;
+    for (int i = 0; i < 1000; ++i) {
+      bytes += Framed(Gzip(std::string(1000, 'z')), 1);
+    }
+    sink->OnBody(Buffer::Copy(bytes));
+    sink->OnEnd();
+    EXPECT_EQ(router.heard.size(), 66u);
+    EXPECT_TRUE(stream.paused && !stream.ended);
+    EXPECT_EQ(loop.timer_count(), 1u);
+    sink.reset();
+    EXPECT_EQ(loop.timer_count(), 0u);
+  }).join();
+}
+
 TEST_F(GrpcTest, GzipIsDecodedAndItsFaultsAreNamed) {
   const std::string good = Gzip("hello");
   std::string wrong_sum = good;
