@@ -188,10 +188,14 @@ absl::Status FromGrpc(const grpc::Status& status) {
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
                                                            const std::string& endpoint,
-                                                           bool ping_without_calls) {
+                                                           ChannelOptions channel) {
   const Target target = ParseEndpoint(endpoint);
   grpc::ChannelArguments args = Arguments(options);
-  args.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, ping_without_calls ? 1 : 0);
+  args.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, channel.ping_without_calls ? 1 : 0);
+  if (channel.stream_window_bytes > 0) {
+    args.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+    args.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, channel.stream_window_bytes);
+  }
   std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
   if (target.secure(options.tls)) {
     MS_ASSIGN_OR_RETURN(credentials, TlsCredentials(options.tls, target.host));

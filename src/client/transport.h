@@ -26,10 +26,15 @@ namespace mainstay::client {
 
 absl::Status FromGrpc(const grpc::Status& status);
 
+struct ChannelOptions {
+  bool ping_without_calls = false;
+  // What each stream may receive before it is read. 0: gRPC widens that to megabytes by itself.
+  int stream_window_bytes = 0;
+};
 // A channel to one endpoint, with the credentials and limits of `options`. It connects on first use.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
                                                            const std::string& endpoint,
-                                                           bool ping_without_calls = false);
+                                                           ChannelOptions channel = {});
 
 class Transport {
  public:

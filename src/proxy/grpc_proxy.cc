@@ -16,6 +16,7 @@
 #include "proxy/directory.h"
 #include "proxy/http_pages.h"
 #include "proxy/served_call.h"
+#include "wire/schema.h"
 #include "x509/files.h"
 #include "x509/names.h"
 
@@ -62,7 +63,8 @@ class ProxyRouter : public net::GrpcRouter {
 
  private:
   static const google::protobuf::ServiceDescriptor* FindService(std::string_view name) {
-    return name.starts_with("grpc.reflection.") || name.starts_with("grpc.health.")
+    return name.size() > wire::kSymbolBytesMax || name.starts_with("grpc.reflection.") ||
+                   name.starts_with("grpc.health.")
                ? nullptr
                : google::protobuf::DescriptorPool::generated_pool()->FindServiceByName(
                      std::string(name));

@@ -10,8 +10,6 @@ namespace {
 constexpr size_t kCachedRangesMax = 2048;
 constexpr size_t kCacheBytesMax = 64 << 20;
 constexpr std::chrono::seconds kCacheAgeMax{5};
-// A txn with more keys empties the cache, which is cheaper than comparing each with each.
-constexpr size_t kComparedIntervalsMax = 32;
 
 }  // namespace
 
@@ -71,8 +69,7 @@ void RangeCache::Invalidate(const std::vector<KeyInterval>& changed) {
     const auto overlaps = [&](const KeyInterval& keys) {
       return keys.Overlaps(range->second.keys);
     };
-    if (changed.size() > kComparedIntervalsMax ||
-        std::any_of(changed.begin(), changed.end(), overlaps)) {
+    if (std::any_of(changed.begin(), changed.end(), overlaps)) {
       Erase(range->first);
     }
   }

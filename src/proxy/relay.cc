@@ -16,6 +16,12 @@ namespace {
 
 // The size of an answer is unknown until it has arrived.
 constexpr size_t kExpectedAnswerBytes = 512 << 10;
+// A txn with more keys empties the cache, which is cheaper than holding and comparing them.
+constexpr size_t kChangedIntervalsMax = 32;
+
+std::vector<KeyInterval> EveryKey() {
+  return {{"", std::string(1, '\0')}};
+}
 
 // Null if the bytes are malformed.
 std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descriptor& type,
@@ -52,11 +58,15 @@ class RelayedCall : public SingleRequestCall {
     const std::string& name = in().method.name();
     if (name == "Compact" || name == "LeaseRevoke" ||
         (in().method.service()->name() == "Auth" && name != "Authenticate")) {
-      changed_ = {{"", std::string(1, '\0')}};
+      changed_ = EveryKey();
       return Forward(std::move(bytes));
     }
     if (!is_kv()) {
       return Forward(std::move(bytes));
+    }
+    if (wire::Schema::Of(*in().method.input_type())
+            .Inspect(bytes.view(), wire::kRequestFieldsMax) == wire::Form::kTooComplex) {
+      return Finish(InvalidArgument("etcdserver: too many operations in txn request"));
     }
     const auto request = ParseAs(*in().method.input_type(), bytes);
     if (request == nullptr) {
@@ -67,7 +77,7 @@ class RelayedCall : public SingleRequestCall {
       return Range(static_cast<etcdserverpb::RangeRequest&>(*request), std::move(keys.front()));
     }
     if (name != "RangeStream") {
-      changed_ = std::move(keys);
+      changed_ = keys.size() > kChangedIntervalsMax ? EveryKey() : std::move(keys);
     }
     if (reads_.ordered) {
       ForEachMessage(*request, [](google::protobuf::Message& part) {
@@ -86,8 +96,8 @@ class RelayedCall : public SingleRequestCall {
     // A proxy that has just started does not know what it answered in its last life.
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
-    linearizable_request_ = wire::Serialize(request);
-    std::string question = in().caller.key().append(linearizable_request_.view());
+    Buffer linearizable = wire::Serialize(request);
+    std::string question = in().caller.key().append(linearizable.view());
     if (serializable_) {
       if (const auto answer =
               reads_.cache.Find(question, reads_.ordered ? revision_before_ : 0, now)) {
@@ -96,6 +106,9 @@ class RelayedCall : public SingleRequestCall {
     }
     if (cacheable || reads_.cache.Has(question)) {
       ticket_ = reads_.cache.Reserve(std::move(question), std::move(keys), now);
+    }
+    if (serializable_ && reads_.ordered) {
+      linearizable_request_ = std::move(linearizable);
     }
     request.set_serializable(serializable_);
     Forward(wire::Serialize(request));
@@ -150,6 +163,8 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void OnAnswer(const StatusOr<Buffer>& answer) {
+    // The call lives until its client has read the answer, and its request is counted no longer.
+    Buffer linearizable = std::exchange(linearizable_request_, {});
     // Every response has its header in the same field, and this type has nothing else.
     etcdserverpb::CompactionResponse any;
     if (!answer.ok() || !wire::Parse(answer->view(), &any)) {
@@ -163,7 +178,7 @@ class RelayedCall : public SingleRequestCall {
       reads_.revision_seen = revision;  // The cluster was restored from a snapshot.
     } else if (reads_.ordered) {
       serializable_ = false;  // The member is behind.
-      return CallMember(linearizable_request_);
+      return CallMember(std::move(linearizable));
     }
     Answer(answer);
   }

@@ -48,6 +48,7 @@ class ServedCall : public net::GrpcSink {
   // True while the client has so much to read that it should get no more.
   bool congested() const { return ended_ || in_.call.unsent_bytes() > net::kUnsentPauseBytes; }
   const IncomingCall& in() const { return in_; }
+  const std::string& address() const { return address_; }  // of the client
   // For the same call to a member. The client's deadline works by cancelling that call.
   UpstreamHead head() const;
 

@@ -16,6 +16,8 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr size_t kUpstreamCallsMax = 65536;
+// What gRPC holds for a stream whose client does not read; no budget counts it.
+constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
 
@@ -61,8 +63,9 @@ class ChannelPool : public Upstream {
       if (channels_.contains(endpoint)) {
         wanted[endpoint] = channels_[endpoint];
       } else {
-        MS_ASSIGN_OR_RETURN(wanted[endpoint],
-                            client::OpenChannel(options_, endpoint, ping_without_calls_));
+        MS_ASSIGN_OR_RETURN(
+            wanted[endpoint],
+            client::OpenChannel(options_, endpoint, {ping_without_calls_, kStreamWindowBytes}));
       }
     }
     const Channels before = std::exchange(channels_, wanted);

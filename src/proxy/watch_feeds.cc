@@ -38,6 +38,31 @@ struct FeedRegistry {
   std::multimap<std::string, WatchFeed*> caught_up{};  // by WatchFeed::key_
   size_t watcher_bytes = 0;
   size_t feeds = 0;
+  // What the watchers of each connection take, by its address.
+  struct Share {
+    size_t bytes = 0, watchers = 0;
+  };
+  std::map<std::string, Share> shares{};
+
+  // One connection gets half of each limit.
+  bool HasRoomFor(const std::string& address) const {
+    const auto found = shares.find(address);
+    const Share own = found != shares.end() ? found->second : Share();
+    return watcher_bytes <= kWatcherBytesMax && own.bytes <= kWatcherBytesMax / 2 &&
+           feeds < (own.watchers < kFeedsMax / 2 ? kFeedsMax : kFeedsMax / 2);
+  }
+  void Charge(const std::string& address, size_t bytes) {
+    watcher_bytes += bytes;
+    shares[address].bytes += bytes;
+    ++shares[address].watchers;
+  }
+  void Release(const std::string& address, size_t bytes) {
+    watcher_bytes -= bytes;
+    shares[address].bytes -= bytes;
+    if (--shares[address].watchers == 0) {
+      shares.erase(address);
+    }
+  }
 };
 
 struct ProxiedWatcher {
@@ -222,7 +247,7 @@ class ProxiedWatchCall : public ServedCall {
     if (id != 0 && watchers_.contains(id)) {
       return Refuse("mvcc: duplicate watch ID provided on the WatchStream");
     }
-    if (registry_.watcher_bytes > kWatcherBytesMax || registry_.feeds >= kFeedsMax) {
+    if (!registry_.HasRoomFor(address())) {
       return Refuse("grpc-proxy: the memory budget for watchers is used up");
     }
     if (id == 0) {
@@ -241,7 +266,7 @@ class ProxiedWatchCall : public ServedCall {
     EnterNamespace(in().context.key_prefix, request);
     watcher.request = std::move(request);
     watcher.bytes = 512 + 4 * (watcher.request.ByteSizeLong() + in().caller.token.size());
-    registry_.watcher_bytes += watcher.bytes;
+    registry_.Charge(address(), watcher.bytes);
     // Clients rely on creations being answered in order.
     creating_ = true;
     SetInputPaused(true);
@@ -277,7 +302,7 @@ class ProxiedWatchCall : public ServedCall {
   void Erase(ProxiedWatcher& watcher) {
     const int64_t id = watcher.id;
     WatchFeed::Remove(watcher);
-    registry_.watcher_bytes -= watcher.bytes;
+    registry_.Release(address(), watcher.bytes);
     waiting_.erase(id);
     unconfirmed_.erase(id);
     watchers_.erase(id);

@@ -182,6 +182,16 @@ class ProxyTest(unittest.TestCase):
         await_metric(port, SHARED, 1)
         self.assertEqual(slow.keys('k-last'), keys)
 
+    def test_one_client_cannot_use_up_the_budget_for_watchers(self):
+        member = self.start()
+        port = self.proxy()
+        greedy = self.follow(port, 'watch', '-i')
+        for i in range(70):
+            greedy.process.stdin.write(f'watch {i}{"k" * 1_000_000}\n'.encode())
+        greedy.says('the memory budget for watchers is used up', times=6)
+        member.put({'a': 'v'})
+        self.assertEqual(self.follow(port, 'watch', 'a', '--rev=1').keys('a'), ['a'])
+
     def test_progress_and_compaction_reach_the_client(self):
         member = self.start()
         port = self.proxy()
