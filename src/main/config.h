@@ -14,7 +14,10 @@
 #include <vector>
 
 #include "backup/settings.h"
+#include "http/front.h"
+#include "net/server.h"
 #include "request/options.h"
+#include "rpc/services.h"
 
 namespace mainstay::main {
 
@@ -30,8 +33,11 @@ struct TlsConfig {
 struct Config {
   using Ns = std::chrono::nanoseconds;
 
-  // Flags that the member takes unchanged land here directly.
+  // Flags that a part takes unchanged land in its options directly.
   server::Options member;
+  net::ServerOptions listeners;
+  rpc::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};
+  http::FrontOptions front{};
   backup::Settings backups;
 
   // Member
@@ -41,17 +47,9 @@ struct Config {
   std::vector<std::string> listen_peer_urls{"http://localhost:2380"};
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
   std::vector<std::string> listen_client_http_urls, listen_metrics_urls, listen_migration_urls;
-  uint64_t max_txn_ops = 128;
-  uint64_t max_client_memory_bytes = 512 << 20;
-  uint32_t max_concurrent_streams = UINT32_MAX;
-  Ns grpc_keepalive_min_time = std::chrono::seconds(5);
-  Ns grpc_keepalive_interval = std::chrono::hours(2);
-  Ns grpc_keepalive_timeout = std::chrono::seconds(20);
-  bool socket_reuse_port = false;
   Ns raft_read_timeout = std::chrono::seconds(5), raft_write_timeout = std::chrono::seconds(5);
   bool memory_mlock = false;
   uint32_t bootstrap_defrag_threshold_mib = 0;
-  bool enable_grpc_gateway = true;
   std::map<std::string, bool> feature_gates;
 
   // Clustering
@@ -74,15 +72,11 @@ struct Config {
   uint64_t self_signed_cert_validity_years = 1;
   std::vector<std::string> cipher_suites;
   std::string tls_min_version = "TLS1.2", tls_max_version;
-  std::vector<std::string> cors{"*"}, host_whitelist{"*"};
 
   // Auth, monitoring, logging
   std::string auth_token = "simple";
   uint64_t bcrypt_cost = 10;
   uint64_t auth_token_ttl_s = 300;
-  bool enable_pprof = false;
-  Ns warning_unary_request_duration = std::chrono::milliseconds(300);
-  Ns client_cost_log_interval = std::chrono::minutes(1);
   std::string metrics = "basic";
   std::string logger = "zap";
   std::vector<std::string> log_outputs{"default"};

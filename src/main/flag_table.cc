@@ -4,6 +4,7 @@
 #include <array>
 #include <chrono>
 #include <span>
+#include <tuple>
 #include <type_traits>
 #include <utility>
 
@@ -59,23 +60,26 @@ std::string FlagText(const T& value) {
   }
 }
 
-template <class T>
-FlagValue Into(T Config::*field) {
-  return {kFlagTypeOf<T>,
-          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*field); },
-          [=](const Config& c) { return FlagText(c.*field); },
-          std::is_same_v<T, std::vector<std::string>>};
+// The parts of a Config in which a flag can land.
+template <class AnyConfig>
+auto PartsOf(AnyConfig& c) {
+  return std::tie(c, c.member, c.listeners, c.services, c.services.log, c.front, c.backups);
 }
 template <class Part, class T>
-FlagValue Into(Part Config::*part, T Part::*field) {
+FlagValue Into(T Part::*field) {
   return {kFlagTypeOf<T>,
-          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*part.*field); },
-          [=](const Config& c) { return FlagText(c.*part.*field); },
+          [=](Config& c, std::string_view v) {
+            return ParseFlagValue(v, std::get<Part&>(PartsOf(c)).*field);
+          },
+          [=](const Config& c) { return FlagText(std::get<const Part&>(PartsOf(c)).*field); },
           std::is_same_v<T, std::vector<std::string>>};
 }
 template <class T>
-FlagValue Into(T server::Options::*field) {
-  return Into(&Config::member, field);
+FlagValue Into(TlsConfig Config::*side, T TlsConfig::*field) {
+  return {kFlagTypeOf<T>,
+          [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*side.*field); },
+          [=](const Config& c) { return FlagText(c.*side.*field); },
+          std::is_same_v<T, std::vector<std::string>>};
 }
 // Checks the value and drops it.
 template <class T>
@@ -112,7 +116,7 @@ FlagValue OneOf(std::string Config::*field, std::vector<std::string> allowed, st
 }
 std::string SetStreams(Config& c, std::string_view v) {
   const Parsed<uint64_t> parsed = GoParseUint(v, 0);
-  c.max_concurrent_streams = static_cast<uint32_t>(parsed.value);
+  c.listeners.max_concurrent_streams = static_cast<uint32_t>(parsed.value);
   return parsed.value > UINT32_MAX
              ? "strconv.ParseUint: parsing " + GoQuote(v) + ": value out of range"
              : parsed.error;
@@ -121,8 +125,8 @@ std::string CheckProxyIsOff(Config&, std::string_view v) {
   return v == "off" ? "" : "the v2 proxy is not supported";
 }
 std::string SetCors(Config& c, std::string_view v) {
-  c.cors = {"*"};
-  return v == "*" ? std::string() : ParseUrls(v, &c.cors);
+  c.front.cors = {"*"};
+  return v == "*" ? std::string() : ParseUrls(v, &c.front.cors);
 }
 std::string SetGates(Config& c, std::string_view v) {
   return ParseFeatureGates(v, &c.feature_gates);
@@ -197,29 +201,29 @@ const FlagRow kMemberFlags[] = {
      .value = Discard<int64_t>(),
      .no_effect = "the store is written after each batch of applied entries"},
     {.name = "max-txn-ops",
-     .value = Into(&Config::max_txn_ops),
+     .value = Into(&rpc::ServicesOptions::txn_ops_max),
      .help = "Operations allowed in one transaction."},
     {.name = "max-request-bytes",
      .value = Into(&server::Options::max_request_bytes),
      .help = "Largest request, in bytes."},
     {.name = "max-client-memory-bytes",
-     .value = Into(&Config::max_client_memory_bytes),
+     .value = Into(&net::ServerOptions::memory_bytes_max),
      .help = "Memory for the requests and unsent answers of all clients; one connection may use "
              "half. Never less than 16 of the largest requests."},
     {.name = "max-concurrent-streams",
-     .value = ReadWith(Into(&Config::max_concurrent_streams), SetStreams),
+     .value = ReadWith(Into(&net::ServerOptions::max_concurrent_streams), SetStreams),
      .help = "Streams that one connection may have open."},
     {.name = "grpc-keepalive-min-time",
-     .value = Into(&Config::grpc_keepalive_min_time),
+     .value = Into(&net::ServerOptions::ping_min_interval),
      .help = "Shortest time between two pings of a client."},
     {.name = "grpc-keepalive-interval",
-     .value = Into(&Config::grpc_keepalive_interval),
+     .value = Into(&net::ServerOptions::keepalive_interval),
      .help = "Time between pings to a silent client (0: none)."},
     {.name = "grpc-keepalive-timeout",
-     .value = Into(&Config::grpc_keepalive_timeout),
+     .value = Into(&net::ServerOptions::keepalive_timeout),
      .help = "How long to wait for the answer to such a ping."},
     {.name = "socket-reuse-port",
-     .value = Into(&Config::socket_reuse_port),
+     .value = Into(&net::ServerOptions::reuse_port),
      .help = "SO_REUSEPORT on listeners."},
     {.name = "socket-reuse-address",
      .value = Discard<bool>(),
@@ -234,7 +238,7 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&Config::memory_mlock),
      .help = "Lock memory once it is used. Needs CAP_IPC_LOCK or 'ulimit -l unlimited'."},
     {.name = "enable-grpc-gateway",
-     .value = Into(&Config::enable_grpc_gateway),
+     .value = Into(&http::FrontOptions::gateway),
      .help = "Serve JSON under /v3/."},
     {.name = "feature-gates",
      .value = {FlagValue::Type::kText, SetGates, ShowGates},
@@ -406,10 +410,10 @@ const FlagRow kSecurityFlags[] = {
      .value = Into(&Config::tls_max_version),
      .help = "TLS1.2 or TLS1.3 (empty: newest)."},
     {.name = "cors",
-     .value = ReadWith(Into(&Config::cors), SetCors),
+     .value = ReadWith(Into(&http::FrontOptions::cors), SetCors),
      .help = "Origins allowed to use the JSON API from a browser."},
     {.name = "host-whitelist",
-     .value = Into(&Config::host_whitelist),
+     .value = Into(&http::FrontOptions::host_whitelist),
      .help = "Host names accepted from plaintext HTTP clients."},
 };
 
@@ -427,7 +431,7 @@ const FlagRow kAuthFlags[] = {
 
 const FlagRow kMonitoringFlags[] = {
     {.name = "enable-pprof",
-     .value = Into(&Config::enable_pprof),
+     .value = Into(&http::FrontOptions::profiles),
      .help = "Serve CPU and heap profiles under /debug/pprof/ (also on with --log-level debug)."},
     {.name = "metrics",
      .value = Into(&Config::metrics),
@@ -450,10 +454,10 @@ const FlagRow kMonitoringFlags[] = {
      .value = Into(&server::Options::warning_apply_duration),
      .help = "Warn of applies and reads slower than this."},
     {.name = "warning-unary-request-duration",
-     .value = Into(&Config::warning_unary_request_duration),
+     .value = Into(&rpc::RequestLogOptions::slow_request),
      .help = "Warn of requests slower than this."},
     {.name = "client-cost-log-interval",
-     .value = Into(&Config::client_cost_log_interval),
+     .value = Into(&rpc::RequestLogOptions::cost_interval),
      .help = "Period of the line that names the clients that cost most (at least 1s; 0: off)."},
 };
 
@@ -504,29 +508,29 @@ const FlagRow kFeatureFlags[] = {
 
 const FlagRow kBackupFlags[] = {
     {.name = "backup-to",
-     .value = ShowWith(Into(&Config::backups, &backup::Settings::url),
+     .value = ShowWith(Into(&backup::Settings::url),
                        [](const Config& c) { return backup::PrintableUrl(c.backups); }),
      .help = "Make backups to file:///directory or s3://bucket/prefix[?endpoint=URL&region=NAME]."},
     {.name = "backup-every",
-     .value = Into(&Config::backups, &backup::Settings::every),
+     .value = Into(&backup::Settings::every),
      .help = "Time between two full backups."},
     {.name = "backup-keep",
-     .value = Into(&Config::backups, &backup::Settings::keep),
+     .value = Into(&backup::Settings::keep),
      .help = "Keep the last backup of so many hours, days and weeks."},
     {.name = "backup-log-every",
-     .value = Into(&Config::backups, &backup::Settings::log_every),
+     .value = Into(&backup::Settings::log_every),
      .help = "Time between two pieces of the log; about so much is lost in a disaster."},
     {.name = "backup-keep-log",
-     .value = Into(&Config::backups, &backup::Settings::keep_log),
+     .value = Into(&backup::Settings::keep_log),
      .help = "How far back any moment can be restored (0: the log is not saved)."},
     {.name = "backup-timeout",
-     .value = Into(&Config::backups, &backup::Settings::timeout),
+     .value = Into(&backup::Settings::timeout),
      .help = "Longest time for writing and verifying one backup."},
     {.name = "backup-key-file",
-     .value = Into(&Config::backups, &backup::Settings::key_file),
+     .value = Into(&backup::Settings::key_file),
      .help = "Encrypt backups with the key in this file (openssl rand -hex 32)."},
     {.name = "backup-credentials-file",
-     .value = Into(&Config::backups, &backup::Settings::credentials_file),
+     .value = Into(&backup::Settings::credentials_file),
      .help = "S3 credentials in the format of ~/.aws/credentials (empty: the AWS_* variables)."},
 };
 

@@ -92,7 +92,7 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
   const Config::Ns shortest = std::chrono::seconds(5);
   out.read_timeout = std::max(config.raft_read_timeout, shortest);
   out.write_timeout = std::max(config.raft_write_timeout, shortest);
-  out.reuse_port = config.socket_reuse_port;
+  out.reuse_port = config.listeners.reuse_port;
   return out;
 }
 

@@ -106,12 +106,9 @@ server::Options ServerOptions(const Config& config) {
 }
 
 rpc::ServicesOptions RpcOptions(const Config& config) {
-  rpc::ServicesOptions out;
-  out.txn_ops_max = config.max_txn_ops;
+  rpc::ServicesOptions out = config.services;
   out.request_bytes_max = config.member.max_request_bytes;
-  out.log = {.slow_request = config.warning_unary_request_duration,
-             .slow_read = config.member.warning_apply_duration,
-             .cost_interval = config.client_cost_log_interval};
+  out.log.slow_read = config.member.warning_apply_duration;
   out.extensive_metrics = config.metrics == "extensive";
   out.client_certificates = config.client_tls.client_cert_auth;
   return out;
@@ -124,15 +121,10 @@ size_t MemoryBudgetBytes(const Config& config, size_t wanted) {
 }
 
 net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections) {
-  net::ServerOptions out;
+  net::ServerOptions out = config.listeners;
   out.loops = loops;
   out.connections = &connections;
-  out.memory_bytes_max = MemoryBudgetBytes(config, config.max_client_memory_bytes);
-  out.max_concurrent_streams = config.max_concurrent_streams;
-  out.ping_min_interval = config.grpc_keepalive_min_time;
-  out.keepalive_interval = config.grpc_keepalive_interval;
-  out.keepalive_timeout = config.grpc_keepalive_timeout;
-  out.reuse_port = config.socket_reuse_port;
+  out.memory_bytes_max = MemoryBudgetBytes(config, out.memory_bytes_max);
   return out;
 }
 
@@ -201,11 +193,7 @@ class Process {
         rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
                               *long_answer_pool_, *upkeep_pool_, *metrics_, server::OpenSnapshot});
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
-    http::FrontOptions front;
-    front.gateway = config_.enable_grpc_gateway;
-    front.profiles = config_.enable_pprof;
-    front.cors = config_.cors;
-    front.host_whitelist = config_.host_whitelist;
+    http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;
     front.commit = release::kCommit;
     front.command_line = command_line_;
@@ -546,7 +534,7 @@ void EnableProfiles() {
 int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
   g_event = ::eventfd(0, EFD_CLOEXEC);
   LogStart(config);
-  if (config.enable_pprof) {
+  if (config.front.profiles) {
     EnableProfiles();
   }
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {

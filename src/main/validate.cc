@@ -194,7 +194,7 @@ std::string CheckLogging(const Config& c) {
   if (!c.log_format.empty() && c.log_format != "json" && c.log_format != "console") {
     return fmt::format("unknown log format: {}, supported values json, console", c.log_format);
   }
-  if (const Config::Ns interval = c.client_cost_log_interval;
+  if (const Config::Ns interval = c.services.log.cost_interval;
       interval.count() != 0 &&
       (interval < std::chrono::seconds(1) || interval > std::chrono::hours(24))) {
     return "--client-cost-log-interval must be 0, or between 1s and 24h";
@@ -330,12 +330,12 @@ void FillDefaults(Config* c, Notes* notes) {
     notes->push_back({true, "'data-dir' was empty; using default", {{"data-dir", c->data_dir}}});
   }
   c->v2_deprecation = "write-only";
-  c->enable_pprof = c->enable_pprof || c->log_level == "debug";
+  c->front.profiles = c->front.profiles || c->log_level == "debug";
   if (c->log_outputs.empty()) {
     c->log_outputs = {"default"};
   }
-  if (c->warning_unary_request_duration.count() == 0) {
-    c->warning_unary_request_duration = Config().warning_unary_request_duration;
+  if (c->services.log.slow_request.count() == 0) {
+    c->services.log.slow_request = rpc::RequestLogOptions().slow_request;
   }
   if (c->member.compaction_batch_limit <= 0) {
     c->member.compaction_batch_limit = server::Options().compaction_batch_limit;

@@ -215,7 +215,7 @@ TEST_F(ConfigFileTest, FlagsAndEnvironmentAreIgnored) {
   EXPECT_EQ(out.config.member.watch_progress_interval, std::chrono::seconds(5));
   EXPECT_EQ(out.config.client_tls.cert_file, "c");
   EXPECT_TRUE(out.config.client_tls.client_cert_auth);
-  EXPECT_TRUE(out.config.socket_reuse_port);
+  EXPECT_TRUE(out.config.listeners.reuse_port);
   EXPECT_EQ(out.config.auto_compaction_retention, "5");
 }
 
