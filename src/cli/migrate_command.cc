@@ -400,7 +400,15 @@ class LiveMigration {
     if (absl::IsFailedPrecondition(sealed)) {  // It was refused, so it can never take effect.
       DisarmUnsealed();
     }
-    return sealed.ok() ? StopSourceAndOpen() : sealed;
+    MS_RETURN_IF_ERROR(sealed);
+    MS_RETURN_IF_ERROR(StopSourceAndOpen());
+    if (copy.leases_unchecked() > 0) {
+      display_.Say(
+          fmt::format("the pause was too short to look at {} leases without keys again; one that "
+                      "was just granted again under its id keeps its earlier TTL",
+                      copy.leases_unchecked()));
+    }
+    return absl::OkStatus();
   }
 
   Status StopSourceAndOpen() {

@@ -256,8 +256,13 @@ Status ClusterCopy::AppendEvents(client::WatchAnswer& answer) {
           fmt::format("the source's watch left out revision {}", revision + 1));
     }
     sub = std::exchange(revision, at) == at ? sub + 1 : 0;
-    if (const auto lease = leases_.find(event.kv().lease()); lease != leases_.end()) {
-      lease->second = false;
+    if (const auto witness = witnesses_.extract(event.kv().key());
+        witness && leases_.contains(witness.mapped())) {
+      leases_[witness.mapped()] = LeaseProof::kNone;
+    }
+    if (const auto lease = leases_.find(event.kv().lease());
+        lease != leases_.end() && lease->second == LeaseProof::kHasNoKeys) {
+      lease->second = LeaseProof::kNone;
     }
     migrationpb::Change change;
     change.set_revision(at);
@@ -309,26 +314,41 @@ Status ClusterCopy::CatchUp() {
   return CatchUpTo(head);
 }
 
+// 0 if the lease is gone.
+StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
+  MS_ASSIGN_OR_RETURN(const auto found,
+                      p_.source.client().LeaseTimeToLive(id, /*keys=*/true, p_.budget.Next()));
+  if (found.keys().empty()) {
+    leases_[id] = found.grantedttl() > 0 ? LeaseProof::kHasNoKeys : LeaseProof::kNone;
+  } else if (witnesses_.try_emplace(found.keys(0), id).second) {
+    leases_[id] = LeaseProof::kWitness;
+  }
+  return found.grantedttl();
+}
+
 Status ClusterCopy::SyncLeases() {
   MS_ASSIGN_OR_RETURN(const etcdserverpb::LeaseLeasesResponse list,
                       p_.source.client().LeaseList(p_.budget.Next()));
   std::set<int64_t> listed;
   for (const etcdserverpb::LeaseStatus& lease : list.leases()) {
     listed.insert(lease.id());
-    leases_.try_emplace(lease.id(), false);
+    leases_.try_emplace(lease.id(), LeaseProof::kNone);
   }
+  const MonoTime now = SystemClock().Now();
+  const MonoTime spare_until = p_.budget.end == kNever ? now : now + (p_.budget.end - now) / 3;
+  leases_unchecked_ = 0;
   StepRequest step;
-  for (auto& [id, current] : leases_) {
-    if (std::exchange(current, true) && listed.contains(id)) {
+  for (const auto& [id, proof] : leases_) {
+    const bool skipped = proof == LeaseProof::kHasNoKeys && SystemClock().Now() >= spare_until;
+    if (listed.contains(id) && (skipped || proof == LeaseProof::kWitness)) {
+      leases_unchecked_ += skipped ? 1 : 0;
       continue;
     }
     leasepb::Lease& lease = *step.add_leases();
     lease.set_id(id);
     if (listed.contains(id)) {
-      MS_ASSIGN_OR_RETURN(const auto found,
-                          p_.source.client().LeaseTimeToLive(id, false, p_.budget.Next()));
-      lease.set_ttl(found.grantedttl());
-      current = found.grantedttl() > 0;
+      MS_ASSIGN_OR_RETURN(const int64_t ttl, ReadLeaseTtl(id));
+      lease.set_ttl(ttl);
     }
     if (step.leases_size() == kStepLeasesMax) {
       MS_RETURN_IF_ERROR(Send(StepRequest::LEASES, std::exchange(step, {})));

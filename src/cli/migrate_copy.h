@@ -5,8 +5,9 @@
 //                is dropped, and the next session goes on from the state that the new cluster has.
 // Threads     One.
 // Errors      Aborted if a new session can mend it; otherwise those of the two clients.
-// Limits      Memory: one step, 64 MiB and an answer of the watch, and all lease ids. To go on after
-//             the source has compacted past the copy, also all keys without their values.
+// Limits      Memory: one step, 64 MiB and an answer of the watch, and all lease ids with a key
+//             each. To go on after the source has compacted past the copy, also all keys without
+//             their values.
 #pragma once
 
 #include <chrono>
@@ -60,7 +61,10 @@ class ClusterCopy {
   // REQUIRES: the copy has reached `revision`.
   Status CompactAt(int64_t revision);
   // Catches up with keys, leases and compactions. Aborted if users or roles have changed.
+  // Once the source is closed it also asks again for the leases without keys, as far as time allows.
   Status SyncAll();
+  // How many of those the last SyncAll() had no time for.
+  size_t leases_unchecked() const { return leases_unchecked_; }
 
  private:
   Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
@@ -69,6 +73,7 @@ class ClusterCopy {
   Status CopySnapshot(int64_t head);
   Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
   Status AppendEvents(client::WatchAnswer& answer);
+  StatusOr<int64_t> ReadLeaseTtl(int64_t id);
   Status SyncLeases();
 
   Params p_;
@@ -77,8 +82,12 @@ class ClusterCopy {
   bool following_ = false;
   migrationpb::StepRequest batch_;
   size_t batch_bytes_ = 0;
-  // The leases of the new cluster. False: a key has named it since, so it may have been granted again.
-  std::map<int64_t, bool> leases_;
+  // No event tells that a lease was revoked and granted again with another TTL. But that deletes its
+  // keys, so the TTL is current for as long as one of them, its witness, has no event.
+  enum class LeaseProof : uint8_t { kNone, kWitness, kHasNoKeys };
+  std::map<int64_t, LeaseProof> leases_;  // of the new cluster
+  std::map<std::string, int64_t> witnesses_;
+  size_t leases_unchecked_ = 0;
 };
 
 }  // namespace mainstay::cli

@@ -137,6 +137,19 @@ class Fixture(unittest.TestCase):
         self.assertEqual(command.returncode, code, said)
         return said
 
+    def before_the_alarm(self, action):
+        """Puts a relay in front of the source, which runs `action` before it passes on the request that closes the source."""
+        old, listener = self.sources[0], socket.create_server(('127.0.0.1', 0))
+        old.url = f'127.0.0.1:{listener.getsockname()[1]}'
+
+        def relay():
+            with listener, listener.accept()[0] as near, socket.create_connection(('127.0.0.1', old.port)) as far, contextlib.suppress(OSError):
+                while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+                    if ready is near and re.search(b'\x08\x01\x10[\x80-\xff]{4,9}[\0-\x7f]\x18\x02', data):
+                        action()
+                    (far if ready is near else near).sendall(data)
+        threading.Thread(target=relay, daemon=True).start()
+
     def read_until(self, command, pattern):
         said = ''
         while not re.search(pattern, said):
@@ -370,19 +383,25 @@ class TargetTest(Fixture):
 
     def test_the_source_opens_again_when_the_target_hangs_in_the_pause(self):
         old, new = self.start_source(), self.start_target()
-        listener = socket.create_server(('127.0.0.1', 0))
-        old.url = f'127.0.0.1:{listener.getsockname()[1]}'
-
-        def relay():
-            with listener, listener.accept()[0] as near, socket.create_connection(('127.0.0.1', old.port)) as far, contextlib.suppress(OSError):
-                while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
-                    if ready is near and re.search(b'\x08\x01\x10[\x80-\xff]{4,9}[\0-\x7f]\x18\x02', data):  # the request for the alarm
-                        new.process.send_signal(signal.SIGSTOP)
-                    (far if ready is near else near).sendall(data)
-        threading.Thread(target=relay, daemon=True).start()
+        self.before_the_alarm(lambda: new.process.send_signal(signal.SIGSTOP))
         self.assertIn('the hand-over failed', self.migrate('--max-pause=2s', '--retries=0', code=1))
         self.assertTrue(old.says('alarm disarmed'))
         old.put({'a': '1'})
+
+    def test_leases_that_are_granted_again_just_before_the_hand_over(self):
+        old, new = self.start_source(), self.start_target()
+        for lease in (1, 2, 3):
+            old.call('lease/grant', {'ID': lease, 'TTL': 1000})
+        for lease in (2, 3):
+            old.call('kv/put', {'key': encode(f'leased{lease}'), 'lease': lease})
+
+        def grant_again():
+            for lease in (1, 2):
+                old.call('lease/revoke', {'ID': lease})
+                old.call('lease/grant', {'ID': lease, 'TTL': 2000})
+        self.before_the_alarm(grant_again)
+        self.migrate()
+        self.assertEqual(leases(new), {'1': ('2000', []), '2': ('2000', []), '3': ('1000', [encode('leased3')])})
 
     def test_a_terminal_shows_the_lag(self):
         old = self.start_source()
