@@ -1,6 +1,9 @@
 // Methods with one request go to a member as they are, apart from the namespace and the cache.
 #include <algorithm>
+#include <list>
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -16,6 +19,8 @@ namespace {
 
 // The size of an answer is unknown until it has arrived.
 constexpr size_t kExpectedAnswerBytes = 512 << 10;
+// All clients share the connection to a member, which holds back its reads while 32 MiB are unread.
+constexpr size_t kStreamsOfConnectionMax = 16;
 // A txn with more keys empties the cache, which is cheaper than holding and comparing them.
 constexpr size_t kChangedIntervalsMax = 32;
 
@@ -32,10 +37,19 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
                                                                           : nullptr;
 }
 
+class RelayedCall;
+
+// The RangeStream calls of one connection.
+struct StreamQueue {
+  size_t open = 0;
+  std::list<RelayedCall*> waiting;
+};
+
 struct ReadState {
   RangeCache cache;
   bool ordered;
-  int64_t revision_seen = 0;  // the highest in an answer
+  int64_t revision_seen = 0;                     // the highest in an answer
+  std::map<std::string, StreamQueue> streams{};  // by the client's address
 };
 
 class RelayedCall : public SingleRequestCall {
@@ -43,7 +57,12 @@ class RelayedCall : public SingleRequestCall {
   RelayedCall(const IncomingCall& incoming, ReadState& reads)
       : SingleRequestCall(incoming), reads_(reads) {}
   // A write whose client has left may still have happened.
-  ~RelayedCall() override { reads_.cache.Invalidate(changed_); }
+  ~RelayedCall() override {
+    reads_.cache.Invalidate(changed_);
+    if (waiting_ || holds_turn_) {
+      LeaveStreamQueue();
+    }
+  }
 
   void OnWritten(size_t) override {
     if (upstream_ != nullptr) {
@@ -133,12 +152,33 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void CallMember(Buffer request) {
-    Upstream& upstream = in().context.upstream;
     if (!in().method.server_streaming()) {
+      Upstream& upstream = in().context.upstream;
       upstream_ = upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> answer) {
         reads_.cache.Invalidate(std::exchange(changed_, {}));
         answer.ok() ? OnAnswer(ForClient(*answer)) : Finish(answer.status());
       });
+      return;
+    }
+    if (!is_kv()) {
+      return OpenStream(std::move(request));
+    }
+    StreamQueue& queue = reads_.streams[address()];
+    waiting_.emplace(queue.waiting.insert(queue.waiting.end(), this), std::move(request));
+    OpenWaitingStreams(queue);
+  }
+
+  static void OpenWaitingStreams(StreamQueue& queue) {
+    for (; queue.open < kStreamsOfConnectionMax && !queue.waiting.empty(); ++queue.open) {
+      RelayedCall* const next = queue.waiting.front();
+      queue.waiting.pop_front();
+      next->holds_turn_ = true;
+      next->OpenStream(std::exchange(next->waiting_, std::nullopt)->second);
+    }
+  }
+
+  void OpenStream(Buffer request) {
+    if (ended()) {
       return;
     }
     const auto on_message = [this](const Buffer& message) {
@@ -146,8 +186,22 @@ class RelayedCall : public SingleRequestCall {
       part.ok() ? Send(BufferChain(*part)) : Finish(part.status());
       upstream_->SetReadPaused(congested());
     };
-    upstream_ = upstream.Open(head(), on_message, [this](const Status& status) { Finish(status); });
+    upstream_ = in().context.upstream.Open(head(), on_message,
+                                           [this](const Status& status) { Finish(status); });
     upstream_->Write(std::move(request), true);
+  }
+
+  void LeaveStreamQueue() {
+    StreamQueue& queue = reads_.streams.at(address());
+    if (waiting_) {
+      queue.waiting.erase(waiting_->first);
+    } else {
+      --queue.open;
+      OpenWaitingStreams(queue);
+    }
+    if (queue.open == 0) {
+      reads_.streams.erase(address());
+    }
   }
 
   StatusOr<Buffer> ForClient(const Buffer& bytes) const {
@@ -186,6 +240,9 @@ class RelayedCall : public SingleRequestCall {
   ReadState& reads_;
   std::unique_ptr<UpstreamCall> upstream_;
   std::vector<KeyInterval> changed_;
+  // Of a RangeStream: its place in the queue, with the request, or its turn.
+  std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
+  bool holds_turn_ = false;
   // The rest is for a Range.
   Buffer linearizable_request_;
   bool serializable_ = false;

@@ -5,6 +5,8 @@ import json
 import pathlib
 import re
 import signal
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -16,6 +18,7 @@ from members import TIMEOUT_S, Cluster, encode, until
 BIN = pathlib.Path(sys.argv.pop(1))
 WATCHERS = 'etcd_debugging_mvcc_watcher_total'
 SHARED = 'etcd_grpc_proxy_watchers_coalescing_total'
+DATA, HEADERS, SETTINGS, END_STREAM, END_HEADERS = 0, 1, 4, 1, 4
 
 
 def page(port, path):
@@ -35,6 +38,20 @@ def metric(port, name):
 
 def await_metric(port, name, value):
     until(lambda: metric(port, name) == value, lambda: f'{name} is {metric(port, name)}, not {value}')
+
+
+def frame(kind, flags, stream, payload=b''):
+    return len(payload).to_bytes(3, 'big') + struct.pack('>BBI', kind, flags, stream) + payload
+
+
+def set_window(size):
+    return frame(SETTINGS, 0, 0, struct.pack('>HI', 4, size))
+
+
+def grpc_call(stream, path, request):
+    fields = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'proxy', 'content-type': 'application/grpc'}
+    head = b''.join(b'\0%c%s%c%s' % (len(name), name.encode(), len(value), value.encode()) for name, value in fields.items())
+    return frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, struct.pack('>BI', 0, len(request)) + request)
 
 
 class Background:
@@ -181,6 +198,27 @@ class ProxyTest(unittest.TestCase):
         keys += member.put({'k-last': 'v'})
         await_metric(port, SHARED, 1)
         self.assertEqual(slow.keys('k-last'), keys)
+
+    def test_streamed_ranges_that_are_not_read_wait_for_each_other(self):
+        member = self.start()
+        member.put({'k': 'v'})
+        port = self.proxy()
+        started = r'grpc_server_started_total{grpc_method="RangeStream"\S*'
+        with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client, client.makefile('rb') as answers:
+            client.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + set_window(0))
+            for i in range(40):
+                client.sendall(grpc_call(2 * i + 1, '/etcdserverpb.KV/RangeStream', b'\x0a\x01k'))
+            until(lambda: re.search(started + ' 40', page(port, '/proxy/metrics')[1]), self.running.path.read_text)
+            await_metric(member.port, started, 16)
+            self.assertEqual(self.ctl(port, 'get', 'k', '--stream'), ['k', 'v'])
+            self.assertEqual(metric(member.port, started), 17)
+            client.sendall(set_window(1000))
+            ended = 0
+            while ended < 40:
+                head = answers.read(9)
+                answers.read(int.from_bytes(head[:3], 'big'))
+                ended += head[3] == HEADERS and head[4] & END_STREAM
+        self.assertEqual(metric(member.port, started), 41)
 
     def test_one_client_cannot_use_up_the_budget_for_watchers(self):
         member = self.start()
