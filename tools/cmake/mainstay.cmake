@@ -63,6 +63,10 @@ function(mainstay_library name)
     target_link_libraries(${target} PUBLIC ms_${dep})
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
+  # Tests spend little time in these, and instrumented code takes twice as long to compile when it is optimised.
+  if(MAINSTAY_SANITIZER AND name MATCHES "^(backup|cli|client|http|main|migration|proxy|repair|server|storage)$")
+    target_compile_options(${target} PRIVATE -O0)
+  endif()
 
   if(NOT MAINSTAY_TESTS)
     return()
