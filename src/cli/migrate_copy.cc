@@ -316,8 +316,10 @@ Status ClusterCopy::CatchUp() {
 
 // 0 if the lease is gone.
 StatusOr<int64_t> ClusterCopy::ReadLeaseTtl(int64_t id) {
+  // In the pause no witness is needed any more, and a long list of keys would prolong it.
+  const bool with_keys = p_.budget.end == kNever;
   MS_ASSIGN_OR_RETURN(const auto found,
-                      p_.source.client().LeaseTimeToLive(id, /*keys=*/true, p_.budget.Next()));
+                      p_.source.client().LeaseTimeToLive(id, with_keys, p_.budget.Next()));
   if (found.keys().empty()) {
     leases_[id] = found.grantedttl() > 0 ? LeaseProof::kHasNoKeys : LeaseProof::kNone;
   } else if (witnesses_.try_emplace(found.keys(0), id).second) {

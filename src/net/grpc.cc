@@ -524,11 +524,12 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  void WaitForNextTurn() {
+  // A call that has just had its turn goes behind those that have not.
+  void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());
     }
-    next_turn_->Set(std::chrono::milliseconds(1), [this] { Throttle(); });
+    next_turn_->Set(std::chrono::milliseconds(had_turn ? 2 : 1), [this] { Throttle(); });
     Throttle();
   }
   // Delivers the complete messages. A nested call returns at once, and the outer one goes on.
@@ -536,7 +537,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     if (std::exchange(deframing_, true)) {
       return;
     }
-    while (!finished_ && !paused_ && input_.size() >= kPrefixBytes) {
+    for (bool delivered = false; !finished_ && !paused_ && input_.size() >= kPrefixBytes;
+         delivered = true) {
       const std::string_view input = input_.view();
       const uint32_t length = LoadBE32(input.data() + 1);
       if (!CheckLength(length)) {
@@ -551,7 +553,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       }
       const char flag = input[0];
       if (gzip_ && flag != 0 && InflateBudget::Of(loop()).spent()) {
-        WaitForNextTurn();
+        WaitForNextTurn(delivered);
         break;
       }
       Buffer message = Buffer::Copy(input.substr(kPrefixBytes, length));

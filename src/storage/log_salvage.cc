@@ -40,7 +40,7 @@ Status CheckLogFitsStore(raft::EntryId before,
 }
 
 bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit) {
-  return dir.installed == applied && std::max(before, commit) < applied.index;
+  return dir.installed == applied && commit < applied.index && before <= applied.index;
 }
 
 StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,

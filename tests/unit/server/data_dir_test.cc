@@ -5,6 +5,8 @@
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 
+#include "storage/log_salvage.h"
+
 namespace mainstay::server {
 namespace {
 
@@ -154,6 +156,17 @@ TEST_F(DataDirTest, CopiesThatAnOperatorHasMadeStay) {
   for (const char* file : copies) {
     EXPECT_TRUE(files_.Exists(member + file)) << file;
   }
+}
+
+TEST(PredatesInstallTest, OnlyALogThatHasNotCommittedTheSnapshotMayBeDropped) {
+  const raft::EntryId installed{Term(3), Index(50)};
+  DataDir dir;
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(40), Index(40)));
+  dir.installed = installed;
+  EXPECT_TRUE(PredatesInstall(dir, installed, Index(40), Index(40))) << "a follower that lagged";
+  EXPECT_TRUE(PredatesInstall(dir, installed, Index(50), Index(40))) << "a deposed leader's tail";
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(60), Index(40)));
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(50), Index(50)));
 }
 
 TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {
