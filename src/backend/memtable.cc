@@ -287,7 +287,9 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
 class Table : public rocksdb::MemTableRep {
  public:
   Table(const Comparator& compare, rocksdb::Allocator* allocator)
-      : MemTableRep(allocator), compare_(compare) {}
+      : MemTableRep(allocator), compare_(compare) {
+    bytes_.store(0, std::memory_order_release);  // for Bytes()
+  }
   Table(const Table&) = delete;
   Table& operator=(const Table&) = delete;
   ~Table() override {
@@ -297,6 +299,7 @@ class Table : public rocksdb::MemTableRep {
   }
 
   void Insert(rocksdb::KeyHandle handle) override {
+    const size_t bytes = Bytes();
     const char* const entry = static_cast<const char*>(handle);
     std::atomic<Space*>& place = spaces_[SpaceOf(rocksdb::GetLengthPrefixedSlice(entry))];
     Space* space = place.load(std::memory_order_relaxed);
@@ -305,8 +308,7 @@ class Table : public rocksdb::MemTableRep {
       place.store(space, std::memory_order_release);
     }
     space->Add(entry);
-    bytes_.store(bytes_.load(std::memory_order_relaxed) + kBytesPerEntry,
-                 std::memory_order_relaxed);
+    bytes_.store(bytes + kBytesPerEntry, std::memory_order_release);
   }
   bool Contains(const char* key) const override {
     const rocksdb::Slice wanted = rocksdb::GetLengthPrefixedSlice(key);
@@ -317,7 +319,7 @@ class Table : public rocksdb::MemTableRep {
                  [this](const char* a, const char* b) { return compare_(a, b) < 0; });
            });
   }
-  size_t ApproximateMemoryUsage() override { return bytes_.load(std::memory_order_relaxed); }
+  size_t ApproximateMemoryUsage() override { return Bytes(); }
   // The engine's own, but for one thing: it never deletes the iterator that it asks for.
   void Get(const rocksdb::LookupKey& key,
            void* arguments,
@@ -341,12 +343,16 @@ class Table : public rocksdb::MemTableRep {
   }
   // Null if the space is empty.
   std::shared_ptr<const Runs> Sorted(size_t space) const {
-    Space* const found = spaces_[space].load(std::memory_order_acquire);
+    Space* const found = Bytes() > 0 ? spaces_[space].load(std::memory_order_acquire) : nullptr;
     return found != nullptr ? found->Sorted(compare_) : nullptr;
   }
   const Comparator& compare() const { return compare_; }
 
  private:
+  // Each use begins with this. The thread that asks for a flush makes the next table, and the engine
+  // hands it over by locks that ThreadSanitizer does not see.
+  size_t Bytes() const { return bytes_.load(std::memory_order_acquire); }
+
   static std::unique_ptr<TableIterator>& IteratorOfGet() {
     static thread_local std::unique_ptr<TableIterator> iterator;
     return iterator;

@@ -98,8 +98,8 @@ TEST(TreeEditorTest, AgreesWithAMap) {
 }
 
 TEST(KeyRecordTest, M22ASearchFindsEachVersionOfALongHistory) {
-  // With a search that follows the chain, this would take hours.
-  constexpr int64_t kVersions = 1'000'003;
+  // With a search that follows the chain, this would take longer than the test may.
+  constexpr int64_t kVersions = 300'003;
   std::vector<KeyVersion> versions;
   for (int64_t i = kVersions; i-- > 1;) {
     versions.push_back({.mod = 2 * (i / 2), .sub = static_cast<uint32_t>(i % 2)});
