@@ -84,7 +84,8 @@ endfunction()
 function(mainstay_sanitized name)
   if(MAINSTAY_SANITIZER STREQUAL "thread")
     # Debian's Abseil, Protobuf and gRPC are not instrumented: what they do between themselves is not ours to judge.
-    set_tests_properties(${name} PROPERTIES ENVIRONMENT TSAN_OPTIONS=ignore_noninstrumented_modules=1)
+    set_tests_properties(${name} PROPERTIES
+      ENVIRONMENT TSAN_OPTIONS=ignore_noninstrumented_modules=1:suppressions=${CMAKE_SOURCE_DIR}/tools/cmake/foreign_races.txt)
   elseif(MAINSTAY_SANITIZER STREQUAL "address")
     set_tests_properties(${name} PROPERTIES
       ENVIRONMENT LSAN_OPTIONS=print_suppressions=0:suppressions=${CMAKE_SOURCE_DIR}/tools/cmake/foreign_leaks.txt)
