@@ -8,7 +8,8 @@
 
 namespace mainstay::net {
 
-#if defined(ABSL_HAVE_ADDRESS_SANITIZER) || defined(ABSL_HAVE_THREAD_SANITIZER)
+#if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
+    defined(ABSL_HAVE_THREAD_SANITIZER)
 constexpr size_t kCachedBlocksMax = 0;
 #else
 constexpr size_t kCachedBlocksMax = 512;
