@@ -12,6 +12,7 @@
 #include "common/http_status.h"
 #include "common/log.h"
 #include "net/block_cache.h"
+#include "net/http2_fields.h"
 #include "net/http2_memory.h"
 #include "net/http2_pings.h"
 #include "net/http2_stream_ids.h"
@@ -103,24 +104,6 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
   std::vector<std::pair<std::string, std::string>> trailers_;
 };
-
-nghttp2_nv Field(std::string_view name, std::string_view value) {
-  return {reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-          reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(), value.size(),
-          NGHTTP2_NV_FLAG_NONE};
-}
-
-// Nearly every answer has just these fields.
-constexpr FieldList::value_type kStatusOkField = {":status", "200"};
-constexpr FieldList::value_type kGrpcTypeField = {"content-type", "application/grpc"};
-constexpr FieldList::value_type kGrpcOkField = {"grpc-status", "0"};
-
-// One of the fields above, which nghttp2 need not copy.
-nghttp2_nv ConstantField(const FieldList::value_type& constant) {
-  nghttp2_nv field = Field(constant.first, constant.second);
-  field.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
-  return field;
-}
 
 class Http2Session : public Session {
  public:
@@ -327,20 +310,7 @@ class Http2Session : public Session {
     if (stream->header_bytes_ > kSmallRequestBytes) {
       stream->Recount();
     }
-    RequestHead& head = stream->head_;
-    if (key == ":method") {
-      head.method = text;
-    } else if (key == ":path") {
-      const size_t mark = text.find('?');
-      head.path = text.substr(0, mark);
-      if (mark != std::string_view::npos) {
-        head.query = text.substr(mark + 1);
-      }
-    } else if (key == ":authority") {
-      head.authority = text;
-    } else if (!key.starts_with(":")) {
-      head.headers.Add(key, text);
-    }
+    AddField(key, text, &stream->head_);
     return 0;
   }
 
