@@ -1,8 +1,6 @@
 // Maintenance.Snapshot: the whole state as an etcd snapshot file, made off the loop while the
 // client reads it. Nothing is written: a full disk can be saved too, and syncs of the log have it
 // for themselves.
-#include <openssl/evp.h>
-
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -15,37 +13,22 @@
 #include "rpc/handler_util.h"
 #include "rpc/maintenance.h"
 #include "rpc/response_streamer.h"
+#include "rpc/stream_digest.h"
 
 namespace mainstay::rpc::maintenance {
 namespace {
 
 constexpr size_t kChunkBytes = 32 << 10;  // etcd's
 constexpr size_t kChunksPerStep = 8;
+constexpr size_t kUnhashedBytesMax = 8 << 20;
 
-class Sha256 {
- public:
-  Sha256() : context_(EVP_MD_CTX_new()) {
-    MS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_, EVP_sha256(), nullptr) == 1);
-  }
-  Sha256(const Sha256&) = delete;
-  Sha256& operator=(const Sha256&) = delete;
-  ~Sha256() { EVP_MD_CTX_free(context_); }
-  void Add(std::string_view bytes) {
-    MS_CHECK(EVP_DigestUpdate(context_, bytes.data(), bytes.size()) == 1);
-  }
-  std::string Finish() {
-    unsigned char out[EVP_MAX_MD_SIZE];
-    unsigned int size = 0;
-    MS_CHECK(EVP_DigestFinal_ex(context_, out, &size) == 1);
-    return {reinterpret_cast<char*>(out), size};
-  }
-
- private:
-  EVP_MD_CTX* const context_;
+struct EncodedChunk {
+  Buffer message;
+  Buffer blob;  // inside it
 };
 
 // Written by hand to save a copy of the blob. It has no header, as in etcd.
-BufferChain EncodeChunk(uint64_t remaining, std::string_view blob, std::string_view version) {
+EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_view version) {
   using Response = etcdserverpb::SnapshotResponse;
   const size_t size = VarintFieldSize(Response::kRemainingBytesFieldNumber, remaining) +
                       BytesFieldSize(Response::kBlobFieldNumber, blob.size()) +
@@ -54,7 +37,8 @@ BufferChain EncodeChunk(uint64_t remaining, std::string_view blob, std::string_v
   char* at = PutVarintField(out.data(), Response::kRemainingBytesFieldNumber, remaining);
   at = PutBytesField(at, Response::kBlobFieldNumber, blob);
   PutBytesField(at, Response::kVersionFieldNumber, version);
-  return BufferChain(std::move(out).Finish(size));
+  const Buffer message = std::move(out).Finish(size);
+  return {message, message.Within({at - blob.size(), blob.size()})};
 }
 
 // What the pool works on.
@@ -65,7 +49,8 @@ class Sending {
         version_(std::move(version)),
         began_(services.clock().Now()),
         state_(std::move(state)),
-        revision_(state_->view.revision()) {}
+        revision_(state_->view.revision()),
+        digest_(services.upkeep_pool()) {}
   Sending(const Sending&) = delete;
   Sending& operator=(const Sending&) = delete;
   ~Sending() {
@@ -80,9 +65,13 @@ class Sending {
     ResponseStreamer::Step step;
     YieldWhenPreempted pace;
     mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
+    BufferChain blobs;
     for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < image_->size(); ++i) {
-      status = AddChunk(&step);
+      status = AddChunk(&step, &blobs);
     }
+    // Beside writes a snapshot takes one core at most.
+    const bool polite = OthersWrite();
+    digest_.Add(std::move(blobs), polite ? 0 : kUnhashedBytesMax);
     if (absl::IsCancelled(status)) {
       step.done = true;  // the client is gone
     } else if (!status.ok()) {
@@ -90,10 +79,10 @@ class Sending {
       step.done = true;
       step.status = ToStatus(Error::kInternal);
     } else if (sent_ == image_->size()) {
-      step.parts.push_back(EncodeChunk(0, sha_.Finish(), version_));
+      step.parts.emplace_back(EncodeChunk(0, digest_.Finish(), version_).message);
       step.done = true;
     }
-    if (OthersWrite()) {
+    if (polite) {
       pace.EndStep();
     }
     return step;
@@ -114,11 +103,12 @@ class Sending {
                                                           [this] { return wanted_.load(); }));
     return {};
   }
-  mainstay::Status AddChunk(ResponseStreamer::Step* step) {
+  mainstay::Status AddChunk(ResponseStreamer::Step* step, BufferChain* blobs) {
     MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob_));
-    sha_.Add(blob_);
     sent_ += blob_.size();
-    step->parts.push_back(EncodeChunk(image_->size() - sent_, blob_, version_));
+    EncodedChunk chunk = EncodeChunk(image_->size() - sent_, blob_, version_);
+    step->parts.emplace_back(std::move(chunk.message));
+    blobs->Append(std::move(chunk.blob));
     return {};
   }
 
@@ -131,7 +121,7 @@ class Sending {
   uint64_t sent_ = 0;
   int64_t revision_;  // the newest that was seen
   MonoTime polite_until_{0};
-  Sha256 sha_;
+  StreamDigest digest_;
   std::atomic<bool> wanted_{true};
 };
 
