@@ -193,7 +193,8 @@ StoreUpkeep::Params Member::UpkeepParams() {
           .stores = stores_,
           .meta_at = [this](Index index) { return applier_.MetaAt(index); },
           .hold_from = [this] { return snapshot_sender_.HoldFrom(); },
-          .compact_log = [this](Index index) { driver_.CompactLog(index); }};
+          .compact_log = [this](Index index) { driver_.CompactLog(index); },
+          .log_bytes = [this] { return wal_task_.log_bytes(); }};
 }
 
 CorruptionMonitor::Params Member::CorruptionParams() {

@@ -20,6 +20,9 @@ constexpr std::chrono::seconds kSavingIndexMax(5);
 // Less dead space is left alone.
 constexpr int64_t kDeadBytesMin = 64 << 20;
 constexpr std::chrono::minutes kChoreRetry(1);
+// Each hash at a compaction reads all rows, and holds two views until it begins. A follower that
+// catches up meets compactions faster than it can hash a large store.
+constexpr int64_t kRowsToHashMax = 1'000'000;
 
 }  // namespace
 
@@ -171,24 +174,34 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// If the pool is full no hash is kept, and HashKV computes one with the new watermark.
+// Where no hash is kept, HashKV computes one with the new watermark.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
+  if (rows_to_hash_.load() >= kRowsToHashMax) {
+    MS_LOG(kInfo, "the store is not hashed at a compaction: an earlier hash is still under way")
+        .Num("compact-revision", begun.revision);
+    return;
+  }
   const uint64_t generation = compaction_hashes_.generation();
-  const bool taken = p_.pool.TrySubmit([this, generation, begun = std::move(begun)]() mutable {
-    const std::shared_ptr<const void> delay = std::exchange(begun.before, {}).DelayRemoval();
-    const StatusOr<mvcc::ReadView::KvHash> hash =
-        std::move(begun.after).HashKvWith(begun.revision, begun.previous, &stops_);
-    if (!hash.ok()) {
-      HashFailed(hash.status());
-      return;
-    }
-    compaction_hashes_.Store(*hash, generation);
-    MS_LOG(kInfo, "storing new hash")
-        .Unsigned("hash", hash->hash)
-        .Num("compact-revision", begun.revision)
-        .Num("revision", hash->hash_revision);
-  });
+  const int64_t rows = p_.store.index_lag().size;
+  rows_to_hash_ += rows;
+  const bool taken =
+      p_.pool.TrySubmit([this, generation, rows, begun = std::move(begun)]() mutable {
+        const std::shared_ptr<const void> delay = std::exchange(begun.before, {}).DelayRemoval();
+        const StatusOr<mvcc::ReadView::KvHash> hash =
+            std::move(begun.after).HashKvWith(begun.revision, begun.previous, &stops_);
+        rows_to_hash_ -= rows;
+        if (!hash.ok()) {
+          HashFailed(hash.status());
+          return;
+        }
+        compaction_hashes_.Store(*hash, generation);
+        MS_LOG(kInfo, "storing new hash")
+            .Unsigned("hash", hash->hash)
+            .Num("compact-revision", begun.revision)
+            .Num("revision", hash->hash_revision);
+      });
   if (!taken) {
+    rows_to_hash_ -= rows;
     MS_LOG(kWarn, "the store is not hashed at a compaction: the pool is full");
   }
 }

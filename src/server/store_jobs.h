@@ -37,6 +37,7 @@ class StoreJobs {
   void Hash(Responder responder);
   void HashKv(int64_t revision, Responder responder);
   // Keeps the hash at a compaction for later comparisons. No row is removed until that is done.
+  // Does nothing while the hashes of earlier compactions have many rows left to read.
   void HashCompaction(CompactionBegun begun);
   // About once a second, while the store is sound.
   void Tick(MonoTime now);
@@ -64,6 +65,7 @@ class StoreJobs {
   Histogram& hash_seconds_;
   Histogram& hash_rev_seconds_;
   CompactionHashes compaction_hashes_;
+  std::atomic<int64_t> rows_to_hash_{0};  // by HashCompaction()'s jobs that have not ended
   std::atomic<int> defragmenting_{0};
   std::atomic<bool> stops_{false};
   // When each chore may begin again; kNever while it runs.

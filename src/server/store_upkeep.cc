@@ -13,6 +13,11 @@ constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // A start that replayed more than so many entries is followed by a flush: a member that is killed
 // again and again must not replay a log that grows with each start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
+// A start and a snapshot take longer the larger the store is, so the log that is kept for followers
+// grows with it. A store below the minimum is sent in seconds.
+constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
+constexpr uint64_t kLogPartOfStore = 16;
+constexpr uint64_t kPlacesInKeptLog = 32;
 
 }  // namespace
 
@@ -20,7 +25,8 @@ StoreUpkeep::StoreUpkeep(Params params, const raft::InitialState& log, MonoTime 
     : p_(std::move(params)),
       marked_(log.compacted.index),
       flush_asked_(log.applied),
-      flush_at_(now) {
+      flush_at_(now),
+      places_{{log.compacted.index, 0}} {
   if (!log.entries.empty() && log.entries.back().index > log.applied + kReplayedUnflushedMax) {
     long_replay_end_ = log.entries.back().index;
   }
@@ -51,6 +57,21 @@ void StoreUpkeep::MaybeFlush(MonoTime now) {
   }
 }
 
+// Returns the index behind which the log stays for the sake of the store's size.
+Index StoreUpkeep::KeptForCatchUp(Index flushed) {
+  const int64_t store_bytes = p_.shared.store_used_bytes.load();
+  const uint64_t wanted =
+      store_bytes < kLargeStoreBytesMin ? 0 : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
+  const uint64_t written = p_.log_bytes();
+  if (written - places_.back().log_bytes >= wanted / kPlacesInKeptLog) {
+    places_.push_back({flushed, written});
+  }
+  while (places_.size() > 1 && written - places_[1].log_bytes >= wanted) {
+    places_.pop_front();
+  }
+  return places_.front().index;
+}
+
 // The store holds the log up to the flushed index: mark it, then let go of what no follower would
 // ask for.
 void StoreUpkeep::MaybeReleaseLog() {
@@ -65,7 +86,8 @@ void StoreUpkeep::MaybeReleaseLog() {
   }
   item.must_sync = true;
   if (flushed.value() > p_.options.snapshot_catchup_entries) {
-    item.release_below = flushed - p_.options.snapshot_catchup_entries;
+    item.release_below =
+        std::min(flushed - p_.options.snapshot_catchup_entries, KeptForCatchUp(flushed));
     // A follower that installs a snapshot goes on behind it.
     if (const std::optional<Index> held = p_.hold_from()) {
       item.release_below = std::min(item.release_below, *held);

@@ -51,6 +51,11 @@ class ScriptedConsensus : public Consensus {
   std::deque<std::pair<std::string, Responder>> open_;
 };
 
+class NoLeases : public mvcc::LeaseLookup {
+ public:
+  bool Exists(LeaseId) const override { return false; }
+};
+
 class PartsTest : public ::testing::Test {
  protected:
   static constexpr MemberId kThis{1}, kOther{2};
@@ -183,12 +188,13 @@ TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
   options_.snapshot_catchup_entries = 10;
   Index released;
   std::optional<Index> held = Index(50);
-  StoreUpkeep upkeep({options_, shared_, stores_,
-                      [](Index index) {
-                        return raft::SnapshotMeta{{}, index, Term(2)};
-                      },
-                      [&] { return held; }, [&](Index index) { released = index; }},
-                     {}, clock_.Now());
+  StoreUpkeep upkeep(
+      {options_, shared_, stores_,
+       [](Index index) {
+         return raft::SnapshotMeta{{}, index, Term(2)};
+       },
+       [&] { return held; }, [&](Index index) { released = index; }, [] { return uint64_t{0}; }},
+      {}, clock_.Now());
   for (const auto& [applied, expected] : {std::pair{200u, 50u}, {400u, 390u}}) {
     ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
     upkeep.Tick(clock_.Now());
@@ -198,6 +204,63 @@ TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
     EXPECT_EQ(released.value(), expected);
     held.reset();
   }
+}
+
+TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
+  constexpr uint64_t kEntryBytes = 1 << 20;
+  options_.snapshot_count = 100;
+  options_.snapshot_catchup_entries = 10;
+  Index released;
+  uint64_t applied = 0;
+  StoreUpkeep upkeep({options_, shared_, stores_,
+                      [](Index index) {
+                        return raft::SnapshotMeta{{}, index, Term(2)};
+                      },
+                      [] { return std::nullopt; }, [&](Index index) { released = index; },
+                      [&] { return applied * kEntryBytes; }},
+                     {}, clock_.Now());
+  const auto kept_after = [&](uint64_t entries) {
+    for (const uint64_t end = applied + entries; applied < end;) {
+      applied += 100;
+      EXPECT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
+      EXPECT_TRUE(stores_.backend()->Flush().ok());
+      upkeep.Tick(clock_.Now());
+    }
+    return applied - released.value();
+  };
+  shared_.store_used_bytes = 16 * 2000 * kEntryBytes;
+  EXPECT_EQ(kept_after(1500), 1500U);
+  EXPECT_EQ(kept_after(5000), 2000U);
+  shared_.store_used_bytes = 16 * 500 * kEntryBytes;
+  EXPECT_EQ(kept_after(100), 500U);
+  shared_.store_used_bytes = 1000 * kEntryBytes;
+  EXPECT_EQ(kept_after(100), 10U) << "a small store keeps what the flag says";
+}
+
+TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  std::vector<mvcc::LeaseChange> changes;
+  const NoLeases leases;
+  mvcc::WriteContext context{batch_, leases, changes};
+  const std::string key(256 << 10, 'k');  // counts as a thousand rows
+  for (int i = 0; i < 10; ++i) {
+    ASSERT_TRUE(store_->Put({.key = key}, context).ok());
+  }
+  ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(1), Term(2), {}}).ok());
+  store_->Publish([](std::vector<mvcc::EventBatch>&&) {});
+  const auto hash_at = [&](int64_t revision) {
+    jobs.HashCompaction({revision, -1, store_->View(), store_->View()});
+  };
+  for (int i = 0; i < 100; ++i) {
+    hash_at(2);
+  }
+  hash_at(3);
+  pool_.Run();
+  EXPECT_TRUE(jobs.compaction_hashes().Find(2));
+  EXPECT_FALSE(jobs.compaction_hashes().Find(3));
+  hash_at(4);
+  pool_.Run();
+  EXPECT_TRUE(jobs.compaction_hashes().Find(4));
 }
 
 TEST_F(PartsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
