@@ -82,7 +82,9 @@ void CorruptionMonitor::Tick(MonoTime now) {
 
 // ---- questions
 
-void CorruptionMonitor::AskPeers(int64_t revision, absl::AnyInvocable<void(Answers)> then) {
+void CorruptionMonitor::AskPeers(int64_t revision,
+                                 std::chrono::nanoseconds own_hash_took,
+                                 absl::AnyInvocable<void(Answers)> then) {
   std::vector<MemberId> others;
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   for (const auto& [id, member] : view->members) {
@@ -96,7 +98,7 @@ void CorruptionMonitor::AskPeers(int64_t revision, absl::AnyInvocable<void(Answe
   call.body =
       "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
   AskMembers(
-      *p_.peers, others, call, kAskTimeout,
+      *p_.peers, others, call, kAskTimeout + kPeerSlowness * own_hash_took,
       [then = std::move(then)](std::vector<MemberAnswer> answers) mutable {
         Answers all;
         for (const MemberAnswer& one : answers) {
@@ -114,12 +116,13 @@ void CorruptionMonitor::CheckAtStart() {
   MS_LOG(kInfo, "starting initial corruption check")
       .Hex("local-member-id", p_.self.value())
       .Duration("timeout", kAskTimeout);
-  p_.hash(0, [this](const HashAnswer& own) {
+  p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& own) {
     if (own.error != Error::kOk) {
       start_running_.store(false);  // the next tick tries again
       return;
     }
-    AskPeers(own.hash.hash_revision, [this, own](const Answers& peers) { JudgeStart(own, peers); });
+    AskPeers(own.hash.hash_revision, p_.clock.Now() - began,
+             [this, own](const Answers& peers) { JudgeStart(own, peers); });
   });
 }
 
@@ -179,12 +182,12 @@ void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) 
 
 void CorruptionMonitor::CheckPeriodically() {
   // Twice around a barrier: what the peers had at the first revision is in the second hash's past.
-  p_.hash(0, [this](const HashAnswer& before) {
+  p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);
       return;
     }
-    AskPeers(before.hash.hash_revision, [this, before](Answers peers) {
+    AskPeers(before.hash.hash_revision, p_.clock.Now() - began, [this, before](Answers peers) {
       p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
         if (!reached) {
           periodic_running_.store(false);
@@ -256,7 +259,7 @@ void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hash
     return;
   }
   const int64_t revision = hashes[at].hash_revision;
-  AskPeers(revision, [this, hashes = std::move(hashes), at](const Answers& peers) mutable {
+  AskPeers(revision, {}, [this, hashes = std::move(hashes), at](const Answers& peers) mutable {
     if (JudgeCompaction(hashes[at], peers)) {
       compaction_checked_.store(hashes[at].hash_revision);
       MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at + 1);

@@ -15,7 +15,8 @@
 // Threads     Tick(): "timer". Answers come on any thread and are taken one at a time.
 // Errors      A peer that does not answer, is behind, or has compacted further is left out and
 //             named in the log; it is no mismatch.
-// Limits      One question to each peer at a time, `kAskTimeout` each.
+// Limits      One question to each peer at a time, `kAskTimeout` each. Where a peer must read its
+//             whole store, it also gets `kPeerSlowness` times as long as that took here.
 // Sources     etcd: server/etcdserver/corrupt.go for what is compared and the log lines that
 //             operators look for.
 #pragma once
@@ -86,6 +87,7 @@ class CorruptionMonitor {
   bool start_checked() const { return start_checked_.load(std::memory_order_acquire); }
 
   static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(5);
+  static constexpr int kPeerSlowness = 4;
 
  private:
   struct PeerAnswer {
@@ -94,7 +96,9 @@ class CorruptionMonitor {
   };
   using Answers = std::vector<PeerAnswer>;
   // Asks all other members at once; those that do not answer come with kTimeout.
-  void AskPeers(int64_t revision, absl::AnyInvocable<void(Answers)> then);
+  void AskPeers(int64_t revision,
+                std::chrono::nanoseconds own_hash_took,
+                absl::AnyInvocable<void(Answers)> then);
 
   void CheckAtStart();
   void JudgeStart(const HashAnswer& own, const Answers& peers);

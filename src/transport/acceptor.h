@@ -18,7 +18,8 @@
 
 namespace mainstay::transport {
 
-inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
+// Callers have shorter limits of their own. The slowest call is the hash of a large store.
+inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::minutes(15);
 
 class Acceptor : public net::Handler {
  public:

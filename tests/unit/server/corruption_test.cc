@@ -22,6 +22,7 @@ struct Peer {
   std::string body{};  // not empty: the answer, whatever the hashes say
   ReadView::KvHash hash{};
   int64_t revision = 0;
+  std::chrono::nanoseconds takes{0};
 };
 
 class FakePeers : public transport::Peers {
@@ -34,12 +35,12 @@ class FakePeers : public transport::Peers {
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
   void Ask(MemberId to,
            transport::Call call,
-           std::chrono::nanoseconds,
+           std::chrono::nanoseconds timeout,
            transport::CallDone done) override {
     EXPECT_EQ(call.path, "/members/hashkv");
     asked.push_back(call.body);
     const Peer& peer = peers.at(to);
-    if (peer.status == 0) {
+    if (peer.status == 0 || timeout < peer.takes) {
       done(Unavailable("connection refused"));
       return;
     }
@@ -83,7 +84,11 @@ class CorruptionMonitorTest : public ::testing::Test {
          .peers = &peers_,
          .self = kSelf,
          .was_initialised = was_initialised,
-         .hash = [this](int64_t, CorruptionMonitor::HashThen then) { then(own_); },
+         .hash =
+             [this](int64_t, CorruptionMonitor::HashThen then) {
+               clock_.Advance(own_takes_);
+               then(own_);
+             },
          .compactions = [this] { return compactions_; },
          .barrier = [](absl::AnyInvocable<void(bool)> then) { then(true); },
          .raise_alarm = [this](MemberId id) { alarms_.push_back(id); },
@@ -100,6 +105,7 @@ class CorruptionMonitorTest : public ::testing::Test {
   membership::Cluster cluster_{{}};
   FakePeers peers_;
   HashAnswer own_{Error::kOk, {77, 5, 20}, 20};
+  std::chrono::nanoseconds own_takes_{0};
   std::vector<ReadView::KvHash> compactions_;
   std::vector<MemberId> alarms_;
   std::string diverged_;
@@ -180,6 +186,20 @@ TEST_F(CorruptionMonitorTest, AStartWaitsForTheComparison) {
   monitor.Tick(clock_.Now());
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
+}
+
+TEST_F(CorruptionMonitorTest, PeersWithLargeStoresGetTimeToHashThem) {
+  options_.initial_corrupt_check = true;
+  options_.corrupt_check_time = seconds(60);
+  own_takes_ = seconds(40);
+  for (auto& [id, peer] : peers_.peers) {
+    peer.takes = seconds(100);
+    peer.hash.hash = 78;
+  }
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  Later(monitor);
+  EXPECT_FALSE(diverged_.empty()) << "by the check at the start";
+  EXPECT_EQ(alarms_.size(), 1U) << "by the periodic check";
 }
 
 TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
