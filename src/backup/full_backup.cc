@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -217,12 +218,17 @@ Status WriteBackup(Archive& archive,
                    const std::atomic<bool>& stops,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
-  MS_ASSIGN_OR_RETURN(const auto of_store, mvcc::ReadView(state.view).HashKv(0, &stops));
+  MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, proceed));
+  // The hash and the image each let go of their view before they scan the rows. One after the other,
+  // the second view would keep all that writes replace in the index during the first scan.
+  auto hashing = std::async(std::launch::async, [view = state.view, &stops]() mutable {
+    return std::move(view).HashKv(0, &stops);
+  });
+  auto image = server::OpenSnapshot(std::move(state), [&proceed] { return proceed().ok(); });
+  MS_ASSIGN_OR_RETURN(const auto of_store, hashing.get());
   MS_CHECK(of_store.ok());
   manifest->hash = of_store->hash;
   manifest->compact_revision = of_store->compact_revision;
-  MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, proceed));
-  auto image = server::OpenSnapshot(std::move(state), [&proceed] { return proceed().ok(); });
   MS_RETURN_IF_ERROR(proceed());
   MS_RETURN_IF_ERROR(image.status());
   MS_ASSIGN_OR_RETURN(std::vector<WrittenFrame> frames,
