@@ -1,6 +1,7 @@
 """What tests/bench/big measures on: a store that grows and may outlive a run, and a Kubernetes API server on it."""
 import base64
 import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -23,16 +24,17 @@ KEY_BYTES = len(PREFIX) + 12
 VALUE_BYTES = 1024
 SMALL = {'prefix': '/small/', 'keys': 10000}
 WAIT_SECONDS_MAX = 1800
+READ, WRITTEN = 2, 6  # among a device's counters
 
 
-def device_bytes(folder):
-    """What was ever written to the device of `folder`, with what was waiting for it; None if it has no counters."""
+def device_bytes(folder, which=WRITTEN):
+    """What was ever read from the device of `folder`, or written with what was waiting for it; None if it has no counters."""
     device = os.stat(folder).st_dev
     counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
     if not counters.exists():
         return None
     subprocess.run(['sync', '--file-system', folder], check=True)
-    return int(counters.read_text().split()[6]) * 512
+    return int(counters.read_text().split()[which]) * 512
 
 
 def folder_bytes(folder):
@@ -42,6 +44,12 @@ def folder_bytes(folder):
             with contextlib.suppress(FileNotFoundError):  # the server removes files meanwhile
                 total += os.stat(os.path.join(parent, name)).st_blocks * 512
     return total
+
+
+def keys_from(first):
+    """The fields of a range over the bulk."""
+    ends = {'key': f'{PREFIX}{first:012}', 'range_end': PREFIX + 'z'}
+    return {name: base64.b64encode(key.encode()).decode() for name, key in ends.items()}
 
 
 class Store(Server):
@@ -54,7 +62,7 @@ class Store(Server):
         if (folder / 'state.json').exists():
             self.state = json.loads((folder / 'state.json').read_text())
         self.clients, self.peers = self.state['ports'][:1], self.state['ports'][1:]
-        self.links, self.processes, self.leader = self.peers, [], 0
+        self.links, self.processes, self.leader, self.joined_with = self.peers, [], 0, []
 
     def __exit__(self, *_):
         self.kill()
@@ -92,18 +100,17 @@ class Store(Server):
             self.await_ready(self.keys)
             self.save(alone=True)
 
-    def seconds_to_ready(self, end):
+    def seconds_to_ready(self, end, *flags):
         """Ends it by the signal `end`, and starts it again."""
         self.processes[0].send_signal(end)
         self.processes[0].wait()
         begin = time.monotonic()
-        self.launch()
+        self.launch(*flags)
         self.await_ready(self.keys)
         return time.monotonic() - begin
 
     def await_ready(self, keys):
-        first, end = (base64.b64encode(key.encode()).decode() for key in (f'{PREFIX}{keys // 2:012}', PREFIX + 'z'))
-        page = self.insist('kv/range', WAIT_SECONDS_MAX, key=first, range_end=end, limit=500)
+        page = self.insist('kv/range', WAIT_SECONDS_MAX, limit=500, **keys_from(keys // 2))
         if int(page.get('count', 0)) < keys - keys // 2:
             raise RuntimeError(f'{self.binary} has {page.get("count", 0)} keys in the second half of {keys}')
 
@@ -122,8 +129,22 @@ class Store(Server):
             except OSError as error:
                 waited = time.monotonic() - begin
                 if self.processes[0].poll() is not None or waited > seconds:
-                    raise RuntimeError((self.dir / 'm0.log').read_text(errors='replace')[-2000:]) from error
+                    raise RuntimeError(self.last_lines()) from error
                 time.sleep(min(0.2, 0.01 + waited / 100))
+
+    def last_lines(self):
+        return (self.dir / 'm0.log').read_text(errors='replace')[-2000:]
+
+    def damage(self, keys):
+        """Overwrites a little of each record file, and reads until the member has noticed."""
+        for path in self.dir.rglob('*.rec'):
+            with open(path, 'r+b') as file:
+                file.seek(path.stat().st_size // 2)
+                file.write(bytes(min(4096, path.stat().st_size // 2)))
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            for first in range(0, keys, 10000):
+                self.call('kv/range', serializable=True, limit=10000, **keys_from(first))
+            raise RuntimeError('the damage was not noticed')
 
     def ctl(self, *words):
         subprocess.run([self.bench.binaries / 'mainstayctl', f'--endpoints=127.0.0.1:{self.clients[0]}',
@@ -198,7 +219,7 @@ class Store(Server):
 @contextlib.contextmanager
 def api_server(binary, store):
     """Yields a client of a kube-apiserver that has no cache of its own, so that its reads reach the store."""
-    work, (port,) = store.bench.dir / 'kube', free_ports(1)
+    work, (port,) = store.bench.dir / f'kube-{store.clients[0]}', free_ports(1)
     work.mkdir(exist_ok=True)
     (work / 'tokens.csv').write_text(f'{os.urandom(16).hex()},admin,1,system:masters\n')
     subprocess.run(['openssl', 'genrsa', '-out', work / 'sa.key', '2048'], check=True, capture_output=True)
