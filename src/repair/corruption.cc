@@ -14,8 +14,6 @@
 namespace mainstay::server {
 namespace {
 
-constexpr std::string_view kPath = "/members/hashkv";
-
 bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
   return a.compact_revision == b.compact_revision;
 }
@@ -93,7 +91,7 @@ void CorruptionMonitor::AskPeers(int64_t revision,
     }
   }
   transport::Call call;
-  call.path = kPath;
+  call.path = transport::kHashKvPath;
   call.content_type = "application/json";
   call.body =
       "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";

@@ -128,9 +128,10 @@ struct Path {
   std::string_view method;
 };
 constexpr Path kPaths[] = {
-    {"/members", "GET"},          {"/members/hashkv", "GET"},    {"/leases", "POST"},
-    {"/leases/internal", "POST"}, {"/downgrade/enabled", "GET"}, {"/version", "GET"},
-    {kStateHashPath, "GET"},      {kStorePath, "POST"},
+    {"/members", "GET"},           {transport::kHashKvPath, "GET"},
+    {"/leases", "POST"},           {"/leases/internal", "POST"},
+    {"/downgrade/enabled", "GET"}, {"/version", "GET"},
+    {kStateHashPath, "GET"},       {kStorePath, "POST"},
 };
 
 }  // namespace
@@ -176,7 +177,8 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
   if (call.method != method) {
     return done(TextAnswer(kHttpMethodNotAllowed, "Method Not Allowed"));
   }
-  const bool from_store = path == "/members/hashkv" || path == kStateHashPath || path == kStorePath;
+  const bool from_store =
+      path == transport::kHashKvPath || path == kStateHashPath || path == kStorePath;
   if (from_store && !member_.store_ok()) {
     return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
   }
@@ -192,7 +194,7 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
     Promote(path.substr(std::size(kPromotePath) - 1), std::move(done));
   } else if (path == "/members") {
     done({kHttpOk, kJson, MembersToJson(*member_.Members())});
-  } else if (path == "/members/hashkv") {
+  } else if (path == transport::kHashKvPath) {
     HashKv(call.body, std::move(done));
   } else if (path == "/version") {
     done({kHttpOk, kJson, VersionJson()});

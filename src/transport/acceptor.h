@@ -18,8 +18,9 @@
 
 namespace mainstay::transport {
 
-// Callers have shorter limits of their own. The slowest call is the hash of a large store.
-inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::minutes(15);
+inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
+// For kHashKvPath instead.
+inline constexpr std::chrono::nanoseconds kHashCallTimeout = std::chrono::minutes(15);
 
 class Acceptor : public net::Handler {
  public:

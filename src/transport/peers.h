@@ -29,6 +29,9 @@
 
 namespace mainstay::transport {
 
+// The one call that takes as long as the store is large.
+inline constexpr char kHashKvPath[] = "/members/hashkv";
+
 // One exchange: "GET /members/hashkv" with a JSON body, "POST /leases" with a protobuf one.
 struct Call {
   std::string method = "GET";
