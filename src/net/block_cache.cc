@@ -8,6 +8,7 @@
 
 namespace mainstay::net {
 
+// Abseil's own macro for AddressSanitizer is never set (tools/cmake/abseil_as_installed.h).
 #if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
     defined(ABSL_HAVE_THREAD_SANITIZER)
 constexpr size_t kCachedBlocksMax = 0;
