@@ -151,10 +151,10 @@ void Shard::CheckInvariants() const {
       MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->held == 0);
       MS_CHECK(stream->unsynced.contains(id) == unsynced);
       MS_CHECK(!unsynced || watcher->cursor <= seen_);
-      MS_CHECK((watcher->turn != 0) == (unsynced && !stream->credit.blocked()));
-      MS_CHECK((watcher->turn != 0) == catch_up_.contains(*watcher));
+      MS_CHECK(watcher->queued == (unsynced && !stream->credit.blocked()));
+      MS_CHECK(watcher->queued == catch_up_.contains(*watcher));
       live += watcher->state != Watcher::State::kCompacted ? 1 : 0;
-      runnable += watcher->turn != 0 ? 1 : 0;
+      runnable += watcher->queued ? 1 : 0;
     }
     MS_CHECK_EQ(live, stream->live_watchers);
     MS_CHECK_LE(stream->sent_revision, seen_);

@@ -35,7 +35,7 @@ void Shard::MarkUnsynced(Watcher& watcher, int64_t cursor) {
 
 void Shard::MarkSynced(Watcher& watcher) {
   MS_CHECK(watcher.state == Watcher::State::kUnsynced);
-  catch_up_.SetQueued(watcher, false);
+  catch_up_.Remove(watcher);
   watcher.state = Watcher::State::kSynced;
   watcher.stream->unsynced.erase(watcher.id);
   --p_.stats->slow_watchers;
@@ -59,7 +59,7 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
   MS_CHECK_GE(cursor, watcher.cursor);  // I3
-  catch_up_.SetQueued(watcher, false);
+  catch_up_.Remove(watcher);
   watcher.cursor = cursor;
   if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
     ++watcher.cursor;
@@ -85,9 +85,8 @@ bool Shard::CatchUp() {
     retry_at_ = p_.clock.Now() + kRetryPressed;
     return false;
   }
-  // The watcher that waited longest picks the chunk, and others with a cursor inside it share it.
-  // So a watcher far behind cannot delay those that are nearly synced.
-  Watcher& leader = catch_up_.longest_waiting();
+  // One watcher picks the chunk, and others with a cursor inside it share it.
+  Watcher& leader = catch_up_.TakeTurn();
   if (!ReadLog(leader)) {
     if (leader.cursor < p_.history.compacted_revision()) {
       MarkCompacted(leader, p_.history.compacted_revision());

@@ -42,7 +42,8 @@ struct Watcher {
   // go out without prev_kv, as from etcd, even if the old values are still in memory.
   bool starts_at_compaction = false;
   int64_t cursor = 0;
-  uint64_t turn = 0;  // its ticket in the CatchUpQueue; 0 if it is not queued
+  uint64_t turn = 0;  // its ticket in the CatchUpQueue; 0 if it has none
+  bool queued = false;
   bool in_future_starts = false;
   // While events are offered and flushed, never kept over a RunOnce():
   std::vector<EventRef> pending;  // matched and not yet sent
@@ -56,16 +57,25 @@ struct Watcher {
 
 class CatchUpQueue {
  public:
-  // Adds the watcher at the back, or removes it. Does nothing if that is so already.
+  // Adds the watcher or takes it out, unless that is so already. It keeps its ticket meanwhile, so
+  // the watchers of a stream that blocks after each chunk still take turns.
   void SetQueued(Watcher& watcher, bool queued) {
-    if (queued && watcher.turn == 0) {
-      watcher.turn = ++last_turn_;
+    if (std::exchange(watcher.queued, queued) == queued) {
+      return;
+    }
+    if (queued) {
+      watcher.turn = watcher.turn != 0 ? watcher.turn : ++last_turn_;
       by_cursor_.emplace(std::pair(watcher.cursor, watcher.turn), &watcher);
       by_turn_.emplace(watcher.turn, &watcher);
-    } else if (!queued && watcher.turn != 0) {
+    } else {
       MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);  // I1
-      by_turn_.erase(std::exchange(watcher.turn, 0));
+      by_turn_.erase(watcher.turn);
     }
+  }
+  // The watcher has had its turn: it leaves, and comes back behind all others.
+  void Remove(Watcher& watcher) {
+    SetQueued(watcher, false);
+    watcher.turn = 0;
   }
   bool contains(const Watcher& watcher) const {
     return by_cursor_.contains(std::pair(watcher.cursor, watcher.turn));
@@ -73,8 +83,14 @@ class CatchUpQueue {
   size_t size() const { return by_turn_.size(); }
   bool empty() const { return by_turn_.empty(); }
   // REQUIRES of both: !empty().
-  Watcher& longest_waiting() const { return *by_turn_.begin()->second; }
   Watcher& furthest_behind() const { return *by_cursor_.begin()->second; }
+  // Who picks the next chunk. Every other time it is the one that has waited longest, so a watcher
+  // far behind cannot hold up those that are nearly synced. In between it is the one furthest
+  // behind, which so runs into the others and shares their chunks from then on.
+  Watcher& TakeTurn() {
+    rear_is_next_ = !rear_is_next_;
+    return rear_is_next_ ? *by_turn_.begin()->second : furthest_behind();
+  }
 
   // Visits the watchers with a cursor in [from, to], lowest first, while `visit` returns true.
   template <class Visit>
@@ -89,6 +105,7 @@ class CatchUpQueue {
   absl::btree_map<std::pair<int64_t, uint64_t>, Watcher*> by_cursor_;
   absl::btree_map<uint64_t, Watcher*> by_turn_;
   uint64_t last_turn_ = 0;
+  bool rear_is_next_ = false;
 };
 
 }  // namespace mainstay::watch

@@ -46,12 +46,18 @@ TEST(CatchUpQueueTest, TakesTurnsAndFindsWatchersByCursor) {
     queue.SetQueued(*watcher, true);
   }
   EXPECT_EQ(queue.size(), 3u);
-  EXPECT_EQ(&queue.longest_waiting(), &a);
-  EXPECT_EQ(&queue.furthest_behind(), &b);
+  EXPECT_EQ(&queue.TakeTurn(), &a) << "it has waited longest";
+  EXPECT_EQ(&queue.TakeTurn(), &b) << "it is furthest behind";
   queue.SetQueued(a, false);
   EXPECT_FALSE(queue.contains(a));
   queue.SetQueued(a, true);
-  EXPECT_EQ(&queue.longest_waiting(), &b);
+  EXPECT_EQ(&queue.TakeTurn(), &a) << "it has kept its place";
+  for (Watcher* watcher : {&a, &b}) {
+    queue.Remove(*watcher);
+    queue.SetQueued(*watcher, true);
+  }
+  EXPECT_EQ(&queue.TakeTurn(), &b);
+  EXPECT_EQ(&queue.TakeTurn(), &c);
   std::vector<Watcher*> found;
   queue.ForEachIn(20, 30, [&](Watcher& watcher) {
     found.push_back(&watcher);
