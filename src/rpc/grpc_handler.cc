@@ -40,10 +40,23 @@ class WireCall : public Call {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }
+  // Handlers count messages without their prefixes. If those were reported too, a stream that never
+  // catches up would hold five bytes more with each message.
+  void WrittenWithPrefixes(size_t bytes) {
+    const size_t prefixes = std::min(bytes, prefix_bytes_);
+    prefix_bytes_ -= prefixes;
+    Written(bytes - prefixes);
+  }
 
  protected:
-  void DoSend(BufferChain message) override { wire_->Send(std::move(message)); }
-  void DoSendBegin(uint64_t length) override { wire_->SendBegin(length); }
+  void DoSend(BufferChain message) override {
+    prefix_bytes_ += kMessagePrefixBytes;
+    wire_->Send(std::move(message));
+  }
+  void DoSendBegin(uint64_t length) override {
+    prefix_bytes_ += kMessagePrefixBytes;
+    wire_->SendBegin(length);
+  }
   void DoSendPart(BufferChain part) override { wire_->SendPart(std::move(part)); }
   void DoFinish(const GrpcStatus& status) override {
     net::GrpcCall* const wire = std::exchange(wire_, nullptr);
@@ -55,7 +68,9 @@ class WireCall : public Call {
   }
 
  private:
+  static constexpr size_t kMessagePrefixBytes = 5;  // gRPC's flag and length
   net::GrpcCall* wire_;
+  size_t prefix_bytes_ = 0;  // sent, and not yet taken off what was written
 };
 
 // Finish() may end this sink. A Call holds a share in itself wherever that can happen.
@@ -64,7 +79,7 @@ class WireSink : public net::GrpcSink, public net::InCachedBlock {
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
   void OnMessage(Buffer message) override { call_->Incoming(std::move(message)); }
   void OnHalfClose() override { call_->HalfClosed(); }
-  void OnWritten(size_t bytes) override { call_->Written(bytes); }
+  void OnWritten(size_t bytes) override { call_->WrittenWithPrefixes(bytes); }
   void OnGone(net::GrpcCode code) override {
     const std::shared_ptr<WireCall> call = call_;
     call->Gone(code);
