@@ -26,6 +26,8 @@ constexpr char kV2Removed[] = "/0/removed_members";
 constexpr char kV2Version[] = "/0/version";
 constexpr char kV2Attributes[] = "/attributes";
 constexpr char kV2RaftAttributes[] = "/raftAttributes";
+// Parsed, JSON can take twelve times its size.
+constexpr size_t kV2StoreBytesMax = 16 << 20;
 
 // etcdserverpb.Request, which etcd 3.7 no longer has. The fields that are not named are varints.
 constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2ValueField = 4,
@@ -161,11 +163,16 @@ std::string EncodeV2Store(const membership::View& cluster) {
 }
 
 StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client_data) {
+  if (json.size() > kV2StoreBytesMax) {
+    return FailedPrecondition(
+        fmt::format("the snapshot holds too much v2 data to be read: {} bytes, and the limit is {}",
+                    json.size(), kV2StoreBytesMax));
+  }
   const Json store(json);
   std::map<std::string, std::string> keys;
   CollectV2Keys(store["Root"], "", &keys);
   if (!store.ok() || keys.empty()) {
-    return DataLoss("the snapshot's v2 store is malformed, or holds too much v2 data to be read");
+    return DataLoss("the snapshot's v2 store is malformed");
   }
   if (skip_client_data &&
       std::erase_if(keys, [](const auto& key) { return !key.first.starts_with("/0/"); }) > 0) {

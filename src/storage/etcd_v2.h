@@ -23,7 +23,7 @@ inline constexpr Version kEtcd36{3, 6};  // the last one that reads them, and th
 // The data of a Raft snapshot. etcd 3.5 takes its members from it, and not from the database.
 std::string EncodeV2Store(const membership::View& cluster);
 // Members, removed members and the cluster version. FailedPrecondition if the tree holds keys of
-// v2 clients, unless those are skipped; DataLoss if it is malformed.
+// v2 clients, unless those are skipped, or is larger than 16 MiB; DataLoss if it is malformed.
 StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client_data = false);
 
 struct V2Request {

@@ -279,6 +279,12 @@ TEST_F(TakeoverTest, WhatCannotBeServedIsRefusedByName) {
   EXPECT_THAT(
       server::DecodeV2Store(R"({"Root":{"Children":{"k":{"Children":null}}}})").status().ToString(),
       HasSubstr("v2 data, such as the key /k"));
+  membership::View view;
+  view.cluster_version = "3.5.0";
+  const std::string tree = server::EncodeV2Store(view);
+  EXPECT_TRUE(server::DecodeV2Store(tree).ok());
+  EXPECT_THAT(server::DecodeV2Store(tree + std::string(16 << 20, ' ')).status().ToString(),
+              HasSubstr("too much v2 data"));
 }
 
 TEST_F(TakeoverTest, MembersThatOnlyTheDatabaseKnowsGetNoVote) {
