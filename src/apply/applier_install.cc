@@ -16,6 +16,12 @@ bool Applier::Park() {
     MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());  // no batch is open
     p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
+    // A large store takes minutes to arrive. Meanwhile watches are to go on at another member, but
+    // not from events that may be wrong.
+    if (p_.shared.repair.store_diverged()) {
+      p_.hub.CancelAllAsCompacted(p_.state.store.revision());
+    }
+    p_.hub.EndAllStreams(Error::kStoreFault);
   }
   while (!pending_.empty()) {
     any = true;

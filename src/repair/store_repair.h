@@ -7,7 +7,7 @@
 //   fences     A faulty store serves neither reads nor writes. Its member hands over if it leads,
 //              and does not lead again. Its log is whole: it keeps taking entries and voting.
 //   replaces   It asks the leader, or else another member, for a store. That arrives as a snapshot
-//              does and replaces the faulty one (RaftDriver::SwitchStore()).
+//              does and replaces the faulty one (SnapshotTraffic::SwitchStore()).
 //
 // Role        Fed by the housekeeper's clock, by the engine's errors and by other members' answers.
 // Invariants  I1 no member is fenced without a quorum against it: instead the alarm CORRUPT is

@@ -49,18 +49,18 @@ class PinnedImage : public ByteStream {
  public:
   PinnedImage(std::shared_ptr<const backend::Backend> backend,
               std::unique_ptr<ByteStream> image,
-              std::function<void()> on_read)
+              std::function<Status()> on_read)
       : backend_(std::move(backend)), image_(std::move(image)), on_read_(std::move(on_read)) {}
   uint64_t size() const override { return image_->size(); }
   Status Read(size_t length, std::string* out) override {
-    on_read_();
+    MS_RETURN_IF_ERROR(on_read_());
     return image_->Read(length, out);
   }
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
   const std::unique_ptr<ByteStream> image_;  // goes before the backend
-  const std::function<void()> on_read_;
+  const std::function<Status()> on_read_;
 };
 
 StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
@@ -72,13 +72,13 @@ StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const std::function<bool()>& wanted) {
   MS_ASSIGN_OR_RETURN(transport::OutgoingImage image,
-                      OpenSnapshotForPeer(std::move(state), wanted, [] {}));
+                      OpenSnapshotForPeer(std::move(state), wanted, [] { return Status(); }));
   return std::move(image.database);
 }
 
 StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
                                                        const std::function<bool()>& wanted,
-                                                       const std::function<void()>& on_read) {
+                                                       const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows, SideRows(state));
   state.rows.reset();
   MS_ASSIGN_OR_RETURN(snapshot::ImageForms forms,

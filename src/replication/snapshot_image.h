@@ -32,10 +32,11 @@ namespace mainstay::server {
 // The image of `state`, made while it is read. An rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const std::function<bool()>& wanted);
-// The same for another member. `on_read` is called for each piece, and lives as long as the image.
+// The same for another member. `on_read` is called for each piece, may fail it, and lives as long as
+// the image.
 StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
                                                        const std::function<bool()>& wanted,
-                                                       const std::function<void()>& on_read);
+                                                       const std::function<Status()>& on_read);
 // What goes into the Raft message beside the image: the v2 store, while the cluster version admits
 // members that read it.
 StatusOr<Buffer> SnapshotData(const PinnedState& state);

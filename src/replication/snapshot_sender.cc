@@ -115,6 +115,7 @@ void SnapshotSender::Make(ImageOrder order) {
 
 StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
   const MonoTime start = p_.clock.Now();
+  const uint64_t withdrawn = withdrawals_->load();
   PinnedState state = p_.pin();
   OutgoingSnapshot out{.peer = order.peer,
                        .meta = {state.conf_state, state.applied_index, state.applied_term},
@@ -131,8 +132,13 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
     holds_.push_back({order.peer, out.need, p_.log_bytes()});
   }
   MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
-  MS_ASSIGN_OR_RETURN(
-      out.image, OpenSnapshotForPeer(std::move(state), p_.running, [on_way] { on_way->Moved(); }));
+  const auto on_read = [on_way, withdrawals = withdrawals_, withdrawn] {
+    on_way->Moved();
+    return withdrawals->load() == withdrawn
+               ? absl::OkStatus()
+               : Unavailable("the snapshot was made of a store that has diverged");
+  };
+  MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.running, on_read));
   out.need->image_bytes.store(out.image.rows->size());
   MS_LOG(kInfo, "made a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())

@@ -12,6 +12,7 @@
 // Sources     etcd keeps its log for 30 s after a snapshot was sent.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <deque>
@@ -58,6 +59,8 @@ class SnapshotSender {
   void RequestStore(MemberId peer) { Enqueue({peer, true}); }
   // The fate of what RaftDriver sent to `peer`.
   void Sent(MemberId peer, bool ok);
+  // The store has diverged: no image that was made of it so far is sent to its end.
+  void WithdrawImages() { ++*withdrawals_; }
   // The log must be kept from here on; nullopt if no follower needs it.
   std::optional<Index> HoldFrom();
 
@@ -85,6 +88,9 @@ class SnapshotSender {
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Params p_;
+  // Shared with the images, which may outlive this.
+  const std::shared_ptr<std::atomic<uint64_t>> withdrawals_ =
+      std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;
   std::deque<ImageOrder> orders_ ABSL_GUARDED_BY(mu_);  // each once; the first is being measured
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);

@@ -111,6 +111,10 @@ HubStream::HubStream(Call& call, HubListener& listener)
   const size_t request_max = call.loop().services().options().request_bytes_max;
   id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
   sink_->id_ = id_;
+  // The call has passed the gate earlier, and the hub may have ended all other streams since.
+  if (!ServerOf(call).store_ok()) {
+    sink_->Fail(Error::kStoreFault);
+  }
 }
 
 HubStream::~HubStream() {

@@ -15,6 +15,7 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
+constexpr std::chrono::milliseconds kStoreLookPeriod(200);
 
 void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& place) {
   if (who.auth_revision != 0) {  // as of now, since much may have changed while the call waited
@@ -140,11 +141,24 @@ class TurnHandler : public StreamHandler, public HubListener {
     // Cancelled as compacted says nothing, but a newer state does.
     const int64_t revision =
         response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
+    LookAgain(revision);
+  }
+  void OnHubFailed(Error error) override {
+    if (error == Error::kStoreFault) {
+      return LookAgain(0);
+    }
+    FinishInner(call_.shared_from_this(), error);
+  }
+  // The call waits while the store is being replaced: if it ended, its key could not be deleted and
+  // would hold up the queue.
+  void LookAgain(int64_t revision) {
     stream_.reset();
+    if (!ServerOf(call_).store_ok()) {
+      return call_.After(kStoreLookPeriod, [this] { LookAgain(0); });
+    }
     WithFreshView(call_.shared_from_this(), revision,
                   [this](mvcc::ReadView view) { Look(std::move(view)); });
   }
-  void OnHubFailed(Error error) override { FinishInner(call_.shared_from_this(), error); }
 
   Call& call_;
   const std::string prefix_;

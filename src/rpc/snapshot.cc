@@ -63,6 +63,9 @@ class Sending {
 
   ResponseStreamer::Step Next() {
     ResponseStreamer::Step step;
+    if (!services_.server().store_ok()) {  // a valid digest must not vouch for a diverged store
+      return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
+    }
     YieldWhenPreempted pace;
     mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
     BufferChain blobs;

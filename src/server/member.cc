@@ -374,6 +374,9 @@ void Member::Maintain() {
   stores_.Reap(upkeep_pool_);
   repairs_.store.Tick(now);
   repairs_.log.Tick(now);
+  if (shared_.repair.store_diverged()) {
+    snapshot_sender_.WithdrawImages();
+  }
   if (!store_ok()) {
     return;  // the log must reach back to the store that is to come
   }

@@ -141,6 +141,12 @@ void Hub::CancelAllAsCompacted(int64_t revision) {
   }
 }
 
+void Hub::EndAllStreams(Error error) {
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    shard->inbox()->Push(message::EndAllStreams{error});
+  }
+}
+
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};

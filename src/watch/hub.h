@@ -12,11 +12,11 @@
 //             I4 a progress message with revision R follows every event <= R of its watchers, and
 //                no event > R.
 //             I5 nothing is sent on a stream after Fail().
-// Threads     Publish(), Reset(), CancelAllAsCompacted(): "apply". OpenStream(), Create(),
-//             Cancel(), Progress(), CloseStream(), OnDrained(): any thread; per stream in the order
-//             of the calls if they come from one thread. Shards run on "watch-N" (Start) or on the
-//             caller of shard_task() (tests, simulator). History is read on the WorkPool, or in the
-//             shard without one.
+// Threads     Publish(), Reset(), CancelAllAsCompacted(), EndAllStreams(): "apply". OpenStream(),
+//             Create(), Cancel(), Progress(), CloseStream(), OnDrained(): any thread; per stream in
+//             the order of the calls if they come from one thread. Shards run on "watch-N" (Start)
+//             or on the caller of shard_task() (tests, simulator). History is read on the WorkPool,
+//             or in the shard without one.
 // Ownership   Borrows what Params names; all of it outlives the hub, and `history` also outlives
 //             the pool. A shard shares the sink until the stream is closed.
 // Errors      A stream whose history cannot be read, whose requests pile up, or that is unread when
@@ -155,6 +155,9 @@ class Hub {
   // For a store that had diverged, whose events may be wrong. Every watcher is cancelled as
   // compacted, so that its client lists again at `revision` or later.
   void CancelAllAsCompacted(int64_t revision);
+  // No more events will come for a while, so clients are to go to another member. Every open stream
+  // stops at once, and fails with `error` when what it was sent has drained.
+  void EndAllStreams(Error error);
   // The store was replaced (a snapshot from the leader): its revision is `revision` now, and the
   // history source answers from the new store. All watchers continue from their cursors.
   void Reset(int64_t revision);

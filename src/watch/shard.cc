@@ -176,6 +176,8 @@ void Shard::Handle(ShardMessage message) {
     HandleClose(close->stream);
   } else if (const auto* all = std::get_if<message::CancelAllAsCompacted>(&message)) {
     CancelAllAsCompacted(all->revision);
+  } else if (const auto* end = std::get_if<message::EndAllStreams>(&message)) {
+    EndAllStreams(end->error);
   } else if (auto* history = std::get_if<message::History>(&message)) {
     HandleHistory(std::move(*history));
   } else if (const auto* create = std::get_if<message::Create>(&message)) {
@@ -211,7 +213,7 @@ void Shard::HandleOpen(message::Open message) {
 
 void Shard::HandleRequest(uint64_t number, ShardMessage message) {
   Stream* stream = Find(number);
-  if (stream == nullptr || stream->failed) {
+  if (stream == nullptr || stream->stopped) {
     return;
   }
   if (!stream->credit.blocked() && stream->deferred.empty()) {
@@ -364,7 +366,8 @@ void Shard::HandleDrained(const Drained& drained) {
   }
   ReturnCredit(*stream, drained.bytes);
   UpdateBlocked(*stream);
-  while (!stream->credit.blocked() && !stream->failed && !stream->deferred.empty()) {
+  FailIfDrained(*stream);
+  while (!stream->credit.blocked() && !stream->stopped && !stream->deferred.empty()) {
     ShardMessage request = std::move(stream->deferred.front());
     stream->deferred.pop_front();
     RunRequest(*stream, std::move(request));
@@ -374,7 +377,7 @@ void Shard::HandleDrained(const Drained& drained) {
 void Shard::CancelAllAsCompacted(int64_t revision) {
   for (const auto& [number, stream] : streams_) {
     for (const auto& [id, watcher] : stream->watchers) {
-      if (stream->failed || watcher->state == Watcher::State::kCompacted) {
+      if (stream->stopped || watcher->state == Watcher::State::kCompacted) {
         continue;
       }
       if (watcher->state == Watcher::State::kSynced) {
@@ -418,11 +421,33 @@ void Shard::DropWatchers(Stream& stream) {
   }
 }
 
-void Shard::FailStream(Stream& stream, Error error) {
+void Shard::StopStream(Stream& stream) {
   DropWatchers(stream);
   stream.deferred.clear();
-  stream.failed = true;
+  stream.stopped = true;
+}
+
+void Shard::FailStream(Stream& stream, Error error) {
+  StopStream(stream);
+  stream.ending = Error::kOk;
   stream.sink->Fail(error);
+}
+
+void Shard::EndAllStreams(Error error) {
+  for (const auto& [number, stream] : streams_) {
+    if (!stream->stopped) {
+      StopStream(*stream);
+      stream->ending = error;
+      FailIfDrained(*stream);
+    }
+  }
+}
+
+// Failing drops what is unwritten, which may be the notice that a watcher was cancelled.
+void Shard::FailIfDrained(Stream& stream) {
+  if (stream.ending != Error::kOk && stream.credit.bytes() == 0) {
+    FailStream(stream, stream.ending);
+  }
 }
 
 // ---- sending
@@ -455,7 +480,7 @@ bool Shard::EndStalled() {
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
-    if (stream->failed) {
+    if (stream->stopped && stream->ending == Error::kOk) {
       over -= static_cast<int64_t>(stream->credit.bytes());  // on their way out
     } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
@@ -484,7 +509,7 @@ bool Shard::EndStalled() {
 }
 
 void Shard::Post(Stream& stream, BufferChain body, size_t events) {
-  MS_CHECK(!stream.failed);  // I5
+  MS_CHECK(!stream.stopped);  // I5
   stream.credit.OnPosted(body.size(), events, now_);
   p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
   quiet_at_ = now_ + kQuiet;

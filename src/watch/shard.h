@@ -66,6 +66,9 @@ struct Close {
 struct CancelAllAsCompacted {
   int64_t revision;
 };
+struct EndAllStreams {
+  Error error;
+};
 struct History {
   HistorySource::Request request;
   Error error = Error::kOk;
@@ -78,6 +81,7 @@ using ShardMessage = std::variant<message::Open,
                                   message::Progress,
                                   message::Close,
                                   message::CancelAllAsCompacted,
+                                  message::EndAllStreams,
                                   message::History>;
 
 // So much of what a stream was sent has left the server's memory.
@@ -120,7 +124,8 @@ struct Stream {
   size_t live_watchers = 0;              // not dead
   size_t watcher_bytes = 0;
   StreamCredit credit;
-  bool failed = false;        // Fail() was called: nothing is sent any more
+  bool stopped = false;       // nothing is sent any more
+  Error ending = Error::kOk;  // of a stopped stream: Fail() is still to be called, with this
   int64_t sent_revision = 0;  // the highest of any event, bookmark or created answer posted
   int64_t progress_from = 0;  // the revision seen when the pending manual progress was asked for
   std::deque<ShardMessage> deferred;  // requests that came while blocked
@@ -171,7 +176,10 @@ class Shard : public Task {
   Stream* Find(uint64_t number);
   void RemoveWatcher(Watcher& watcher);
   void DropWatchers(Stream& stream);
+  void StopStream(Stream& stream);
   void FailStream(Stream& stream, Error error);
+  void EndAllStreams(Error error);
+  void FailIfDrained(Stream& stream);
 
   // ---- sending (shard.cc)
   Header MakeHeader(int64_t revision) const;

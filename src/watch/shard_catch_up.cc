@@ -295,7 +295,7 @@ bool Shard::AnswerProgress() {
   bool did = false;
   for (auto at = progress_wanted_.begin(); at != progress_wanted_.end();) {
     Stream& stream = *Find(*at);
-    const bool unwatched = stream.failed || stream.live_watchers == 0;
+    const bool unwatched = stream.stopped || stream.live_watchers == 0;
     const std::optional<int64_t> bookmark = Bookmark(stream);
     if (!unwatched && !bookmark.has_value()) {
       ++at;

@@ -3,13 +3,14 @@ import contextlib
 import http.client
 import pathlib
 import shutil
+import signal
 import subprocess
 import sys
 import tarfile
 import unittest
 
 from member_state import log_in
-from members import Cluster, until
+from members import Cluster, encode, until
 
 BIN_DIR = sys.argv.pop(1)
 
@@ -116,6 +117,29 @@ class DiskFaultTest(unittest.TestCase):
             member.kill()
             (store / 'away').rename(store / 'CURRENT')
         self.assertEqual(members[0].cluster.start()[0].contents(), written)
+
+    def test_a_member_that_waits_for_a_store_sends_watches_away_and_keeps_locks_waiting(self):
+        leader, follower, other = self.cluster(3).start()
+        leader.put({'large': 'v' * 100000})
+        held = leader.call('lock/lock', {'name': encode('lock')})
+        follower.contents()
+        follower.stop()  # so that the value is in no cache
+        follower.start()
+        waiter = follower.begin('lock/lock', {'name': encode('lock')})
+        until(lambda: len(leader.contents()) == 3, leader.log)
+        until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
+        watch = follower.begin('watch', {'create_request': {'key': encode('k')}}).getresponse()
+        self.assertIn(b'"created":true', watch.readline())
+        for member in leader, other:  # no store is to be had
+            member.process.send_signal(signal.SIGSTOP)
+        zero_a_block(next(follower.dir.rglob('*.rec')))
+        follower.begin('kv/range', {'key': encode('large'), 'serializable': True}).getresponse()
+        self.assertIn(b'store is faulty and being replaced', watch.readline())
+        for member in leader, other:
+            member.process.send_signal(signal.SIGCONT)
+        self.assertTrue(follower.says('the faulty store has been replaced'))
+        leader.call('lock/unlock', {'key': held['key']})
+        self.assertEqual(waiter.getresponse().status, 200)
 
     def test_M33_a_list_of_tables_that_is_cut_costs_no_table(self):
         member, written = self.killed_member()

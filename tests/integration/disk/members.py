@@ -1,5 +1,6 @@
 """Real members on loopback, for tests that do things to their files. Needs Python's standard library alone."""
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -97,6 +98,18 @@ class Member:
             return response.status == 200 and [body]  # etcd 3.4 has answers that are empty
         return until(attempt, self.log)[0]
 
+    def begin(self, path, request):
+        """Sends the request, and returns the connection from which its answer is to be read."""
+        connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)
+        self.cluster.sockets.append(connection)
+        connection.request('POST', '/v3/' + path, json.dumps(request), self.headers)
+        return connection
+
+    def metrics(self):
+        with contextlib.closing(http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)) as connection:
+            connection.request('GET', '/metrics')
+            return connection.getresponse().read().decode()
+
     def version(self):
         connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)
         try:
@@ -112,7 +125,7 @@ class Member:
 
     def contents(self):
         kvs = self.call('kv/range', {'key': encode('\0'), 'range_end': encode('\0')}).get('kvs', [])
-        return {base64.b64decode(kv['key']).decode(): base64.b64decode(kv['value']).decode() for kv in kvs}
+        return {base64.b64decode(kv['key']).decode(): base64.b64decode(kv.get('value', '')).decode() for kv in kvs}
 
     def leads(self):
         status = self.call('maintenance/status', {})

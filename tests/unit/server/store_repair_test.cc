@@ -196,12 +196,42 @@ TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
   Pass(kStep);
   EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "as a creation, which it was not";
   EXPECT_FALSE(sink->canceled);
+  net_.hold_images = true;
   Pass(seconds(5));
-  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+  ASSERT_TRUE(Faulty(bad)) << "the client does not wait for the new store";
   EXPECT_TRUE(sink->canceled);
   EXPECT_EQ(sink->compact_revision, 4);
+  At(bad).hub().OnDrained(*stream, sink->unread);
+  Pass(seconds(1));
+  EXPECT_TRUE(sink->failed);
   At(bad).hub().CloseStream(*stream);
   Run();
+}
+
+TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  const size_t asker = Follower(2);
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Pass(seconds(3));
+  net_.hold_images = true;
+  transport::Call call{.method = "POST", .path = kStorePath};
+  call.body = EncodeStoreRequest({Id(asker), Index(0)});
+  int status = 0;
+  nodes_[asker]->links->Ask(Id(bad), call, seconds(1),
+                            [&](const StatusOr<transport::CallAnswer>& answer) {
+                              status = answer.ok() ? answer->status : -1;
+                            });
+  Pass(seconds(1));
+  ASSERT_EQ(status, 202);
+  Put(*Leader(), "a", "2");
+  Pass(seconds(3));
+  ASSERT_TRUE(Faulty(bad));
+  net_.hold_images = false;
+  Pass(seconds(5));
+  ExpectHealthy();
+  EXPECT_EQ(net_.snapshots(), 1) << "only the one that replaces it";
 }
 
 TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {

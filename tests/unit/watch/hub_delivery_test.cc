@@ -538,6 +538,63 @@ TEST_F(HubDeliveryTest, DivergedStoreThatWasAheadIsReplacedAndNoRevisionIsMissed
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
 }
 
+TEST_F(HubDeliveryTest, StreamsAreEndedOnlyWhenTheirLastNoticeHasLeft) {
+  TestStream& quick = Open();
+  TestStream& slow = Open();
+  CreateOk(quick, {.key = "k"});
+  CreateOk(slow, {.key = "k"});
+  slow.slow = true;
+  hub_->CancelAllAsCompacted(1);
+  hub_->EndAllStreams(Error::kStoreFault);
+  Create(slow, {.key = "k"});
+  Run();
+  Put("k");
+  Run();
+  hub_->CheckInvariants();
+  EXPECT_EQ(quick.sink->failed, Error::kStoreFault);
+  EXPECT_EQ(slow.sink->failed, Error::kOk);
+  EXPECT_EQ(Next(slow).compact_revision(), 1);
+  Drain(slow);
+  Run();
+  EXPECT_EQ(slow.sink->failed, Error::kStoreFault);
+  EXPECT_TRUE(Quiet(slow));
+}
+
+TEST_F(HubDeliveryTest, AWatcherThatFillsItsStreamWithEachChunkLetsTheOthersHaveTheirTurn) {
+  for (int i = 0; i < 1000; ++i) {
+    store_.Write({{"wide", std::string(200, 'x')}});
+  }
+  Start({.stream_bytes_max = 1000, .chunk_revisions_max = 10});
+  TestStream& s = Open();
+  s.slow = true;
+  Create(s, {.key = "wide", .start_revision = 2});
+  Create(s, {.key = "narrow"});
+  Run();
+  Put("narrow");
+  Run();
+  for (int round = 0; round < 4; ++round) {
+    Drain(s);
+    Run();
+  }
+  EXPECT_TRUE(std::any_of(s.sink->responses.begin(), s.sink->responses.end(),
+                          [](const auto& r) { return r.watch_id() == 1 && r.events_size() == 1; }));
+}
+
+TEST_F(HubDeliveryTest, WatchersAtManyRevisionsComeToShareTheirReadsOfHistory) {
+  constexpr int kChunks = 200, kWatchers = 40;
+  for (int i = 0; i < 10 * kChunks; ++i) {
+    store_.Write({{"k", "v"}});
+  }
+  Start({.chunk_revisions_max = 10});
+  TestStream& s = Open();
+  for (int i = 0; i < kWatchers; ++i) {
+    Create(s, {.key = "other", .start_revision = 2 + i * 10 * kChunks / kWatchers});
+  }
+  Run();
+  EXPECT_EQ(Metric("etcd_debugging_mvcc_slow_watcher_total"), 0);
+  EXPECT_LE(store_.reads, 2 * kChunks);
+}
+
 // C08: a snapshot from the leader replaces the store; watches go on from where they were.
 TEST_F(HubDeliveryTest, C08ResetContinuesWithoutRepeatOrGap) {
   TestStream& s = Open();
