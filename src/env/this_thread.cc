@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <ctime>
 #include <thread>
 
 namespace mainstay {
@@ -34,6 +35,13 @@ long Preemptions() {
   return used.ru_nivcsw;
 }
 
+// Of this thread.
+std::chrono::nanoseconds ProcessorTime() {
+  timespec used{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
+}
+
 }  // namespace
 
 void NameThisThread(const std::string& name) {
@@ -52,12 +60,12 @@ void SetNice(int nice) {
 }
 
 YieldWhenPreempted::YieldWhenPreempted()
-    : begun_(std::chrono::steady_clock::now()), preemptions_(Preemptions()) {}
+    : used_before_(ProcessorTime()), preemptions_(Preemptions()) {}
 
 void YieldWhenPreempted::EndStep() {
   if (Preemptions() != preemptions_) {
-    std::this_thread::sleep_for(std::min<std::chrono::nanoseconds>(
-        std::chrono::steady_clock::now() - begun_, kCourtesyMax));
+    std::this_thread::sleep_for(
+        std::min<std::chrono::nanoseconds>(ProcessorTime() - used_before_, kCourtesyMax));
   }
   *this = YieldWhenPreempted();
 }

@@ -21,12 +21,12 @@ void SetNice(int nice);
 class YieldWhenPreempted {
  public:
   YieldWhenPreempted();  // the first step begins
-  // If the step was preempted, sleeps for as long as it took, at most 20 ms. Then the next step
-  // begins.
+  // If the step was preempted, sleeps for the processor time that it took, at most 20 ms. Then the
+  // next step begins.
   void EndStep();
 
  private:
-  std::chrono::steady_clock::time_point begun_;
+  std::chrono::nanoseconds used_before_;
   long preemptions_;
 };
 
