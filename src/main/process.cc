@@ -90,6 +90,18 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
+// The threads of a store inherit the priority of the one that opens it, and cannot raise it. The
+// store for a snapshot is asked for by "bg-N", which steps back. So one thread opens them all.
+server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
+  const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
+  return [thread, options](const std::string& dir) {
+    const auto open = [&] { return backend::OpenRocks(dir, options); };
+    std::packaged_task<decltype(open())()> task(open);
+    auto opened = task.get_future();
+    return thread->TrySubmit(std::move(task)) ? opened.get() : open();
+  };
+}
+
 server::Options ServerOptions(const Config& config) {
   server::Options out = config.member;
   out.name = config.name;
@@ -394,7 +406,7 @@ class Process {
     backend::RocksOptions rocks;
     rocks.open_files_max = open_files_.store;
     rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
-    const auto open = [rocks](const std::string& dir) { return backend::OpenRocks(dir, rocks); };
+    const server::BackendFactory open = StoreOpener(rocks);
     MS_RETURN_IF_ERROR(migration::TakeOverEtcdDir(
         options, {files, SystemClock(), SystemRandom(), open, HasRecordLock}));
     MS_ASSIGN_OR_RETURN(
