@@ -86,16 +86,6 @@ ResponseStreamer::Step NextPart(RangeJob& job,
   return step;
 }
 
-// A view keeps every compaction after it from removing anything.
-void LimitSlowReader(ResponseStreamer& streamer, Call& call, const JobPtr& job) {
-  streamer.EndIfSlow(
-      call.loop().services().options().slow_range_period,
-      [&server = ServerOf(call), seen = job->view.compact_revision()] {
-        return server.View().compact_revision() > seen;
-      },
-      Error::kCompacted);
-}
-
 void StreamAnswer(const CallPtr& call, const JobPtr& job) {
   BufferArena& arena = call->loop().arena();
   const Buffer head = EncodeRangeHead(MakeHeader(*call, job->cursor->revision()), &arena);
@@ -110,7 +100,7 @@ void StreamAnswer(const CallPtr& call, const JobPtr& job) {
                                                    });
   ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  LimitSlowReader(streamer, *call, job);
+  streamer.EndIfSlowWithView(job->view.compact_revision(), Error::kCompacted);
   streamer.Start();
 }
 
@@ -243,7 +233,7 @@ class RangeStreamHandler : public StreamHandler {
                             std::exchange(first, false) ? kFirstChunkBytes : kChunkBytes;
                         return NextChunk(*job, server, head, tail, bytes);
                       });
-    LimitSlowReader(*streamer_, call_, job_);
+    streamer_->EndIfSlowWithView(job_->view.compact_revision(), Error::kCompacted);
     streamer_->Start();
   }
   static ResponseStreamer::Step NextChunk(RangeJob& job,

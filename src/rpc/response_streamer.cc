@@ -26,6 +26,16 @@ void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, Pressing press
   LookAgain();
 }
 
+void ResponseStreamer::EndIfSlowWithView(int64_t compact_revision, Error error) {
+  Services& services = call_.loop().services();
+  const auto missed = [&server = services.server(), compact_revision,
+                       stores = services.server().stores_installed()] {
+    return server.View().compact_revision() > compact_revision ||
+           server.stores_installed() != stores;
+  };
+  EndIfSlow(services.options().slow_range_period, missed, error);
+}
+
 void ResponseStreamer::LookAgain() {
   call_.After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
     const std::shared_ptr<Shared> shared = weak.lock();

@@ -42,6 +42,9 @@ class ResponseStreamer {
   // client took less than ServicesOptions::slow_progress_bytes_min since the last look, the call
   // ends with `error` and `produce` is let go of.
   void EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error);
+  // The same where `produce` holds a view with that compact revision. It is missed once a later
+  // compaction waits for it, or once it keeps a store that has been replaced.
+  void EndIfSlowWithView(int64_t compact_revision, Error error);
   void OnWritten(size_t bytes);
 
  private:

@@ -117,10 +117,7 @@ void AnswerTxn(const CallPtr& call,
       [sending = Sending{std::move(answer.pieces)}]() mutable { return NextPart(sending); });
   ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  streamer.EndIfSlow(
-      call->loop().services().options().slow_range_period,
-      [&server = ServerOf(*call), seen] { return server.View().compact_revision() > seen; },
-      if_slow);
+  streamer.EndIfSlowWithView(seen, if_slow);
   streamer.Start();
 }
 

@@ -56,6 +56,7 @@ class Member : public Server, private watch::HeaderSource {
   bool has_leader() const override { return shared_.leadership.has_leader(); }
   bool is_learner() const override { return applier_.is_learner(); }
   bool store_ok() const override { return shared_.repair.store_ok(); }
+  uint64_t stores_installed() const override { return shared_.installs.load(); }
   const Options& options() const override { return options_; }
   void CheckInvariants() const override;
 

@@ -144,6 +144,8 @@ class Server {
   // leader. Nothing that comes from it may be answered; writes and read barriers are refused with
   // kStoreFault.
   virtual bool store_ok() const = 0;
+  // Cheap. How often another member's store has replaced this one's since the start.
+  virtual uint64_t stores_installed() const = 0;
   virtual const Options& options() const = 0;
 
   // For tests: checks store, leases and watchers. REQUIRES: no task is running.
