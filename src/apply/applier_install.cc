@@ -89,8 +89,8 @@ void Applier::Install(PreparedStore& prepared) {
     std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
-    p_.stores.Replace(prepared.dir, backend_, std::move(old));
     p_.state.lessor.Adopt(*prepared.lessor);
+    p_.stores.Replace(prepared.dir, backend_, std::move(old), std::move(prepared.lessor));
     p_.state.cluster.Adopt(*prepared.cluster->view());
     pinned_applied_ = meta.id();
     hash_ = pinned_hash_ = StateHash(backend_->applied());

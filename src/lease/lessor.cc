@@ -66,9 +66,13 @@ void Lessor::Adopt(Lessor& loaded) {
     leases.swap(loaded.state_->leases);
     next_serial = loaded.state_->next_serial;
   }
-  MutexLock lock(state_->mu);
-  state_->leases.swap(leases);
-  state_->next_serial = std::max(state_->next_serial, next_serial);
+  {
+    MutexLock lock(state_->mu);
+    state_->leases.swap(leases);
+    state_->next_serial = std::max(state_->next_serial, next_serial);
+  }
+  MutexLock lock(loaded.state_->mu);
+  loaded.state_->leases.swap(leases);
 }
 
 Status Lessor::LoadRow(std::string_view key, std::string_view value) {

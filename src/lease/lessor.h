@@ -91,7 +91,7 @@ class Lessor {
   // lease is logged, and the key then never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
   // A snapshot replaced the store: demotes, and goes on with the leases that `loaded` has. Readers
-  // see the old ones or the new.
+  // see the old ones or the new. `loaded` gets the old ones, which may take long to free.
   void Adopt(Lessor& loaded);
 
   // ---- the replicated part ("apply"; rows go into the caller's batch)

@@ -111,7 +111,7 @@ ArrivingStore::~ArrivingStore() {
   const std::string dir = made_->dir;
   import_.reset();
   made_.reset();
-  if (const Status removed = params_.files.RemoveTree(dir); !removed.ok()) {
+  if (const Status removed = RemoveStore(params_.files, dir); !removed.ok()) {
     MS_LOG(kWarn, "failed to remove a store that was half made")
         .Str("path", dir)
         .Error(Message(removed));

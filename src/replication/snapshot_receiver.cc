@@ -3,9 +3,13 @@
 #include <utility>
 
 #include "common/log.h"
+#include "env/free_space.h"
+#include "storage/data_dir.h"
 
 namespace mainstay::server {
 namespace {
+
+constexpr uint64_t kRoomCheckBytes = 16 << 20;
 
 Status GaveWay() {
   return Unavailable("the snapshot has given way to another one");
@@ -110,9 +114,15 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Hex("from", arrival.message.from.value())
         .Unsigned("snapshot-index", sent.meta.index.value())
         .Unsigned("snapshot-term", sent.meta.term.value());
+    stored_bytes_ = 0;
+    MS_RETURN_IF_ERROR(MakeRoom(0));
     MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
   }
   for (size_t i = 0; store_ && i < pieces.size(); ++i) {
+    const uint64_t before = std::exchange(stored_bytes_, stored_bytes_ + pieces[i].size());
+    if (before / kRoomCheckBytes != stored_bytes_ / kRoomCheckBytes) {
+      MS_RETURN_IF_ERROR(MakeRoom(0));
+    }
     MS_RETURN_IF_ERROR(store_->Feed(pieces[i].view()));
     fed_bytes_ += pieces[i].size();
   }
@@ -123,6 +133,20 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   return absl::OkStatus();
 }
 
+// The faulty store gives way while there is still room for a quarter of the new one, which has to
+// grow once it is in use.
+Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
+  const std::string& member_dir = p_.prepare.member_dir;
+  const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
+  const uint64_t wanted = bytes + stored_bytes_ / 4;
+  if (const Status made = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, wanted);
+      !made.ok()) {
+    MS_LOG(kWarn, "failed to take room from the faulty store").Error(Message(made));
+  }
+  // A small store does not endanger the log, and may be what ends a shortage.
+  return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus() : CheckRoom(member_dir, bytes);
+}
+
 // Null if it is not wanted.
 StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arrival& arrival) {
   MutexLock lock(mu_);
@@ -130,7 +154,9 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
   if (begun_ != arrival.number) {
     out = InvalidArgument("the snapshot has no image");
   } else if (store_) {
-    out = store_->Finish();
+    // A database has only been spooled so far.
+    const Status room = MakeRoom(arrival.form == transport::ImageForm::kRows ? 0 : stored_bytes_);
+    out = room.ok() ? store_->Finish() : room;
   }
   store_.reset();
   return out;
@@ -145,7 +171,8 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
   }
   auto decided = [this, done = std::move(done)](std::shared_ptr<PreparedStore> unwanted) mutable {
     if (unwanted != nullptr) {
-      p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store)});
+      p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store),
+                        std::move(unwanted->lessor)});
     }
     loading_.store(false);
     done(absl::OkStatus());

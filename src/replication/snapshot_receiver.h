@@ -6,7 +6,8 @@
 // Errors   The sink's `done` gets them; the leader then sends another one.
 // Limits   One image at a time: others are refused (Unavailable) until the decision. But an image of
 //          which no kProgressBytes came for kSilenceMax, or that is not wanted, gives way. Waiting
-//          for this member's own disk is no silence.
+//          for this member's own disk is no silence. An image does not take the disk's last room
+//          from the log: a faulty store gives way first, then the image is refused.
 #pragma once
 
 #include <atomic>
@@ -59,6 +60,7 @@ class SnapshotReceiver {
   bool Wanted(const Arrival& arrival) const;
   // ---- jobs
   Status Write(const Arrival& arrival, const std::vector<Buffer>& pieces);
+  Status MakeRoom(uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   StatusOr<std::unique_ptr<PreparedStore>> FinishStore(const Arrival& arrival);
   void Install(const Arrival& arrival, Done done);
   void Discard(uint64_t number);
@@ -74,6 +76,7 @@ class SnapshotReceiver {
   // ---- jobs, which hold it while they wait for the disk
   Mutex mu_;
   uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;              // since `heard_at_`
+  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;           // of the image, in `store_`
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;                  // the image that `store_` belongs to
   std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // none if that is not wanted
 };

@@ -6,9 +6,11 @@
 
 #include "fmt/format.h"
 
+#include "backend/record_file.h"
 #include "common/coding.h"
 #include "common/log.h"
 #include "common/text.h"
+#include "env/free_space.h"
 #include "membership/member.h"
 #include "storage/etcd_guard.h"
 #include "wal/wal.h"
@@ -40,6 +42,18 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
                                 dir, Message(names.status())));
   }
   return names;
+}
+
+// The paths of the files that hold a store's values, which are nearly all of it; oldest first.
+StatusOr<Names> RecordFilesIn(FileSystem& files, const std::string& store_dir) {
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
+  Names paths;
+  for (const std::string& name : names) {
+    if (backend::RecordFile::ParseName(name)) {
+      paths.push_back(store_dir + "/" + name);
+    }
+  }
+  return paths;
 }
 
 bool HasFile(const Names& names, std::string_view path) {
@@ -350,7 +364,41 @@ Status MarkStoreFaulty(FileSystem& files,
       name + " " + std::string(fault.substr(0, kCurrentBytesMax - name.size() - 1))));
   return before.name.empty() || before.name == name
              ? absl::OkStatus()
-             : files.RemoveTree(member_dir + "/" + before.name);
+             : RemoveStore(files, member_dir + "/" + before.name);
+}
+
+// Truncation frees the space although the engine may still have the files open.
+Status ShrinkFaultyStore(FileSystem& files,
+                         const std::string& member_dir,
+                         const std::string& spared_dir,
+                         uint64_t bytes) {
+  const std::string name = ReadFaultyStore(files, member_dir).name;
+  const std::string dir = member_dir + "/" + name;
+  if (name.empty() || dir == spared_dir) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, dir));
+  for (const std::string& path : paths) {
+    if (CheckRoom(member_dir, bytes).ok()) {
+      break;
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kReadWrite));
+    MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+    if (size > 0) {
+      MS_LOG(kWarn, "emptying a file of the faulty store to make room").Str("path", path);
+      MS_RETURN_IF_ERROR(file->Truncate(0));
+      MS_RETURN_IF_ERROR(file->DataSync());  // some file systems count the blocks as free only then
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status RemoveStore(FileSystem& files, const std::string& store_dir) {
+  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, store_dir));
+  for (const std::string& path : paths) {
+    MS_RETURN_IF_ERROR(files.Remove(path));
+  }
+  return files.RemoveTree(store_dir);
 }
 
 std::string HowToMendStore(FileSystem& files, const DataDir& dir) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/log.h"
+#include "storage/data_dir.h"
 
 namespace mainstay::server {
 namespace {
@@ -22,7 +23,7 @@ void CloseAndRemove(FileSystem& files, StoreRegistry::Engine engine, bool keep) 
     return;
   }
   MS_LOG(kInfo, "removing a store that is not in use any more").Str("path", engine.dir);
-  if (const Status status = files.RemoveTree(engine.dir); !status.ok()) {
+  if (const Status status = RemoveStore(files, engine.dir); !status.ok()) {
     MS_LOG(kWarn, "failed to remove a store; the next start tries again")
         .Str("path", engine.dir)
         .Error(Message(status));
@@ -43,8 +44,10 @@ std::string StoreRegistry::dir() const {
 
 void StoreRegistry::Replace(std::string dir,
                             std::shared_ptr<backend::Backend> next,
-                            std::unique_ptr<mvcc::Store> old) {
+                            std::unique_ptr<mvcc::Store> old,
+                            std::unique_ptr<lease::Lessor> old_leases) {
   MutexLock lock(mu_);
+  current_.lessor = std::move(old_leases);
   current_.store = std::move(old);
   retired_.push_back(std::exchange(current_, Engine{std::move(dir), std::move(next), nullptr}));
 }

@@ -15,6 +15,7 @@
 #include "common/mutex.h"
 #include "env/executor.h"
 #include "env/file_system.h"
+#include "lease/lessor.h"
 #include "mvcc/store.h"
 
 namespace mainstay::server {
@@ -25,6 +26,7 @@ class StoreRegistry {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
     std::unique_ptr<mvcc::Store> store;  // null for the one in use: it stands in mvcc::Store
+    std::unique_ptr<lease::Lessor> lessor = nullptr;  // of a retired one; only to be freed with it
   };
   StoreRegistry(FileSystem& files, Engine current) : files_(files), current_(std::move(current)) {}
 
@@ -34,7 +36,8 @@ class StoreRegistry {
   // The engine in use is `next` from now on; what views still read of the old one is `old`.
   void Replace(std::string dir,
                std::shared_ptr<backend::Backend> next,
-               std::unique_ptr<mvcc::Store> old);
+               std::unique_ptr<mvcc::Store> old,
+               std::unique_ptr<lease::Lessor> old_leases);
   void Retire(Engine engine);
   // The store in `dir` is not removed when it is closed. Of the last such call.
   void Keep(std::string dir);

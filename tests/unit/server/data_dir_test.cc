@@ -129,6 +129,27 @@ TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
   }
 }
 
+TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyForLackOfRoom) {
+  constexpr uint64_t kMoreThanAnyDisk = uint64_t{1} << 60;
+  const std::string member = options_.data_dir + "/member";
+  const std::string store = member + "/store";
+  const std::string records = store + "/0000000000000000.rec";
+  Touch(records);
+  Touch(store + "/000007.sst");
+  const auto left = [&](const std::string& spared, uint64_t bytes) {
+    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, bytes).ok());
+    return ReadWholeFile(files_, records, 10).value();
+  };
+  EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "it is not marked";
+  ASSERT_TRUE(MarkStoreFaulty(files_, member, store, "rotten").ok());
+  EXPECT_EQ(left("", 0), "x") << "there is room";
+  EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
+  EXPECT_EQ(left("", kMoreThanAnyDisk), "");
+  EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
+  ASSERT_TRUE(RemoveStore(files_, store).ok());
+  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", kMoreThanAnyDisk).ok()) << "it is gone";
+}
+
 TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
   const std::string path = options_.data_dir + "/member/member.id";
   Touch(path);
