@@ -1,4 +1,4 @@
-// Config: what an operator may set, by flag, environment variable or file, with etcd 3.7.1's names,
+// Config: what an operator may set, by flag, environment variable or file, with etcd 3.7's names,
 // defaults and errors (docs/operations.md).
 //
 // Role        Filled by ParseCommandLine() and checked by Validate(). Constant afterwards.

@@ -1,4 +1,4 @@
-// The table of all methods: what etcd 3.7.1 registers on its client port, and reflection.
+// The table of all methods: what etcd 3.7 registers on its client port, and reflection.
 //
 // Sources  etcd: server/etcdserver/api/v3rpc/grpc.go.
 #include "rpc/auth.h"
