@@ -79,8 +79,12 @@ class Closer {
     off_t left = next.bytes;
     // A lease is given only if no other descriptor has the file open; it is not kept.
     if (::fcntl(file, F_SETLEASE, F_WRLCK) == 0 && ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
-      while (left > 0 && ::ftruncate(file, std::max<off_t>(0, left - kPieceBytes)) == 0) {
-        const off_t freed = std::min(left, kPieceBytes);
+      while (left > 0) {
+        // The odd end goes first: a cut inside a block would have that block read and written.
+        const off_t freed = (left - 1) % kPieceBytes + 1;
+        if (::ftruncate(file, left - freed) != 0) {
+          break;
+        }
         left -= freed;
         Pause(file, Forget(freed));
       }
