@@ -180,6 +180,8 @@ class OneMemberTest(unittest.TestCase):
         m.stop()
         self.assertIn('restored or started empty', c.refusal())
         self.assertEqual(c.restored_state('--at', 'latest'), empty)
+        self.assertTrue(manifests[-1].exists())
+        manifests = [path for path in manifests if path.exists()]  # the earlier ones may have expired
         for path in manifests:
             path.unlink()
         self.start('--backup-every=100ms')
