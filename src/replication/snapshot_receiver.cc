@@ -1,5 +1,6 @@
 #include "replication/snapshot_receiver.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/log.h"
@@ -10,6 +11,8 @@ namespace mainstay::server {
 namespace {
 
 constexpr uint64_t kRoomCheckBytes = 16 << 20;
+// So much of a faulty store is kept whenever the disk has room for it.
+constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
 Status GaveWay() {
   return Unavailable("the snapshot has given way to another one");
@@ -114,7 +117,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Hex("from", arrival.message.from.value())
         .Unsigned("snapshot-index", sent.meta.index.value())
         .Unsigned("snapshot-term", sent.meta.term.value());
-    stored_bytes_ = 0;
+    stored_bytes_ = faulty_bytes_ = 0;
     MS_RETURN_IF_ERROR(MakeRoom(0));
     MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
   }
@@ -134,15 +137,21 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 }
 
 // The faulty store gives way while there is still room for a quarter of the new one, which has to
-// grow once it is in use.
+// grow once it is in use. A large one also does so as far as is needed for both together to stay at
+// one and a half times its size.
 Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
-  const uint64_t wanted = bytes + stored_bytes_ / 4;
-  if (const Status made = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, wanted);
-      !made.ok()) {
-    MS_LOG(kWarn, "failed to take room from the faulty store").Error(Message(made));
+  ShrinkGoal goal{.room_bytes = bytes + stored_bytes_ / 4};
+  if (faulty_bytes_ > kFaultyBytesKept) {
+    const uint64_t both = faulty_bytes_ + faulty_bytes_ / 2;
+    goal.kept_bytes_max = std::max(kFaultyBytesKept, both - std::min(both, stored_bytes_));
   }
+  const StatusOr<uint64_t> kept = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, goal);
+  if (!kept.ok()) {
+    MS_LOG(kWarn, "failed to take room from the faulty store").Error(Message(kept.status()));
+  }
+  faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
   // A small store does not endanger the log, and may be what ends a shortage.
   return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus() : CheckRoom(member_dir, bytes);
 }

@@ -75,9 +75,10 @@ class SnapshotReceiver {
   std::atomic<bool> loading_{false};   // from the last byte to the decision
   // ---- jobs, which hold it while they wait for the disk
   Mutex mu_;
-  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;              // since `heard_at_`
-  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;           // of the image, in `store_`
-  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;                  // the image that `store_` belongs to
+  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;     // since `heard_at_`
+  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of the image, in `store_`
+  uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of a faulty store, before the image came
+  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;         // the image that `store_` belongs to
   std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // none if that is not wanted
 };
 

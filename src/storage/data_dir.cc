@@ -368,29 +368,36 @@ Status MarkStoreFaulty(FileSystem& files,
 }
 
 // Truncation frees the space although the engine may still have the files open.
-Status ShrinkFaultyStore(FileSystem& files,
-                         const std::string& member_dir,
-                         const std::string& spared_dir,
-                         uint64_t bytes) {
+StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
+                                     const std::string& member_dir,
+                                     const std::string& spared_dir,
+                                     ShrinkGoal goal) {
   const std::string name = ReadFaultyStore(files, member_dir).name;
   const std::string dir = member_dir + "/" + name;
   if (name.empty() || dir == spared_dir) {
-    return absl::OkStatus();
+    return 0;
   }
   MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, dir));
+  std::vector<uint64_t> sizes;
+  uint64_t kept = 0;
   for (const std::string& path : paths) {
-    if (CheckRoom(member_dir, bytes).ok()) {
-      break;
-    }
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kReadWrite));
-    MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
-    if (size > 0) {
-      MS_LOG(kWarn, "emptying a file of the faulty store to make room").Str("path", path);
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(sizes.emplace_back(), file->Size());
+    kept += sizes.back();
+  }
+  const auto met = [&] {
+    return kept <= goal.kept_bytes_max && CheckRoom(member_dir, goal.room_bytes).ok();
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (sizes[i] > 0 && !met()) {
+      MS_LOG(kWarn, "emptying a file of the faulty store to make room").Str("path", paths[i]);
+      MS_ASSIGN_OR_RETURN(const auto file, files.Open(paths[i], OpenMode::kReadWrite));
       MS_RETURN_IF_ERROR(file->Truncate(0));
       MS_RETURN_IF_ERROR(file->DataSync());  // some file systems count the blocks as free only then
+      kept -= sizes[i];
     }
   }
-  return absl::OkStatus();
+  return kept;
 }
 
 Status RemoveStore(FileSystem& files, const std::string& store_dir) {

@@ -9,7 +9,7 @@
 //     log.incomplete            the log lacks entries that were acknowledged: do not vote
 //     store/                    the state, RocksDB; or, once a leader's snapshot has replaced it:
 //     store-<index>-<n>/          the one that store.current names; all others are leftovers
-//     store.faulty              names the last store that was found faulty, which is kept while there is room
+//     store.faulty              names the last store that was found faulty, which is kept, or a part of it
 //     members.copy              who the others are, for when the store cannot say so
 //     store.lock                held while a process uses the directory
 //     spool/                    an etcd's snapshot while it arrives
@@ -92,12 +92,16 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& store_dir,
                        std::string_view fault);
 
-// Empties record files of the store that is marked faulty, oldest first, until the disk has room for
-// `bytes` (env/free_space.h) or none is left. Does nothing if that store is `spared_dir`.
-Status ShrinkFaultyStore(FileSystem& files,
-                         const std::string& member_dir,
-                         const std::string& spared_dir,
-                         uint64_t bytes);
+struct ShrinkGoal {
+  uint64_t room_bytes = 0;               // on the disk, as for CheckRoom()
+  uint64_t kept_bytes_max = UINT64_MAX;  // of the store's records
+};
+// Empties record files of the store that is marked faulty, oldest first, until the goal is met or
+// none is left. Returns the size of the rest. A store that is `spared_dir` counts as none.
+StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
+                                     const std::string& member_dir,
+                                     const std::string& spared_dir,
+                                     ShrinkGoal goal);
 
 // Removes a store of a member that runs. The space comes back gradually, so that no sync of the log
 // waits for gigabytes to be freed.

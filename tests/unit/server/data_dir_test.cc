@@ -129,7 +129,7 @@ TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
   }
 }
 
-TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyForLackOfRoom) {
+TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
   constexpr uint64_t kMoreThanAnyDisk = uint64_t{1} << 60;
   const std::string member = options_.data_dir + "/member";
   const std::string store = member + "/store";
@@ -137,17 +137,22 @@ TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyForLackOfRoom) {
   Touch(records);
   Touch(store + "/000007.sst");
   const auto left = [&](const std::string& spared, uint64_t bytes) {
-    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, bytes).ok());
+    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, {.room_bytes = bytes}).ok());
     return ReadWholeFile(files_, records, 10).value();
   };
   EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "it is not marked";
   ASSERT_TRUE(MarkStoreFaulty(files_, member, store, "rotten").ok());
   EXPECT_EQ(left("", 0), "x") << "there is room";
   EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
-  EXPECT_EQ(left("", kMoreThanAnyDisk), "");
+  const std::string newer = store + "/0000000000000001.rec";
+  Touch(newer);
+  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 1}).value(), 1u);
+  EXPECT_EQ(left("", 0), "") << "the oldest goes first";
+  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.room_bytes = kMoreThanAnyDisk}).value(), 0u);
+  EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
   EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
   ASSERT_TRUE(RemoveStore(files_, store).ok());
-  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", kMoreThanAnyDisk).ok()) << "it is gone";
+  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok()) << "it is gone";
 }
 
 TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
