@@ -33,7 +33,6 @@
 #include "common/log.h"
 #include "common/mutex.h"
 #include "env/file_system.h"
-#include "env/free_space.h"
 #include "env/random.h"
 #include "env/this_thread.h"
 
@@ -617,7 +616,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
         job, *rows, end, flushed_applied_index(), [&](size_t written) -> Status {
           pace.EndStep();
           if (written > 0) {
-            MS_RETURN_IF_ERROR(CheckRoom(db_->GetName()));
+            MS_RETURN_IF_ERROR(CheckRoom(PosixFileSystem(), db_->GetName()));
           }
           return job.canceled != nullptr && *job.canceled ? absl::CancelledError("store: canceled")
                                                           : absl::OkStatus();

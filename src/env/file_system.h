@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -69,6 +70,10 @@ class FileSystem {
     (void)path;
     return 0700;
   }
+  // What may still be written to the disk of `path`; nullopt if the system does not say.
+  virtual std::optional<uint64_t> FreeBytes(const std::string& path) = 0;
+  // Drops what is synced of a file from the page cache. Only a hint.
+  virtual void Evict(const std::string& /*path*/) {}
   // Makes creations, renames and removals in `dir` durable.
   virtual Status SyncDir(const std::string& dir) = 0;
   // Exclusive advisory lock on a file that exists or is created; Unavailable if another process
@@ -78,6 +83,9 @@ class FileSystem {
 
 FileSystem& PosixFileSystem();
 
+// For work that can wait, and must not take the last of a disk. ResourceExhausted unless the disk
+// of `path` has room for `bytes` and for what a running member needs next: a log segment and a flush.
+Status CheckRoom(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
 // Reads a whole file. NotFound if absent; ResourceExhausted beyond `size_max`.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);
 // Writes `path` so that a crash leaves the old content or the new: temporary file, sync, rename,

@@ -18,7 +18,6 @@
 
 #include "common/mutex.h"
 #include "env/file_system.h"
-#include "env/free_space.h"
 #include "env/this_thread.h"
 
 namespace mainstay {
@@ -313,6 +312,19 @@ class Posix : public FileSystem {
     return ::stat(path.c_str(), &info) == 0 ? info.st_mode & 07777 : 0700;
   }
   bool Exists(const std::string& path) override { return ::access(path.c_str(), F_OK) == 0; }
+  std::optional<uint64_t> FreeBytes(const std::string& path) override {
+    struct statvfs disk {};
+    if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0) {
+      return std::nullopt;
+    }
+    return disk.f_bavail * disk.f_frsize;
+  }
+  void Evict(const std::string& path) override {
+    if (const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC); fd >= 0) {
+      ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+      Close(fd);
+    }
+  }
   Status SyncDir(const std::string& dir) override {
     const int fd = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
@@ -347,16 +359,14 @@ FileSystem& PosixFileSystem() {
   return fs;
 }
 
-Status CheckRoom(const std::string& path, uint64_t bytes) {
+Status CheckRoom(FileSystem& fs, const std::string& path, uint64_t bytes) {
   const uint64_t needed = bytes + (96 << 20);
-  struct statvfs disk {};
-  if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0 ||
-      disk.f_bavail * disk.f_frsize >= needed) {
+  const uint64_t free = fs.FreeBytes(path).value_or(needed);
+  if (free >= needed) {
     return absl::OkStatus();
   }
-  return ResourceExhausted("the disk of " + path + " has " +
-                           std::to_string(disk.f_bavail * disk.f_frsize >> 20) + " MiB free, and " +
-                           std::to_string(needed >> 20) + " are needed");
+  return ResourceExhausted("the disk of " + path + " has " + std::to_string(free >> 20) +
+                           " MiB free, and " + std::to_string(needed >> 20) + " are needed");
 }
 
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max) {

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "common/log.h"
-#include "env/free_space.h"
 #include "mvcc/saved_index.h"
 #include "mvcc/store_impl.h"
 #include "mvcc/upgrade.h"
@@ -37,7 +36,7 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, shared.backend.id(), [&] {
-      const Status room = CheckRoom(unfinished);
+      const Status room = CheckRoom(files, unfinished);
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "common/log.h"
-#include "env/free_space.h"
 #include "storage/data_dir.h"
 
 namespace mainstay::server {
@@ -153,7 +152,8 @@ Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
   // A small store does not endanger the log, and may be what ends a shortage.
-  return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus() : CheckRoom(member_dir, bytes);
+  return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus()
+                                         : CheckRoom(p_.prepare.files, member_dir, bytes);
 }
 
 // Null if it is not wanted.

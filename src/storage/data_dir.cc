@@ -10,7 +10,6 @@
 #include "common/coding.h"
 #include "common/log.h"
 #include "common/text.h"
-#include "env/free_space.h"
 #include "membership/member.h"
 #include "storage/etcd_guard.h"
 #include "wal/wal.h"
@@ -386,7 +385,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
     kept += sizes.back();
   }
   const auto met = [&] {
-    return kept <= goal.kept_bytes_max && CheckRoom(member_dir, goal.room_bytes).ok();
+    return kept <= goal.kept_bytes_max && CheckRoom(files, member_dir, goal.room_bytes).ok();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (sizes[i] > 0 && !met()) {

@@ -469,6 +469,11 @@ uint64_t Disk::refusals() const {
   return refusals_;
 }
 
+std::optional<uint64_t> Disk::FreeBytes(const std::string&) {
+  MutexLock lock(mu_);
+  return capacity_ - std::min(capacity_, Used());
+}
+
 void Disk::SetCapacity(uint64_t bytes) {
   MutexLock lock(mu_);
   capacity_ = bytes;

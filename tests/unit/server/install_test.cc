@@ -361,6 +361,31 @@ TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
   }
 }
 
+// The image would fit, but then the log could not begin its next segment.
+TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
+  StartAll();
+  const size_t lagging = Follower();
+  net_.Cut(Id(lagging));
+  for (int i = 0; i < 17; ++i) {
+    Put(*Leader(), "large" + std::to_string(i), std::string(1 << 20, 'v'));
+  }
+  LeaveBehind(lagging);
+  nodes_[lagging]->disk.SetCapacity(90 << 20);
+  int images = 0;
+  net_.on_snapshot = [&](MemberId) { ++images; };
+  net_.Heal();
+  for (int step = 0; step < 600 && images == 0; ++step) {
+    Pass(kStep);
+  }
+  EXPECT_GE(images, 1);
+  EXPECT_FALSE(Installed(lagging));
+  EXPECT_EQ(Stores(lagging), 1);
+  nodes_[lagging]->disk.SetCapacity(200 << 20);
+  Pass(seconds(40));
+  EXPECT_TRUE(Installed(lagging));
+  ExpectEqual();
+}
+
 TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
   StartAll();
   const size_t lagging = Follower();
