@@ -11,8 +11,8 @@ namespace {
 
 class WalLog : public DurableLog {
  public:
-  WalLog(std::unique_ptr<wal::Writer> writer, WorkPool& pool)
-      : writer_(std::move(writer)), pool_(pool) {}
+  WalLog(std::unique_ptr<wal::Writer> writer, FileSystem& files, WorkPool& pool)
+      : writer_(std::move(writer)), files_(files), pool_(pool) {}
   Status Append(std::span<const raft::Entry> entries,
                 const std::optional<raft::HardState>& state) override {
     return writer_->Append(entries, state);
@@ -21,6 +21,7 @@ class WalLog : public DurableLog {
   Status Sync() override {
     const Status status = writer_->Sync();
     Prepare();
+    Evict();
     return status;
   }
   Status MarkSnapshot(const raft::SnapshotMeta& meta) override {
@@ -47,8 +48,15 @@ class WalLog : public DurableLog {
       (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
     }
   }
+  void Evict() {
+    if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
+      // Not taken: the kernel drops these pages when it needs them.
+      (void)pool_.TrySubmit([this, path = std::move(path)] { files_.Evict(path); });
+    }
+  }
 
   const std::unique_ptr<wal::Writer> writer_;
+  FileSystem& files_;
   TrackedPool pool_;  // last: its jobs end before what they use
 };
 
@@ -120,7 +128,7 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
       MS_ASSIGN_OR_RETURN(std::unique_ptr<wal::Writer> writer,
                           wal::Writer::Create(files, dir, *create, wal_options));
       out.identity = *create;
-      out.log = std::make_unique<WalLog>(std::move(writer), pool);
+      out.log = std::make_unique<WalLog>(std::move(writer), files, pool);
       return out;
     }
     MS_ASSIGN_OR_RETURN(wal::Recovered found, wal::Recover(files, dir, applied.index, wal_options));
@@ -129,7 +137,7 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
     out.hard_state = found.hard_state;
     out.compacted = found.before;
     out.entries = std::move(found.entries);
-    out.log = std::make_unique<WalLog>(std::move(found.writer), pool);
+    out.log = std::make_unique<WalLog>(std::move(found.writer), files, pool);
     return out;
   };
 }

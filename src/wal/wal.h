@@ -27,6 +27,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "common/metrics.h"
@@ -84,6 +85,7 @@ class Writer {
                         LogOptions options);
   ~Writer();
 
+  // May write a part of them already.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Says that the store holds everything up to `meta`.
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
@@ -103,6 +105,9 @@ class Writer {
   // Makes the next segment, zeroed to size, so that later syncs change no metadata. Failing is
   // harmless: the next cut makes the file itself and says why if it cannot.
   void PrepareNext();
+  // The path of a segment that will hardly be read again, once; else empty. Its place in the page
+  // cache is better given to the store.
+  std::string TakeColdSegment() { return std::exchange(cold_segment_, {}); }
   // Removes segments that hold only entries below `index`, but for LogOptions::segments_kept.
   Status Release(Index index);
   // Entries of [from, to), at most `bytes_max` of them but at least one. NotFound if `from` is not
@@ -141,6 +146,7 @@ class Writer {
   uint64_t sync_bytes_ = 0;          // by one sync, on average of the last hundred or so
   std::string pending_;              // framed, not written yet
   std::string scratch_;
+  std::string cold_segment_;
   uint32_t crc_ = 0;
   Index last_;
   raft::HardState state_;

@@ -18,6 +18,10 @@ constexpr std::chrono::milliseconds kSlowSync{1000};
 // Where a sync writes more than this, a zeroed segment saves it less than it costs to write
 // everything twice.
 constexpr uint64_t kLargeSync = 64 << 10;
+// A large batch is written in such pieces, so that the disk works on one while the next is framed.
+constexpr size_t kPieceBytes = 512 << 10;
+// A start replays from the newest two segments, and followers and backups seldom lag further.
+constexpr size_t kCachedSegments = 2;
 
 std::string TempName(const std::string& dir, uint64_t sequence) {
   return fmt::format("{}/{}.tmp", dir, sequence % 2);
@@ -175,6 +179,9 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     raft::PutEntry(scratch_.data(), entry);
     Frame(kEntry, scratch_, true);
     last_ = entry.index;
+    if (pending_.size() >= kPieceBytes && file_ != nullptr) {  // Rebuild() has none yet
+      MS_RETURN_IF_ERROR(Write());
+    }
   }
   if (state) {
     state_ = *state;
@@ -288,6 +295,9 @@ Status Writer::Cut() {
   FrameState();
   if (Status s = Start(sequence, last_.Next()); !s.ok()) {
     return Fail(std::move(s));
+  }
+  if (segments_.size() > kCachedSegments) {
+    cold_segment_ = dir_ + "/" + segments_.rbegin()[kCachedSegments].name;
   }
   return absl::OkStatus();
 }

@@ -72,6 +72,46 @@ TEST(WalFrameTest, HeadOfTheFirstSegmentIsEtcds) {
   EXPECT_EQ(Hex(EncodeSnapshot({})), "08001000");
 }
 
+TEST_F(WalTest, ALargeBatchIsWrittenInPiecesAndReadsAsOne) {
+  MetricRegistry metrics;
+  Gauge& written = metrics.AddGauge("written", "");
+  auto writer = Make({.segment_bytes = 8 << 20, .bytes_written = &written});
+  std::vector<raft::Entry> batch;
+  for (uint64_t i = 1; i <= 50; ++i) {
+    batch.push_back(MakeEntry(1, i, std::string(64 << 10, static_cast<char>(i))));
+  }
+  ASSERT_TRUE(writer->Append(batch, std::nullopt).ok());
+  EXPECT_GT(written.value(), 40 << 16) << "before the sync";
+  ASSERT_TRUE(writer->Sync().ok());
+  for (const raft::Entry& entry : batch) {
+    EXPECT_EQ(writer->Read(entry.index, entry.index.Next(), 1).value().at(0).data.view(),
+              entry.data.view());
+  }
+  writer.reset();
+  EXPECT_EQ(Again().value().entries.size(), batch.size());
+  // A repair frames all entries before its file exists.
+  const Contents contents = Again().value();
+  ASSERT_TRUE(Writer::Rebuild(fs_, dir_, contents, options_).ok());
+  EXPECT_EQ(Again().value().entries.size(), batch.size());
+}
+
+TEST_F(WalTest, EachSegmentBecomesColdOnceWhenTwoNewerOnesExist) {
+  auto writer = Make({.segment_bytes = 4 << 10});
+  std::vector<std::string> cold;
+  for (int i = 0; i < 30; ++i) {
+    WriteOne(*writer, 1000);
+    if (std::string path = writer->TakeColdSegment(); !path.empty()) {
+      cold.push_back(std::move(path));
+    }
+  }
+  const std::vector<Segment> all = ListSegments(fs_, dir_).value();
+  ASSERT_GT(all.size(), 4u);
+  ASSERT_EQ(cold.size(), all.size() - 2);
+  for (size_t i = 0; i < cold.size(); ++i) {
+    EXPECT_EQ(cold[i], dir_ + "/" + all[i].name);
+  }
+}
+
 TEST_F(WalTest, WhatWasSyncedIsFound) {
   {
     auto writer = Make();
