@@ -82,6 +82,8 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes}; }
+  // Only the varint of 0 ends with a zero byte.
+  bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   KeyVersion Unpack() const;
 };
 static_assert(sizeof(VersionInfo) == 24);

@@ -483,8 +483,8 @@ void Store::ForEachLeasedKey(const std::function<void(std::string_view, LeaseId)
   TreeCursor cursor(impl_->tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
-    if (const int64_t lease = record->newest.Unpack().lease; record->live() && lease != 0) {
-      visit(record->key(), LeaseId(lease));
+    if (record->live() && record->newest.has_lease()) {
+      visit(record->key(), LeaseId(record->newest.Unpack().lease));
     }
   }
 }
