@@ -377,11 +377,11 @@ void Member::Maintain() {
   if (shared_.repair.store_diverged()) {
     snapshot_sender_.WithdrawImages();
   }
+  jobs_.Tick(now);
   if (!store_ok()) {
     return;  // the log must reach back to the store that is to come
   }
   upkeep_.Tick(now);
-  jobs_.Tick(now);
   repairs_.corruption.Tick(now);
 }
 

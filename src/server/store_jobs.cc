@@ -44,15 +44,41 @@ StoreJobs::StoreJobs(Params params)
                                   ExponentialBuckets(0.01, 2, 15))),
       pool_(p_.pool) {}
 
+std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
+  MutexLock lock(mu_);
+  const uint64_t installs = p_.shared.installs.load();
+  const bool usable = !stops_.load() && p_.shared.repair.store_ok();
+  if (std::exchange(installs_, installs) != installs || !usable) {
+    canceled_->store(true);  // I1
+  }
+  if (usable && canceled_->load()) {
+    canceled_ = std::make_shared<Canceled>(false);
+  }
+  return canceled_;
+}
+
+Reply StoreJobs::RunOnSoundStore(ClientJob& work) {
+  for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
+    Reply reply = work(*canceled);
+    FollowStore();  // what has come to its end on a faulty store is no answer either
+    if (!canceled->load()) {
+      return reply;
+    }
+  }
+  return {.error = stops_.load() ? Error::kStopped : Error::kStoreFault};
+}
+
 // The responder stays here, because a pool drops its work without a word when it is closed.
-void StoreJobs::Run(Responder responder, absl::AnyInvocable<Reply()> work) {
+void StoreJobs::Run(Responder responder, ClientJob work) {
   uint64_t job = 0;
   {
     MutexLock lock(mu_);
     job = ++last_job_;
     waiting_.emplace(job, std::move(responder));
   }
-  auto answer = [this, job, work = std::move(work)]() mutable { TakeResponder(job).Send(work()); };
+  auto answer = [this, job, work = std::move(work)]() mutable {
+    TakeResponder(job).Send(RunOnSoundStore(work));
+  };
   if (stops_.load() || !pool_.TrySubmit(std::move(answer))) {
     TakeResponder(job).Send(stops_.load() ? Error::kStopped : Error::kTooManyRequests);
   }
@@ -65,7 +91,8 @@ Responder StoreJobs::TakeResponder(uint64_t job) {
 }
 
 void StoreJobs::Stop() {
-  stops_.store(true);  // what runs ends early
+  stops_.store(true);
+  FollowStore();  // what runs ends early
   pool_.Close();
   std::map<uint64_t, Responder> dropped;
   {
@@ -80,17 +107,19 @@ void StoreJobs::Stop() {
 void StoreJobs::StartChore(std::atomic<MonoTime>& next,
                            MonoTime now,
                            std::string_view failure,
-                           absl::AnyInvocable<Status()> work) {
+                           absl::AnyInvocable<Status(Canceled&)> work) {
   if (now < next.load()) {
     return;
   }
   next = kNever;
   const bool taken = pool_.TrySubmit([this, &next, failure, work = std::move(work)]() mutable {
-    const Status status = work();
-    if (!status.ok() && !stops_.load()) {
+    const std::shared_ptr<Canceled> canceled = FollowStore();
+    const Status status = canceled->load() ? Status() : work(*canceled);
+    const bool failed = !status.ok() && !canceled->load();
+    if (failed) {
       MS_LOG(kWarn, failure).Error(Message(status));
     }
-    next = status.ok() ? MonoTime(0) : p_.clock.Now() + kChoreRetry;
+    next = failed ? p_.clock.Now() + kChoreRetry : MonoTime(0);
   });
   if (!taken) {
     next = now;
@@ -98,19 +127,25 @@ void StoreJobs::StartChore(std::atomic<MonoTime>& next,
 }
 
 void StoreJobs::Tick(MonoTime now) {
+  if (FollowStore()->load()) {
+    return;
+  }
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
       lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
     StartChore(next_index_, now, "failed to save the key index; a start would take longer",
-               [this] { return p_.store.SaveIndex([this] { return !stops_.load(); }); });
+               [this](Canceled& canceled) {
+                 return p_.store.SaveIndex([&] { return !canceled.load(); });
+               });
   }
   // Records are copied less often if a compaction that is under way is waited for.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->RecordFilesBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
       std::max(kDeadBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
-    StartChore(next_reclaim_, now, "failed to give back the space of compacted records", [this] {
-      return mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/false, &stops_);
-    });
+    StartChore(next_reclaim_, now, "failed to give back the space of compacted records",
+               [this](Canceled& canceled) {
+                 return mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/false, &canceled);
+               });
   }
 }
 
@@ -127,21 +162,20 @@ void StoreJobs::SaveIndexForStop() {
 
 Reply StoreJobs::HashFailed(const Status& status) const {
   if (absl::IsCancelled(status)) {
-    return {.error = Error::kStopped};
+    return {.error = Error::kCanceled};
   }
   MS_LOG(kError, "failed to hash the store").Error(Message(status));
   return {.error = Error::kInternal};
 }
 
 void StoreJobs::Defragment(Responder responder) {
-  Run(std::move(responder), [this] {
+  Run(std::move(responder), [this](Canceled& canceled) {
     const MonoTime start = p_.clock.Now();
     defragmenting_.fetch_add(1);
     defrag_inflight_.Set(1);
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
-    // A snapshot may replace the store meanwhile: this one then stays until it is done.
-    const Status status = mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/true, &stops_);
+    const Status status = mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/true, &canceled);
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
@@ -151,9 +185,9 @@ void StoreJobs::Defragment(Responder responder) {
       MS_LOG(kInfo, "finished defragmenting").Str("path", dir).Duration("took", took);
       return CurrentReply(p_.shared);
     }
-    if (stops_.load()) {
-      MS_LOG(kInfo, "stopped defragmenting: this member ends").Str("path", dir);
-      return Reply{.error = Error::kStopped};
+    if (canceled.load()) {
+      MS_LOG(kInfo, "stopped defragmenting: this store is no longer in use").Str("path", dir);
+      return Reply{.error = Error::kCanceled};
     }
     MS_LOG(kError, "failed to defragment").Error(Message(status));
     return Reply{.error = Error::kInternal};
@@ -161,9 +195,9 @@ void StoreJobs::Defragment(Responder responder) {
 }
 
 void StoreJobs::Hash(Responder responder) {
-  Run(std::move(responder), [this] {
+  Run(std::move(responder), [this](Canceled& canceled) {
     const MonoTime start = p_.clock.Now();
-    StatusOr<uint32_t> hash = p_.store.View().HashAll(&stops_);
+    StatusOr<uint32_t> hash = p_.store.View().HashAll(&canceled);
     hash_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());
@@ -184,11 +218,11 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t rows = p_.store.index_lag().size;
   rows_to_hash_ += rows;
-  const bool taken =
-      p_.pool.TrySubmit([this, generation, rows, begun = std::move(begun)]() mutable {
+  const bool taken = p_.pool.TrySubmit(
+      [this, generation, rows, canceled = FollowStore(), begun = std::move(begun)]() mutable {
         const std::shared_ptr<const void> delay = std::exchange(begun.before, {}).DelayRemoval();
         const StatusOr<mvcc::ReadView::KvHash> hash =
-            std::move(begun.after).HashKvWith(begun.revision, begun.previous, &stops_);
+            std::move(begun.after).HashKvWith(begun.revision, begun.previous, canceled.get());
         rows_to_hash_ -= rows;
         if (!hash.ok()) {
           HashFailed(hash.status());
@@ -207,7 +241,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
 }
 
 void StoreJobs::HashKv(int64_t revision, Responder responder) {
-  Run(std::move(responder), [this, revision] {
+  Run(std::move(responder), [this, revision](Canceled& canceled) {
     if (const auto stored = compaction_hashes_.Find(revision)) {
       Reply reply = CurrentReply(p_.shared);
       reply.revision = p_.store.View().revision();
@@ -217,7 +251,7 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     const MonoTime start = p_.clock.Now();
     mvcc::ReadView view = p_.store.View();
     const int64_t newest = view.revision();
-    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, &stops_);
+    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, &canceled);
     hash_rev_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());

@@ -1,13 +1,17 @@
 // server::StoreJobs: work that grows with the store. Clients ask for defragmentation and hashes;
 // saving the index and giving back space begin by themselves.
 //
-// Threads  Any; the work runs on the pool. Tick(): "timer". Stop(): the owner.
-// Errors   kTooManyRequests if the pool is full, kStopped, kInternal if the engine fails.
+// Invariants  I1 no job goes on with a store that is faulty or has been replaced. A client's job
+//                begins again on the new store.
+// Threads     Any; the work runs on the pool. Tick(): "timer". Stop(): the owner.
+// Errors      kTooManyRequests if the pool is full, kStopped, kStoreFault, kInternal if the engine
+//             fails.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string_view>
 
 #include "absl/functional/any_invocable.h"
@@ -39,7 +43,7 @@ class StoreJobs {
   // Keeps the hash at a compaction for later comparisons. No row is removed until that is done.
   // Does nothing while the hashes of earlier compactions have many rows left to read.
   void HashCompaction(CompactionBegun begun);
-  // About once a second, while the store is sound.
+  // About once a second.
   void Tick(MonoTime now);
   // Waits for the requests that run, and answers the others with kStopped.
   void Stop();
@@ -50,13 +54,21 @@ class StoreJobs {
   CompactionHashes& compaction_hashes() { return compaction_hashes_; }
 
  private:
+  // Is set when the jobs that share it are to end early.
+  using Canceled = std::atomic<bool>;
+  using ClientJob = absl::AnyInvocable<Reply(Canceled&)>;
+
+  // Cancels the jobs of a store that is no longer of use, and returns the flag for a job that is
+  // about to begin. That is set already if there is no store to work on.
+  std::shared_ptr<Canceled> FollowStore();
   // Runs `work` unless that chore is under way or has just failed.
   void StartChore(std::atomic<MonoTime>& next,
                   MonoTime now,
                   std::string_view failure,
-                  absl::AnyInvocable<Status()> work);
+                  absl::AnyInvocable<Status(Canceled&)> work);
   Reply HashFailed(const Status& status) const;
-  void Run(Responder responder, absl::AnyInvocable<Reply()> work);
+  void Run(Responder responder, ClientJob work);
+  Reply RunOnSoundStore(ClientJob& work);
   Responder TakeResponder(uint64_t job);
 
   const Params p_;
@@ -71,6 +83,8 @@ class StoreJobs {
   // When each chore may begin again; kNever while it runs.
   std::atomic<MonoTime> next_index_{MonoTime(0)}, next_reclaim_{MonoTime(0)};
   Mutex mu_;
+  std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
+  uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;  // SharedState::installs when `canceled_` was made
   uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);
   TrackedPool pool_;

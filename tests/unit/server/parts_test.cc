@@ -14,6 +14,7 @@
 #include "server/membership_changes.h"
 #include "server/store_jobs.h"
 #include "server/store_upkeep.h"
+#include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 
@@ -54,6 +55,22 @@ class ScriptedConsensus : public Consensus {
 class NoLeases : public mvcc::LeaseLookup {
  public:
   bool Exists(LeaseId) const override { return false; }
+};
+
+// Something happens while its space is given back.
+class InterruptedBackend : public testing::FileBackend {
+ public:
+  explicit InterruptedBackend(std::function<void()> meanwhile)
+      : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
+  Status Reclaim(const backend::ReclaimJob& job) override {
+    meanwhile_();
+    told_to_end = *job.canceled;
+    return told_to_end ? absl::CancelledError() : absl::OkStatus();
+  }
+  bool told_to_end = false;
+
+ private:
+  const std::function<void()> meanwhile_;
 };
 
 class PartsTest : public ::testing::Test {
@@ -181,6 +198,40 @@ TEST_F(PartsTest, JobThatHasNotBegunIsAnsweredByTheStop) {
   jobs.Stop();
   pool_.Run();
   EXPECT_EQ(Outcome(), Error::kStopped);
+}
+
+TEST_F(PartsTest, JobOnAStoreThatIsReplacedBeginsAgainOnTheNewOne) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  int reclaims_of_next = 0;
+  const auto next = std::make_shared<InterruptedBackend>([&] { ++reclaims_of_next; });
+  const auto old = std::make_shared<InterruptedBackend>([&] {
+    stores_.Replace("next", next, nullptr, nullptr);
+    ++shared_.installs;
+    jobs.Tick(clock_.Now());
+  });
+  stores_.Replace("old", old, nullptr, nullptr);
+  jobs.Defragment(Client());
+  pool_.Run();
+  EXPECT_TRUE(old->told_to_end);
+  EXPECT_FALSE(next->told_to_end);
+  EXPECT_EQ(reclaims_of_next, 1);
+  EXPECT_EQ(Outcome(), Error::kOk);
+}
+
+TEST_F(PartsTest, JobsEndWhenTheStoreTurnsOutFaulty) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  const auto faulty = std::make_shared<InterruptedBackend>([&] {
+    shared_.repair.Advance(RepairEvent::kStoreDiverged);
+    jobs.Tick(clock_.Now());
+  });
+  stores_.Replace("faulty", faulty, nullptr, nullptr);
+  jobs.Defragment(Client());
+  pool_.Run();
+  EXPECT_TRUE(faulty->told_to_end);
+  EXPECT_EQ(Outcome(), Error::kStoreFault);
+  jobs.HashKv(0, Client());
+  pool_.Run();
+  EXPECT_EQ(Outcome(), Error::kStoreFault);
 }
 
 TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
