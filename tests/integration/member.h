@@ -65,6 +65,26 @@ class TextStream : public ByteStream {
   size_t read_ = 0;
 };
 
+// Serves Maintenance.Snapshot by a handler of the test's, if there is one.
+class TestFront : public rpc::GrpcFront {
+ public:
+  TestFront(rpc::Services& services, rpc::StreamFn snapshot)
+      : GrpcFront(services),
+        services_(services),
+        snapshot_(*services.Find("/etcdserverpb.Maintenance/Snapshot")) {
+    snapshot_.stream = snapshot;
+  }
+  std::unique_ptr<net::GrpcSink> OnCall(net::GrpcCall& call) override {
+    return snapshot_.stream != nullptr && call.path() == snapshot_.path
+               ? rpc::BeginGrpcCall(services_, snapshot_, call)
+               : GrpcFront::OnCall(call);
+  }
+
+ private:
+  rpc::Services& services_;
+  rpc::Method snapshot_;
+};
+
 class TestMember {
  public:
   static constexpr int kUpkeepThreads = 2;
@@ -73,6 +93,7 @@ class TestMember {
     rpc::ServicesOptions services;
     http::FrontOptions http;
     rpc::SnapshotOpener open_snapshot;
+    rpc::StreamFn snapshot_handler = nullptr;
     int loops = 2;
   };
   static Config DefaultConfig() {
@@ -158,7 +179,7 @@ class TestMember {
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{config_.services, *server_, SystemClock(), *pool_, *pool_,
                               *upkeep_pool_, *metrics_, config_.open_snapshot});
-    grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
+    grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
     http_front_ = std::make_unique<http::HttpFront>(*services_, config_.http);
     net::GrpcOptions grpc;
     grpc.receive_bytes_max = config_.services.request_bytes_max + kGrpcOverheadBytes;

@@ -141,6 +141,27 @@ class DiskFaultTest(unittest.TestCase):
         leader.call('lock/unlock', {'key': held['key']})
         self.assertEqual(waiter.getresponse().status, 200)
 
+    def test_a_faulty_store_ends_its_snapshots_and_is_not_kept_by_a_reader_that_has_stopped(self):
+        leader, follower, other = self.cluster(3).start()
+        leader.put({'first': 'v' * 100000, **pairs('large', 24, 1 << 20)})  # more than sockets hold
+        follower.contents()
+        follower.stop()  # so that no value is in a cache
+        follower.start()
+        snapshot = follower.begin('maintenance/snapshot', {}).getresponse()
+        self.assertIn(b'"blob"', snapshot.readline())
+        follower.stall_range()
+        for member in leader, other:  # no store is to be had
+            member.process.send_signal(signal.SIGSTOP)
+        zero_a_block(min(follower.dir.rglob('*.rec')))  # both calls have passed it
+        follower.begin('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
+        until(lambda: '\nmainstay_store_faulty 1\n' in follower.metrics(), follower.log)
+        self.assertIn(b'store is faulty and being replaced', snapshot.readlines()[-1][:200])
+        for member in leader, other:
+            member.process.send_signal(signal.SIGCONT)
+        self.assertTrue(follower.says('the faulty store has been replaced'))
+        self.assertTrue(follower.says('ended a call whose client hardly reads'))
+        self.assertTrue(follower.says('keeping a faulty store for inspection'))
+
     def test_M33_a_list_of_tables_that_is_cut_costs_no_table(self):
         member, written = self.killed_member()
         member.start()

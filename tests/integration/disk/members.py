@@ -105,6 +105,20 @@ class Member:
         connection.request('POST', '/v3/' + path, json.dumps(request), self.headers)
         return connection
 
+    def stall_range(self):
+        """Asks for all keys by gRPC, and grants no more than HTTP/2's first 65,535 bytes."""
+        def frame(kind, flags, stream, payload):
+            return len(payload).to_bytes(3, 'big') + bytes([kind, flags, 0, 0, 0, stream]) + payload
+        head = {':method': 'POST', ':scheme': 'http', ':path': '/etcdserverpb.KV/Range', ':authority': 'localhost',
+                'content-type': 'application/grpc', 'te': 'trailers'}
+        fields = ''.join(f'\0{chr(len(name))}{name}{chr(len(value))}{value}' for name, value in head.items()).encode()
+        connection = socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S)
+        self.cluster.sockets.append(connection)
+        connection.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + frame(4, 0, 0, b'') + frame(1, 4, 1, fields) +
+                           frame(0, 1, 1, bytes([0, 0, 0, 0, 6, 0x0a, 1, 0, 0x12, 1, 0])))
+        with connection.makefile('rb') as answer:
+            assert len(answer.read(32768)) == 32768
+
     def metrics(self):
         with contextlib.closing(http.client.HTTPConnection('127.0.0.1', self.port, timeout=TIMEOUT_S)) as connection:
             connection.request('GET', '/metrics')

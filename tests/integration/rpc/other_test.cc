@@ -11,12 +11,55 @@
 #include "common/coding.h"
 #include "proto/grpc/health/v1/health.grpc.pb.h"
 #include "proto/grpc/reflection/v1/reflection.pb.h"
+#include "rpc/errors.h"
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
 namespace {
 
 using grpc::StatusCode;
+
+// Sends messages, and ends well if just their bytes are reported as written.
+class CountingHandler : public rpc::StreamHandler {
+ public:
+  static constexpr size_t kMessages = 100;
+  explicit CountingHandler(rpc::Call& call) : call_(call) {}
+  void OnMessage(Buffer) override {
+    for (size_t i = 0; i < kMessages; ++i) {
+      call_.Send(BufferChain(Buffer::Copy(kMessage)));
+    }
+  }
+  void OnWritten(size_t bytes) override {
+    if ((written_ += bytes) >= kMessages * kMessage.size()) {
+      call_.Finish(
+          rpc::ToStatus(written_ == kMessages * kMessage.size() ? Error::kOk : Error::kInternal));
+    }
+  }
+
+ private:
+  static constexpr std::string_view kMessage = "\x1a\x04wxyz";  // a blob
+  rpc::Call& call_;
+  size_t written_ = 0;
+};
+
+// With gRPC's prefixes counted too, the credit of a watch stream ran ahead without a bound.
+TEST(WrittenBytesTest, AHandlerIsToldOfItsOwnBytesOnly) {
+  TestMember::Config config = TestMember::DefaultConfig();
+  config.snapshot_handler = [](const rpc::CallPtr& call) -> std::unique_ptr<rpc::StreamHandler> {
+    return std::make_unique<CountingHandler>(*call);
+  };
+  TestMember member(config);
+  const auto stub = pb::Maintenance::NewStub(Connect(member));
+  grpc::ClientContext context;
+  context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
+  const auto reader = stub->Snapshot(&context, pb::SnapshotRequest());
+  size_t messages = 0;
+  for (pb::SnapshotResponse part; reader->Read(&part);) {
+    ++messages;
+  }
+  EXPECT_EQ(messages, CountingHandler::kMessages);
+  EXPECT_EQ(Of(reader->Finish()), kFine);
+}
 
 class MaintenanceTest : public RpcTest {};
 
