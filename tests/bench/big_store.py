@@ -132,6 +132,9 @@ class Store(Server):
                     raise RuntimeError(self.last_lines()) from error
                 time.sleep(min(0.2, 0.01 + waited / 100))
 
+    def index_saved_at(self):
+        return [path.stat().st_mtime for path in self.dir.rglob('key-index')]
+
     def last_lines(self):
         return (self.dir / 'm0.log').read_text(errors='replace')[-2000:]
 

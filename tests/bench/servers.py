@@ -218,16 +218,18 @@ class Server:
         self.processes = []
         self._start()
 
+    def cpu_seconds(self):
+        ticks = pathlib.Path(f'/proc/{self.pid}/stat').read_text().rsplit(')', 1)[1].split()[11:13]
+        return sum(map(int, ticks)) / os.sysconf('SC_CLK_TCK')
+
     def settle(self, seconds_max=60):
         """Waits until the leader has finished what earlier loads left it to do, such as to compact its store."""
-        def cpu_ticks():
-            return sum(map(int, pathlib.Path(f'/proc/{self.pid}/stat').read_text().rsplit(')', 1)[1].split()[11:13]))
         end = time.monotonic() + seconds_max
         busy = True
         while busy and time.monotonic() < end:
-            before = cpu_ticks()
+            before = self.cpu_seconds()
             time.sleep(1)
-            busy = cpu_ticks() - before > 0.05 * os.sysconf('SC_CLK_TCK')
+            busy = self.cpu_seconds() - before > 0.05
 
     def memory_mb(self, line='VmRSS:'):
         for text in pathlib.Path(f'/proc/{self.pid}/status').read_text().splitlines():
