@@ -69,15 +69,18 @@ class RecordCache {
     Buffer record;
     bool used = false;  // since the hand passed last
   };
+  // The records of one txn lie far apart, or they would crowd those of the next revisions.
+  static uint64_t Spread(Revision revision) {
+    return static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub) * 0x9E3779B1;
+  }
   // Sixteen revisions in a row lie side by side in the table: records that come together are put in
   // and pushed out together.
   struct Near {
     size_t operator()(Revision revision) const {
-      const uint64_t n =
-          (static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub)) / kShards;
+      const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
       // The table takes the place from the bits above the lowest seven, and compares these.
-      return (group << 4 | (n & 15)) << 7 | (n + static_cast<uint64_t>(revision.sub) * 31) % 128;
+      return (group << 4 | (n & 15)) << 7 | n % 128;
     }
   };
   struct Shard {
@@ -88,10 +91,7 @@ class RecordCache {
     size_t hand ABSL_GUARDED_BY(mu) = 0;
     size_t bytes ABSL_GUARDED_BY(mu) = 0;
   };
-  static size_t ShardNumber(Revision revision) {
-    return static_cast<size_t>(
-        (static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub)) % kShards);
-  }
+  static size_t ShardNumber(Revision revision) { return Spread(revision) % kShards; }
   Shard& ShardOf(Revision revision) { return shards_[ShardNumber(revision)]; }
   static size_t Cost(const Buffer& record) { return record.size() + 96; }
   // Takes the record in if it was just written.
