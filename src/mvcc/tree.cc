@@ -115,10 +115,22 @@ int LowerBound(const Leaf& leaf, std::string_view key) {
 // The child that holds `key`.
 int ChildOf(const Inner& inner, std::string_view key) {
   const char* const* end = inner.separators + inner.count - 1;
+  // Each is a block of its own. Asked for together, they cost one wait instead of five.
+  for (const char* const* at = inner.separators; at != end; ++at) {
+    __builtin_prefetch(*at);
+  }
   return static_cast<int>(
       std::upper_bound(inner.separators, end, key,
                        [](std::string_view k, const char* s) { return k < SeparatorKey(s); }) -
       inner.separators);
+}
+
+// Asks for the whole of a leaf, so that the cache misses of a search in it overlap.
+const Node* Prefetched(const Node* node) {
+  for (size_t at = 0; at < sizeof(Leaf); at += 64) {
+    __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
+  }
+  return node;
 }
 
 int64_t LiveIn(const Node* node) {
@@ -200,7 +212,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
     const Inner& inner = AsInner(node);
     const int at = ChildOf(inner, key);
     found.path.at(depth) = static_cast<uint8_t>(at);
-    node = inner.children[at];
+    node = Prefetched(inner.children[at]);
   }
   const Leaf& leaf = AsLeaf(node);
   const int at = PlaceOf(leaf, key);
@@ -421,7 +433,7 @@ const KeyRecord* FindKey(const Node* node, std::string_view key) {
   }
   while (!node->leaf) {
     const Inner& inner = AsInner(node);
-    node = inner.children[ChildOf(inner, key)];
+    node = Prefetched(inner.children[ChildOf(inner, key)]);
   }
   const Leaf& leaf = AsLeaf(node);
   const int at = PlaceOf(leaf, key);
