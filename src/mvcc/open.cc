@@ -1,8 +1,10 @@
 // Saving the index, and loading it: what was saved, then the removals and the revisions since then.
 // Without a saved index that is all revisions. No record is read.
 #include <algorithm>
+#include <future>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "common/log.h"
 #include "mvcc/saved_index.h"
@@ -50,6 +52,27 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   }
   return written;
 }
+
+// Revision rows that are decoded, and not yet in the index.
+struct RowBatch {
+  static constexpr size_t kRowsMax = 16 << 10;
+  static constexpr size_t kKeyBytesMax = 4 << 20;
+
+  // Replaces the content by the next rows; by none at their end.
+  Status Read(backend::Iterator& from) {
+    rows.clear();
+    keys.clear();
+    for (; from.Valid() && rows.size() < kRowsMax && keys.size() < kKeyBytesMax; from.Next()) {
+      MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(from.key(), from.value()));
+      rows.emplace_back(row.version, row.user_key.size());
+      keys += row.user_key;
+    }
+    return from.status();
+  }
+
+  std::vector<std::pair<KeyVersion, size_t>> rows;  // with the length of the key
+  std::string keys;                                 // one after the other
+};
 
 }  // namespace
 
@@ -120,20 +143,31 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
   return rows->status();
 }
 
+// Reading rows costs about as much as adding them to the index, so another thread reads ahead.
 Status Store::Impl::ReplayRevisions(const IndexPlace& from) {
   const auto rows = backend.NewIterator(nullptr, RevisionRowLower(from.revision), kRevisionRowsEnd);
-  for (; rows->Valid(); rows->Next(), garbage.Free()) {
-    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(rows->key(), rows->value()));
-    if (row.version.address >= totals.next_address ||
-        row.version.ref().end() > totals.next_address) {
-      return DataLoss("store: revision " + std::to_string(row.version.mod) + " has no record");
+  RowBatch batch, next;
+  MS_RETURN_IF_ERROR(batch.Read(*rows));
+  for (; !batch.rows.empty(); std::swap(batch, next)) {
+    std::future<Status> read =
+        std::async(rows->Valid() ? std::launch::async : std::launch::deferred,
+                   [&] { return next.Read(*rows); });
+    std::string_view keys = batch.keys;
+    for (const auto& [version, key_bytes] : batch.rows) {
+      const std::string_view key = keys.substr(0, key_bytes);
+      keys.remove_prefix(key_bytes);
+      if (version.address >= totals.next_address || version.ref().end() > totals.next_address) {
+        return DataLoss("store: revision " + std::to_string(version.mod) + " has no record");
+      }
+      if (version.address >= from.records_end) {
+        AddVersion(tree.Find(key), key, version);
+        garbage.Free();
+      }
+      revision = std::max(revision, version.mod);
     }
-    if (row.version.address >= from.records_end) {
-      AddVersion(tree.Find(row.user_key), row.user_key, row.version);
-    }
-    revision = std::max(revision, row.version.mod);
+    MS_RETURN_IF_ERROR(read.get());
   }
-  return rows->status();
+  return absl::OkStatus();
 }
 
 Status Store::Impl::LoadIndex() {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cstring>
 #include <deque>
 #include <memory>
 #include <optional>
@@ -86,11 +87,14 @@ class BlockReader {
     uint64_t shared = 0;
     uint64_t rest = 0;
     if (!ConsumeVarint(&at_, end_, &shared) || !ConsumeVarint(&at_, end_, &rest) ||
-        shared > key_.size() || rest > static_cast<size_t>(end_ - at_)) {
+        shared > key_bytes_ || rest > static_cast<size_t>(end_ - at_)) {
       return nullptr;
     }
-    key_.resize(shared);
-    key_.append(at_, rest);
+    key_bytes_ = shared + rest;
+    if (key_bytes_ > key_.size()) {
+      key_.resize(key_bytes_);
+    }
+    std::memcpy(key_.data() + shared, at_, rest);
     at_ += rest;
     versions_.clear();
     bool more = true;
@@ -99,17 +103,20 @@ class BlockReader {
         return nullptr;
       }
     }
-    return KeyRecord::MakeWithHistory(key_, versions_);
+    return KeyRecord::MakeWithHistory({key_.data(), key_bytes_}, versions_);
   }
 
  private:
   bool ReadVersion(bool* more) {
     uint64_t numbers[kNumbers];
+    const char* at = at_;  // which can stay in a register
+#pragma GCC unroll 7
     for (uint64_t& number : numbers) {
-      if (!ConsumeVarint(&at_, end_, &number)) {
+      if (!ConsumeVarint(&at, end_, &number)) {
         return false;
       }
     }
+    at_ = at;
     KeyVersion& v = versions_.emplace_back();
     *more = (numbers[0] & 1) != 0;
     v.tombstone = (numbers[0] & 2) != 0;
@@ -124,7 +131,8 @@ class BlockReader {
   }
   const char* at_;
   const char* const end_;
-  std::string key_;
+  std::string key_;  // never shrinks
+  size_t key_bytes_ = 0;
   std::vector<KeyVersion> versions_;  // of key_
 };
 

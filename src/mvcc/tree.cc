@@ -253,7 +253,7 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
     return;
   }
   Split split;
-  Node* root = InsertIn(root_, record, &split, garbage);
+  Node* root = InsertIn(root_, at.path.data(), record, &split, garbage);
   if (split.right != nullptr) {
     Inner* top = NewNode<Inner>(birth_);
     top->count = 2;
@@ -267,7 +267,9 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
   root_ = root;
 }
 
+// `path` has the slot in each inner node from this one down.
 Node* TreeEditor::InsertIn(const Node* node,
+                           const uint8_t* path,
                            const KeyRecord* record,
                            Split* split,
                            Garbage* garbage) {
@@ -298,9 +300,10 @@ Node* TreeEditor::InsertIn(const Node* node,
     return leaf;
   }
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
-  const int at = ChildOf(*inner, record->key());
+  const int at = *path;
+  MS_DCHECK(at == ChildOf(*inner, record->key()));
   Split below;
-  inner->children[at] = InsertIn(inner->children[at], record, &below, garbage);
+  inner->children[at] = InsertIn(inner->children[at], path + 1, record, &below, garbage);
   inner->counts[at] += record->live() ? 1 : 0;
   if (below.right == nullptr) {
     return inner;
@@ -394,7 +397,8 @@ void LeafRun::Add(const KeyRecord* record) {
   }
   Child& last = leaves_.back();
   auto* leaf = static_cast<Leaf*>(const_cast<Node*>(last.node));
-  InsertRecord(*leaf, leaf->count, record);
+  leaf->tags[leaf->count] = static_cast<char>(TagOf(record->key()));
+  leaf->records[leaf->count++] = record;
   last.live += record->live() ? 1 : 0;
 }
 

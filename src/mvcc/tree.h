@@ -87,7 +87,11 @@ class TreeEditor {
   };
   Node* Own(const Node* node, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
-  Node* InsertIn(const Node* node, const KeyRecord* record, Split* split, Garbage* garbage);
+  Node* InsertIn(const Node* node,
+                 const uint8_t* path,
+                 const KeyRecord* record,
+                 Split* split,
+                 Garbage* garbage);
   Node* RemoveIn(const Node* node, std::string_view key, int* live_delta, Garbage* garbage);
 
   const Node* root_;
