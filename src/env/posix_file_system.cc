@@ -76,8 +76,10 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // A lease is given only if no other descriptor has the file open; it is not kept.
-    if (::fcntl(file, F_SETLEASE, F_WRLCK) == 0 && ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
+    // A lease is given only if no other descriptor has the file open; it is not kept. An open() that
+    // began before the removal may break it: SIGURG is ignored, while SIGIO would end the process.
+    if (::fcntl(file, F_SETSIG, SIGURG) == 0 && ::fcntl(file, F_SETLEASE, F_WRLCK) == 0 &&
+        ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
         // The odd end goes first: a cut inside a block would have that block read and written.
         const off_t freed = (left - 1) % kPieceBytes + 1;
