@@ -432,7 +432,8 @@ void Store::CheckInvariants() const {
     MS_CHECK_LE(record->newest.mod, s.revision);
     for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
       const KeyVersion v = packed->Unpack();
-      MS_CHECK(v.tombstone || (v.version >= 1 && v.create <= v.mod));
+      // A restore with --bump-revision leaves one record with an empty key and no version.
+      MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
       MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
       bytes += RowBytes(v);
