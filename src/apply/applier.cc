@@ -180,6 +180,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
                                     ", which this version cannot apply; start a version that can"));
     return false;
   }
+  if (decoded && entry.kind == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
+    p_.before_publish(item.entry.data.view());
+  }
   ApplyEffects effects;
   Reply reply =
       decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);

@@ -56,6 +56,8 @@ class Applier : public Task {
     raft::ConfState conf_state;  // at `applied`
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;
+    // Is given the payload of an entry that publishes a member's client URLs, before it is applied.
+    std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
     std::function<void()> removed;                    // this member itself
     std::function<void(const Status&)> store_failed;  // called before that is raised as fatal

@@ -35,6 +35,7 @@
   FAULT(kJoinLate, "a watch joins the live ones one revision late")                         \
   FAULT(kJoinEarly, "a watch joins the live ones one revision early")                       \
   FAULT(kProgressAhead, "a watch is told of progress beyond what it was sent")              \
+  FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                       \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
 namespace mainstay {

@@ -199,7 +199,6 @@ class Process {
     MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), &options));
     MS_RETURN_IF_ERROR(OpenPeers(&options));
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
-    peers_->SetOrigin(server::ReadOrigin(PosixFileSystem(), options.data_dir + "/member"));
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,

@@ -22,6 +22,7 @@
 #include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
 #include "storage/format_upgrade.h"
+#include "storage/history_file.h"
 #include "storage/log_salvage.h"
 #include "storage/side_state.h"
 #include "wire/parse.h"
@@ -224,7 +225,8 @@ Status PutOwnFilesAside(FileSystem& files,
     const std::string name = "/" + plain;
     if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
         plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
-        name == wal::kSyncedMarkFile || name == server::kOriginFile || name == kKeptSnapDir) {
+        name == wal::kSyncedMarkFile || name == server::kOriginFile ||
+        name == server::kHistoryFile || name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }

@@ -178,14 +178,22 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
     loading_.store(false);
     return done(prepared.status());
   }
-  auto decided = [this, done = std::move(done)](std::shared_ptr<PreparedStore> unwanted) mutable {
+  const Status admitted =
+      *prepared == nullptr
+          ? absl::OkStatus()
+          : p_.admit(arrival.message.from, (*prepared)->meta.index, (*prepared)->store->revision());
+  auto decided = [this, admitted,
+                  done = std::move(done)](std::shared_ptr<PreparedStore> unwanted) mutable {
     if (unwanted != nullptr) {
       p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store),
                         std::move(unwanted->lessor)});
     }
     loading_.store(false);
-    done(absl::OkStatus());
+    done(admitted);
   };
+  if (!admitted.ok()) {
+    return decided(*std::move(prepared));
+  }
   p_.driver.snapshots().Install({arrival.message, *std::move(prepared), std::move(decided)});
 }
 

@@ -13,6 +13,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -42,6 +43,8 @@ class SnapshotReceiver {
     SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
+    // Returns an error if that member's store must not replace the one in use.
+    std::function<Status(MemberId from, Index index, int64_t revision)> admit;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
 

@@ -191,6 +191,7 @@ bool Housekeeper::RunOnce() {
   }
   bool any = DrainAnswers(now);
   any = p_.leader_calls.Run(now) || any;
+  p_.history.Tick(now, ready());
   Publish(now);
   if (p_.shared.leadership.has_leader()) {
     DecideVersion(now);
@@ -234,7 +235,8 @@ MonoTime Housekeeper::NextWake() const {
 // A forwarded proposal can be lost without notice: on a link, with its leader, or inside a snapshot.
 // Publishing twice is harmless, so a follower repeats it until one of the attempts is applied.
 void Housekeeper::Publish(MonoTime now) {
-  if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish()) {
+  if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
+      !p_.history.MayPublish()) {
     publish_ = {};
     return;
   }

@@ -20,6 +20,7 @@
 #include "env/executor.h"
 #include "lease/lessor.h"
 #include "membership/cluster.h"
+#include "repair/history_guard.h"
 #include "replication/consensus.h"
 #include "request/alarms.h"
 #include "server/auto_compactor.h"
@@ -41,6 +42,7 @@ class Housekeeper : public Task {
     membership::Cluster& cluster;
     Alarms& alarms;
     LeaderCalls& leader_calls;
+    HistoryGuard& history;
     transport::Peers* peers;
     MemberId self;
     std::function<HealthInfo()> health;

@@ -47,6 +47,17 @@ Member::Member(Options options, Environment env, BootResult boot)
       history_([this] { return boot_.store->View(); }),
       pool_(env_.pool),
       upkeep_pool_(env_.upkeep_pool),
+      history_guard_({.clock = env_.clock,
+                      .random = env_.random,
+                      .metrics = env_.metrics,
+                      .files = env_.files,
+                      .pool = pool_,
+                      .shared = shared_,
+                      .cluster = *boot_.cluster,
+                      .peers = env_.peers,
+                      .self = boot_.self,
+                      .member_dir = boot_.dir.member,
+                      .stored = boot_.history}),
       hub_({.options = HubOptionsOf(options_),
             .header = *this,
             .history = history_,
@@ -87,6 +98,7 @@ Member::Member(Options options, Environment env, BootResult boot)
                   .snapshots_in = snapshot_receiver_,
                   .calls = PeerCalls(*this),
                   .log_repair = repairs_.log,
+                  .history = history_guard_,
                   .shared = shared_,
                   .cluster = *boot_.cluster,
                   .removed = [this] { housekeeper_.OnRemoved(); }}),
@@ -126,6 +138,7 @@ Housekeeper::Params Member::HousekeeperParams() {
           .cluster = *boot_.cluster,
           .alarms = *boot_.alarms,
           .leader_calls = leader_calls_,
+          .history = history_guard_,
           .peers = env_.peers,
           .self = boot_.self,
           .health = [this] { return GetHealth(); },
@@ -155,7 +168,10 @@ SnapshotReceiver::Params Member::ReceiverParams() {
           .pool = upkeep_pool_,
           .shared = shared_,
           .driver = driver_,
-          .stores = stores_};
+          .stores = stores_,
+          .admit = [this](MemberId from, Index index, int64_t revision) {
+            return history_guard_.AdmitSnapshot(from, index, revision);
+          }};
 }
 
 Applier::Params Member::ApplierParams() {
@@ -173,6 +189,8 @@ Applier::Params Member::ApplierParams() {
       .conf_state = boot_.initial.conf_state,
       .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
       .compaction_begun = [this](CompactionBegun begun) { jobs_.HashCompaction(std::move(begun)); },
+      .before_publish =
+          [this](std::string_view entry) { history_guard_.BeforePublishEntry(entry); },
       .members_changed =
           [this] {
             if (env_.peers != nullptr) {

@@ -8,6 +8,7 @@
 
 #include "apply/applier.h"
 #include "repair/corruption.h"
+#include "repair/history_guard.h"
 #include "repair/store_repair.h"
 #include "replication/proposer.h"
 #include "replication/raft_driver.h"
@@ -83,6 +84,7 @@ class Member : public Server, private watch::HeaderSource {
 
   watch::Hub& hub() override { return hub_; }
   std::shared_ptr<const membership::View> Members() const override { return boot_.cluster->view(); }
+  History history() const override { return history_guard_.history(); }
   void ChangeMembers(MemberChange change, Responder responder) override {
     membership_.Change(std::move(change), std::move(responder));
   }
@@ -105,6 +107,7 @@ class Member : public Server, private watch::HeaderSource {
   }
 
   // ---- for PeerCalls
+  HistoryGuard& history_guard() { return history_guard_; }
   LeaseRouter& lease_router() { return leases_; }
   StateFacts Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
   // False if the member that lost its store knows more of the log than this one has applied.
@@ -157,6 +160,7 @@ class Member : public Server, private watch::HeaderSource {
   // Of those parts whose jobs borrow them; closed before they go.
   TrackedPool pool_;
   TrackedPool upkeep_pool_;
+  HistoryGuard history_guard_;
   watch::Hub hub_;
   RaftDriver driver_;
   Proposer proposer_;

@@ -128,10 +128,15 @@ struct Path {
   std::string_view method;
 };
 constexpr Path kPaths[] = {
-    {"/members", "GET"},           {transport::kHashKvPath, "GET"},
-    {"/leases", "POST"},           {"/leases/internal", "POST"},
-    {"/downgrade/enabled", "GET"}, {"/version", "GET"},
-    {kStateHashPath, "GET"},       {kStorePath, "POST"},
+    {"/members", "GET"},
+    {transport::kHashKvPath, "GET"},
+    {"/leases", "POST"},
+    {"/leases/internal", "POST"},
+    {"/downgrade/enabled", "GET"},
+    {"/version", "GET"},
+    {kStateHashPath, "GET"},
+    {kStorePath, "POST"},
+    {transport::kHistoryPath, "GET"},
 };
 
 }  // namespace
@@ -200,6 +205,8 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
     done({kHttpOk, kJson, VersionJson()});
   } else if (path == "/downgrade/enabled") {
     DowngradeEnabled(std::move(done));
+  } else if (path == transport::kHistoryPath) {
+    done({kHttpOk, kJson, member_.history_guard().Respond(from)});
   } else if (path == kStateHashPath) {
     done({kHttpOk, kBinary, EncodeFacts(member_.Facts())});
   } else if (path == kStorePath) {

@@ -10,8 +10,9 @@
 //   GET  /version                 of server, cluster and store
 //   GET  /downgrade/enabled       whether a downgrade runs
 //
-// And two that only Mainstay's members know (store_repair.h):
+// And three that only Mainstay's members know (repair/history_guard.h, repair/store_repair.h):
 //
+//   GET  /mainstay/history        this member's claim about its history
 //   GET  /mainstay/state-hash     how this member's state hash has grown
 //   POST /mainstay/store          the asker lost its store and wants this member's
 //

@@ -21,7 +21,7 @@ bool PeerHost::Accept(const Status& checked, MemberId from) {
 }
 
 bool PeerHost::OnMessage(raft::Message message) {
-  if (!Accept(CheckPeerMessage(message), message.from)) {
+  if (Refuses(message.from) || !Accept(CheckPeerMessage(message), message.from)) {
     return true;
   }
   if (message.type == raft::MessageType::kProp) {
@@ -68,6 +68,9 @@ void PeerHost::OnDisconnected(MemberId peer) {
 // One member's word is not enough: it may have been started with --force-new-cluster. A real removal
 // is known to so many that the rest are no majority.
 void PeerHost::OnRemoved(MemberId by) {
+  if (Refuses(by)) {
+    return;  // It speaks of another history.
+  }
   if (removed_by_.insert(by).second) {
     MS_LOG(kWarn, "a member of the cluster says that this one was removed from it")
         .Hex("remote-peer-id", by.value());

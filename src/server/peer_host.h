@@ -10,6 +10,7 @@
 #include <set>
 
 #include "membership/cluster.h"
+#include "repair/history_guard.h"
 #include "repair/log_repair.h"
 #include "replication/raft_driver.h"
 #include "replication/snapshot_receiver.h"
@@ -27,12 +28,18 @@ class PeerHost : public transport::Host {
     SnapshotReceiver& snapshots_in;
     PeerCalls calls;
     LogRepair& log_repair;
+    HistoryGuard& history;
     const SharedState& shared;
     const membership::Cluster& cluster;
     std::function<void()> removed;  // from the cluster, as enough other members say
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
+  std::string HistoryClaimFor(MemberId peer) const override { return p_.history.ClaimFor(peer); }
+  Status AdmitHistory(MemberId peer, std::string_view claim) override {
+    return p_.history.Admit(peer, claim);
+  }
+  bool Refuses(MemberId peer) const override { return p_.history.Refuses(peer); }
   bool OnMessage(raft::Message message) override;
   StatusOr<std::unique_ptr<transport::ImageSink>> OnSnapshot(raft::Message message,
                                                              transport::ImageForm form) override;

@@ -37,6 +37,7 @@
 #include "backend/backend.h"
 #include "common/buffer.h"
 #include "common/error.h"
+#include "common/history.h"
 #include "common/status.h"
 #include "common/types.h"
 #include "env/clock.h"
@@ -198,6 +199,9 @@ class Server {
 
   // ---- cluster
   virtual std::shared_ptr<const membership::View> Members() const = 0;
+  // Returns the history that this member belongs to. Its ID is 0 until the member has learned it,
+  // and does not change afterwards (repair/history_guard.h). Any thread.
+  virtual History history() const = 0;
   // Body MembersResult, once the change is applied here. Errors: kMemberBadUrls, kMemberNotFound,
   // kMemberExist, kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady; with
   // Options::strict_reconfig_check also kMemberNotEnoughStarted and kUnhealthy; and those of a

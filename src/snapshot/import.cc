@@ -55,8 +55,8 @@ class Importer {
 
   Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
     read_bytes_ += key.size() + value.size();
-    if (bucket == "key" || bucket.starts_with("auth")) {
-      out_.content_crc = Crc32cExtend(Crc32cExtend(out_.content_crc, key), value);
+    if (bucket != "meta" && bucket != "members" && bucket != "members_removed") {
+      AddToChecksum(bucket, key, value);
     }
     if (bucket == "key") {
       MS_RETURN_IF_ERROR(ImportRecord(key, value));
@@ -83,7 +83,11 @@ class Importer {
     }
     for (const ImportOptions::Row& row : options_.rows) {
       backend::PutRow(batch_, row.bucket, row.key, row.value);
+      if (row.bucket == "auth") {
+        AddToChecksum(row.bucket, row.key, row.value);
+      }
     }
+    AddToChecksum("meta", kScheduled, std::to_string(out_.compact_revision));
     out_.image_mark = out_.mark;
     if (options_.mark) {
       out_.mark = *options_.mark;
@@ -96,6 +100,12 @@ class Importer {
   }
 
  private:
+  void AddToChecksum(std::string_view bucket, std::string_view key, std::string_view value) {
+    for (const std::string_view part : {bucket, key, value}) {
+      out_.content_crc = Crc32cExtend(out_.content_crc, part);
+    }
+  }
+
   Status ImportRecord(std::string_view key, std::string_view record) {
     row_key_.assign("r").append(key);
     const auto id = mvcc::ParseRevisionRowKey(row_key_);

@@ -56,7 +56,9 @@ struct Imported {
   int64_t revision = 0;
   int64_t compact_revision = -1;
   uint64_t records = 0;
-  uint32_t content_crc = 0;     // of revisions, users and roles: what all members hold alike
+  // The CRC-32C of all state that decides how a later entry is applied: revisions, the compaction
+  // revision, leases, alarms, users, roles and the cluster version. It leaves out the members.
+  uint32_t content_crc = 0;
   std::string storage_version;  // empty before etcd 3.6
 };
 

@@ -109,6 +109,10 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
     dir.log_incomplete = true;
   }
+  if (boot.env.files.Exists(dir.member + kHistoryFile)) {
+    // The directory was emptied only in part.
+    MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
+  }
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
@@ -190,13 +194,58 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
+// Reads the history file, or describes a directory of etcd or of an older version, which has none.
+// `elected` says whether the WAL shows that a leader has ever been elected.
+Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
+  FileSystem& files = boot.env.files;
+  const std::shared_ptr<const membership::View> view = out.cluster->view();
+  const auto stored = ReadHistory(files, out.dir.member);
+  if (stored.ok() && stored->has_value()) {
+    out.history = **stored;
+    return absl::OkStatus();
+  }
+  if (!stored.ok()) {
+    if (view->members.size() < 2) {
+      // No peer can supply the ID, and a new one would be permanent.
+      return FailedPrecondition(fmt::format(
+          "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
+          "snapshot",
+          Message(stored.status()), out.dir.member + kHistoryFile));
+    }
+    MS_LOG(kWarn, "failed to read the history file; the history ID will come from a peer")
+        .Error(Message(stored.status()));
+  }
+  out.history.history.origin = ReadOrigin(files, out.dir.member);
+  const bool served = std::ranges::any_of(
+      view->members, [](const auto& member) { return !member.second.client_urls.empty(); });
+  if (elected || served || view->members.empty() || out.store->revision() == 1) {
+    return absl::OkStatus();
+  }
+  // etcdutl, or an older mainstayutl, has just restored this directory.
+  out.history.history.start = HistoryStart::kRestored;
+  out.history.history.first_revision = out.store->revision();
+  out.history.unused = true;
+  return WriteHistory(files, out.dir.member, out.history);
+}
+
+// Begins a new history for --force-new-cluster. It comes before the entries that remove the other
+// members, so that no crash leaves a forced member with the old ID.
+Status ForceNewHistory(const BootContext& boot, BootResult& out) {
+  out.history = {{.id = boot.env.random.Next64() | 1,
+                  .parent = out.history.history.id,
+                  .start = HistoryStart::kForced,
+                  .first_revision = out.store->revision(),
+                  .origin = fmt::format("the store of member {:x}", out.self.value())}};
+  return WriteHistory(boot.env.files, out.dir.member, out.history);
+}
+
 Status BootFromStore(const BootContext& boot, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenStoreAndLog(boot, out));
   if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
       !out.dir.log_incomplete && out.log_fault.empty()) {
     if (const auto founders = FoundersOf(log, options); !founders.empty()) {
-      MS_RETURN_IF_ERROR(WriteOrigin(boot.env.files, out.dir.member, kEmptyOrigin));
+      MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, out.dir.member, {BootstrappedHistory()}));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(founders)));
     }
   }
@@ -205,7 +254,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   if (out.log_fault.empty()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
   }
+  MS_RETURN_IF_ERROR(LoadHistory(boot, log.hard_state.term > Term(1), out));
   if (options.force_new_cluster && !out.dir.is_new) {
+    MS_RETURN_IF_ERROR(ForceNewHistory(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
@@ -315,6 +366,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.users = std::make_unique<auth::Store>();
   MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
+  MS_RETURN_IF_ERROR(LoadHistory(boot, /*elected=*/true, out));
   AdoptLog(std::move(log), out);
   MS_LOG(kError, "the store is faulty: this member refuses clients until it has another one")
       .Hex("local-member-id", out.self.value())

@@ -17,6 +17,7 @@
 #include "request/options.h"
 #include "storage/data_dir.h"
 #include "storage/durable_log.h"
+#include "storage/history_file.h"
 
 namespace mainstay::server {
 
@@ -30,6 +31,7 @@ struct BootResult {
   std::unique_ptr<auth::Store> users;
   std::unique_ptr<DurableLog> log;
   MemberId self;
+  StoredHistory history;
   raft::EntryId applied;  // in the store
   std::string storage_version;
   bool was_initialised = false;  // there was a log before this start

@@ -3,7 +3,7 @@
 //   <data-dir>/member.part/     a restore that is not finished
 //   <data-dir>/member/          0700
 //     member.id                 format and identity (member_id.h)
-//     origin                    what a founder began with (member_id.h)
+//     history                   the history ID (history_file.h)
 //     wal/                      the log, in etcd's format (or Options::wal_dir)
 //     log.newest, log.synced    how far the log went (wal/sync_mark.h)
 //     log.incomplete            the log lacks entries that were acknowledged: do not vote

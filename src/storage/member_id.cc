@@ -12,10 +12,6 @@ namespace {
 
 constexpr uint64_t kMemberIdBytesMax = 4096;
 
-std::string LineWithChecksum(std::string_view text) {
-  return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
-}
-
 std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
   return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
@@ -66,20 +62,8 @@ Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentit
   return WriteFileAtomically(files, dir + kMemberIdFile, MemberIdText(identity));
 }
 
-Status WriteOrigin(FileSystem& files, const std::string& dir, std::string_view origin) {
-  return WriteFileAtomically(files, dir + kOriginFile, LineWithChecksum(origin));
-}
-
-std::string ReadOrigin(FileSystem& files, const std::string& dir) {
-  const StatusOr<std::string> line = ReadWholeFile(files, dir + kOriginFile, kMemberIdBytesMax);
-  const std::string origin = line.ok() ? line->substr(0, line->rfind(" crc ")) : "";
-  if (line.ok() && *line == LineWithChecksum(origin)) {
-    return origin;
-  }
-  if (!absl::IsNotFound(line.status())) {
-    MS_LOG(kWarn, "ignoring a damaged note of the cluster's origin").Str("path", dir + kOriginFile);
-  }
-  return "";
+std::string LineWithChecksum(std::string_view text) {
+  return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
 }
 
 }  // namespace mainstay::server

@@ -31,12 +31,7 @@ Status RaiseFormat(FileSystem& files,
 // Durable when it returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
 
-// The file origin says in a few words what a founder's store held before the first entry. Founders
-// with equal flags have equal ids and equal first entries, so only this shows that they were not all
-// restored from the same snapshot. A member that joined has none, and reads an empty text.
-inline constexpr char kOriginFile[] = "/origin";
-inline constexpr char kEmptyOrigin[] = "an empty store";
-Status WriteOrigin(FileSystem& files, const std::string& dir, std::string_view origin);
-std::string ReadOrigin(FileSystem& files, const std::string& dir);
+// Returns `text` followed by " crc ", its CRC-32C in hex and a newline.
+std::string LineWithChecksum(std::string_view text);
 
 }  // namespace mainstay::server

@@ -17,6 +17,7 @@
 #include "storage/data_dir.h"
 #include "storage/etcd_guard.h"
 #include "storage/first_entries.h"
+#include "storage/history_file.h"
 #include "wal/wal.h"
 
 namespace mainstay::server {
@@ -176,9 +177,12 @@ Status MakeMember(FileSystem& files,
   }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                       MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
-  MS_RETURN_IF_ERROR(WriteOrigin(files, places.part,
-                                 fmt::format("a snapshot of revision {} with checksum {:08x}",
-                                             imported.revision, imported.content_crc)));
+  const History history{.parent = options.parent_history,
+                        .start = HistoryStart::kRestored,
+                        .first_revision = imported.revision,
+                        .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
+                                              imported.revision, imported.content_crc)};
+  MS_RETURN_IF_ERROR(WriteHistory(files, places.part, {history, /*unused=*/true}));
   MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));

@@ -28,6 +28,7 @@ struct RestoreOptions {
   Options member;
   bool skip_hash_check = false;
   uint64_t bump_revision = 0;  // not 0: everything up to the new revision is marked as compacted
+  uint64_t parent_history = 0;  // The ID of the history that the snapshot is of; 0 if unknown.
   bool disable_auth = false;   // for a drill, which has no password
 };
 

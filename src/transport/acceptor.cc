@@ -202,6 +202,11 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return deaf();
   }
+  // etcd does not name itself in these requests, and neither does a member that is about to join.
+  if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
+      !AdmitHistory(stream)) {
+    return deaf();
+  }
   if (calls_ >= kCallsMax) {
     RespondError(stream, kHttpUnavailable, "too many requests", cluster_);
     return deaf();
@@ -245,7 +250,18 @@ bool Acceptor::Admit(net::Stream& stream) {
     return false;
   }
   links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
-  return true;
+  return AdmitHistory(stream);
+}
+
+bool Acceptor::AdmitHistory(net::Stream& stream) {
+  const net::Headers& headers = stream.head().headers;
+  const Status admitted =
+      links_->context().host.AdmitHistory(SenderOf(headers), headers.Get(kHistoryHeader));
+  if (!admitted.ok()) {
+    RespondError(stream, absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
+                 Message(admitted), cluster_);
+  }
+  return admitted.ok();
 }
 
 std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {

@@ -42,6 +42,8 @@ class Acceptor : public net::Handler {
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
   // Also learns how to reach a sender that is no member yet. False: refused, and answered.
   bool Admit(net::Stream& stream);
+  // Returns false, after responding with an error, unless the host admits the history of the sender.
+  bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;
   ClusterId cluster_{};

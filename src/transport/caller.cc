@@ -77,12 +77,16 @@ Caller::~Caller() {
   }
 }
 
-void Caller::Ask(std::vector<net::Url> urls,
+void Caller::Ask(MemberId to,
+                 std::vector<net::Url> urls,
                  Call call,
                  std::chrono::nanoseconds timeout,
                  CallDone done) {
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
+  }
+  if (context_.host.Refuses(to) && !IsServedToAnyHistory(call.path)) {
+    return done(Unavailable("the member belongs to another history"));
   }
   net::ConnectionLimit::Slot slot;
   if (connections_ != nullptr) {
@@ -93,7 +97,7 @@ void Caller::Ask(std::vector<net::Url> urls,
   }
   const uint64_t id = ++last_;
   calls_[id] = std::make_unique<OutgoingCall>(
-      context_.loop, context_.posts, std::move(urls), std::move(call), HeadersOf(context_.identity),
+      context_.loop, context_.posts, std::move(urls), std::move(call), context_.HeadersFor(to),
       timeout,
       [this, id, slot = std::move(slot),
        done = std::move(done)](StatusOr<UrlAnswer> answer) mutable {

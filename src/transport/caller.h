@@ -59,7 +59,11 @@ class Caller {
   Caller& operator=(const Caller&) = delete;
   // Ends open calls with Unavailable.
   ~Caller();
-  void Ask(std::vector<net::Url> urls, Call call, std::chrono::nanoseconds timeout, CallDone done);
+  void Ask(MemberId to,
+           std::vector<net::Url> urls,
+           Call call,
+           std::chrono::nanoseconds timeout,
+           CallDone done);
 
  private:
   const LinkContext& context_;

@@ -26,9 +26,6 @@ RequestHeaders HeadersOf(const Identity& identity) {
   if (!identity.peer_urls.empty()) {
     out.emplace_back("X-PeerURLs", Join(identity.peer_urls, ","));
   }
-  if (!identity.origin.empty()) {
-    out.emplace_back("X-Mainstay-Origin", identity.origin);
-  }
   return out;
 }
 
@@ -58,15 +55,6 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
         .Str("remote-peer-server-version", server)
         .Str("remote-peer-cluster-id", cluster);
     return kClusterMismatch;
-  }
-  if (const std::string_view origin = headers.Get("x-mainstay-origin");
-      !origin.empty() && !identity.origin.empty() && origin != identity.origin) {
-    MS_LOG(kError, "refusing a member that began with other data")
-        .Str("local-member-origin", identity.origin)
-        .Str("remote-peer-server-name", headers.Get("x-server-from"))
-        .Str("remote-peer-origin", origin)
-        .Error(kOriginMismatch);
-    return kOriginMismatch;
   }
   return {};
 }

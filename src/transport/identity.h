@@ -16,24 +16,22 @@ struct Identity {
   ClusterId cluster{};
   std::string version{};                 // strict semver: a stock etcd ends at anything else
   std::vector<std::string> peer_urls{};  // how to reach `self`
-  std::string origin{};                  // Network::SetOrigin()
 };
 
 inline constexpr std::string_view kMinClusterVersion = "3.0.0";
 // On the answer to a stream request: how often at least something comes on the stream. etcd's
 // members do not send it; theirs is a third of the read timeout.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
+// On requests, and on the response to a stream request: the sender's claim about its history.
+inline constexpr std::string_view kHistoryHeader = "x-mainstay-history";
 
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterMismatch = "cluster ID mismatch";
-inline constexpr std::string_view kOriginMismatch =
-    "the two members began with different data; restore all members from the same snapshot, or "
-    "empty the odd one and start it with --initial-cluster-state existing";
 
 using RequestHeaders = std::vector<std::pair<std::string, std::string>>;
 RequestHeaders HeadersOf(const Identity& identity);
 
-// Empty, or why this member must not be heard: one of the three texts above. Logs the
+// Empty, or why this member must not be heard: one of the two texts above. Logs the
 // refusal. A version that is missing counts as 2.0.0, one that cannot be read as incompatible.
 std::string_view CheckSender(const net::Headers& headers, const Identity& identity);
 // False: a server of this version cannot serve streams to us (`headers` of its answer).

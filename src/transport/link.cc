@@ -89,6 +89,9 @@ void Link::SetUrls(std::vector<std::string> urls) {
 }
 
 void Link::Send(raft::Message message) {
+  if (context_.host.Refuses(id_)) {
+    return OnDropped(1);
+  }
   const bool taken = message.type == raft::MessageType::kApp && app_writer_.up()
                          ? app_writer_.Offer(message)
                      : message_writer_.up() ? message_writer_.Offer(message)
@@ -108,7 +111,7 @@ void Link::Flush() {
 }
 
 void Link::SendSnapshot(raft::Message message, OutgoingImage image) {
-  if (snapshots_.size() >= kSnapshotsMax) {
+  if (snapshots_.size() >= kSnapshotsMax || context_.host.Refuses(id_)) {
     return context_.host.OnSnapshotSent(id_, false);
   }
   const uint64_t number = ++last_snapshot_;
@@ -137,7 +140,7 @@ std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stre
   }
   message_reader_->ResetBackoff();
   app_reader_->ResetBackoff();
-  return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(stream);
+  return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(id_, stream);
 }
 
 void Link::OnStreamUp(const char* what) {

@@ -63,6 +63,13 @@ class ActiveTable {
 };
 
 struct LinkContext {
+  // Returns the headers of a request to `peer`: this member's identity and history.
+  RequestHeaders HeadersFor(MemberId peer) const {
+    RequestHeaders headers = HeadersOf(identity);
+    headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));
+    return headers;
+  }
+
   net::Loop& loop;
   net::Client& streams;  // gives a silent server up soon
   net::Client& posts;    // for requests with a body that may take its time

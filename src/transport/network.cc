@@ -46,7 +46,6 @@ class NetworkImpl : public Network {
   Status Listen();
   std::vector<int> ports() const override { return server_.ports(); }
 
-  void SetOrigin(std::string origin) override { origin_ = std::move(origin); }
   void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
   void Stop() override;
   void SetMembers(Members members) override;
@@ -71,7 +70,6 @@ class NetworkImpl : public Network {
   void OnLoop(absl::AnyInvocable<void(Running&)> work);
 
   const NetworkOptions options_;
-  std::string origin_;
   const NetworkParams params_;
   const LinkTimes times_;
   std::unique_ptr<net::TlsContext> server_tls_;
@@ -160,8 +158,7 @@ void NetworkImpl::Start(Host& host, ClusterId cluster, MemberId self, Members me
   Identity identity{.self = self,
                     .cluster = cluster,
                     .version = options_.version,
-                    .peer_urls = options_.advertise_urls,
-                    .origin = origin_};
+                    .peer_urls = options_.advertise_urls};
   loop.Post(
       [this, &loop, &host, identity = std::move(identity), members = std::move(members)]() mutable {
         running_ = std::make_unique<Running>(*this, loop, host, std::move(identity));
@@ -267,7 +264,8 @@ void NetworkImpl::Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, 
       return gate_->Post([this, to, call = std::move(call), timeout,
                           done = std::move(done)]() mutable {
         Link* const link = running_->links.Find(to);
-        running_->caller.Ask(link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
+        running_->caller.Ask(to,
+                             link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
                              std::move(call), timeout, std::move(done));
       });
     }

@@ -65,9 +65,6 @@ class Network : public Peers {
  public:
   // Ports of the listeners, in the order of listen_urls; 0 for unix sockets.
   virtual std::vector<int> ports() const = 0;
-  // What this member's store held before the cluster's first entry, as text for a header; empty if
-  // that is not known. No Raft message is taken from a member that names another. Before Start().
-  virtual void SetOrigin(std::string origin) = 0;
 };
 
 // Binds and listens: from here on connections wait in the kernel; Start() lets them in.

@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
@@ -31,6 +32,14 @@ namespace mainstay::transport {
 
 // The one call that takes as long as the store is large.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
+// Responds with the member's claim about its history.
+inline constexpr char kHistoryPath[] = "/mainstay/history";
+// Begins the text with which a member of another history is refused.
+inline constexpr char kHistoryMismatch[] = "history mismatch";
+// True for the requests with which members find out whether they belong to the same history.
+inline bool IsServedToAnyHistory(std::string_view path) {
+  return path == kHistoryPath || path == "/members";
+}
 
 // One exchange: "GET /members/hashkv" with a JSON body, "POST /leases" with a protobuf one.
 struct Call {
@@ -76,6 +85,15 @@ class ImageSink {
 class Host {
  public:
   virtual ~Host() = default;
+  // Returns this member's claim about its history, as one line of text for `peer`.
+  virtual std::string HistoryClaimFor(MemberId peer) const = 0;
+  // Judges the claim that came with a stream or a request; it is empty if `peer` sent none. The
+  // links refuse that stream or request unless the result is OK. FailedPrecondition means another
+  // history, and Unavailable means that the member has not decided yet.
+  virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
+  // Returns true if `peer` is not admitted now. The links then send it nothing that could change
+  // its state, also on streams that are already open. It is cheap enough to call for each message.
+  virtual bool Refuses(MemberId peer) const = 0;
   // A message of an authenticated member of this cluster. False: the inbox is full, the message is
   // dropped.
   virtual bool OnMessage(raft::Message message) = 0;

@@ -24,7 +24,7 @@ class Pipeline::Post : public net::ResponseSink {
     net::ClientRequest request;
     request.method = "POST";
     request.path = "/raft";
-    request.headers = HeadersOf(pipeline.context_.identity);
+    request.headers = pipeline.context_.HeadersFor(pipeline.remote_);
     request.headers.emplace_back("Content-Type", "application/protobuf");
     request.body = raft::EncodeMessage(message);
     request.timeout = pipeline.context_.times.write;
@@ -34,7 +34,7 @@ class Pipeline::Post : public net::ResponseSink {
   }
   void OnHead(int status, const net::Headers&) override { status_ = status; }
   void OnBody(std::string_view bytes) override {
-    text_.append(bytes.substr(0, 256 - text_.size()));
+    text_.append(bytes.substr(0, 1024 - text_.size()));
   }
   void OnEnd(const net::Ended& ended) override {
     std::string failure = ended.reason;

@@ -73,7 +73,7 @@ void SnapshotSender::Begin(ImageForm form) {
   net::ClientRequest request;
   request.method = "POST";
   request.path = rows ? kSnapshotRowsPath : kSnapshotPath;
-  request.headers = HeadersOf(context_.identity);
+  request.headers = context_.HeadersFor(message_.to);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
   AppendFrame(message_, &request.body);
   request.body_bytes = request.body.size() + source_->size;

@@ -52,7 +52,7 @@ void StreamReader::Dial() {
   refusal_.clear();
   net::ClientRequest request;
   request.path = std::string(Path(type_)) + HexId(context_.identity.self.value());
-  request.headers = HeadersOf(context_.identity);
+  request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   exchange_ = context_.streams.Start(url_, std::move(request), *this);
   // For the head; connecting has its own limit.
@@ -88,6 +88,11 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     status_ = 0;
     refusal_ = "unsupported stream type";
     return;
+  }
+  if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
+    // The host has logged why. The response would never end, so the exchange is dropped.
+    exchange_ = nullptr;
+    return DialAfter(kAfterRefusal);
   }
   // A member that announces frequent heartbeats gets a shorter timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);

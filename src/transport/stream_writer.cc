@@ -59,7 +59,7 @@ StreamWriter::~StreamWriter() {
   }
 }
 
-std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
+std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stream& stream) {
   const bool replaced = up();
   if (replaced) {
     sink_->Forget();
@@ -68,9 +68,11 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   const std::string cluster = HexId(context_.identity.cluster.value());
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
+  const std::string claim = context_.host.HistoryClaimFor(reader);
   stream.Exempt();  // kWindowBytes limits it, and a stranger must not be able to crowd it out.
   stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
                             {"X-Etcd-Cluster-ID", cluster},
+                            {kHistoryHeader, claim},
                             {kHeartbeatHeader, beat}});
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();

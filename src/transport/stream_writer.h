@@ -39,7 +39,7 @@ class StreamWriter {
 
   // The member has dialled: answers the request and writes from here on. A stream that was there
   // before is closed. The sink is the request's.
-  std::unique_ptr<net::StreamSink> Attach(net::Stream& stream);
+  std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
   // False: too much waits, and the message is unchanged. REQUIRES: up().
   bool Offer(raft::Message& message);

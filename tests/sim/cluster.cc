@@ -13,7 +13,12 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       history(world),
       network(world,
               options.quality,
-              [this](int from, const raft::Message& message) { Watch(from, message); }),
+              [this, one_history = options.one_history](int from, const raft::Message& message) {
+                // An OldMember has a number beyond those of the cluster.
+                if (one_history && static_cast<size_t>(from) < nodes.size()) {
+                  Watch(from, message);
+                }
+              }),
       nodes(MakeNodes(options)),
       gate(world, nodes) {}
 
@@ -39,8 +44,9 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     server.advertise_client_urls = {fmt::format("http://10.0.0.{}:2379", i + 1)};
     const auto number = static_cast<size_t>(i);
     const Machine machine = number < options.machines.size() ? options.machines[number] : Machine();
-    out.push_back(std::make_unique<Node>(
-        Node::Params{world, network, history, i, server, machine.speed, machine.drift_ppm}));
+    out.push_back(std::make_unique<Node>(Node::Params{world, network,
+                                                      options.one_history ? &history : nullptr, i,
+                                                      server, machine.speed, machine.drift_ppm}));
   }
   return out;
 }

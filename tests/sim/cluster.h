@@ -25,6 +25,8 @@ struct ClusterOptions {
   int members = 3;
   std::vector<Machine> machines;  // of the first members; the others' are as usual
   Quality quality;
+  // False for a test that restores the cluster. Stores and elections are then not compared.
+  bool one_history = true;
   server::Options server;  // of every member, but for its name, directory and URLs
 };
 

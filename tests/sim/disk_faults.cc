@@ -39,7 +39,8 @@ bool Faults::DataIsMissing() {
       !damaged_->server().GetHealth().log_incomplete) {
     damaged_ = nullptr;
   }
-  return replaced_ != nullptr || damaged_ != nullptr;
+  return replaced_ != nullptr || damaged_ != nullptr ||
+         (!old_members_.empty() && old_members_.back()->running());
 }
 
 // Ends a member whose files are to be damaged. It has to come back by itself, and to break no

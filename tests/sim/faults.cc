@@ -30,6 +30,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"damage", &Faults::DamageLog},
       {"rot", &Faults::DamageStore},
       {"empty", &Faults::EmptyDirectory},
+      {"old", &Faults::StartOldMember},
       {"replace", &Faults::Replace},
       {"siege", &Faults::Siege},
   };
@@ -57,7 +58,9 @@ Faults::Faults(Cluster& cluster, Tide& tide, FaultOptions options)
     }
   }
   cluster_.network.SetTap([this](int from, int to, const raft::Message& message, bool arrives) {
-    OnMessage(from, to, message, arrives);
+    if (static_cast<size_t>(std::max(from, to)) < cluster_.nodes.size()) {
+      OnMessage(from, to, message, arrives);
+    }
   });
 }
 

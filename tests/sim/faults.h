@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "tests/sim/cluster.h"
+#include "tests/sim/old_member.h"
 #include "tests/sim/tide.h"
 
 namespace mainstay::sim {
@@ -60,6 +61,7 @@ class Faults {
   void FillDisk(Span length);
   void DamageLog(Span length);
   void EmptyDirectory(Span length);
+  void StartOldMember(Span length);
   Node* StopVictim(Span length);
   void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
@@ -108,6 +110,7 @@ class Faults {
   Node* replaced_ = nullptr;  // its place is being given to another
   Node* damaged_ = nullptr;   // it has lost data
   bool as_learner_ = false;   // who has to be promoted
+  std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
   std::optional<Trap> trap_;
   MonoTime siege_until_{0};
   bool coups_ = false;  // this siege is about leaders

@@ -124,7 +124,10 @@ class Network::Links : public transport::Peers {
 void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   World& world = network_.world_;
   const Quality& quality = network_.quality_;
-  const Links* peer = network_.links_.at(to);
+  Links* peer = network_.links_.at(to);
+  if (!network_.HaveStream(*this, *peer) || host->Refuses(peer->self)) {
+    return Later(kNewsMax, [id = peer->self](Links& own) { own.host->OnUnreachable(id); });
+  }
   network_.Tell(node, to, messages, false);
   if (network_.IsCut(node, to) || world.Chance(quality.lost_percent)) {
     for (const raft::Message& message : messages) {
@@ -179,6 +182,23 @@ void Network::Tell(int from,
   }
 }
 
+bool Network::Admits(Links& to, Links& from) {
+  return acts_as_etcd_[to.node] ||
+         to.host
+             ->AdmitHistory(from.self,
+                            acts_as_etcd_[from.node] ? "" : from.host->HistoryClaimFor(to.self))
+             .ok();
+}
+
+bool Network::HaveStream(Links& a, Links& b) {
+  MonoTime& next_dial = next_dial_[std::minmax(a.life, b.life)];
+  if (world_.now() >= next_dial && !IsCut(a.node, b.node)) {
+    const bool accepted = Admits(b, a);
+    next_dial = Admits(a, b) && accepted ? kNever : world_.now() + kRedial;
+  }
+  return next_dial == kNever;
+}
+
 Span Network::Delay() {
   return world_.Between(quality_.delay_min, quality_.delay_max) +
          (world_.Chance(quality_.late_percent) ? world_.Between(Span(0), quality_.late_max)
@@ -215,17 +235,26 @@ void Network::Links::Ask(MemberId to,
     }
   });
   const Links* peer = network_.Find(to);
-  if (peer == nullptr || host == nullptr) {
+  const bool for_any_history = transport::IsServedToAnyHistory(call.path);
+  if (peer == nullptr || host == nullptr || (host->Refuses(to) && !for_any_history)) {
     return Later(kNewsMax,
                  [number](Links& own) { own.Settle(number, Unavailable("connection refused")); });
   }
   // Each half of the exchange is lost if its direction is cut then.
   world.After(network_.Delay(), [&network = network_, from = node, asker = life, self = self,
-                                 to = peer->node, answerer = peer->life, number,
+                                 to = peer->node, answerer = peer->life, number, for_any_history,
                                  call = std::move(call)]() mutable {
     Links* there = network.Find(to, answerer);
     if (there == nullptr || network.IsCut(from, to)) {
       return;
+    }
+    Links* caller = network.Find(from, asker);
+    if (caller != nullptr && network.acts_as_etcd_[to] && call.path == transport::kHistoryPath) {
+      return caller->Settle(number, transport::CallAnswer{kHttpNotFound});
+    }
+    if (caller != nullptr && !for_any_history && !network.acts_as_etcd_[from] &&
+        !network.Admits(*there, *caller)) {
+      return caller->Settle(number, transport::CallAnswer{kHttpPreconditionFailed});
     }
     there->host->OnCall(
         self, std::move(call), [&network, from, asker, to, number](transport::CallAnswer answer) {
@@ -279,8 +308,8 @@ void Network::Links::SendSnapshot(raft::Message message, transport::OutgoingImag
   transfer->from = node;
   transfer->from_life = life;
   transfer->message = std::move(message);
-  const Links* peer = network_.Find(transfer->message.to);
-  if (peer == nullptr) {
+  Links* peer = network_.Find(transfer->message.to);
+  if (peer == nullptr || host->Refuses(peer->self) || !network_.Admits(*peer, *this)) {
     return;
   }
   transfer->to = peer->node;

@@ -56,10 +56,13 @@ class Network {
   void Mend(int from, int to);
   void MendAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
+  // From now on `node` neither sends nor checks claims about its history, like an etcd member.
+  void ActAsEtcd(int node, bool on = true) { acts_as_etcd_[node] = on; }
   void SetQuality(Quality quality) { quality_ = quality; }
   const Quality& quality() const { return quality_; }
 
   static constexpr Span kNoticeMax = std::chrono::seconds(1);
+  static constexpr Span kRedial = std::chrono::milliseconds(100);
   static constexpr uint64_t kBytesPerSecond = 50'000'000;  // of snapshots
 
  private:
@@ -70,6 +73,11 @@ class Network {
   Links* Find(int node, Life life) const;
   Links* Find(MemberId id) const;
   Span Delay();
+  // Has `to` judge the history of `from`, as it does for each request.
+  bool Admits(Links& to, Links& from);
+  // Returns true if the two processes have admitted each other on a stream. A refused stream is
+  // dialled again after kRedial.
+  bool HaveStream(Links& a, Links& b);
   MonoTime Arrival(Way way);
   void Attach(Links& links);
   void Detach(Links& links, bool reset);
@@ -89,6 +97,9 @@ class Network {
   const std::shared_ptr<Network*> self_ = std::make_shared<Network*>(this);
   std::map<int, Links*> links_;  // of processes that run
   std::map<Way, bool> cuts_;
+  std::map<int, bool> acts_as_etcd_;
+  // When the stream between two processes is dialled next. kNever: it is open.
+  std::map<std::pair<Life, Life>, MonoTime> next_dial_;
   std::map<Way, MonoTime> up_;         // since when a link is up: smaller node first
   std::map<Way, MonoTime> last_sent_;  // when the newest message of an ordered way arrives
 };

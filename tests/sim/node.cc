@@ -19,8 +19,11 @@ StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& d
   store_dir_ = dir;
   MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> files,
                       testing::FileBackend::Open(disk_, dir));
-  History::Reader reader = p_.history.OnOpen(p_.number, *files, !dir.ends_with("/store"));
-  return std::make_unique<CheckedStore>(std::move(files), p_.history, std::move(reader),
+  if (p_.history == nullptr) {
+    return files;
+  }
+  History::Reader reader = p_.history->OnOpen(p_.number, *files, !dir.ends_with("/store"));
+  return std::make_unique<CheckedStore>(std::move(files), *p_.history, std::move(reader),
                                         [this] { return disk_.powered(); });
 }
 
@@ -89,6 +92,11 @@ void Node::Pause(Span span) {
 }
 
 void Node::Replace(server::JoinedCluster cluster) {
+  EraseDataDir();
+  p_.options.join = std::move(cluster);
+}
+
+void Node::EraseDataDir() {
   MS_CHECK(!running());
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything,
@@ -98,7 +106,6 @@ void Node::Replace(server::JoinedCluster cluster) {
   // The removal is durable before anything new is written: a journal keeps that order.
   disk_.PowerOff();
   disk_.PowerOn(Survival::kEverything, p_.world.random());
-  p_.options.join = std::move(cluster);
 }
 
 void Node::End(bool crash, bool reset) {

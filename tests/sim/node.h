@@ -22,7 +22,7 @@ class Node {
   struct Params {
     World& world;
     Network& network;
-    History& history;
+    History* history;  // Checks every write to the store. Null: nothing is checked.
     int number = 0;
     server::Options options;
     Speed speed;
@@ -40,6 +40,8 @@ class Node {
   // What was not synced is lost as `survival` says.
   void LosePower(Survival survival);
   void Pause(Span span);
+  // Removes the data directory durably. REQUIRES: !running().
+  void EraseDataDir();
   // What is on the disk goes; the next start joins `cluster` as a new member. REQUIRES: !running().
   void Replace(server::JoinedCluster cluster);
   // Its place in the cluster is being given to another: nobody starts it.

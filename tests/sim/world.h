@@ -8,6 +8,7 @@
 #include <chrono>
 #include <cstdint>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
@@ -21,8 +22,8 @@ using Span = std::chrono::nanoseconds;
 
 class World {
  public:
-  explicit World(uint64_t seed) : random_(seed) { current_ = this; }
-  ~World() { current_ = nullptr; }
+  explicit World(uint64_t seed) : outer_(std::exchange(current_, this)), random_(seed) {}
+  ~World() { current_ = outer_; }
   World(const World&) = delete;
   World& operator=(const World&) = delete;
 
@@ -91,6 +92,7 @@ class World {
 
   static inline const World* current_ = nullptr;
 
+  const World* const outer_;
   SeededRandom random_;
   MonoTime now_{0};
   uint64_t next_number_ = 0;

@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -17,6 +18,10 @@ BIN_DIR = sys.argv.pop(1)
 
 def pairs(prefix, count, size=100):
     return {f'{prefix}{i}': 'v' * size for i in range(count)}
+
+
+def history_id(member):
+    return until(lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', member.metrics()), member.log)[1]
 
 
 def zero_a_block(path):
@@ -204,6 +209,47 @@ class DiskFaultTest(unittest.TestCase):
         odd.start('--initial-cluster-state', 'existing')
         self.assertEqual(odd.contents(), written)
 
+    def test_an_old_member_does_not_undo_a_restore(self):
+        cluster = self.cluster(3)
+        *restored, old = cluster.start()
+        snapshot = cluster.work / 'snapshot.db'
+        saved = old.put(pairs('saved', 5))
+        cluster.run('mainstayctl', f'--endpoints=127.0.0.1:{old.port}', 'snapshot', 'save', snapshot)
+        old.put(pairs('later', 100))
+        old_id = history_id(old)
+        for member in cluster.members:
+            member.stop()
+        for member in restored:
+            shutil.rmtree(member.dir)
+            cluster.run('mainstayutl', 'snapshot', 'restore', snapshot, *member.identity_flags(),
+                        '--bump-revision=1000000000', '--mark-compacted')
+            member.launch()
+        self.assertTrue(restored[0].serves() and restored[1].serves())
+        written = saved | restored[0].put(pairs('new', 20))
+        new_id = history_id(restored[0])
+        self.assertNotEqual(new_id, old_id)
+        old.launch()
+        self.assertTrue(old.says('refusing a member of another history'))
+        self.assertRegex(old.log(), f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing')
+        old.stop()
+        (old.dir / 'member' / 'history').unlink()  # as if etcd or an older Mainstay had written the directory
+        old.launch()
+        self.assertTrue(old.says('but never in the history of the other'))
+        until(lambda: 'mainstay_history_refused_peers 1' in restored[0].metrics(), restored[0].log)
+        self.assertEqual(restored[0].contents(), written)
+        old.stop()
+        shutil.rmtree(old.dir)
+        old.start('--initial-cluster-state', 'existing')
+        self.assertEqual((old.contents(), history_id(old)), (written, new_id))
+        self.assertIn('mainstay_history_refused_peers 0', restored[0].metrics())
+
+    def test_members_without_a_history_id_agree_on_one(self):
+        cluster = self.cluster(3)
+        for member in cluster.start():
+            member.stop()
+            (member.dir / 'member' / 'history').unlink()
+        self.assertEqual(len({history_id(member) for member in cluster.start()}), 1)
+
     def test_M01_the_peer_port_promotes_only_for_root(self):
         member, = self.cluster(1, '--bcrypt-cost=4').start()
         member.call('auth/user/add', {'name': 'root', 'password': 'secret'})
@@ -252,7 +298,7 @@ class DiskFaultTest(unittest.TestCase):
         third.kill()
         for member in leader, third:
             member.launch()
-            self.assertTrue(member.says('says that this one was removed'))
+            self.assertTrue(member.says('belong to different histories'))
         for member in leader, third:
             self.assertTrue(member.serves())
             self.assertEqual(member.contents(), before | after)

@@ -36,6 +36,9 @@ class RecordingHost : public Host {
  public:
   explicit RecordingHost(std::string spool_dir = {}) : spool_dir_(std::move(spool_dir)) {}
 
+  std::string HistoryClaimFor(MemberId) const override { return "a claim"; }
+  Status AdmitHistory(MemberId, std::string_view) override { return absl::OkStatus(); }
+  bool Refuses(MemberId) const override { return false; }
   bool OnMessage(raft::Message message) override {
     return Note([&] {
       if (deaf_) {

@@ -1,0 +1,360 @@
+// Goal: every history gets one ID of its own, and a member of another history never disturbs it.
+// Method: production members on simulated disks. Each seed chooses the timing.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <set>
+
+#include "common/coding.h"
+#include "common/log.h"
+#include "replication/snapshot_image.h"
+#include "storage/history_file.h"
+#include "storage/restore.h"
+#include "tests/sim/cluster.h"
+#include "tests/support/file_backend.h"
+
+namespace mainstay::sim {
+namespace {
+
+#if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+constexpr uint64_t kHistorySeeds = 100;
+#else
+constexpr uint64_t kHistorySeeds = 8;
+#endif
+
+// Three members that live through several histories.
+class HistoryRig {
+ public:
+  explicit HistoryRig(uint64_t seed) : cluster(seed, Settings()) {}
+
+  Node& node(int i) { return *cluster.nodes[static_cast<size_t>(i)]; }
+  bool Chance(double percent) { return cluster.world.Chance(percent); }
+  void Run(Span span) { cluster.world.RunFor(span); }
+  void RunUpTo(Span span) { Run(cluster.world.Between(Span(0), span)); }
+  uint64_t IdOf(int i) { return node(i).server().history().id; }
+  int64_t RevisionOf(int i) { return node(i).server().View().revision(); }
+
+  void Start(int i) { ASSERT_EQ(node(i).Start(), Status()); }
+  // Starts the members that are stopped, at different times. Returns true once all are ready.
+  bool Serve(const std::vector<int>& members) {
+    for (const int i : members) {
+      if (!node(i).running()) {
+        Start(i);
+        RunUpTo(std::chrono::milliseconds(Chance(50) ? 2 : 1500));
+      }
+    }
+    const auto ready = [this](int i) { return node(i).ready(); };
+    for (int round = 0; round < 300 && !std::ranges::all_of(members, ready); ++round) {
+      Run(std::chrono::milliseconds(100));
+    }
+    return std::ranges::all_of(members, ready);
+  }
+  void StopAll() {
+    for (const std::unique_ptr<Node>& one : cluster.nodes) {
+      if (one->running()) {
+        one->Stop();
+      }
+    }
+  }
+  // Writes through member 0. Returns the revision of the last write, or 0 if any of them fails.
+  int64_t Write(int count) {
+    int64_t revision = 0;
+    for (int i = 0; i < count; ++i) {
+      std::string put;
+      AppendBytesField(&put, 1, "k" + std::to_string(i));
+      std::optional<Answer> response;
+      cluster.gate.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(5),
+                         [&](Answer answer) { response = std::move(answer); });
+      while (!response && !cluster.world.failed()) {
+        Run(std::chrono::milliseconds(5));
+      }
+      if (!response || !response->ok()) {
+        return 0;
+      }
+      revision = response->revision;
+    }
+    return revision;
+  }
+  // Raises the term and lengthens the log, so that these members would win any election.
+  void GrowOld() {
+    for (int term = 0; term < 3; ++term) {
+      ASSERT_TRUE(Serve({0, 1, 2}));
+      ASSERT_GT(Write(15), 0);
+      Run(std::chrono::seconds(1));
+      StopAll();
+    }
+  }
+  // Runs a new cluster, writes to it, and keeps its snapshot.
+  void BootstrapAndSave() {
+    ASSERT_TRUE(Serve({0, 1, 2}));
+    ASSERT_GT(Write(10), 0);
+    const auto stream = server::OpenSnapshot(node(0).server().PinState(), [] { return true; });
+    ASSERT_TRUE(stream.ok());
+    for (std::string piece; snapshot_.size() < (*stream)->size(); snapshot_ += piece) {
+      piece.clear();
+      ASSERT_EQ((*stream)->Read(1 << 20, &piece), Status());
+    }
+    StopAll();
+  }
+  void Restore(int i, uint64_t bump_revision) {
+    Disk& disk = node(i).disk();
+    node(i).EraseDataDir();
+    ASSERT_EQ(disk.MakeDirs("/backup"), Status());
+    ASSERT_EQ(WriteFileAtomically(disk, "/backup/db", snapshot_), Status());
+    const auto open = [&disk](const std::string& dir) {
+      return testing::FileBackend::Open(disk, dir);
+    };
+    ASSERT_EQ(server::RestoreMember(disk, open,
+                                    {.snapshot = "/backup/db",
+                                     .member = node(i).options(),
+                                     .skip_hash_check = true,
+                                     .bump_revision = bump_revision}),
+              Status());
+  }
+  // Leaves the directory as etcd or an older Mainstay would have left it.
+  void RemoveHistoryFile(int i) {
+    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kHistoryFile), Status());
+  }
+  void EmptyAndRejoin(int i, bool served_before) {
+    server::JoinedCluster joined{node(i).cluster_id(), node(i).id(), {}, served_before};
+    for (const std::unique_ptr<Node>& member : cluster.nodes) {
+      joined.members.push_back({member->id(), {}});
+    }
+    node(i).Stop();
+    node(i).Replace(std::move(joined));
+  }
+
+  // Starts the restored members 0 and 1, and the old member 2 before, between or after them. Expects
+  // that the restored members keep their writes through elections, and that member 2 never joins.
+  void ExpectOldMemberIsRefused() {
+    if (Chance(50)) {
+      Start(2);
+      RunUpTo(std::chrono::seconds(3));
+    }
+    ASSERT_TRUE(Serve({0, 1}));
+    const int64_t acknowledged = Write(20);
+    ASSERT_GT(acknowledged, 0);
+    if (!node(2).running()) {
+      Start(2);
+    }
+    ExpectRefusalLasts(acknowledged);
+  }
+  void ExpectRefusalLasts(int64_t acknowledged) {
+    for (int election = 0; election < 3; ++election) {
+      RunUpTo(std::chrono::seconds(5));
+      node(election % 2).Kill();
+      Run(std::chrono::seconds(5));
+      ASSERT_TRUE(Serve({0, 1}));
+      ASSERT_EQ(Write(1), ++acknowledged);
+    }
+    EXPECT_FALSE(node(2).ready());
+    EXPECT_EQ(node(2).server().GetStatus().leader, raft::kNoMember);
+    EXPECT_NE(IdOf(0), 0u);
+    EXPECT_EQ(IdOf(0), IdOf(1));
+    EXPECT_NE(IdOf(0), IdOf(2));
+    EXPECT_THAT(cluster.world.violations(), ::testing::IsEmpty());
+  }
+
+  Cluster cluster;
+
+ private:
+  static ClusterOptions Settings() {
+    SetLogLevel(LogLevel::kFatal);
+    ClusterOptions out;
+    out.one_history = false;
+    out.server.wal_segment_bytes = 16 << 10;
+    out.server.snapshot_count = 20;
+    out.server.snapshot_catchup_entries = 5;
+    return out;
+  }
+
+  std::string snapshot_;
+};
+
+void ForEachHistorySeed(const std::function<void(HistoryRig&)>& scenario) {
+  for (uint64_t seed = 1; seed <= kHistorySeeds && !::testing::Test::HasFailure(); ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    HistoryRig rig(seed);
+    scenario(rig);
+  }
+}
+
+// Restores members 0 and 1 of a cluster that has grown since its snapshot.
+void RestoreTwoOfThree(HistoryRig& rig) {
+  rig.BootstrapAndSave();
+  rig.GrowOld();
+  const uint64_t bump_revision = rig.Chance(50) ? 1'000'000'000 : 0;
+  rig.Restore(0, bump_revision);
+  rig.Restore(1, bump_revision);
+}
+
+TEST(HistoryIdTest, ClustersWithEqualFlagsGetDifferentIdsThatSurviveRestarts) {
+  std::set<uint64_t> ids;
+  ForEachHistorySeed([&](HistoryRig& rig) {
+    ASSERT_TRUE(rig.Serve({0, 1}));
+    const uint64_t id = rig.IdOf(0);
+    EXPECT_TRUE(id != 0 && ids.insert(id).second);
+    ASSERT_GT(rig.Write(50), 0);
+    rig.node(0).LosePower(Survival::kNothing);
+    rig.node(1).LosePower(Survival::kNothing);
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    EXPECT_THAT((std::vector{rig.IdOf(0), rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(id));
+  });
+}
+
+TEST(HistoryIdTest, AnOldMemberDoesNotUndoARestoreAndCanRejoinEmpty) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.ExpectOldMemberIsRefused();
+    rig.EmptyAndRejoin(2, /*served_before=*/false);
+    ASSERT_TRUE(rig.Serve({2}));
+    EXPECT_EQ(rig.node(2).server().history(), rig.node(0).server().history());
+    EXPECT_EQ(rig.RevisionOf(2), rig.RevisionOf(0));
+  });
+}
+
+TEST(HistoryIdTest, AnOldMemberWithoutAnIdDoesNotUndoARestore) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.RemoveHistoryFile(2);
+    rig.ExpectOldMemberIsRefused();
+  });
+}
+
+TEST(HistoryIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.cluster.network.ActAsEtcd(2);
+    rig.ExpectOldMemberIsRefused();
+  });
+}
+
+TEST(HistoryIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.RemoveHistoryFile(0);
+    rig.RemoveHistoryFile(1);
+    if (rig.Chance(50)) {
+      rig.RemoveHistoryFile(2);
+    }
+    rig.ExpectOldMemberIsRefused();
+  });
+}
+
+TEST(HistoryIdTest, TwoRestoresOfOneSnapshotAreTwoHistories) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    rig.BootstrapAndSave();
+    for (const int i : {0, 1, 2}) {
+      rig.Restore(i, 0);
+    }
+    rig.GrowOld();
+    rig.Restore(0, 0);
+    rig.Restore(1, 0);
+    rig.ExpectOldMemberIsRefused();
+  });
+}
+
+// Member 2 serves in the restored cluster. Then its old directory, which has no ID, is put back.
+void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
+  rig.BootstrapAndSave();
+  rig.GrowOld();
+  Disk& disk = rig.node(2).disk();
+  if (!as_etcd) {
+    rig.RemoveHistoryFile(2);
+  }
+  std::map<std::string, std::string> old_files;
+  for (const std::string& path : disk.FilesBelow(rig.node(2).member_dir())) {
+    old_files[path] = disk.Content(path);
+  }
+  for (const int i : {0, 1, 2}) {
+    rig.Restore(i, 1000);
+  }
+  ASSERT_TRUE(rig.Serve({0, 1, 2}));
+  const int64_t acknowledged = rig.Write(5);
+  rig.Run(std::chrono::seconds(1));
+  rig.node(2).Stop();
+  rig.node(2).EraseDataDir();
+  for (const auto& [path, content] : old_files) {
+    ASSERT_EQ(disk.MakeDirs(path.substr(0, path.rfind('/'))), Status());
+    ASSERT_EQ(WriteFileAtomically(disk, path, content), Status());
+  }
+  if (as_etcd) {
+    rig.cluster.network.ActAsEtcd(2);
+  }
+  rig.Start(2);
+  rig.Run(std::chrono::seconds(30));
+  for (const int i : {0, 1}) {
+    EXPECT_EQ(rig.RevisionOf(i), acknowledged);
+  }
+  EXPECT_EQ(rig.Write(1), acknowledged + 1);
+}
+
+TEST(HistoryIdTest, AnOldDirectoryBelowTheBumpedRevisionIsRefused) {
+  ForEachHistorySeed([](HistoryRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/false); });
+}
+
+TEST(HistoryIdTest, ASnapshotWithALowerRevisionDoesNotReplaceAHealthyStore) {
+  ForEachHistorySeed([](HistoryRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/true); });
+}
+
+TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    rig.BootstrapAndSave();
+    for (const int i : {0, 1, 2}) {
+      rig.Restore(i, 1000);
+    }
+    rig.cluster.network.ActAsEtcd(2);
+    ASSERT_TRUE(rig.Serve({0, 1}));
+    // Member 1 misses the first start of the etcd member, and later has to follow it.
+    rig.node(1).Stop();
+    ASSERT_TRUE(rig.Serve({0, 2}));
+    ASSERT_GT(rig.Write(5), 0);
+    rig.cluster.gate.MoveLeader(rig.cluster.Leader(), rig.node(2).id(), std::chrono::seconds(5),
+                                [](const Answer&) {});
+    rig.Run(std::chrono::seconds(2));
+    ASSERT_EQ(rig.cluster.Leader(), 2);
+    EXPECT_TRUE(rig.Serve({1}));
+  });
+}
+
+TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    for (const int i : {0, 1, 2}) {
+      rig.cluster.network.ActAsEtcd(i);
+    }
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    ASSERT_GT(rig.Write(5), 0);
+    const int first = static_cast<int>(rig.cluster.world.random().Below(3));
+    for (const int step : {0, 1, 2}) {
+      const int i = (first + step) % 3;
+      rig.node(i).Stop();
+      rig.RemoveHistoryFile(i);
+      rig.cluster.network.ActAsEtcd(i, false);
+      rig.Start(i);
+      rig.RunUpTo(std::chrono::milliseconds(rig.Chance(50) ? 20 : 4000));
+    }
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    rig.Run(std::chrono::seconds(5));
+    EXPECT_NE(rig.IdOf(0), 0u);
+    EXPECT_THAT((std::vector{rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(rig.IdOf(0)));
+    EXPECT_EQ(rig.node(0).server().history().start, HistoryStart::kInherited);
+    EXPECT_GT(rig.Write(1), 0);
+  });
+}
+
+TEST(HistoryIdTest, AForcedMemberBeginsANewHistory) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    const uint64_t old_id = rig.IdOf(0);
+    rig.node(0).Kill();
+    rig.node(0).options().force_new_cluster = true;
+    ASSERT_TRUE(rig.Serve({0}));
+    const mainstay::History history = rig.node(0).server().history();
+    EXPECT_TRUE(history.id != 0 && history.id != old_id);
+    EXPECT_EQ(history.parent, old_id);
+    EXPECT_EQ(history.start, HistoryStart::kForced);
+  });
+}
+
+}  // namespace
+}  // namespace mainstay::sim

@@ -1,0 +1,102 @@
+#include "tests/sim/old_member.h"
+
+#include <algorithm>
+#include <chrono>
+#include <string>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "common/check.h"
+#include "common/coding.h"
+#include "tests/sim/faults.h"
+
+namespace mainstay::sim {
+namespace {
+
+// Elects `terms` leaders one after the other, writes through each, and stops all members.
+// Returns the highest committed index.
+uint64_t LiveOlderHistory(Cluster& older, uint64_t terms) {
+  uint64_t last_index = 0;
+  for (uint64_t term = 0; term < terms; ++term) {
+    older.StartAll();
+    while (!std::ranges::all_of(older.nodes, [](const auto& node) { return node->ready(); })) {
+      MS_CHECK(!older.world.failed());
+      older.world.RunFor(std::chrono::milliseconds(100));
+    }
+    for (int i = 0; i < 10; ++i) {
+      std::string put;
+      AppendBytesField(&put, 1, fmt::format("older/{}", i));
+      older.gate.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(1),
+                       [](const Answer&) {});
+    }
+    older.world.RunFor(std::chrono::milliseconds(200));
+    for (const std::unique_ptr<Node>& node : older.nodes) {
+      last_index = std::max(last_index, node->server().GetStatus().raft_index);
+      node->Stop();
+    }
+  }
+  return last_index;
+}
+
+}  // namespace
+
+OldMember::OldMember(Cluster& cluster, Node& place) : world_(cluster.world) {
+  ClusterOptions options;
+  options.members = static_cast<int>(cluster.nodes.size());
+  Cluster older(world_.random().Next64(), options);
+  last_index_ = LiveOlderHistory(older, 1 + world_.random().Below(4));
+  Node& source = *older.nodes[static_cast<size_t>(place.number())];
+  node_ = std::make_unique<Node>(Node::Params{.world = world_,
+                                              .network = cluster.network,
+                                              .history = nullptr,
+                                              .number = options.members,
+                                              .options = source.options(),
+                                              .speed = {}});
+  for (const std::string& path : source.disk().FilesBelow(source.member_dir())) {
+    MS_CHECK(node_->disk().MakeDirs(path.substr(0, path.rfind('/'))).ok());
+    MS_CHECK(WriteFileAtomically(node_->disk(), path, source.disk().Content(path)).ok());
+  }
+  if (const Status status = node_->Start(); !status.ok()) {
+    world_.Violation("a member of an older history does not start: " + status.ToString());
+  }
+}
+
+OldMember::~OldMember() {
+  if (running()) {
+    node_->LosePower(Survival::kEverything);
+  }
+}
+
+void OldMember::Leave() {
+  if (!running()) {
+    return;
+  }
+  const server::MemberStatus status = node_->server().GetStatus();
+  if (status.leader != raft::kNoMember || status.raft_index > last_index_) {
+    world_.Violation("a member of an older history has taken part in the cluster");
+  }
+  node_->Kill();
+}
+
+// The operator starts one member on a data directory from before a restore, and later corrects that.
+void Faults::StartOldMember(Span length) {
+  const auto knows_history = [](const std::unique_ptr<Node>& node) {
+    return node->ready() && node->server().history().id != 0;
+  };
+  if (DataIsMissing() || cluster_.nodes.size() < 3 ||
+      !std::ranges::all_of(cluster_.nodes, knows_history)) {
+    return;
+  }
+  Node& place = Any();
+  place.Stop();
+  place.absent = true;
+  OldMember& old = *old_members_.emplace_back(std::make_unique<OldMember>(cluster_, place));
+  world_.After(length, [this, &old, &place] {
+    old.Leave();
+    place.absent = false;
+    ended_ ? cluster_.StartAll() : StartNow(place);
+  });
+}
+
+}  // namespace mainstay::sim
