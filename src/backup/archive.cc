@@ -25,6 +25,8 @@ namespace {
 
 constexpr uint64_t kFormat = 1;
 constexpr uint64_t kPieceEntriesMax = 1 << 20;
+// A field of InternalRaftRequest that only archived entries have. The state machine ignores it.
+constexpr uint32_t kFingerprintField = 20100;
 constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
 
 std::string FormatWallTime(const char* format, WallTime time) {
@@ -61,6 +63,17 @@ std::string IdentityOf(const raft::Entry& entry) {
                        entry.data.size());
   }
   return std::string(entry.data.view());
+}
+
+// The fingerprint of the point after a request entry. It does not depend on earlier entries.
+std::string FingerprintOfRequest(const raft::Entry& entry) {
+  for (WireReader reader(entry.data.view()); reader.Next();) {
+    if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kDigestBytes) {
+      return std::string(reader.bytes());
+    }
+  }
+  return Sha256Of(
+      fmt::format(" {} {} {}", entry.index.value(), entry.term.value(), IdentityOf(entry)));
 }
 
 bool DecodeEntries(const Buffer& bytes, LogPiece* piece) {
@@ -108,13 +121,20 @@ LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries) {
   }
   for (const raft::Entry& entry : entries.subspan(from)) {
     point.index = entry.index.value();
-    if (IsRequest(entry) || !point.fingerprint.empty()) {
-      point.fingerprint =
-          Hex(Sha256Of(fmt::format("{} {} {} {}", IsRequest(entry) ? "" : point.fingerprint,
-                                   point.index, entry.term.value(), IdentityOf(entry))));
+    if (IsRequest(entry)) {
+      point.fingerprint = Hex(FingerprintOfRequest(entry));
+    } else if (!point.fingerprint.empty()) {
+      point.fingerprint = Hex(Sha256Of(fmt::format("{} {} {} {}", point.fingerprint, point.index,
+                                                   entry.term.value(), IdentityOf(entry))));
     }
   }
   return point;
+}
+
+void ReplaceRequest(std::string_view payload, raft::Entry* entry) {
+  std::string data(payload);
+  AppendBytesField(&data, kFingerprintField, FingerprintOfRequest(*entry));
+  entry->data = Buffer::Copy(data);
 }
 
 std::string Label::Text() const {
@@ -203,10 +223,10 @@ Status Archive::WriteManifest(const Manifest& m) {
   const std::string json = fmt::format(
       R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
       R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
-      R"("fingerprint":"{}"}})",
+      R"("fingerprint":"{}","auth_enabled":{}}})",
       kFormat, cluster_.value(), JsonString(m.member), JsonString(m.version),
       TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
-      m.packed_size, m.sha256, m.fingerprint);
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled);
   const std::string name = ManifestName(m.label);
   return PutAndCompare(name, packer_.Sign(name, json));
 }
@@ -225,7 +245,8 @@ StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
                .keys = json["keys"].Signed(),
                .size = json["size"].Unsigned(),
                .packed_size = json["packed_size"].Unsigned(),
-               .sha256 = json["sha256"].String()};
+               .sha256 = json["sha256"].String(),
+               .auth_enabled = json["auth_enabled"].Bool()};
   if (!json.ok() || out.packed_size == 0) {
     return DataLoss(name + " is damaged: it is no manifest");
   }
@@ -284,12 +305,12 @@ Status Archive::WritePiece(const LogPiece& piece) {
   MS_CHECK(piece.label.first == piece.before.index + 1 &&
            piece.label.index == piece.before.index + piece.entries.size());
   const std::string name = PieceName(piece.label);
-  std::string plain =
-      fmt::format(
-          R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{}}})",
-          kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.as_of.count(),
-          piece.keys) +
-      "\n";
+  std::string plain = fmt::format(
+      R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{},)"
+      R"("auth_enabled":{}}})",
+      kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.as_of.count(),
+      piece.keys, piece.auth_enabled);
+  plain += '\n';
   for (const raft::Entry& entry : piece.entries) {
     const size_t size = raft::EntrySize(entry);
     AppendVarint(&plain, size);
@@ -311,7 +332,8 @@ StatusOr<LogPiece> Archive::ReadPiece(const Label& label, size_t bytes_max) {
                .before = {label.first - 1, json["follows"].String()},
                .not_before = WallTime(json["not_before"].Signed()),
                .as_of = WallTime(json["as_of"].Signed()),
-               .keys = json["keys"].Signed()};
+               .keys = json["keys"].Signed(),
+               .auth_enabled = json["auth_enabled"].Bool()};
   if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
       !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
     return DataLoss(name + " is damaged: it does not hold the entries that its name says");

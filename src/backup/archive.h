@@ -51,6 +51,9 @@ struct LogPoint {
 bool IsRequest(const raft::Entry& entry);
 // The point after `entries`, which follow `point`.
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
+// Replaces the payload of a request entry. The new payload gets an extra field with the original's
+// fingerprint, so Advance() returns the same point for both.
+void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
 // The name of a backup or a piece.
 struct Label {
@@ -75,6 +78,7 @@ struct Manifest {
   uint64_t size = 0;  // of the snapshot file
   uint64_t packed_size = 0;
   std::string sha256{};  // of the snapshot file, in hex
+  bool auth_enabled = false;
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 
@@ -84,6 +88,7 @@ struct LogPiece {
   WallTime not_before{0};  // none of the entries was acknowledged earlier
   WallTime as_of{0};       // no later entry was acknowledged by then; 0 if that is not known
   int64_t keys = 0;        // at label.revision
+  bool auth_enabled = false;  // authentication is known to be enabled after the last entry
   std::vector<raft::Entry> entries{};
 };
 

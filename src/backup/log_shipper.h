@@ -28,16 +28,20 @@ class LogShipper {
   // must be called. REQUIRES: Resume() has succeeded.
   StatusOr<bool> Ship(const LogHead& head, WallTime as_of, size_t bytes_max);
   uint32_t series() const { return series_; }
-  uint64_t shipped_index() const { return shipped_.index; }
+  uint64_t shipped_index() const { return shipped_.point.index; }
 
  private:
-  // The point at which the object ends. It has no fingerprint if the object is damaged.
-  StatusOr<LogPoint> EndOf(const Label& label);
+  struct Position {
+    LogPoint point{};
+    bool auth_enabled = false;  // false also if it is not known
+  };
+  // The position at which the object ends. It has no fingerprint if the object is damaged.
+  StatusOr<Position> EndOf(const Label& label);
 
   Archive& archive_;
   const MemberSource& member_;
   uint32_t series_ = 0;
-  LogPoint shipped_;
+  Position shipped_;
   WallTime complete_as_of_{0};
   uint64_t unreadable_ = 0;  // the newest index that the member's log failed to give
 };

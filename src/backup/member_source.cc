@@ -4,6 +4,7 @@
 #include <chrono>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <thread>
 #include <vector>
@@ -54,6 +55,11 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
   if (!ParseTimeText(TimeText(out.time))) {
     return FailedPrecondition("the clock of this machine is not between 1970 and 2200");
   }
+  std::string enabled;
+  MS_ASSIGN_OR_RETURN(
+      const bool has_row,
+      state.backend->Get(state.rows.get(), backend::StateKey("auth", "authEnabled"), &enabled));
+  out.auth_enabled = has_row && enabled == "\1";
   if (index == last.point.index && last.in_log) {
     out.point = last.point;
     out.in_log = true;

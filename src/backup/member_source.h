@@ -20,6 +20,7 @@ struct LogHead {
   int64_t revision = 0;
   int64_t keys = 0;
   WallTime time{0};
+  bool auth_enabled = false;
 };
 
 class MemberSource {

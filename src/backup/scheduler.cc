@@ -405,7 +405,8 @@ class RunningScheduler : public Scheduler {
                       .fingerprint = head.point.fingerprint,
                       .member = HexId(p_.self.value()),
                       .version = p_.version,
-                      .keys = head.keys};
+                      .keys = head.keys,
+                      .auth_enabled = head.auth_enabled};
     attempted_ = manifest.label;
     MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, stops_, &manifest));
     attempted_ = {};
