@@ -37,8 +37,24 @@ server::Responder Loop::Await(ReplyFn then) {
 }
 
 void Loop::Propose(server::Proposal proposal, ReplyFn then) {
-  proposal.responder = Await(std::move(then));
-  proposals_.push_back(std::move(proposal));
+  const auto enqueue = [this](server::Proposal& admitted, ReplyFn& reply_to) {
+    admitted.responder = Await(std::move(reply_to));
+    proposals_.push_back(std::move(admitted));
+  };
+  server::Server& server = services_.server();
+  if (!server.authorizer().enabled() || proposal.info.auth_revision != 0 ||
+      proposal.kind == server::RequestKind::kAuthenticate) {
+    return enqueue(proposal, then);
+  }
+  // The state machine would refuse this anonymous write, but only after it has reached every WAL
+  // and the backup target. The read barrier shows whether authentication is really still enabled.
+  server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
+                            then = std::move(then)](server::Reply&& barrier) mutable {
+    if (barrier.error == Error::kOk && !server.authorizer().enabled()) {
+      return enqueue(proposal, then);
+    }
+    then(server::Reply{.error = barrier.error == Error::kOk ? Error::kUserEmpty : barrier.error});
+  }));
 }
 
 void Loop::OnBatchEnd() {
