@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 #include <iterator>
+#include <map>
 #include <optional>
 #include <set>
 #include <span>
@@ -95,11 +96,18 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  // A cluster that was started empty by mistake must not push out the data that it replaced. The
-  // first backup of the new history stays too, because it is the evidence.
+  // A cluster that was started empty by mistake must not push out the data that it replaced: the
+  // last backup and the WAL after it. The first backup of the new history stays as the evidence.
+  std::map<uint32_t, uint64_t> abandoned;  // the index of each such timeline's last backup
   for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
-    if (WentBack(backups[i - 1], backups[i])) {
-      kept.insert({backups[i - 1], backups[i]});
+    const Label& last = backups[i - 1];
+    const bool ends_series = last.series != backups[i].series;
+    const Label& end = ends_series ? *std::prev(all.lower_bound(Label{last.series + 1})) : last;
+    if (WentBack(last, backups[i]) || WentBack(end, backups[i])) {
+      kept.insert({last, backups[i]});
+      if (ends_series) {
+        abandoned[last.series] = last.index;
+      }
       ++found;
     }
   }
@@ -112,6 +120,10 @@ Expired FindExpired(const Retention& retention,
   Expired out;
   Label reached;  // by replaying the kept pieces so far
   for (const Label& piece : pieces) {
+    if (const auto it = abandoned.find(piece.series);
+        it != abandoned.end() && piece.index > it->second && piece < bases.front()) {
+      continue;
+    }
     if (piece.series != reached.series || piece.first > reached.index + 1) {
       // The log begins here, or continues after a gap. It needs a backup that it can follow.
       const auto base =
@@ -135,7 +147,20 @@ Expired FindExpired(const Retention& retention,
   return out;
 }
 
-Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
+namespace {
+
+// Removes from `expired` what `other` does not name too. All lists are sorted.
+void KeepCommon(const Expired& other, Expired* expired) {
+  std::erase_if(expired->backups, [&other](const Label& label) {
+    return !std::binary_search(other.backups.begin(), other.backups.end(), label);
+  });
+  std::erase_if(expired->pieces, [&other](const Label& label) {
+    return !std::binary_search(other.pieces.begin(), other.pieces.end(), label);
+  });
+}
+
+// Lists the archive, reads every manifest, and returns what has expired according to them.
+StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups());
   if (!listed.empty() && listed.back().series > verified.series) {
     return absl::AbortedError("another member has begun a later series");
@@ -162,7 +187,23 @@ Status Prune(Archive& archive, const Retention& retention, const Label& verified
   }
   MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive.ListPieces({}));
   std::erase_if(pieces, [&](const Label& piece) { return foreign_series.contains(piece.series); });
-  const Expired expired = FindExpired(retention, backups, pieces);
+  Expired expired = FindExpired(retention, backups, pieces);
+  if (backups.size() != listed.size()) {
+    // An unreadable backup may become readable again, so the WAL that follows it must stay.
+    KeepCommon(FindExpired(retention, listed, pieces), &expired);
+  }
+  return expired;
+}
+
+}  // namespace
+
+Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
+  MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
+  if (!expired.backups.empty() || !expired.pieces.empty()) {
+    // One incomplete listing would make objects look useless that others depend on.
+    MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
+    KeepCommon(again, &expired);
+  }
   for (const Label& label : expired.backups) {
     MS_RETURN_IF_ERROR(label == verified ? absl::OkStatus() : archive.RemoveBackup(label));
   }

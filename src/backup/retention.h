@@ -4,7 +4,8 @@
 //             I2 the backup from which a kept piece is replayed stays.
 //             I3 the present time plays no part, and one jump of the clock ages the log by at most
 //                a seventh of its period.
-//             I4 a backup that cannot be read neither counts nor is removed.
+//             I4 a backup that cannot be read neither counts nor is removed, and keeps its WAL.
+//             I5 an object is removed only if two separate readings of the archive agree on it.
 // Threads     The caller's.
 #pragma once
 
