@@ -25,6 +25,8 @@ namespace {
 
 constexpr uint64_t kFormat = 1;
 constexpr uint64_t kPieceEntriesMax = 1 << 20;
+// Escaping can make a text six times as long.
+constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
 // A field of InternalRaftRequest that only archived entries have. The state machine ignores it.
 constexpr uint32_t kFingerprintField = 20100;
 constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
@@ -156,19 +158,73 @@ std::optional<Label> Label::Parse(std::string_view text) {
              : std::nullopt;
 }
 
-Archive::Archive(Target& target, const Packer& packer, ClusterId cluster)
-    : target_(target),
-      packer_(packer),
-      cluster_(cluster),
-      folder_(fmt::format("{:016x}/", cluster.value())) {}
+std::string HistoryDir::Path() const {
+  return suffix == 0 ? fmt::format("{:016x}/", cluster.value())
+                     : fmt::format("{:016x}-{:016x}/", cluster.value(), suffix);
+}
 
-StatusOr<std::vector<ClusterId>> Archive::ListClusters(Target& target) {
+void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
+  if (!earlier || (history.id != 0 && earlier->history.id != history.id)) {
+    return;
+  }
+  history.id = earlier->history.id;
+  if (history.parent == 0) {
+    history.parent = earlier->history.parent;
+  }
+  if (history.first_revision == 0) {
+    history.first_revision = earlier->history.first_revision;
+  }
+  if (earlier->parent_seen != WallTime(0)) {
+    parent_seen = earlier->parent_seen;
+  }
+}
+
+std::string HistoryToJson(const std::optional<HistoryRecord>& record) {
+  if (!record) {
+    return "null";
+  }
+  const History& history = record->history;
+  return fmt::format(
+      R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
+      R"("origin":{},"members":{}}})",
+      history.id, history.parent, TimeText(record->parent_seen), NameOf(history.start),
+      history.first_revision, JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
+      JsonString(record->members.substr(0, kHistoryTextBytesMax)));
+}
+
+std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
+  if (!json.exists() || json.is_null()) {
+    return std::nullopt;
+  }
+  HistoryRecord out{
+      .history = {.id = ToInteger<uint64_t>(json["id"].String(), 16).value_or(0),
+                  .parent = ToInteger<uint64_t>(json["parent"].String(), 16).value_or(0),
+                  .first_revision = json["first_revision"].Signed(),
+                  .origin = json["origin"].String()},
+      .members = json["members"].String(),
+      .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0))};
+  for (const HistoryStart start :
+       {HistoryStart::kBootstrapped, HistoryStart::kRestored, HistoryStart::kForced}) {
+    if (json["start"].String() == NameOf(start)) {
+      out.history.start = start;
+    }
+  }
+  return out;
+}
+
+Archive::Archive(Target& target, const Packer& packer, HistoryDir dir)
+    : target_(target), packer_(packer), dir_(dir), folder_(dir.Path()) {}
+
+StatusOr<std::vector<HistoryDir>> Archive::ListDirs(Target& target) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, target.List("", ""));
-  std::vector<ClusterId> out;
+  std::vector<HistoryDir> out;
   for (const std::string& name : names) {
-    if (const uint64_t id = ToInteger<uint64_t>(name, 16).value_or(0);
-        name == fmt::format("{:016x}", id)) {
-      out.emplace_back(id);
+    std::vector<std::string> parts = Split(name, '-');
+    parts.resize(2);
+    const HistoryDir dir{ClusterId(ToInteger<uint64_t>(parts[0], 16).value_or(0)),
+                         ToInteger<uint64_t>(parts[1], 16).value_or(0)};
+    if (dir.Path() == name + "/") {
+      out.push_back(dir);
     }
   }
   return out;
@@ -223,10 +279,10 @@ Status Archive::WriteManifest(const Manifest& m) {
   const std::string json = fmt::format(
       R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
       R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
-      R"("fingerprint":"{}","auth_enabled":{}}})",
-      kFormat, cluster_.value(), JsonString(m.member), JsonString(m.version),
+      R"("fingerprint":"{}","auth_enabled":{},"history":{}}})",
+      kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
       TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
-      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled);
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history));
   const std::string name = ManifestName(m.label);
   return PutAndCompare(name, packer_.Sign(name, json));
 }
@@ -246,7 +302,8 @@ StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
                .size = json["size"].Unsigned(),
                .packed_size = json["packed_size"].Unsigned(),
                .sha256 = json["sha256"].String(),
-               .auth_enabled = json["auth_enabled"].Bool()};
+               .auth_enabled = json["auth_enabled"].Bool(),
+               .history = HistoryFromJson(json["history"])};
   if (!json.ok() || out.packed_size == 0) {
     return DataLoss(name + " is damaged: it is no manifest");
   }
@@ -297,6 +354,25 @@ StatusOr<std::vector<Label>> Archive::ListPieces(const Label& after) {
     if (const auto label = LabelOf(name, ".log"); label && label->first != 0) {
       out.push_back(*label);
     }
+  }
+  return out;
+}
+
+StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
+  // The pieces before the last backup of the oldest series cannot be the end of anything.
+  Label after;
+  for (size_t i = 0; i < backups.size() && backups[i].series == backups.front().series; ++i) {
+    after = backups[i];
+  }
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, ListPieces(after));
+  all.insert(all.end(), backups.begin(), backups.end());
+  std::sort(all.begin(), all.end());
+  std::vector<TimelineEnd> out;
+  for (const Label& label : all) {
+    if (out.empty() || out.back().last.series != label.series) {
+      out.emplace_back();
+    }
+    out.back() = {label, std::max(out.back().revision, label.revision)};
   }
   return out;
 }

@@ -1,4 +1,4 @@
-// backup::Archive: the backups and log pieces of one cluster on a target.
+// backup::Archive: the backups and log pieces of one history on a target.
 //
 // A series is a run of backups and pieces that continue each other. Objects are ordered by series
 // and Raft index, never by a clock.
@@ -21,6 +21,7 @@
 
 #include "backup/packer.h"
 #include "backup/target.h"
+#include "common/history.h"
 #include "common/types.h"
 #include "env/clock.h"
 #include "raft/types.h"
@@ -68,6 +69,34 @@ struct Label {
   friend auto operator<=>(const Label&, const Label&) = default;
 };
 
+// The top-level directory of one history on a target.
+struct HistoryDir {
+  ClusterId cluster{};
+  // The history ID, or a number derived from it (placement.h). It is 0 for the directory that
+  // versions without history IDs write.
+  uint64_t suffix = 0;
+
+  // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
+  std::string Path() const;
+  // Returns a number that identifies the directory on its target.
+  uint64_t id() const { return suffix != 0 ? suffix : cluster.value(); }
+  friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
+};
+
+// What the backup lease and each manifest say about their history.
+struct HistoryRecord {
+  History history{};
+  std::string members{};  // their names, separated by commas
+  // The parent's last write to the target when this history first looked, by the parent's clocks.
+  WallTime parent_seen{0};
+
+  // Takes over from an earlier record of the same history what not every member knows.
+  void Complete(const std::optional<HistoryRecord>& earlier);
+};
+// Returns a JSON object, or "null". Long texts are cut, so that it always fits into a document.
+std::string HistoryToJson(const std::optional<HistoryRecord>& record);
+std::optional<HistoryRecord> HistoryFromJson(const Json& json);
+
 struct Manifest {
   Label label{};
   std::string fingerprint{};
@@ -79,6 +108,7 @@ struct Manifest {
   uint64_t packed_size = 0;
   std::string sha256{};  // of the snapshot file, in hex
   bool auth_enabled = false;
+  std::optional<HistoryRecord> history{};
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 
@@ -92,14 +122,20 @@ struct LogPiece {
   std::vector<raft::Entry> entries{};
 };
 
+struct TimelineEnd {
+  Label last{};          // the backup or piece with the highest index
+  int64_t revision = 0;  // the highest one in any label; last.revision may be 0
+};
+
 class Archive {
  public:
   // Borrows the target and the packer.
-  Archive(Target& target, const Packer& packer, ClusterId cluster);
-  static StatusOr<std::vector<ClusterId>> ListClusters(Target& target);
+  Archive(Target& target, const Packer& packer, HistoryDir dir);
+  static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
   const Packer& packer() const { return packer_; }
+  const HistoryDir& dir() const { return dir_; }
   // It ends with a slash.
   const std::string& folder() const { return folder_; }
   std::string SnapshotName(const Label& backup) const;
@@ -116,6 +152,8 @@ class Archive {
 
   // The pieces that end after `after`, in its series or a later one, oldest first.
   StatusOr<std::vector<Label>> ListPieces(const Label& after);
+  // Returns how far each series reaches, oldest first. `backups` is the result of ListBackups().
+  StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
   Status WritePiece(const LogPiece& piece);
   StatusOr<LogPiece> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
   Status RemovePiece(const Label& label);
@@ -127,7 +165,7 @@ class Archive {
 
   Target& target_;
   const Packer& packer_;
-  const ClusterId cluster_;
+  const HistoryDir dir_;
   const std::string folder_;
 };
 

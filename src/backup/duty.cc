@@ -24,6 +24,14 @@ constexpr int kReluctantRounds = 2;
 // After an installed snapshot a member does not recognise its own history for a moment.
 constexpr int kForeignChangesMax = 3;
 
+// Older versions do not record --backup-log-every. This is its default.
+constexpr int64_t kAssumedLogEveryMs = 5000;
+
+// The member with the lowest rank should hold the lease.
+int RankOf(const DutyRecord& record) {
+  return record.gap ? 2 : record.offered ? 1 : 0;
+}
+
 std::string DutyName(const Archive& archive) {
   return archive.folder() + "duty.json";
 }
@@ -36,7 +44,14 @@ StatusOr<DutyRecord> ParseDutyRecord(const Archive& archive, std::string_view do
                  .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
                  .series = static_cast<uint32_t>(json["series"].Unsigned()),
                  .saved = json["saved"].Unsigned(),
-                 .log_failing = json["log_failing"].Bool()};
+                 .log_failing = json["log_failing"].Bool(),
+                 .gap = json["gap"].Bool(),
+                 .revision = json["revision"].Signed(),
+                 .keys = json["keys"].Signed(),
+                 .log_every = std::chrono::milliseconds(json["log_every_ms"].exists()
+                                                            ? json["log_every_ms"].Signed()
+                                                            : kAssumedLogEveryMs),
+                 .history = HistoryFromJson(json["history"])};
   if (!json.ok()) {
     return DataLoss(DutyName(archive) + " is damaged");
   }
@@ -71,6 +86,8 @@ Status Duty::Read() {
   if (changed_) {
     seen_ = *std::move(document);
     seen_since_ = clock_.Now();
+    const StatusOr<DutyRecord> parsed = ParseDutyRecord(archive_, *seen_);
+    record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
   // The holder's round has four requests, which are as slow as this one.
   patience_ = kPatienceRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kPatienceExtra;
@@ -83,21 +100,18 @@ Status Duty::Write(const DutyRecord& own, const std::function<bool(const LogPoin
     return absl::OkStatus();  // another member may have taken over since the read
   }
   if (!held_) {
-    const StatusOr<DutyRecord> holder = ParseDutyRecord(archive_, *seen_);
-    const bool known = holder.ok() && is_own(holder->point);
+    const bool known = record_ && is_own(record_->point);
     foreign_changes_ = known || seen_->empty()
                            ? 0
                            : std::min(foreign_changes_ + (changed_ ? 1 : 0), kForeignChangesMax);
     const auto wait =
-        (seen_->empty() ? MonoTime(0) : patience_) + (own.offered ? kReluctantRounds : 0) * round_;
-    const bool invited =
-        known && (holder->member == own.member || (holder->offered && !own.offered));
+        (seen_->empty() ? MonoTime(0) : patience_) + RankOf(own) * kReluctantRounds * round_;
+    const bool invited = known && (record_->member == own.member || RankOf(own) < RankOf(*record_));
     if (!invited && std::max(read_began_ - seen_since_, MonoTime(0)) < wait) {
-      return foreign_changes_ < kForeignChangesMax
-                 ? absl::OkStatus()
-                 : absl::AlreadyExistsError(
-                       "another cluster with the same id, or a member with another key, writes to "
-                       "the target");
+      return foreign_changes_ < kForeignChangesMax ? absl::OkStatus()
+                                                   : absl::AlreadyExistsError(
+                                                         "a member with another key, or a copy of "
+                                                         "this cluster, writes to the target");
     }
   }
   foreign_changes_ = 0;
@@ -105,9 +119,11 @@ Status Duty::Write(const DutyRecord& own, const std::function<bool(const LogPoin
   last_written_ = archive_.packer().Sign(
       name,
       fmt::format(R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
-                  R"("series":{},"saved":{},"log_failing":{},"nonce":{}}})",
+                  R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
+                  R"("log_every_ms":{},"history":{},"nonce":{}}})",
                   own.member.value(), own.offered, own.point.index, own.point.fingerprint,
-                  TimeText(own.as_of), own.series, own.saved, own.log_failing,
+                  TimeText(own.as_of), own.series, own.saved, own.log_failing, own.gap,
+                  own.revision, own.keys, own.log_every.count(), HistoryToJson(own.history),
                   SystemRandom().Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {

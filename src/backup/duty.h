@@ -7,7 +7,7 @@
 //             I2 a race can put two members on duty for a round. That only repeats work, because
 //                both write committed state under names that say what it is.
 // Threads     One at a time.
-// Errors      Those of Target. AlreadyExists if another history keeps writing the object.
+// Errors      Those of Target. AlreadyExists if an unrecognized writer keeps writing the object.
 #pragma once
 
 #include <chrono>
@@ -27,6 +27,13 @@ struct DutyRecord {
   uint32_t series = 0;
   uint64_t saved = 0;  // the index up to which that series is on the target
   bool log_failing = false;
+  // The member's WAL cannot continue at `saved`. Any member whose WAL can should take over.
+  bool gap = false;
+  int64_t revision = 0;  // at `point`; 0 if an older version wrote the record
+  int64_t keys = 0;
+  // The value of --backup-log-every; 0 if the WAL is not archived.
+  std::chrono::milliseconds log_every{0};
+  std::optional<HistoryRecord> history{};
 };
 StatusOr<DutyRecord> ReadDutyRecord(Archive& archive);
 
@@ -41,6 +48,10 @@ class Duty {
   // its history. REQUIRES: Read() succeeded, and the member has caught up since.
   Status Write(const DutyRecord& own, const std::function<bool(const LogPoint&)>& is_own);
   bool held() const { return held_; }
+  // What the last successful Read() found. Absent if the object is missing or unreadable.
+  const std::optional<DutyRecord>& record() const { return record_; }
+  // How long a lease stays valid without being renewed.
+  std::chrono::nanoseconds patience() const { return patience_; }
 
  private:
   Archive& archive_;
@@ -49,6 +60,7 @@ class Duty {
   bool held_ = false;
   std::string last_written_, last_held_;
   std::optional<std::string> seen_;  // empty if the object is absent
+  std::optional<DutyRecord> record_;
   MonoTime read_began_{0};
   MonoTime seen_since_{0};
   std::chrono::nanoseconds patience_{0};

@@ -13,36 +13,45 @@
 #include "common/log.h"
 
 namespace mainstay::backup {
-namespace {
 
-// The target cannot make a member allocate more. A larger last piece costs a new series.
-constexpr size_t kResumedBytesMax = 32 << 20;
-
-}  // namespace
-
-StatusOr<LogShipper::Position> LogShipper::EndOf(const Label& label) {
-  Status status;
-  if (label.first == 0) {
-    const StatusOr<Manifest> manifest = archive_.ReadManifest(label);
-    if (manifest.ok()) {
-      return Position{manifest->point(), manifest->auth_enabled};
-    }
-    status = manifest.status();
-  } else {
-    const StatusOr<LogPiece> piece = archive_.ReadPiece(label, kResumedBytesMax);
-    if (piece.ok()) {
-      return Position{Advance(piece->before, piece->entries), piece->auth_enabled};
-    }
-    status = piece.status();
+StatusOr<std::optional<ArchivedEnd>> LogShipper::FindStart(const LogHead& head,
+                                                           const Label& log_end,
+                                                           const Label& end) {
+  obstacle_ = absl::OkStatus();
+  std::optional<ArchivedEnd> start;
+  if (end.series == 0 || end.index > head.point.index) {
+    return start;
   }
-  if (!IsBadObject(status)) {
-    return status;
+  for (const Label& label : {end, log_end}) {
+    MS_ASSIGN_OR_RETURN(const ArchivedEnd archived, ReadEnd(archive_, member_, label));
+    obstacle_.Update(archived.damage);
+    MS_ASSIGN_OR_RETURN(const Relation relation, RelationOf(member_, head, archived.point));
+    if (relation == Relation::kOwn && archived.point.index >= unreadable_) {
+      start = archived;
+    }
+    if (relation == Relation::kForeign || end == log_end) {
+      break;
+    }
   }
-  MS_LOG(kWarn, "the backups on the target cannot be continued").Error(Message(status));
-  return Position{.point = {.index = label.index}};
+  return start;
 }
 
-StatusOr<std::optional<Manifest>> LogShipper::Resume(const LogHead& head) {
+Status LogShipper::RetryFailedRead(const LogHead& head) {
+  if (unreadable_ == 0 || unreadable_ > head.point.index) {
+    return absl::OkStatus();
+  }
+  const Status status =
+      member_.ReadLog(Index(unreadable_), Index(head.point.index + 1), unreadable_bytes_).status();
+  if (status.ok()) {
+    unreadable_ = 0;
+  }
+  return absl::IsNotFound(status) || absl::IsDataLoss(status) ? absl::OkStatus() : status;
+}
+
+StatusOr<LogShipper::Resumed> LogShipper::Resume(const LogHead& head,
+                                                 const Label& leased,
+                                                 bool accept_gap) {
+  MS_RETURN_IF_ERROR(RetryFailedRead(head));
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
   const Label newest = backups.empty() ? Label{} : backups.back();
   // The log may end before the newest backup, and should go on from there if it can.
@@ -51,37 +60,37 @@ StatusOr<std::optional<Manifest>> LogShipper::Resume(const LogHead& head) {
   MS_ASSIGN_OR_RETURN(const std::vector<Label> pieces, archive_.ListPieces(older));
   const Label log_end = pieces.empty() ? older : pieces.back();
   const Label end = std::max(newest, log_end);
-  std::optional<Position> from;
-  for (const Label& label : {end, log_end}) {
-    if (label.series == 0 || (from && label == end)) {
-      break;
-    }
-    MS_ASSIGN_OR_RETURN(const Position position, EndOf(label));
-    if (position.point.index < unreadable_ || !IsOwnHistory(member_, head, position.point)) {
-      break;
-    }
-    from = position;
+  MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
+  // If the listing is empty although the lease reports saved entries, the listing may be wrong.
+  const Label& wanted = end.series != 0 ? log_end : leased;
+  if (!accept_gap && wanted.series != 0 && (!from || from->point.index != wanted.index)) {
+    series_ = wanted.series;
+    shipped_ = {.point = {.index = wanted.index}};
+    return Resumed{};
   }
-  if (!from && end.series == UINT32_MAX) {
+  const uint32_t last_series = std::max(end.series, leased.series);
+  if (!from && last_series == UINT32_MAX) {
     return DataLoss(fmt::format("no series can follow {}; remove it", end.Text()));
   }
-  series_ = from ? end.series : end.series + 1;
-  shipped_ = from.value_or(Position{head.point, head.auth_enabled});
+  series_ = from ? end.series : last_series + 1;
+  shipped_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});
   complete_as_of_ = WallTime(0);
   if (!from && end.series != 0) {
     MS_LOG(kWarn,
            "this member's log does not continue the backups on the target; a new series begins")
         .Str("last-saved", end.Text())
-        .Num("revision", head.revision);
+        .Num("revision", head.revision)
+        .Str("reason", obstacle_.ok() ? "no member with the missing entries took the backup lease"
+                                      : Message(obstacle_));
   }
   if (newest.series == series_) {
     const StatusOr<Manifest> manifest = archive_.ReadManifest(newest);
     if (manifest.ok()) {
-      return std::optional(*manifest);
+      return Resumed{true, *manifest};
     }
     MS_RETURN_IF_ERROR(IsBadObject(manifest.status()) ? absl::OkStatus() : manifest.status());
   }
-  return std::optional<Manifest>();
+  return Resumed{.ready = true};
 }
 
 StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
@@ -94,6 +103,7 @@ StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t byte
     auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), bytes_max);
     if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
       unreadable_ = first;
+      unreadable_bytes_ = bytes_max;
       return absl::OutOfRangeError(entries.status().message());
     }
     MS_RETURN_IF_ERROR(entries.status());

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <vector>
 
 #include "backup/archive.h"
@@ -34,6 +35,10 @@ class MemberSource {
 
   virtual ~MemberSource() = default;
   virtual Condition condition() const = 0;
+  // As server::Server::history().
+  virtual History history() const = 0;
+  // Returns the names of the cluster's members, separated by commas.
+  virtual std::string member_names() const = 0;
   // Waits until the member has applied all that the cluster had committed at the call.
   virtual Status CatchUp(const Proceed& proceed) = 0;
   virtual server::PinnedState Pin() const = 0;
@@ -53,7 +58,28 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const Clock& clock,
                               const Proceed& proceed);
 
-// True if the member's log proves that `point` is in its own history.
-bool IsOwnHistory(const MemberSource& member, const LogHead& head, const LogPoint& point);
+// Returns the point at `index` in the member's WAL. It has no fingerprint if the WAL lacks the
+// entries. Fails if the disk does, because that says nothing about the WAL.
+StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index);
+
+enum class Relation {
+  kOwn,      // The member's WAL has the same entries up to the point.
+  kForeign,  // It has other entries there, or the cluster has not come that far.
+  kUnknown,  // It does not reach back to the point, or the point has no fingerprint.
+};
+// Says whether `point` is in the member's history. Errors are those of PointAt().
+// REQUIRES: `point` was read from the target before the member caught up to `head`.
+StatusOr<Relation> RelationOf(const MemberSource& member,
+                              const LogHead& head,
+                              const LogPoint& point);
+
+// The position after a backup or an archived WAL segment.
+struct ArchivedEnd {
+  LogPoint point{};
+  bool auth_enabled = false;  // false also if it is not known
+  Status damage{};            // If the object is unreadable, the point has no fingerprint.
+};
+// Reads the object's end. Fails only if the target or the member's disk does.
+StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, const Label& label);
 
 }  // namespace mainstay::backup

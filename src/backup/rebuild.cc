@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -29,6 +30,11 @@ namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
 constexpr std::chrono::minutes kTimeDoubtMax{1};
+// How long to wait for entries that the backup lease has announced.
+constexpr int kAnnouncedRounds = 3;
+constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
+constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
+constexpr std::chrono::milliseconds kAnnouncedPollPeriod{100};
 
 Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
   return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
@@ -62,6 +68,34 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
+// Older versions put all histories with one cluster ID into one directory, each as a series.
+// `identified` says that a member with a history ID has since proven the last series to be its own.
+Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
+  const Label& base = backups.back();
+  if (backups.front().series == base.series) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const std::vector<TimelineEnd> ends, archive.ListTimelineEnds(backups));
+  for (const TimelineEnd& end : ends) {
+    if (end.last.series >= base.series) {
+      break;
+    }
+    const auto next = std::lower_bound(backups.begin(), backups.end(), Label{end.last.series + 1});
+    const bool went_back = end.revision > next->revision || end.last.index > next->index;
+    if (end.revision > base.revision || (went_back && !identified)) {
+      return FailedPrecondition(fmt::format(
+          "the cluster was restored or started empty after it had reached revision {}; add --at "
+          "latest for the later history, or --backup {} --at latest for the earlier one",
+          end.revision, (next == backups.begin() ? next : std::prev(next))->Text()));
+    }
+  }
+  if (!identified) {
+    MS_LOG(kWarn, "the backups have a gap and no history ID; earlier ones may be another cluster's")
+        .Str("chosen-backup", base.Text());
+  }
+  return absl::OkStatus();
+}
+
 StatusOr<Label> ChooseBase(Archive& archive,
                            const std::vector<Label>& backups,
                            const Moment& moment) {
@@ -90,13 +124,6 @@ StatusOr<Label> ChooseBase(Archive& archive,
     if (moment.time && earlier->time > *moment.time) {
       return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
     }
-    if (!moment.time && moment.revision == 0 && !moment.confirmed &&
-        earlier->revision > base->revision) {
-      return Ambiguous(
-          "the cluster was restored or started empty, and only --at latest accepts its lower "
-          "revision",
-          *earlier, *base);
-    }
   }
   return *base;
 }
@@ -124,6 +151,9 @@ class Rebuilder {
     MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
+    if (wants_newest() && !moment_.backup && !moment_.confirmed) {
+      MS_RETURN_IF_ERROR(CheckNewestTimeline(archive_, backups, duty.ok() && duty->history));
+    }
     if (const Status status = Download(base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
       base_is_gone_ = absl::IsNotFound(status);
@@ -136,7 +166,11 @@ class Rebuilder {
     }
     arrived_ = moment_.backup_only || base.revision == moment_.revision;
     if (!arrived_) {
-      MS_RETURN_IF_ERROR(FollowLog(base));
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    if (wants_newest()) {
+      MS_RETURN_IF_ERROR(duty.ok() ? AwaitAnnouncedEntries(*duty) : absl::OkStatus());
+      out_.doubt = DoubtAboutEnd(duty);
     }
     if (!arrived_) {
       MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(DutyRecord{})));
@@ -151,6 +185,10 @@ class Rebuilder {
   }
 
  private:
+  bool wants_newest() const {
+    return !moment_.time && moment_.revision == 0 && !moment_.backup_only;
+  }
+
   Status Download(const Label& base) {
     MS_ASSIGN_OR_RETURN(const Manifest manifest, archive_.ReadManifest(base));
     out_ = {manifest, base.index, base.revision, base.time, manifest.hash, manifest.keys};
@@ -164,13 +202,11 @@ class Rebuilder {
     });
   }
 
-  Status FollowLog(const Label& base) {
-    MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive_.ListPieces(base));
-    if (!pieces.empty() && pieces.back().series != base.series && !moment_.time &&
-        moment_.revision == 0) {
-      MS_LOG(kWarn, "the target has later log, which does not follow this backup")
-          .Str("last-piece", pieces.back().Text());
-    }
+  Status FollowLog() {
+    const Label& base = out_.base.label;
+    MS_ASSIGN_OR_RETURN(std::vector<Label> pieces,
+                        archive_.ListPieces({base.series, point_.index}));
+    later_series_ = !pieces.empty() && pieces.back().series != base.series;
     // They are sorted by their last index, so one that cannot be used is never needed later.
     for (size_t i = 0; i < pieces.size() && pieces[i].series == base.series && !arrived_; ++i) {
       if (pieces[i].index <= point_.index) {
@@ -187,6 +223,46 @@ class Rebuilder {
       }
     }
     return absl::OkStatus();
+  }
+
+  // True if the lease reports writes after the state so far, and the cluster archives its WAL.
+  bool Lacks(const DutyRecord& lease) const {
+    return lease.log_every.count() > 0 && lease.point.index > point_.index &&
+           lease.revision != out_.revision;
+  }
+
+  // The lease holder announces its position first and archives the entries afterwards.
+  Status AwaitAnnouncedEntries(const DutyRecord& lease) {
+    const Clock& clock = SystemClock();
+    const auto wait =
+        kAnnouncedRounds * std::min(lease.log_every, kAnnouncedRoundMax) + kAnnouncedWaitExtra;
+    const bool may_come = !lease.log_failing && lease.saved <= point_.index &&
+                          lease.as_of + wait + kTimeDoubtMax > clock.WallNow();
+    const MonoTime end = clock.Now() + wait;
+    while (may_come && Lacks(lease) && obstacle_.ok() && !later_series_ && clock.Now() < end) {
+      std::this_thread::sleep_for(kAnnouncedPollPeriod);
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    return absl::OkStatus();
+  }
+
+  std::string DoubtAboutEnd(const StatusOr<DutyRecord>& lease) const {
+    if (later_series_) {
+      return "the target has later WAL segments, but no backup that they follow";
+    }
+    if (!lease.ok()) {
+      return fmt::format(
+          "the backup lease, which says how far the cluster came, is unreadable ({})",
+          Message(lease.status()));
+    }
+    if (lease->log_failing) {
+      return "the cluster fails to archive its WAL";
+    }
+    if (Lacks(*lease)) {
+      return fmt::format("{} Raft entries that the cluster had applied by {} are not on the target",
+                         lease->point.index - point_.index, TimeText(lease->as_of));
+    }
+    return "";
   }
 
   // Returns the piece without the entries that were applied already.
@@ -293,9 +369,8 @@ class Rebuilder {
     if (duty.series == end.series && duty.saved > end.index) {
       obstacle_.Update(DataLoss("the last pieces of the log were saved, but are gone"));
     }
-    out_.log_failing = duty.log_failing;
     if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
-      if (!moment_.time && duty.point.index > point_.index) {
+      if (!moment_.time && duty.point.index > point_.index && out_.doubt.empty()) {
         MS_LOG(kWarn, "the cluster had later entries that are not on the target")
             .Unsigned("entries", duty.point.index - point_.index)
             .Str("as-of", TimeText(duty.as_of));
@@ -316,6 +391,7 @@ class Rebuilder {
   LogPoint point_;  // after the last whole piece
   WallTime known_until_{0};
   Status obstacle_;  // why the pieces after `point_` cannot be used
+  bool later_series_ = false;  // The target has pieces of a series after the backup's.
   bool arrived_ = false;
   bool base_is_gone_ = false;
 };

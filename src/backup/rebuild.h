@@ -23,7 +23,8 @@ struct Moment {
   int64_t revision = 0;
   std::optional<WallTime> time{};
   bool backup_only = false;
-  bool confirmed = false;  // the newest moment is wanted even if an earlier history came further
+  // --at latest: the newest saved state is wanted even if it may not be the end of the history.
+  bool confirmed = false;
 };
 
 struct Rebuilt {
@@ -33,10 +34,13 @@ struct Rebuilt {
   WallTime time{0};  // of the last request, or of the backup
   uint32_t hash = 0;
   int64_t keys = 0;
-  bool log_failing = false;  // the cluster says that it cannot save its log
+  // If the newest state was requested: why the history may go on beyond this one. Empty if the
+  // target proves that it does not. The caller must not use such a result without saying so.
+  std::string doubt{};
 };
 
-// Writes the new file `path`, and may use `path` + ".store" meanwhile.
+// Writes the new file `path`, and may use `path` + ".store" meanwhile. If a running cluster has
+// announced entries that are not archived yet, it waits a few rounds of the backup lease for them.
 StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path);
 
 }  // namespace mainstay::backup

@@ -16,6 +16,7 @@
 #include "backup/duty.h"
 #include "backup/full_backup.h"
 #include "backup/log_shipper.h"
+#include "backup/placement.h"
 #include "backup/retention.h"
 #include "common/coding.h"
 #include "common/log.h"
@@ -51,7 +52,8 @@ std::string_view AdviceFor(const Status& status) {
       return "stop the other cluster or give this one its own --backup-to; all members need the "
              "same key file";
     case absl::StatusCode::kOutOfRange:
-      return "a full backup follows; raise --max-wals to bridge longer outages of the target";
+      return "another member continues if its WAL has the entries, or a full backup follows; raise "
+             "--max-wals to bridge longer outages of the target";
     case absl::StatusCode::kFailedPrecondition:
       return "repair what the error names; backups then go on by themselves";
     default:
@@ -120,6 +122,22 @@ struct BackupMetrics {
   AgeGauge age, log_age;
 };
 
+// What the thread "backup-log" needs to write to one directory of the target.
+struct Session {
+  Session(Target& target, const Packer& packer, const SchedulerParams& p, const Place& place)
+      : archive(target, packer, place.dir),
+        duty(archive, p.clock, p.settings.log_every),
+        shipper(archive, *p.member),
+        history(place.record) {}
+
+  Archive archive;
+  Duty duty;
+  LogShipper shipper;
+  HistoryRecord history;
+  uint64_t gap_index = 0;  // the saved index from which this member last failed to continue
+  std::optional<MonoTime> gap_since;  // set while it holds the lease and cannot continue
+};
+
 class RunningScheduler : public Scheduler {
  public:
   RunningScheduler(SchedulerParams params,
@@ -175,18 +193,17 @@ class RunningScheduler : public Scheduler {
   void RunLog() {
     NameThisThread("backup-log");
     SetNice(kLogNice);
-    Archive archive(*log_target_, packer_, p_.cluster);
-    Duty duty(archive, p_.clock, p_.settings.log_every);
-    LogShipper shipper(archive, *p_.member);
+    Placement placement(*log_target_, packer_, *p_.member, p_.cluster, p_.clock,
+                        p_.settings.log_every);
     uint64_t rounds = 0;
     Status logged;
     MonoTime logged_at(0);
     for (bool last = false; !last;) {
       last = stopping();
       const MonoTime began = p_.clock.Now();
-      Status status = Round(duty, shipper);
-      if (status.ok() && ++rounds % kRoundsPerRecheck == 0) {
-        status = RecheckNewest(archive);
+      Status status = Round(placement);
+      if (status.ok() && session_ && ++rounds % kRoundsPerRecheck == 0) {
+        status = RecheckNewest(session_->archive);
       }
       round_succeeded_ = status.ok();
       if (!status.ok() && !absl::IsCancelled(status)) {
@@ -198,17 +215,23 @@ class RunningScheduler : public Scheduler {
         }
       }
       // A claim must stand for a whole round, however long it took to write.
-      const MonoTime next =
-          (duty.held() && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
+      const bool held = session_ && session_->duty.held();
+      const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
       wake_.wait_for(mu_, next - p_.clock.Now(), [this] { return stopping(); });
     }
   }
 
-  Status Round(Duty& duty, LogShipper& shipper) {
-    MS_RETURN_IF_ERROR(duty.Read());
+  Status Round(Placement& placement) {
+    if (!session_) {
+      MS_RETURN_IF_ERROR(FindPlace(placement));
+      if (!session_) {
+        return absl::OkStatus();
+      }
+    }
+    MS_RETURN_IF_ERROR(session_->duty.Read());
     const MemberSource::Condition condition = p_.member->condition();
-    if (!duty.held() || !condition.sound) {
+    if (!session_->duty.held() || !condition.sound) {
       LeaveDuty();
     }
     if (!condition.sound || condition.disk_stalled) {
@@ -217,37 +240,141 @@ class RunningScheduler : public Scheduler {
     const MonoTime began = p_.clock.Now();
     const WallTime as_of = p_.clock.WallNow();
     // A member without a quorum lets the duty lapse, but still ships what it has applied.
-    const Proceed until_stop = [this] {
-      return stopping() ? absl::CancelledError() : absl::OkStatus();
-    };
-    const bool current = !stopping() && p_.member->CatchUp(until_stop).ok();
+    const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
     MS_ASSIGN_OR_RETURN(head_,
                         FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_proceed_));
     if (current) {
-      const bool offered =
-          (condition.leads_others && backup_series_ == 0) || began < troubled_until_.load();
-      const DutyRecord own{p_.self,
-                           offered,
-                           head_.point,
-                           as_of,
-                           series_,
-                           shipper.shipped_index(),
-                           failed_pieces_ == kFailuresBeforeOffer};
-      MS_RETURN_IF_ERROR(duty.Write(own, [this](const LogPoint& point) {
-        const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
-        return unprovable ? point.index <= head_.point.index
-                          : IsOwnHistory(*p_.member, head_, point);
-      }));
+      MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
+      if (!stays) {
+        return absl::OkStatus();
+      }
+      MS_RETURN_IF_ERROR(UpdateLease(condition, as_of));
+      if (session_->duty.held() && series_ == 0) {
+        MS_RETURN_IF_ERROR(ResumeArchive());
+      }
     }
-    if (duty.held() && current && series_ == 0) {
-      MS_ASSIGN_OR_RETURN(const std::optional<Manifest> newest, shipper.Resume(head_));
-      EnterDuty(shipper.series(), newest);
-    }
-    if (series_ == 0 || !saves_log()) {
+    return series_ != 0 && saves_log() ? ShipRound(began, as_of, current) : absl::OkStatus();
+  }
+
+  // Sets `session_` to the directory of this member's history, or clears it while that is unknown.
+  Status FindPlace(Placement& placement) {
+    if (stopping() || !p_.member->condition().sound) {
       return absl::OkStatus();
     }
+    const uint64_t history_id = p_.member->history().id;
+    MS_ASSIGN_OR_RETURN(const std::optional<Place> place, placement.Find(until_stop_));
+    placed_history_id_ = history_id;
+    if (place && session_ && place->dir == session_->archive.dir()) {
+      HistoryRecord record = place->record;
+      record.Complete(session_->history);
+      session_->history = record;
+      return absl::OkStatus();
+    }
+    LeaveDuty();
+    ++session_number_;
+    session_.reset();
+    if (place) {
+      session_.emplace(*log_target_, packer_, p_, *place);
+      MS_LOG(kInfo, "found the directory for the backups of this history")
+          .Str("directory", place->dir.Path())
+          .Str("history-id", HistoryName(place->record.history.id));
+    }
+    return absl::OkStatus();
+  }
+
+  // Looks for the directory again unless its lease shows that it belongs to this history. Returns
+  // false if the session has ended.
+  StatusOr<bool> CheckPlace(Placement& placement) {
+    const std::optional<DutyRecord>& lease = session_->duty.record();
+    MS_ASSIGN_OR_RETURN(lease_relation_,
+                        RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
+    const uint64_t history_id = p_.member->history().id;
+    const uint64_t leased_id = lease && lease->history ? lease->history->history.id : 0;
+    const bool recognized =
+        lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == history_id);
+    if ((session_->duty.held() || recognized) && history_id == placed_history_id_) {
+      placement.Confirm(session_->archive.dir());
+      return true;
+    }
+    const uint64_t number = session_number_;
+    MS_RETURN_IF_ERROR(FindPlace(placement));
+    return number == session_number_ && !stopping() && p_.member->condition().sound;
+  }
+
+  // Renews the backup lease, or claims it if that is this member's turn.
+  Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
+    Session& s = *session_;
+    const DutyRecord previous = s.duty.record().value_or(DutyRecord{});
+    s.history.Complete(previous.history);
+    s.history.members = p_.member->member_names();
+    if (MutexLock lock(mu_); series_ != 0) {
+      place_.record = s.history;
+    }
+    MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
+    // Until this member has looked at the archive, the last holder's report remains the best one.
+    const bool looked = series_ != 0 || s.gap_since;
+    const DutyRecord own{.member = p_.self,
+                         .offered = gap || (condition.leads_others && backup_series_ == 0) ||
+                                    p_.clock.Now() < troubled_until_.load(),
+                         .point = head_.point,
+                         .as_of = as_of,
+                         .series = looked ? s.shipper.series() : previous.series,
+                         .saved = looked ? s.shipper.shipped_index() : previous.saved,
+                         .log_failing = failed_pieces_ == kFailuresBeforeOffer,
+                         .gap = gap,
+                         .revision = head_.revision,
+                         .keys = head_.keys,
+                         .log_every = std::chrono::ceil<std::chrono::milliseconds>(
+                             saves_log() ? p_.settings.log_every : MonoTime(0)),
+                         .history = s.history};
+    return s.duty.Write(own, [this](const LogPoint& point) {
+      const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
+      return unprovable ? point.index <= head_.point.index : lease_relation_ == Relation::kOwn;
+    });
+  }
+
+  // Returns true if this member's WAL cannot continue an archive that ends at index `saved`.
+  StatusOr<bool> WouldLeaveGap(uint64_t saved) const {
+    if (!saves_log() || series_ != 0 || session_->gap_since || saved == 0) {
+      return session_->gap_since.has_value();
+    }
+    if (saved == session_->gap_index || !head_.in_log) {
+      return true;
+    }
+    MS_ASSIGN_OR_RETURN(const LogPoint point, PointAt(*p_.member, saved));
+    return point.fingerprint.empty();
+  }
+
+  // Continues the archive as the new lease holder. A gap cannot be repaired later. So a holder that
+  // would leave one first offers the lease to the others, and tries again in each round.
+  Status ResumeArchive() {
+    Session& s = *session_;
+    const MonoTime now = p_.clock.Now();
+    const bool accept_gap =
+        !saves_log() || (s.gap_since && now - *s.gap_since > 2 * s.duty.patience());
+    const DutyRecord lease = s.duty.record().value_or(DutyRecord{});
+    MS_ASSIGN_OR_RETURN(const LogShipper::Resumed resumed,
+                        s.shipper.Resume(head_, {lease.series, lease.saved}, accept_gap));
+    if (resumed.ready) {
+      s.gap_since.reset();
+      s.gap_index = 0;
+      EnterDuty(s.shipper.series(), resumed.newest);
+      return absl::OkStatus();
+    }
+    s.gap_index = s.shipper.shipped_index();
+    if (!s.gap_since) {
+      s.gap_since = now;
+      MS_LOG(kInfo, "this member cannot continue the archived WAL and offers the backup lease")
+          .Unsigned("archived-index", s.gap_index);
+    }
+    return absl::OkStatus();
+  }
+
+  // Archives the WAL up to `head_`, for at most one round. `current` says that the member had
+  // caught up with the cluster at `as_of`.
+  Status ShipRound(MonoTime began, WallTime as_of, bool current) {
     const StatusOr<bool> complete =
-        ShipUntil(began + p_.settings.log_every, shipper, current ? as_of : WallTime(0));
+        ShipUntil(began + p_.settings.log_every, session_->shipper, current ? as_of : WallTime(0));
     failed_pieces_ = complete.ok() ? 0 : std::min(failed_pieces_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
       series_ = 0;  // the next round looks at the target again, and a running backup goes on
@@ -299,9 +426,11 @@ class RunningScheduler : public Scheduler {
   void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
+        .Str("directory", session_->archive.folder())
         .Bool("encrypted", packer_.encrypts())
         .Unsigned("series", series);
     MutexLock lock(mu_);
+    place_ = {session_->archive.dir(), session_->history};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = p_.clock.Now();
     // A backup from the future tells nothing of its age.
@@ -317,6 +446,9 @@ class RunningScheduler : public Scheduler {
   }
 
   void LeaveDuty() {
+    if (session_) {
+      session_->gap_since.reset();
+    }
     series_ = 0;
     on_duty_ = false;
     metrics_.on_duty.Set(0);
@@ -327,19 +459,19 @@ class RunningScheduler : public Scheduler {
   void RunBackups() {
     NameThisThread("backup");
     SetNice(kBackupNice);
-    Archive archive(*backup_target_, packer_, p_.cluster);
     // The pause doubles with each attempt that the schedule did not ask for. So neither failures
     // nor gaps in the log keep the member busy with backups.
     MonoTime pause = p_.settings.log_every;
     MonoTime earliest(0);
     int failures = 0;
-    while (AwaitTurn(earliest)) {
+    while (const std::optional<Place> place = AwaitTurn(earliest)) {
+      Archive archive(*backup_target_, packer_, place->dir);
       const MonoTime began = p_.clock.Now();
       if (failures == 0 && began >= last_began_ + p_.settings.every) {
         pause = p_.settings.log_every;
       }
       last_began_ = began;
-      const Status status = BackUp(archive);
+      const Status status = BackUp(archive, place->record);
       if (status.ok()) {
         failures = 0;
       } else if (!absl::IsCancelled(status)) {
@@ -362,25 +494,26 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Returns false when the member stops.
-  bool AwaitTurn(MonoTime earliest) {
+  // Returns where the next backup goes, or nothing when the member stops.
+  std::optional<Place> AwaitTurn(MonoTime earliest) {
     MutexLock lock(mu_);
     while (!stopping()) {
       const MonoTime left = std::max(due_, earliest) - p_.clock.Now();
+      backup_session_number_ = session_number_;
       if (const uint32_t series = series_; series == 0) {
         wake_.wait(mu_);
       } else if (left > MonoTime(0)) {
         wake_.wait_for(mu_, left);
       } else {
         backup_series_ = series;
-        return true;
+        return place_;
       }
     }
-    return false;
+    return std::nullopt;
   }
 
   Status BackupMayProceed() const {
-    if (stopping() || !on_duty_) {
+    if (stopping() || !on_duty_ || backup_session_number_ != session_number_) {
       return absl::CancelledError("this member is no longer on duty");
     }
     return p_.clock.Now() < deadline_
@@ -388,7 +521,7 @@ class RunningScheduler : public Scheduler {
                : absl::DeadlineExceededError("it took longer than --backup-timeout");
   }
 
-  Status BackUp(Archive& archive) {
+  Status BackUp(Archive& archive, const HistoryRecord& history) {
     Tidy([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
     deadline_ = began + p_.settings.timeout;
@@ -406,7 +539,8 @@ class RunningScheduler : public Scheduler {
                       .member = HexId(p_.self.value()),
                       .version = p_.version,
                       .keys = head.keys,
-                      .auth_enabled = head.auth_enabled};
+                      .auth_enabled = head.auth_enabled,
+                      .history = history};
     attempted_ = manifest.label;
     MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, stops_, &manifest));
     attempted_ = {};
@@ -447,12 +581,18 @@ class RunningScheduler : public Scheduler {
   const Proceed log_proceed_ = [this] {
     return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
   };
+  const Proceed until_stop_ = [this] {
+    return stopping() ? absl::CancelledError() : absl::OkStatus();
+  };
   const Proceed backup_proceed_ = [this] { return BackupMayProceed(); };
   BackupMetrics metrics_;
   std::vector<std::thread> threads_;
 
   // ---- "backup-log"
   std::unique_ptr<Target> log_target_;
+  std::optional<Session> session_;
+  uint64_t placed_history_id_ = 0;  // the member's history ID when it last looked for its directory
+  Relation lease_relation_ = Relation::kUnknown;  // of the lease that this round has read
   LogHead head_;
   int failed_pieces_ = 0;  // in a row
   size_t piece_bytes_ = kShippedBytesMin;
@@ -461,15 +601,18 @@ class RunningScheduler : public Scheduler {
   std::unique_ptr<Target> backup_target_;
   MonoTime deadline_{0};
   MonoTime last_began_{0};
+  uint64_t backup_session_number_ = 0;
   Label attempted_;  // the last backup, if it failed
 
   // ---- shared
   Mutex mu_;
   CondVar wake_;
+  Place place_ ABSL_GUARDED_BY(mu_);
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
   std::atomic<MonoTime> troubled_until_{MonoTime(0)};  // until then others should have the duty
+  std::atomic<uint64_t> session_number_{0};            // A backup ends when its session does.
   std::atomic<bool> on_duty_{false};
   std::atomic<uint32_t> series_{0};         // 0 until the member on duty has looked at the target
   std::atomic<uint32_t> backup_series_{0};  // of the running backup; 0 if none runs

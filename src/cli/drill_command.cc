@@ -160,9 +160,10 @@ class Drill {
     restore.member.initial_cluster = {{restore.member.name, {kDrillPeerUrl}}};
     restore.disable_auth = true;
     const WallTime now = SystemClock().WallNow();
-    MS_ASSIGN_OR_RETURN(const backup::Rebuilt rebuilt,
-                        RebuildFrom(flags_, flags_.String("from"), restore.snapshot));
+    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt,
+                        RebuildQuietly(flags_, flags_.String("from"), restore.snapshot));
     const backup::Label& base = rebuilt.base.label;
+    AddRow("history", "", backup::HistoryName(rebuilt.history) + ": " + rebuilt.reason, true);
     AddRow("backup", "", base.Text(), true);
     const std::chrono::nanoseconds age_max = flags_.Duration("max-age");
     AddRow("age", age_max.count() == 0 ? "" : "at most " + GoDuration(age_max),
@@ -172,8 +173,8 @@ class Drill {
            fmt::format("{} entries, to {}", rebuilt.index - base.index,
                        backup::TimeText(rebuilt.time)),
            true);
-    if (rebuilt.log_failing) {
-      AddRow("later log", "saved", "the cluster fails to save it", false);
+    if (!rebuilt.doubt.empty()) {
+      AddRow("later log", "saved", rebuilt.doubt, false);
     }
     MS_RETURN_IF_ERROR(server::RestoreMember(
         PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },

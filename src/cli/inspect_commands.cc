@@ -84,17 +84,17 @@ std::string PrintableKey(std::string_view key) {
 
 // ---- ls
 
-Status ListBackups(const Invocation& in) {
-  MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));
-  backup::Archive archive = opened.archive();
-  MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> backups, archive.ListBackups());
+Status AddBackupRows(backup::Archive archive,
+                     const backup::StoredHistory& history,
+                     TableRows* rows) {
+  MS_RETURN_IF_ERROR(history.error);
+  const std::string id = backup::HistoryName(history.id);
   MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> pieces, archive.ListPieces({}));
-  TableRows rows;
-  for (const backup::Label& label : backups) {
+  for (const backup::Label& label : history.backups) {
     const StatusOr<backup::Manifest> manifest = archive.ReadManifest(label);
     if (backup::IsBadObject(manifest.status())) {
       Err(fmt::format("{}\n", Message(manifest.status())));
-      rows.push_back({label.Text(), std::to_string(label.revision), "", "", "unreadable", ""});
+      rows->push_back({label.Text(), std::to_string(label.revision), "", "", "unreadable", "", id});
       continue;
     }
     MS_RETURN_IF_ERROR(manifest.status());
@@ -105,11 +105,28 @@ Status ListBackups(const Invocation& in) {
         end.revision = std::max(end.revision, piece.revision);
       }
     }
-    rows.push_back({label.Text(), std::to_string(label.revision), std::to_string(manifest->keys),
-                    HumanBytes(manifest->packed_size), std::to_string(manifest->hash),
-                    std::to_string(end.revision)});
+    rows->push_back({label.Text(), std::to_string(label.revision), std::to_string(manifest->keys),
+                     HumanBytes(manifest->packed_size), std::to_string(manifest->hash),
+                     std::to_string(end.revision), id});
   }
-  return PrintRows(in.flags, {"name", "revision", "keys", "size", "hash", "log to revision"}, rows);
+  return absl::OkStatus();
+}
+
+// Lists the backups of all histories that pass the filter, the most recently written history last.
+Status ListBackups(const Invocation& in) {
+  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(in.flags));
+  MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));
+  MS_ASSIGN_OR_RETURN(std::vector<const backup::StoredHistory*> histories,
+                      backup::FilterHistories(opened.catalog, filter));
+  std::stable_sort(histories.begin(), histories.end(),
+                   [](const auto* a, const auto* b) { return a->last_seen < b->last_seen; });
+  TableRows rows;
+  for (const backup::StoredHistory* history : histories) {
+    Err(fmt::format("History {}\n", backup::DescribeHistory(*history)));
+    MS_RETURN_IF_ERROR(AddBackupRows(opened.archive(*history), *history, &rows));
+  }
+  return PrintRows(
+      in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
 }
 
 // The key up to the slash that ends `depth` more names after the first `from` bytes.
@@ -301,12 +318,13 @@ Status RunUnpack(const Invocation& in) {
   const std::string folder = path.substr(0, path.rfind('/') + 1) + ".";
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(folder));
   const std::string part = scratch->path() + "/db";
-  MS_ASSIGN_OR_RETURN(const backup::Rebuilt rebuilt, RebuildFrom(in.flags, in.args[0], part));
+  MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildFrom(in.flags, in.args[0], part));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(part, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(file->DataSync());
   MS_RETURN_IF_ERROR(files.Rename(part, path));
   MS_RETURN_IF_ERROR(files.SyncDir(folder));
   Out(fmt::format("Unpacked {}\n", Describe(rebuilt)));
+  WarnIfRevisionGoesBack(rebuilt);
   return absl::OkStatus();
 }
 
@@ -361,6 +379,7 @@ Command SnapshotDiffCommand() {
       .flags = WithMomentFlags({{"prefix", 0, kString, "", "only keys that begin with this"},
                                 {"to-at", 0, kString, "", "--at of the second state"},
                                 {"to-revision", 0, kInt, "0", "--revision of the second state"},
+                                {"to-history", 0, kString, "", "--history of the second state"},
                                 {"to-backup", 0, kString, "", "--backup of the second state"}}),
       .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
 }

@@ -74,13 +74,26 @@ Status RestoreFromBackups(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
   options.snapshot = scratch->path() + "/snapshot.db";
-  backup::Rebuilt rebuilt;
+  RebuiltState rebuilt;
   options.make_snapshot = [&]() -> Status {
     MS_ASSIGN_OR_RETURN(rebuilt, RebuildFrom(in.flags, in.flags.String("from"), options.snapshot));
+    // RestoreMember() reads these two options only after this function has run.
+    options.parent_history = rebuilt.history;
+    if (options.bump_revision > 0) {
+      MS_ASSIGN_OR_RETURN(const int64_t highest, rebuilt.highest_revision);
+      options.bump_revision = backup::BumpAbove(rebuilt.revision, highest, options.bump_revision);
+    }
     return absl::OkStatus();
   };
   MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
   Out(fmt::format("Restored {}\n", Describe(rebuilt)));
+  if (options.bump_revision == 0) {
+    WarnIfRevisionGoesBack(rebuilt);
+  } else {
+    Out(fmt::format("The cluster starts at revision {}. The highest one on the target is {}.\n",
+                    static_cast<uint64_t>(rebuilt.revision) + options.bump_revision,
+                    *rebuilt.highest_revision));
+  }
   return absl::OkStatus();
 }
 
@@ -286,6 +299,11 @@ Command UtilityRestoreCommand() {
   std::erase_if(flags, [](const FlagSpec& flag) {
     return flag.name == "skip-hash-check" || flag.name == "initial-memory-map-size";
   });
+  for (FlagSpec& flag : flags) {
+    if (flag.name == "bump-revision") {
+      flag.usage = "added to the revision as often as needed to pass every revision on the target";
+    }
+  }
   flags.push_back({"from", 0, FlagType::kString, "", "required: the URL that --backup-to had"});
   return {.name = "restore",
           .summary = "Makes a member's data directory of any moment in the backups",

@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -60,7 +61,8 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
       flags.end(),
       {{"backup-key-file", 0, kString, "", "the key file with which the backups were encrypted"},
        {"backup-credentials-file", 0, kString, "", "S3 credentials (default: the AWS_* variables)"},
-       {"cluster-id", 0, kString, "", "in hex; required if several clusters write to the URL"},
+       {"history", 0, kString, "", "the ID of the history to use, if the URL has several"},
+       {"cluster-id", 0, kString, "", "use only histories with this cluster ID, in hex"},
        {"scratch-dir", 0, kString, "", "where temporary files go (default: $TMPDIR or /var/tmp)"}});
   return flags;
 }
@@ -85,37 +87,89 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
   MS_ASSIGN_OR_RETURN(out.target,
                       backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
                                          flags.String("backup-credentials-file"), absl::OkStatus));
-  MS_ASSIGN_OR_RETURN(const std::vector<ClusterId> clusters,
-                      backup::Archive::ListClusters(*out.target));
-  std::vector<std::string> ids;
-  for (const ClusterId id : clusters) {
-    if (flags.Changed("cluster-id")
-            ? ToInteger<uint64_t>(flags.String("cluster-id"), 16) == id.value()
-            : clusters.size() == 1) {
-      out.cluster = id;
-      return out;
-    }
-    ids.push_back(HexId(id.value()));
-  }
-  return NotFound(ids.empty() ? "the target has no backup"
-                              : "--cluster-id must name one of the clusters on the target: " +
-                                    Join(ids, ", "));
+  MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.packer));
+  return out;
 }
 
-StatusOr<backup::Rebuilt> RebuildFrom(const FlagSet& flags,
+StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
+                                                  const std::string& flag_prefix) {
+  backup::HistoryFilter out;
+  const bool own_flag = !flag_prefix.empty() && flags.Changed(flag_prefix + "history");
+  if (const std::string flag = own_flag ? flag_prefix + "history" : "history";
+      flags.Changed(flag)) {
+    out.history = ToInteger<uint64_t>(flags.String(flag), 16);
+    if (out.history.value_or(0) == 0) {
+      return InvalidArgument(
+          fmt::format("--{} must be 16 hex digits, as in `snapshot ls --backups`", flag));
+    }
+  }
+  if (!own_flag && flags.Changed("cluster-id")) {
+    const std::optional<uint64_t> id = ToInteger<uint64_t>(flags.String("cluster-id"), 16);
+    if (!id) {
+      return InvalidArgument("--cluster-id must be a cluster ID in hex");
+    }
+    out.cluster = ClusterId(*id);
+  }
+  return out;
+}
+
+StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix) {
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(flags, flag_prefix));
   MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
-  backup::Archive archive = backups.archive();
-  return backup::Rebuild(archive, moment, path);
+  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
+                      backup::ChooseHistory(backups.catalog, filter, moment));
+  backup::Archive archive = backups.archive(*choice.history);
+  const StatusOr<backup::Rebuilt> rebuilt = backup::Rebuild(archive, moment, path);
+  if (!rebuilt.ok() && backups.catalog.size() > 1) {
+    return Status(rebuilt.status().code(),
+                  fmt::format("in history {}: {}", backup::HistoryName(choice.history->id),
+                              Message(rebuilt.status())));
+  }
+  MS_RETURN_IF_ERROR(rebuilt.status());
+  return RebuiltState{*rebuilt, choice.history->id, choice.reason,
+                      backup::HighestRelatedRevision(backups.catalog, *choice.history)};
 }
 
-std::string Describe(const backup::Rebuilt& rebuilt) {
-  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {}",
+StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
+                                   const std::string& source,
+                                   const std::string& path,
+                                   const std::string& flag_prefix) {
+  MS_ASSIGN_OR_RETURN(RebuiltState state, RebuildQuietly(flags, source, path, flag_prefix));
+  Err(fmt::format("Using history {}, because {}.\n", backup::HistoryName(state.history),
+                  state.reason));
+  if (state.doubt.empty()) {
+    return state;
+  }
+  const std::string doubt = fmt::format("the history may not end at revision {}, because {}",
+                                        state.revision, state.doubt);
+  if (!flags.Changed(flag_prefix + "at")) {
+    return FailedPrecondition(
+        fmt::format("{}; add --{}at latest to accept that revision", doubt, flag_prefix));
+  }
+  Err(fmt::format("Warning: {}.\n", doubt));
+  return state;
+}
+
+std::string Describe(const RebuiltState& rebuilt) {
+  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {} of history {}",
                      rebuilt.revision, backup::TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
-                     rebuilt.keys, rebuilt.base.label.Text());
+                     rebuilt.keys, rebuilt.base.label.Text(), backup::HistoryName(rebuilt.history));
+}
+
+void WarnIfRevisionGoesBack(const RebuiltState& rebuilt) {
+  if (!rebuilt.highest_revision.ok()) {
+    Err(fmt::format("Warning: {}.\n", Message(rebuilt.highest_revision.status())));
+  } else if (*rebuilt.highest_revision > rebuilt.revision) {
+    Err(fmt::format(
+        "Warning: clients may have seen revision {}, and this state has revision {}. Clients that "
+        "cache or watch need a restore with --mark-compacted and a --bump-revision that goes above "
+        "it.\n",
+        *rebuilt.highest_revision, rebuilt.revision));
+  }
 }
 
 bool HoldsBackups(const std::string& source) {
@@ -133,9 +187,10 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
     return spare_path;
   }
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
-  if (moment.time || moment.backup) {
-    return InvalidArgument(fmt::format(
-        "{0} holds no backups, so --{1}at and --{1}backup do not apply", source, flag_prefix));
+  if (moment.time || moment.backup || flags.Changed(flag_prefix + "history")) {
+    return InvalidArgument(
+        fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}history do not apply",
+                    source, flag_prefix));
   }
   if (!files.Exists(source + "/member")) {
     return source;

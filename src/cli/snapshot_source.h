@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "backup/catalog.h"
 #include "backup/rebuild.h"
 #include "cli/command.h"
 #include "cli/scratch_dir.h"
@@ -21,20 +22,39 @@ std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags);
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
   backup::Packer packer;
-  ClusterId cluster;
-  // It borrows this object.
-  backup::Archive archive() const { return {*target, packer, cluster}; }
+  backup::Catalog catalog;
+  // The result borrows this object.
+  backup::Archive archive(const backup::StoredHistory& history) const {
+    return {*target, packer, history.dir};
+  }
 };
 // `source` is a URL or the path of a directory.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
+// Reads --history and --cluster-id. --to-history replaces both if `flag_prefix` is "to-".
+StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
+                                                  const std::string& flag_prefix = "");
 
+struct RebuiltState : backup::Rebuilt {
+  uint64_t history = 0;
+  std::string reason;  // why that history was chosen
+  // The highest revision that clients may have seen (backup::HighestRelatedRevision()).
+  StatusOr<int64_t> highest_revision;
+};
 // Writes the moment that the flags name into the new file `path`. `flag_prefix` comes before
-// "backup", "at" and "revision".
-StatusOr<backup::Rebuilt> RebuildFrom(const FlagSet& flags,
+// "history", "backup", "at" and "revision". The caller must report the result's doubt and reason.
+StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& source,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-std::string Describe(const backup::Rebuilt& rebuilt);
+// The same, but it prints the chosen history to standard error. If the state may not be the end of
+// that history, it fails, or with --at latest it warns.
+StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
+                                   const std::string& source,
+                                   const std::string& path,
+                                   const std::string& flag_prefix = "");
+std::string Describe(const RebuiltState& rebuilt);
+// Prints a warning if clients have seen a higher revision than the rebuilt one.
+void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 
 // True for a URL, and for a directory that is not a member's.
 bool HoldsBackups(const std::string& source);

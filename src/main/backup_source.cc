@@ -3,11 +3,13 @@
 #include <algorithm>
 #include <future>
 #include <memory>
+#include <string>
 #include <utility>
 #include <vector>
 
 #include "fmt/format.h"
 
+#include "common/text.h"
 #include "rpc/errors.h"
 
 namespace mainstay::main {
@@ -26,6 +28,19 @@ class ServerAsSource : public backup::MemberSource {
             .disk_stalled = health.disk_stalled,
             .leads_others = health.is_leader && server_.Members()->members.size() > 1,
             .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt)};
+  }
+
+  History history() const override { return server_.history(); }
+
+  std::string member_names() const override {
+    const std::shared_ptr<const membership::View> cluster = server_.Members();
+    std::vector<std::string> names;
+    for (const auto& [id, member] : cluster->members) {
+      names.push_back(member.name);
+    }
+    std::erase(names, "");  // A member has no name before its first start.
+    std::sort(names.begin(), names.end());
+    return Join(names, ",");
   }
 
   Status CatchUp(const backup::Proceed& proceed) override {

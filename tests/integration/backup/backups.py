@@ -88,6 +88,10 @@ class BackedUp(Cluster):
     def backups(self):
         return [row[0] for row in self.rows('snapshot', 'ls', '--backups', self.url)]
 
+    def histories(self):
+        """The IDs of the histories that have backups, the most recently written one last."""
+        return list(dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url)))
+
     def refusal(self, *flags):
         """The error of a restore that must fail and make no directory."""
         done = self.attempt('restore', '--from', self.url, '--data-dir', self.work / 'refused', *flags)

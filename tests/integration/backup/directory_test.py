@@ -2,6 +2,7 @@
 """directory_test.py BIN_DIR [TEST...]: real members back up to a directory, and mainstayutl reads it.
 $MAINSTAY_ETCD names a stock etcd with etcdutl beside it; without it two tests are skipped."""
 import contextlib
+import ctypes
 import hashlib
 import json
 import os
@@ -33,6 +34,31 @@ def flipped(path):
     content = bytearray(path.read_bytes())
     content[-3] ^= 1
     return content
+
+
+def decompressed(path):
+    source, out = path.read_bytes(), ctypes.create_string_buffer(1 << 20)
+    size = ctypes.CDLL('libzstd.so.1').ZSTD_decompress(out, ctypes.c_size_t(len(out)), source, ctypes.c_size_t(len(source)))
+    assert size > 0, path
+    return out.raw[:size]
+
+
+def enable_auth(member):
+    """Logs in as root, and returns the part of the token that the Raft log has."""
+    member.call('auth/user/add', {'name': 'root', 'password': 'hunter2'})
+    member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
+    member.call('auth/enable', {})
+    return log_in(member)
+
+
+def log_in(member):
+    member.headers['Authorization'] = member.call('auth/authenticate', {'name': 'root', 'password': 'hunter2'})['token']
+    return member.headers['Authorization'].split('.')[0].encode()
+
+
+def everything_on(target):
+    return b''.join(decompressed(path) if path.suffix in ('.log', '.zst') else path.read_bytes()
+                    for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*') for path in target.glob(pattern))
 
 
 class OneMemberTest(unittest.TestCase):
@@ -91,6 +117,31 @@ class OneMemberTest(unittest.TestCase):
         self.assertIn('the oldest backup is', c.refusal('--at', '2001-01-01T00:00:00+02:00'))
         self.assertIn('--at must be', c.refusal('--at', ''))
 
+    def test_no_token_reaches_the_target(self):
+        m, c = self.m, self.c
+        self.start('--bcrypt-cost=4')
+        token = enable_auth(m)
+        self.save({'k': 'archived'})
+        m.stop()
+        stored = everything_on(c.target)
+        self.assertEqual([text for text in (token, b'hunter2', b'archived') if text in stored], [b'archived'])
+
+    def test_a_client_without_credentials_adds_nothing_to_the_wal(self):
+        m = self.m
+        self.start('--bcrypt-cost=4')
+        enable_auth(m)
+        index, headers = m.call('maintenance/status', {})['raftIndex'], m.headers
+        m.headers, key = {}, {'key': encode('k')}
+        for path, request in (('kv/put', key), ('kv/deleterange', key), ('kv/txn', {'success': [{'request_put': key}]}),
+                              ('auth/role/add', {'name': 'r'}), ('auth/disable', {'x': 0}), ('lease/grant', {'TTL': 9}),
+                              ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
+                              ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
+                              ('lock/lock', {'name': encode('l'), 'lease': 1}), ('election/resign', {'leader': key})):
+            self.assertIn('user name is empty', ask(m, 'POST', '/v3/' + path, request)[1], path)
+        self.assertIn('authentication failed', ask(m, 'POST', '/v3/auth/authenticate', {'name': 'root', 'password': 'no'})[1])
+        m.headers = headers
+        self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
+
     def test_verification_agrees_with_the_store_after_compactions_and_a_bump(self):
         m, c = self.m, self.c
         for _ in range(2):
@@ -125,6 +176,10 @@ class OneMemberTest(unittest.TestCase):
             self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
         with replaced(pieces[2], None):
             self.assertIn('were saved, but are gone', c.refusal())
+        with replaced(self.files('duty.json')[0], None):
+            self.assertRegex(c.refusal(), f'may not end at revision {states[2][0]}.*add --at latest')
+            self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
+            self.assertIn('Warning: the history may not end', c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr)
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
@@ -154,7 +209,7 @@ class OneMemberTest(unittest.TestCase):
         c.access = ()
         self.assertIn('needs --backup-key-file', c.refusal())
 
-    def test_a_restored_cluster_begins_a_series_and_the_old_history_stays(self):
+    def test_a_restored_cluster_begins_a_history_and_the_old_one_stays(self):
         m, c = self.m, self.c
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
@@ -165,28 +220,68 @@ class OneMemberTest(unittest.TestCase):
         self.start()
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
-        self.assertIn('may be in two histories', c.refusal('--revision', old[0]))
+        self.assertIn('each of them has the requested moment', c.refusal('--revision', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
+
+    def test_a_restore_under_another_cluster_id_is_followed_while_the_original_is_silent(self):
+        m, c = self.m, self.c
+        self.start()
+        old, old_time = self.save({'k': 'old'}), now()
+        until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs)
+        m.stop()
+        original = m.dir.rename(c.work / 'original')
+        c.utl('restore', '--from', c.url, *m.identity_flags(), '--initial-cluster-token=other', '--bump-revision=1000', '--mark-compacted')
+        self.start()
+        self.save({'k': 'new'})
+        m.stop()
+        first, second = c.histories()
+        self.assertRegex(c.utl('drill', '--from', c.url), f'{second}: it was restored from history {first}')
+        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--revision', old[0]), 'old'), (('--history', first), 'old'):
+            self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
+        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--history', first, '--to-history', second), [['changed', 'k', '2', '1003']])
+        m.dir = original
+        self.start()
+        self.assertIn(f'history {first} may have been in use after {second}', c.refusal())
+
+    def test_a_second_restore_goes_above_every_revision_that_clients_have_seen(self):
+        m, c = self.m, self.c
+        self.start()
+        moment, seen = self.save({'k': 'v'})[0], 0
+        for _ in range(2):
+            m.stop()
+            shutil.rmtree(m.dir)
+            c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', moment, '--bump-revision=1000', '--mark-compacted')
+            self.assertGreater(self.start()[0], seen + 500)
+            seen = self.save({'a': '1', 'b': '2'})[0]
+        self.assertIn(f'clients may have seen revision {seen}',
+                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--history', c.histories()[0]).stderr)
 
     def test_a_cluster_that_started_empty_neither_hides_nor_removes_the_old_one(self):
         m, c = self.m, self.c
-        self.start('--backup-every=100ms')
-        m.put({'k': 'precious'})
-        c.await_backup(m)
+        self.start()
+        old = self.save({'k': 'only in the archived WAL'})
         m.stop()
-        manifests = self.files('snapshots/*.json')
+        objects = self.files('*/*')
         shutil.rmtree(m.dir)
-        empty = self.start()
+        self.start('--backup-every=100ms', '--backup-keep=1s', '--backup-keep-log=1s')
+        new = self.save({'a': '1', 'b': '2'})  # It has the same cluster ID and comes further.
+        until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
-        self.assertIn('restored or started empty', c.refusal())
-        self.assertEqual(c.restored_state('--at', 'latest'), empty)
-        self.assertTrue(manifests[-1].exists())
-        manifests = [path for path in manifests if path.exists()]  # the earlier ones may have expired
-        for path in manifests:
-            path.unlink()
+        first, second = c.histories()
+        for flags in (), ('--at', 'latest'), ('--revision', old[0]):
+            self.assertRegex(c.refusal(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
+        self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
+        self.assertEqual([c.restored_state('--history', one) for one in (first, second)], [old, new])
+        self.assertTrue(all(path.exists() for path in objects))
+
+    def test_a_snapshot_that_lost_its_manifest_stays_if_it_is_the_only_one(self):
+        self.start()
+        self.m.stop()
+        snapshot, manifest = self.files('snapshots/*')
+        manifest.unlink()
         self.start('--backup-every=100ms')
-        until(lambda: metric(m, 'successes_total') > 1, m.log)
-        self.assertTrue(all(path.with_suffix('.db.zst').exists() for path in manifests))
+        until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
+        self.assertTrue(snapshot.exists())
 
     def test_two_copies_of_a_member_are_never_mixed(self):
         m, c = self.m, self.c
@@ -206,9 +301,11 @@ class OneMemberTest(unittest.TestCase):
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another history', c.refusal())
         os.remove(foreign)
-        other.start('--backup-to', c.url, '--backup-log-every=1s')
-        until(lambda: 'another cluster with the same id' in other.log() + m.log(), other.log)
-        self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), ours)
+        m.stop()  # Its silence does not make the copy the owner of its backups.
+        other.start('--backup-to', c.url)
+        theirs = twin.await_saved(other)
+        self.assertIn('a diverged copy of history', c.refusal())
+        self.assertEqual([c.restored_state('--history', one) for one in c.histories()], [ours, theirs])
 
     def test_another_cluster_at_the_same_url_by_yaml_and_environment(self):
         self.start()
@@ -221,7 +318,7 @@ class OneMemberTest(unittest.TestCase):
         self.assertTrue(other.says('made and verified a backup'))
         self.assertEqual((metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0))
         other.stop()
-        self.assertIn('--cluster-id must name', self.c.refusal())
+        self.assertIn('choose one with --history ID', self.c.refusal())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
         self.assertEqual(self.c.restored_state('--cluster-id', f'{cluster_id:x}'), ours)
         with unittest.mock.patch.dict(os.environ, ETCD_BACKUP_TO='s3://user:hunter2@bucket'):
@@ -374,6 +471,29 @@ class ThreeMembersTest(unittest.TestCase):
             c.utl('restore', '--from', c.url, '--revision', last[0], *member.identity_flags())
         self.assertEqual([state(member) for member in c.start()], [last] * 3)
 
+    def test_a_follower_that_caught_up_by_snapshot_leaves_no_gap(self):
+        c = self.c
+        *others, behind = c.members
+        flags = ('--snapshot-count=1', '--snapshot-catchup-entries=1', '--backup-log-every=300ms')
+        for member in others:
+            member.launch(*flags, '--backup-to=')
+        behind.start(*flags)
+        c.await_saved(behind)
+        behind.stop()
+        others[0].put({f'k{i}': 'v' for i in range(20)})
+        for member in others:  # A restart drops the Raft log that the store holds, but not the WAL's files.
+            member.stop()
+        away, (leader, third) = c.target.rename(c.work / 'away'), others
+        third.launch(*flags, '--backup-to=')
+        leader.start(*flags)
+        move = {'targetID': leader.call('maintenance/status', {})['header']['member_id']}
+        until(lambda: third.serves() and ask(third, 'POST', '/v3/maintenance/transfer-leadership', move) and leader.leads(), c.logs)
+        behind.start(*flags)
+        self.assertTrue(behind.says('applied snapshot'))
+        away.rename(c.target)
+        self.assertEqual(c.await_saved(behind), c.restored_state('--backup', c.backups()[0], '--at', 'latest'))
+        self.assertEqual(len(c.backups()), 1)
+
     def test_a_member_that_fell_behind_names_the_gap_and_makes_a_backup(self):
         c = self.c
         saver, *others = c.members
@@ -416,6 +536,17 @@ class ThreeMembersTest(unittest.TestCase):
         until(lambda: 'expires' not in saver.contents(), c.logs)
         self.assertEqual(c.await_saved(others[0]), c.restored_state())
         self.assertEqual(c.restored_state('--at', early_time), early)
+        token = enable_auth(others[0])
+        log_in(saver)
+        others[0].put({'with': 'a token'})
+        c.await_saved(saver)
+        self.assertIn('user name is empty', ask(others[1], 'POST', '/v3/kv/put', {'key': encode('anonymous')})[1])
+        others[0].put({'k': 'archived'})
+        last = c.await_saved(saver)
+        saver.stop()
+        stored = everything_on(c.target)
+        self.assertEqual([text for text in (token, b'hunter2', b'anonymous', b'archived') if text in stored], [b'archived'])
+        self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db'))
 
 
 unittest.main()
