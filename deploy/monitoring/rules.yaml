@@ -14,6 +14,12 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The member does not vote, because its log lacks entries that it acknowledged.
+  - alert: MainstayMemberOfAnotherHistory
+    expr: mainstay_history_refused_peers > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A peer is refused because it belongs to another history. See docs/histories.md.
   - alert: MainstayStatesDiffer
     expr: increase(mainstay_state_hash_differences_total[1h]) > 0
     labels: {severity: critical}

@@ -81,10 +81,13 @@ std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b) {
 }
 
 std::string DescribeHistory(const History& history) {
-  std::string out =
-      history.id == 0 ? "a history without an ID" : fmt::format("history {:016x}", history.id);
-  out += fmt::format(", {}", NameOf(history.start));
-  return history.origin.empty() ? out : out + ", from " + history.origin;
+  const std::string id =
+      history.id == 0 ? "no history ID yet" : fmt::format("history {:016x}", history.id);
+  if (history.start == HistoryStart::kInherited) {
+    return id + ", and its cluster began under etcd or an older Mainstay";
+  }
+  return fmt::format("{}, {} from {}", id, NameOf(history.start),
+                     history.origin.empty() ? "a snapshot" : history.origin);
 }
 
 }  // namespace mainstay::server

@@ -47,7 +47,7 @@ std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
 
 // Returns a description for operators, such as
-// "history 00c0ffee00c0ffee, restored, from a snapshot of revision 102 with checksum 5f3a9c01".
+// "history 00c0ffee00c0ffee, restored from a snapshot of revision 102 with checksum 5f3a9c01".
 std::string DescribeHistory(const History& history);
 
 }  // namespace mainstay::server
