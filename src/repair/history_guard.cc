@@ -11,6 +11,7 @@
 #include "common/http_status.h"
 #include "common/log.h"
 #include "membership/member.h"
+#include "repair/store_repair.h"
 
 namespace mainstay::server {
 namespace {
@@ -18,6 +19,8 @@ namespace {
 constexpr std::chrono::seconds kHistoryRound{1};
 constexpr std::chrono::seconds kHistoryRequestTimeout{1};
 constexpr std::chrono::seconds kRefusalWarningInterval{30};
+// A peer that is not a member is forgotten after this long without a request or a response.
+constexpr std::chrono::seconds kStrangerSilenceMax{60};
 constexpr char kOlderStore[] =
     "the second sent a snapshot with a lower revision than the first has";
 
@@ -167,11 +170,7 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
   bool save = false, ask_claims = false, ask_members = false, may_draw = false;
   {
     MutexLock lock(mu_);
-    if (stored_.history.id != 0 && stored_ == saved_ && refused_count_.load() == 0) {
-      return;
-    }
-    const std::shared_ptr<const membership::View> view = p_.cluster.view();
-    const bool needs_id = stored_.history.id == 0 && !AwaitsId(*view);
+    const bool needs_id = stored_.history.id == 0 && !AwaitsId(*p_.cluster.view());
     if (needs_id && p_.shared.leadership.has_leader() && OfferedHistory() != nullptr) {
       SetHistory(*OfferedHistory());
       next_round_ = now;
@@ -179,21 +178,8 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
     if (std::exchange(was_ready_, ready) == ready && now < next_round_) {
       return;
     }
+    peers = ReviewPeers(now, ready);
     next_round_ = now + kHistoryRound;
-    // A member that was added but never started cannot have an ID.
-    for (const auto& [id, member] : view->members) {
-      if (id != p_.self && member.IsStarted()) {
-        peers.push_back(id);
-      }
-    }
-    for (const MemberId id : view->removed) {
-      Forget(id);
-    }
-    for (const auto& [id, peer] : peers_) {
-      if (!peer.verdict.ok() && std::ranges::count(peers, id) == 0) {
-        peers.push_back(id);
-      }
-    }
     const bool doubts = refused_count_.load() > 0;
     save = stored_ != saved_;
     may_draw = ready && needs_id && stored_.history.id == 0 && p_.shared.repair.store_ok();
@@ -205,33 +191,59 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
     SaveLater();
   }
   if (ask_claims) {
-    AskForClaims(peers, may_draw);
+    Ask(peers, transport::kHistoryPath,
+        [this, may_draw](std::vector<MemberAnswer> responses) { OnClaims(responses, may_draw); });
   }
   if (ask_members) {
-    AskMembers(*p_.peers, peers, {.path = "/members"}, kHistoryRequestTimeout,
-               [this](std::vector<MemberAnswer> responses) { OnMemberLists(responses); });
+    Ask(peers, "/members",
+        [this](std::vector<MemberAnswer> responses) { OnMemberLists(responses); });
   }
 }
 
-void HistoryGuard::AskForClaims(const std::vector<MemberId>& peers, bool may_draw) {
-  if (p_.peers == nullptr) {
-    return OnClaims({}, may_draw && peers.empty());
+std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  std::erase_if(peers_, [&](const auto& entry) {
+    return view->Find(entry.first) == nullptr && now - entry.second.heard_at > kStrangerSilenceMax;
+  });
+  CountRefusals();
+  std::vector<MemberId> out;
+  for (auto& [id, peer] : peers_) {
+    // A member that was catching up may have admitted the peer only because it knew too little.
+    if (ready && peer.verdict.ok() && !peer.vouched) {
+      SetVerdict(id, peer, Judge(id, peer));
+    }
+    out.push_back(id);
   }
-  AskMembers(*p_.peers, peers, {.path = transport::kHistoryPath}, kHistoryRequestTimeout,
-             [this, may_draw](std::vector<MemberAnswer> all) { OnClaims(all, may_draw); });
+  // A member that was added, but has never started or made contact, cannot have an ID.
+  for (const auto& [id, member] : view->members) {
+    if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
+      out.push_back(id);
+    }
+  }
+  return out;
+}
+
+void HistoryGuard::Ask(const std::vector<MemberId>& peers,
+                       const char* path,
+                       absl::AnyInvocable<void(std::vector<MemberAnswer>)> then) {
+  if (p_.peers == nullptr) {
+    return then({});
+  }
+  AskMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
 // At most one member draws an ID. It has heard from all others that they have none and will not
 // derive one, and it has the lowest member ID of those that could draw. If a member with a lower ID
 // replaces an etcd during this round, its own request sets `outranked_` before it can draw.
 void HistoryGuard::OnClaims(const std::vector<MemberAnswer>& responses, bool may_draw) {
+  std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
-    asking_claims_ = false;
     for (const auto& [id, response] : responses) {
       const int status = response.ok() ? response->status : 0;
       if (status == kHttpNotFound) {
         may_draw = AdmitLocked(id, "").ok() && may_draw;
+        without_claim.push_back(id);
       } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
         const std::optional<HistoryClaim>& claim = Remember(id).claim;
         may_draw = may_draw && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
@@ -239,23 +251,41 @@ void HistoryGuard::OnClaims(const std::vector<MemberAnswer>& responses, bool may
         may_draw = false;
       }
     }
-    if (stored_.history.id != 0) {
-      return;
-    }
-    if (may_draw && !outranked_) {
-      History history = stored_.history;
-      history.id = drawn_id_;
-      history.start = HistoryStart::kInherited;
-      SetHistory(std::move(history));
-      next_round_ = MonoTime{0};
-    }
+    asking_claims_ = may_draw;
   }
-  p_.shared.timer.Wake();
+  if (!may_draw) {
+    return p_.shared.timer.Wake();  // A response may offer an ID.
+  }
+  // An older Mainstay may be running on a directory that holds an ID from before a rollback. etcd
+  // cannot, because `mainstayutl export` removes the ID. Only etcd lacks the state hash.
+  Ask(without_claim, kStateHashPath, [this](std::vector<MemberAnswer> all) {
+    DrawIf(std::ranges::all_of(all, [](const MemberAnswer& one) {
+      return one.answer.ok() && one.answer->status == kHttpNotFound;
+    }));
+  });
+}
+
+void HistoryGuard::DrawIf(bool nobody_has_one) {
+  MutexLock lock(mu_);
+  asking_claims_ = false;
+  if (nobody_has_one && !outranked_ && stored_.history.id == 0) {
+    History history = stored_.history;
+    history.id = drawn_id_;
+    history.start = HistoryStart::kInherited;
+    SetHistory(std::move(history));
+    next_round_ = MonoTime{0};
+    p_.shared.timer.Wake();
+  }
 }
 
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
-  outranked_ = outranked_ || (peer != raft::kNoMember && peer < p_.self);
+  if (peer != raft::kNoMember && peer != p_.self) {
+    // The peer may draw an ID on this response. It must be asked before this member draws one,
+    // even if this member has not yet applied the entry that added it.
+    Remember(peer);
+    outranked_ = outranked_ || peer < p_.self;
+  }
   return EncodeClaim(OwnClaim(peer));
 }
 
@@ -303,7 +333,8 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   const bool well_informed =
       ServedVoters(view) > view.Voters().size() / 2 || (began_here_ && publishing_);
   const auto known = peers_.find(peer);
-  const bool vouched = known != peers_.end() && known->second.vouched;
+  const bool vouched =
+      peer == p_.shared.leadership.leader() || (known != peers_.end() && known->second.vouched);
   return suspect && well_informed && !vouched ? Service::kNever : Service::kUnknown;
 }
 
@@ -328,15 +359,12 @@ HistoryGuard::Peer& HistoryGuard::Remember(MemberId id) {
   if (!peers_.contains(id) && peers_.size() >= view->members.size() + kPeersMax) {
     const auto stranger = std::ranges::find_if(
         peers_, [&](const auto& entry) { return view->Find(entry.first) == nullptr; });
-    Forget(stranger->first);
-  }
-  return peers_[id];
-}
-
-void HistoryGuard::Forget(MemberId id) {
-  if (peers_.erase(id) > 0) {
+    peers_.erase(stranger);
     CountRefusals();
   }
+  Peer& peer = peers_[id];
+  peer.heard_at = p_.clock.Now();
+  return peer;
 }
 
 void HistoryGuard::CountRefusals() {
@@ -418,8 +446,11 @@ Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
 
 void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
   const MonoTime now = p_.clock.Now();
-  if (absl::IsFailedPrecondition(verdict) && now >= peer.next_warning) {
-    peer.next_warning = now + kRefusalWarningInterval;
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const membership::Member* const member = view->Find(id);
+  MonoTime& next_warning = member != nullptr ? peer.next_warning : next_stranger_warning_;
+  if (absl::IsFailedPrecondition(verdict) && now >= next_warning) {
+    next_warning = now + kRefusalWarningInterval;
     MS_LOG(kError, "refusing a member of another history")
         .Hex("local-member-id", p_.self.value())
         .Hex("remote-peer-id", id.value())
@@ -429,7 +460,10 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  peer.vouched = peer.vouched || verdict.ok();
+  // A peer that has not served yet can only begin to serve in this history.
+  const bool proved = (member != nullptr && HasServed(*member)) ||
+                      id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
+  peer.vouched = peer.vouched || (verdict.ok() && proved);
   peer.verdict = std::move(verdict);
   CountRefusals();
 }
@@ -459,7 +493,8 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberAnswer>& responses) {
     }
     for (const membership::Member& member : members) {
       const auto peer = peers_.find(member.id);
-      if (sender->second.verdict.ok() && HasServed(member) && peer != peers_.end()) {
+      if (sender->second.verdict.ok() && sender->second.vouched && HasServed(member) &&
+          peer != peers_.end()) {
         peer->second.vouched = true;
       }
     }

@@ -6,7 +6,7 @@
 //   - A member that is forced into a new cluster draws one at startup (storage/boot.cc).
 //   - Any other member adopts the ID of a peer, once it follows a leader.
 //   - If all peers respond that they have none, the member with the lowest member ID draws one.
-//     This happens after a takeover from etcd, and after an upgrade from a version without IDs.
+//     This happens after a takeover from etcd, and at the end of an upgrade from version 0.1.0.
 //
 // Peers exchange claims (history_claim.h) whenever they open a stream or send a request. etcd sends
 // no claim. Where that matters, the guard builds one from the peer's member list.
@@ -94,12 +94,13 @@ class HistoryGuard {
     // The latest claim. For a peer that sends none, it is built from the peer's member list.
     std::optional<HistoryClaim> claim;
     bool sends_claims = false;
-    // This process has admitted the peer, or an admitted peer has seen it serve.
+    // The peer is known to serve in this history, if at all, even if the state does not show it yet.
     bool vouched = false;
     // A history ID with which the peer was proved foreign. The proof may not be repeatable.
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
+    MonoTime heard_at{0};
     MonoTime next_warning{0};
   };
 
@@ -108,7 +109,8 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void Forget(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Forgets silent strangers and judges doubtful peers again. Returns the peers to ask in a round.
+  std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status Judge(MemberId id, Peer& peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -120,7 +122,10 @@ class HistoryGuard {
   void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
-  void AskForClaims(const std::vector<MemberId>& peers, bool may_draw);
+  void Ask(const std::vector<MemberId>& peers,
+           const char* path,
+           absl::AnyInvocable<void(std::vector<MemberAnswer>)> then);
+  void DrawIf(bool nobody_has_one);
   void OnClaims(const std::vector<MemberAnswer>& responses, bool may_draw);
   void OnMemberLists(const std::vector<MemberAnswer>& responses);
   void SaveLater();
@@ -144,6 +149,7 @@ class HistoryGuard {
   // A member with a lower ID has asked for claims since this member last did. That member draws.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
+  MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};
 };
 

@@ -202,6 +202,8 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   const auto stored = ReadHistory(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.history = **stored;
+    // Version 0.1.0 may have served from this directory without clearing the flag.
+    out.history.unused = out.history.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {

@@ -224,7 +224,7 @@ TEST(HistoryIdTest, AnOldMemberWithoutAnIdDoesNotUndoARestore) {
 TEST(HistoryIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
   ForEachHistorySeed([](HistoryRig& rig) {
     RestoreTwoOfThree(rig);
-    rig.cluster.network.ActAsEtcd(2);
+    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
     rig.ExpectOldMemberIsRefused();
   });
 }
@@ -279,7 +279,7 @@ void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
     ASSERT_EQ(WriteFileAtomically(disk, path, content), Status());
   }
   if (as_etcd) {
-    rig.cluster.network.ActAsEtcd(2);
+    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
   }
   rig.Start(2);
   rig.Run(std::chrono::seconds(30));
@@ -303,7 +303,7 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     for (const int i : {0, 1, 2}) {
       rig.Restore(i, 1000);
     }
-    rig.cluster.network.ActAsEtcd(2);
+    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
     // Member 1 misses the first start of the etcd member, and later has to follow it.
     rig.node(1).Stop();
@@ -319,8 +319,9 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
 
 TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
   ForEachHistorySeed([](HistoryRig& rig) {
+    const auto before = rig.Chance(50) ? Network::Program::kEtcd : Network::Program::kOlderMainstay;
     for (const int i : {0, 1, 2}) {
-      rig.cluster.network.ActAsEtcd(i);
+      rig.cluster.network.ActAs(i, before);
     }
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     ASSERT_GT(rig.Write(5), 0);
@@ -329,7 +330,7 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
       const int i = (first + step) % 3;
       rig.node(i).Stop();
       rig.RemoveHistoryFile(i);
-      rig.cluster.network.ActAsEtcd(i, false);
+      rig.cluster.network.ActAs(i, Network::Program::kCurrent);
       rig.Start(i);
       rig.RunUpTo(std::chrono::milliseconds(rig.Chance(50) ? 20 : 4000));
     }
@@ -339,6 +340,44 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
     EXPECT_THAT((std::vector{rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(rig.IdOf(0)));
     EXPECT_EQ(rig.node(0).server().history().start, HistoryStart::kInherited);
     EXPECT_GT(rig.Write(1), 0);
+  });
+}
+
+TEST(HistoryIdTest, NoIdIsDrawnWhileAnOlderMainstayMayHoldOne) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    const uint64_t id = rig.IdOf(2);
+    rig.StopAll();
+    rig.RemoveHistoryFile(0);
+    rig.RemoveHistoryFile(1);
+    rig.cluster.network.ActAs(2, Network::Program::kOlderMainstay);
+    ASSERT_TRUE(rig.Serve({0, 1, 2}));
+    rig.Run(std::chrono::seconds(5));
+    rig.node(2).Stop();
+    rig.cluster.network.ActAs(2, Network::Program::kCurrent);
+    ASSERT_TRUE(rig.Serve({2}));
+    rig.Run(std::chrono::seconds(3));
+    EXPECT_THAT((std::vector{rig.IdOf(0), rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(id));
+  });
+}
+
+TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
+  ForEachHistorySeed([](HistoryRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
+    rig.Start(2);
+    ASSERT_TRUE(rig.Serve({0, 1}));
+    const int64_t acknowledged = rig.Write(5);
+    rig.node(1).options().force_vote = true;  // Member 0 has no quorum without it.
+    rig.EmptyAndRejoin(1, /*served_before=*/false);
+    rig.Run(std::chrono::seconds(5));
+    // The old member makes contact while member 1 is empty, but cannot ask for its vote yet.
+    rig.Start(1);
+    ASSERT_TRUE(rig.cluster.network.HaveStream(1, 2));
+    rig.cluster.network.Cut(2, 1);
+    ASSERT_TRUE(rig.Serve({1}));
+    rig.cluster.network.MendAll();
+    rig.ExpectRefusalLasts(acknowledged);
   });
 }
 

@@ -183,10 +183,10 @@ void Network::Tell(int from,
 }
 
 bool Network::Admits(Links& to, Links& from) {
-  return acts_as_etcd_[to.node] ||
+  return !KnowsHistories(to.node) ||
          to.host
              ->AdmitHistory(from.self,
-                            acts_as_etcd_[from.node] ? "" : from.host->HistoryClaimFor(to.self))
+                            !KnowsHistories(from.node) ? "" : from.host->HistoryClaimFor(to.self))
              .ok();
 }
 
@@ -249,10 +249,13 @@ void Network::Links::Ask(MemberId to,
       return;
     }
     Links* caller = network.Find(from, asker);
-    if (caller != nullptr && network.acts_as_etcd_[to] && call.path == transport::kHistoryPath) {
+    if (caller != nullptr &&
+        (network.programs_[to] == Program::kEtcd
+             ? call.path.starts_with("/mainstay/")
+             : !network.KnowsHistories(to) && call.path == transport::kHistoryPath)) {
       return caller->Settle(number, transport::CallAnswer{kHttpNotFound});
     }
-    if (caller != nullptr && !for_any_history && !network.acts_as_etcd_[from] &&
+    if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
         !network.Admits(*there, *caller)) {
       return caller->Settle(number, transport::CallAnswer{kHttpPreconditionFailed});
     }

@@ -56,8 +56,13 @@ class Network {
   void Mend(int from, int to);
   void MendAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
-  // From now on `node` neither sends nor checks claims about its history, like an etcd member.
-  void ActAsEtcd(int node, bool on = true) { acts_as_etcd_[node] = on; }
+  // Like etcd, Mainstay 0.1.0 neither sends nor checks claims about its history. Unlike etcd, it
+  // responds to Mainstay's other requests.
+  enum class Program : uint8_t { kCurrent, kOlderMainstay, kEtcd };
+  // From now on the links of `node` behave like those of `program`.
+  void ActAs(int node, Program program) { programs_[node] = program; }
+  // Dials a stream between two running members, unless one is open. Returns true if it is open.
+  bool HaveStream(int a, int b) { return HaveStream(*links_.at(a), *links_.at(b)); }
   void SetQuality(Quality quality) { quality_ = quality; }
   const Quality& quality() const { return quality_; }
 
@@ -73,6 +78,7 @@ class Network {
   Links* Find(int node, Life life) const;
   Links* Find(MemberId id) const;
   Span Delay();
+  bool KnowsHistories(int node) { return programs_[node] == Program::kCurrent; }
   // Has `to` judge the history of `from`, as it does for each request.
   bool Admits(Links& to, Links& from);
   // Returns true if the two processes have admitted each other on a stream. A refused stream is
@@ -97,7 +103,7 @@ class Network {
   const std::shared_ptr<Network*> self_ = std::make_shared<Network*>(this);
   std::map<int, Links*> links_;  // of processes that run
   std::map<Way, bool> cuts_;
-  std::map<int, bool> acts_as_etcd_;
+  std::map<int, Program> programs_;
   // When the stream between two processes is dialled next. kNever: it is open.
   std::map<std::pair<Life, Life>, MonoTime> next_dial_;
   std::map<Way, MonoTime> up_;         // since when a link is up: smaller node first
