@@ -254,6 +254,9 @@ Server::~Server() {
   for (const Impl::Bound& bound : impl_->bound) {
     if (bound.fd >= 0) {
       ::close(bound.fd);
+      if (bound.options->unix_socket) {
+        ::unlink(bound.options->address.c_str());
+      }
     }
   }
 }
@@ -270,6 +273,16 @@ Status ListenError(const ListenerOptions& listener, std::string_view call, int e
                             listener.address, call, text));
 }
 
+// Returns true if a process accepts connections at this address.
+bool IsListening(const sockaddr_un& address) {
+  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  const bool listening =
+      ::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 ||
+      errno == EAGAIN;
+  ::close(fd);
+  return listening;
+}
+
 Status BindUnix(const ListenerOptions& listener, int* fd) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
@@ -277,12 +290,36 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
     return ListenError(listener, "bind", EINVAL);
   }
   std::memcpy(address.sun_path, listener.address.data(), listener.address.size());
+  // The file of a dead process is replaced. That of a running one is left alone.
+  if (IsListening(address)) {
+    return ListenError(listener, "bind", EADDRINUSE);
+  }
   *fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   ::unlink(listener.address.c_str());
   if (*fd < 0 || ::bind(*fd, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
     return ListenError(listener, "bind", errno);
   }
   return absl::OkStatus();
+}
+
+// Opens a TCP socket for `address`. As in Go, "0.0.0.0" and "[::]" both mean all IPv4 and IPv6
+// addresses if the system has IPv6; `address` is then changed to "[::]".
+int OpenListeningSocket(SocketAddress& address) {
+  constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
+  const std::string text = address.text();
+  const bool any = text.starts_with("0.0.0.0:") || text.starts_with("[::]:");
+  const int fd = any ? ::socket(AF_INET6, kType, 0) : -1;
+  if (fd < 0) {
+    return ::socket(address.storage.ss_family, kType, 0);
+  }
+  SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
+  sockaddr_in6 both{};
+  both.sin6_family = AF_INET6;
+  // The port has the same offset in both families.
+  both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
+  std::memcpy(&address.storage, &both, sizeof both);
+  address.length = sizeof both;
+  return fd;
 }
 
 Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* port) {
@@ -301,8 +338,8 @@ Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* p
   const auto ipv4 = std::find_if(found->begin(), found->end(), [](const SocketAddress& address) {
     return address.storage.ss_family == AF_INET;
   });
-  const SocketAddress& use = ipv4 != found->end() ? *ipv4 : found->front();
-  *fd = ::socket(use.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  SocketAddress use = ipv4 != found->end() ? *ipv4 : found->front();
+  *fd = OpenListeningSocket(use);
   SetOption(*fd, SOL_SOCKET, SO_REUSEADDR, 1);
   if (reuse_port) {
     SetOption(*fd, SOL_SOCKET, SO_REUSEPORT, 1);
@@ -358,6 +395,13 @@ Status Server::Listen(ListenerOptions listener) {
   bound.options = std::make_unique<ListenerOptions>(std::move(listener));
   impl_->bound.push_back(std::move(bound));
   return absl::OkStatus();
+}
+
+void Server::SetHandlers(Handler* grpc, Handler* http) {
+  for (const Impl::Bound& bound : impl_->bound) {
+    bound.options->grpc = bound.options->protocols == Protocols::kHttpOnly ? nullptr : grpc;
+    bound.options->http = http;
+  }
 }
 
 std::vector<int> Server::ports() const {

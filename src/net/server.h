@@ -73,6 +73,9 @@ class Server {
   void AddMetrics(MetricRegistry& registry);
   // Binds and listens; connections queue in the kernel until Accept().
   Status Listen(ListenerOptions listener);
+  // Gives all listeners their handlers, for an owner that binds before its handlers exist. An
+  // HTTP-only listener does not get `grpc`. REQUIRES: neither Hold() nor Accept() was called.
+  void SetHandlers(Handler* grpc, Handler* http);
   // Ports of the listeners, in the order of Listen(); 0 for unix sockets.
   std::vector<int> ports() const;
   // Starts the loops. Makes the process ignore SIGPIPE.
