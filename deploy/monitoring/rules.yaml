@@ -51,6 +51,24 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Watch streams were ended because their clients did not read.
+  - alert: MainstayTlsReloadFailed
+    expr: mainstay_tls_reload_failed == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A TLS file is unusable, and the member could not restart. Its log names the file.
+  - alert: MainstayCertificateInvalid
+    expr: mainstay_tls_certificate_invalid == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: The member's certificate is expired, revoked or no longer trusted. Renew it.
+  - alert: MainstayCertificateExpiresSoon
+    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The member's certificate or one of its issuers expires within 14 days. Its connections end then.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
     for: 1h

@@ -182,7 +182,7 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
     ServeMetrics(loop, exchange);
     return true;
   }
-  if (ServeHealth(loop, health_metrics_, exchange)) {
+  if (ServeHealth(loop, health_metrics_, options_.certificate_check, exchange)) {
     return true;
   }
   if (options_.metrics_only) {

@@ -27,6 +27,7 @@ struct FrontOptions {
   std::vector<std::string> cors = {"*"};            // --cors
   std::vector<std::string> host_whitelist = {"*"};  // --host-whitelist
   std::vector<std::string> command_line;            // for /debug/vars
+  CertificateCheck certificate_check{};             // for /readyz and /health
 };
 
 class HttpFront : public net::Handler {

@@ -70,7 +70,10 @@ void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view 
   exchange.Respond(kHttpOk, {{"content-type", "text/plain; charset=utf-8"}}, body);
 }
 
-void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange) {
+void ServeHealthEndpoint(rpc::Loop& loop,
+                         HealthMetrics& metrics,
+                         const CertificateCheck& certificate,
+                         const ExchangePtr& exchange) {
   const Query query(exchange->head().query);
   const std::vector<std::string> excluded = query.All("exclude");
   const server::HealthInfo health = loop.services().server().GetHealth();
@@ -85,6 +88,9 @@ void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const Exchange
     return RespondHealth(metrics, *exchange,
                          error.empty() ? "" : "RANGE ERROR:" + std::string(error));
   }
+  if (const std::string problem = certificate ? certificate() : ""; !problem.empty()) {
+    return RespondHealth(metrics, *exchange, "TLS CERTIFICATE:" + problem);
+  }
   if (health.migrating) {
     return RespondHealth(metrics, *exchange, kAwaitsHandOver);
   }
@@ -98,6 +104,7 @@ void ServeHealthEndpoint(rpc::Loop& loop, HealthMetrics& metrics, const Exchange
 
 // ---- /livez, /readyz
 constexpr std::string_view kLinearizable = "linearizable_read";
+constexpr std::string_view kCertificate = "tls_certificate";
 
 struct Check {
   std::string_view name;
@@ -144,6 +151,7 @@ void RespondChecks(HealthMetrics& metrics,
 
 void RunChecks(rpc::Loop& loop,
                HealthMetrics& metrics,
+               const CertificateCheck& certificate,
                const ExchangePtr& exchange,
                std::string_view type,
                const std::vector<std::string_view>& names) {
@@ -152,10 +160,11 @@ void RunChecks(rpc::Loop& loop,
   std::vector<Check> checks;
   bool linearizable = false;
   for (std::string_view name : names) {
-    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end()) {
+    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end() ||
+        (name == kCertificate && !certificate)) {
       continue;
     }
-    checks.push_back({name, SyncCheck(name, health)});
+    checks.push_back({name, name == kCertificate ? certificate() : SyncCheck(name, health)});
     linearizable = linearizable || (name == kLinearizable && checks.back().error.empty());
   }
   if (!linearizable) {
@@ -209,14 +218,17 @@ void HealthMetrics::Count(std::string_view type, std::string_view name, bool ok)
       .Add();
 }
 
-bool ServeHealth(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange) {
+bool ServeHealth(rpc::Loop& loop,
+                 HealthMetrics& metrics,
+                 const CertificateCheck& certificate,
+                 const ExchangePtr& exchange) {
   static const std::vector<std::string_view> kLive = {"serializable_read"};
   static const std::vector<std::string_view> kReady = {"data_corruption", "serializable_read",
-                                                       kLinearizable, "non_learner"};
+                                                       kLinearizable, "non_learner", kCertificate};
   const std::string path = exchange->head().path;
   if (path == "/health") {
     if (exchange->RequireGet()) {
-      ServeHealthEndpoint(loop, metrics, exchange);
+      ServeHealthEndpoint(loop, metrics, certificate, exchange);
     }
     return true;
   }
@@ -231,7 +243,7 @@ bool ServeHealth(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exc
       continue;
     }
     if (exchange->RequireGet()) {
-      RunChecks(loop, metrics, exchange, type, names);
+      RunChecks(loop, metrics, certificate, exchange, type, names);
     }
     return true;
   }

@@ -4,6 +4,8 @@
 // Sources  etcd: server/etcdserver/api/etcdhttp/health.go.
 #pragma once
 
+#include <functional>
+#include <string>
 #include <string_view>
 
 #include "common/metrics.h"
@@ -23,7 +25,14 @@ struct HealthMetrics {
   Counter& failures;
 };
 
+// Returns why clients or members will refuse this member's certificate, or an empty string. It is
+// null for a member without TLS. Thread-safe.
+using CertificateCheck = std::function<std::string()>;
+
 // True if `path` is one of these endpoints; it will be answered.
-bool ServeHealth(rpc::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange);
+bool ServeHealth(rpc::Loop& loop,
+                 HealthMetrics& metrics,
+                 const CertificateCheck& certificate,
+                 const ExchangePtr& exchange);
 
 }  // namespace mainstay::http

@@ -84,6 +84,10 @@ class Exchange::Connection : public Pollable {
   void OnTick(MonoTime now) override {
     if (kept() && now - kept_since_ > client_.options_.idle_timeout) {
       Close();
+    } else if (phase_ == Phase::kOpen && io_.ssl() != nullptr) {
+      if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
+        Lose(Ended::Kind::kLost, reason);
+      }
     }
   }
 

@@ -485,6 +485,15 @@ void Connection::OnTick(MonoTime now) {
   if (ShouldYieldSlot()) {
     return Close();
   }
+  if (io_.ssl() != nullptr && phase_ != Phase::kHandshake) {
+    if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
+      MS_LOG(kWarn, "closed a connection whose certificate is no longer trusted")
+          .Str("endpoint", options_.name)
+          .Str("remote-addr", peer_.address)
+          .Error(reason);
+      return Close();
+    }
+  }
   if (phase_ != Phase::kServing) {
     // A half-open handshake, or a connection that never says what it wants.
     if (now - opened_ > options_.handshake_timeout) {

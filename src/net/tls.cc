@@ -19,12 +19,12 @@ namespace {
 class ListenerTls : public TlsContext {
  public:
   explicit ListenerTls(TlsOptions options)
-      : factory_(TlsFactory::Side::kServer, std::move(options)) {}
-  Status Load() { return factory_.Load().status(); }
-  StatusOr<SSL*> NewServer() override { return factory_.NewSsl(std::nullopt); }
+      : factory_(std::make_shared<TlsFactory>(TlsFactory::Side::kServer, std::move(options))) {}
+  Status Open() { return factory_->Open(); }
+  StatusOr<SSL*> NewServer() override { return factory_->NewSsl(std::nullopt); }
 
  private:
-  TlsFactory factory_;
+  const std::shared_ptr<TlsFactory> factory_;
 };
 
 }  // namespace
@@ -37,7 +37,7 @@ StatusOr<std::unique_ptr<TlsContext>> NewTlsContext(TlsOptions options) {
         .Str("cert-file", options.cert_file);
   }
   auto context = std::make_unique<ListenerTls>(std::move(options));
-  MS_RETURN_IF_ERROR(context->Load());
+  MS_RETURN_IF_ERROR(context->Open());
   return std::unique_ptr<TlsContext>(std::move(context));
 }
 

@@ -2,12 +2,15 @@
 //
 // Role        Makes the SSL object of a connection. Every check of the other end's certificate runs
 //             inside the handshake (x509/verify.h), against the files as they are at that moment.
+//             RecheckTls() repeats the check for open connections.
 // Invariants  A session is resumed only if a full handshake with its certificates would succeed.
 // Threads     Any.
-// Errors      A file that cannot be used is a Status that names it. After the start this fails new
-//             handshakes until the file is repaired; existing connections continue.
+// Errors      At the start, a file that cannot be used is a Status that names it. Later, the last
+//             good version of that file stays in use, and a warning is logged. The key pair, the
+//             authorities and the revocation list fall back independently of each other.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -20,6 +23,20 @@ struct ssl_st;
 
 namespace mainstay::net {
 
+class TlsMonitor;
+
+// How a TlsMonitor (net/tls_monitor.h) watches one set of TLS files.
+struct TlsWatch {
+  // Null: the files are read only at handshakes, and open connections do not notice changes.
+  TlsMonitor* monitor = nullptr;
+  std::string role = {};  // names the files in metrics and log lines, such as "client"
+  // False if nobody verifies our certificate, as with --auto-tls, so that its expiry does no harm.
+  bool check_own_certificate = true;
+  // Called on the monitor's thread after a change. The argument is true if the authorities or the
+  // revocation list have changed, and false if only the key pair has.
+  std::function<void(bool trust_changed)> on_change = {};
+};
+
 struct TlsOptions {
   std::string cert_file = {}, key_file = {};
   std::string ca_file =
@@ -31,6 +48,7 @@ struct TlsOptions {
   std::vector<std::string> cipher_suites = {};  // Go's names; TLS 1.2
   std::string min_version = "TLS1.2", max_version = {};
   const Clock* clock = &SystemClock();  // for the dates in certificates
+  TlsWatch watch = {};
 };
 
 class TlsContext {
@@ -54,6 +72,7 @@ struct ClientTlsOptions {
   std::vector<std::string> allowed_common_names = {};
   std::vector<std::string> cipher_suites = {};
   std::string min_version = "TLS1.2", max_version = {};
+  TlsWatch watch = {};
 };
 
 // The dialling side; files are read again when they change.
@@ -66,6 +85,13 @@ class TlsDialler {
 };
 
 StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options);
+
+// Checks whether the other end of an established connection is still trusted. Returns the reason
+// why the connection must be closed, or an empty string. Call it from Pollable::OnTick(), with the
+// time of that tick. The chain is verified again only if it has expired, or if the TlsMonitor has
+// seen new authorities or a new revocation list. One tick verifies at most 500 chains on a thread,
+// so that the loop keeps serving; the other connections get their turn at the following ticks.
+std::string RecheckTls(const ssl_st* ssl, MonoTime tick);
 
 // Why the last call on `ssl` failed, for a log line. Empty if the other end just went away.
 std::string TlsFailure(const ssl_st* ssl);

@@ -11,23 +11,17 @@
 
 #include "common/check.h"
 #include "common/log.h"
+#include "net/tls_monitor.h"
 #include "x509/names.h"
-#include "x509/verify.h"
 
 namespace mainstay::net {
 
-// One version of the files and what was made of it.
-struct TlsFactory::Loaded {
-  struct Files {
-    x509::File cert, key, authorities;
-    StatusOr<x509::File> revoked;
-    bool operator==(const Files&) const = default;
-  } files;
-  x509::Policy policy;
-  std::shared_ptr<SSL_CTX> ctx;
-};
-
 namespace {
+
+// Half a millisecond each at most, for common keys.
+constexpr int kRechecksPerTickMax = 500;
+// OpenSSL fails a handshake whose ticket would exceed 64 KiB.
+constexpr size_t kTicketChainBytesMax = 16 << 10;
 
 struct CipherSuite {
   enum Use : uint8_t { kDefault, kOnRequest, kTls13, kBroken };
@@ -123,34 +117,37 @@ std::string AlertInGoWords(int alert, const std::string& text) {
   }
 }
 
-std::time_t UnixSeconds(const Clock& clock) {
-  return std::chrono::floor<std::chrono::seconds>(clock.WallNow()).count();
+StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
+  ERR_clear_error();
+  SSL_CTX* const ctx =
+      SSL_CTX_new(side == TlsFactory::Side::kServer ? TLS_server_method() : TLS_client_method());
+  if (ctx == nullptr) {
+    return Internal("tls: " + LastTlsError());
+  }
+  SSL_CTX_set_security_level(ctx, x509::kSecurityLevel);
+  return std::shared_ptr<SSL_CTX>(ctx, SSL_CTX_free);
 }
 
-Status UsePair(SSL_CTX* ctx, const TlsFactory::Loaded::Files& files, const Clock& clock) {
-  MS_ASSIGN_OR_RETURN(const x509::KeyPair pair, x509::ParseKeyPair(files.cert, files.key));
+Status UsePair(SSL_CTX* ctx, const x509::KeyPair& pair, const std::string& cert_file) {
   bool ok = SSL_CTX_use_certificate(ctx, pair.chain[0].get()) == 1 &&
             SSL_CTX_use_PrivateKey(ctx, pair.key.get()) == 1;
   for (size_t i = 1; ok && i < pair.chain.size(); ++i) {
     ok = SSL_CTX_add1_chain_cert(ctx, pair.chain[i].get()) == 1;
   }
-  if (!ok) {
-    return InvalidArgument(fmt::format("tls: {} ({})", LastTlsError(), files.cert.path));
-  }
-  if (!x509::ValidityOf(*pair.chain[0]).Contains(UnixSeconds(clock))) {
-    MS_LOG(kWarn, "this member's certificate has expired or is not yet valid")
-        .Str("cert-file", files.cert.path)
-        .Str("certificate", x509::Describe(*pair.chain[0]));
-  }
-  return absl::OkStatus();
+  return ok ? absl::OkStatus()
+            : InvalidArgument(fmt::format("tls: {} ({})", LastTlsError(), cert_file));
 }
 
-// What the callbacks of one handshake need. The SSL object owns it.
+// What the handshake and later checks of one connection need. The SSL object owns it.
 struct HandshakeState {
-  std::shared_ptr<const TlsFactory::Loaded> loaded;
-  const Clock& clock;
+  std::shared_ptr<TlsFactory> factory;
+  std::shared_ptr<const TlsFactory::Loaded> loaded;  // what the other end was last checked against
   std::optional<std::string> server_name;
-  std::string refusal;
+  std::string refusal = {};
+  x509::Period valid = {};         // of the other end's verified chain
+  std::string intermediates = {};  // what it sent after its leaf, as concatenated DER
+
+  std::time_t Now() const { return UnixSeconds(*factory->options().clock); }
 
   static int Slot() {
     constexpr auto kFree = [](void*, void* state, CRYPTO_EX_DATA*, int, long, void*) {
@@ -164,7 +161,32 @@ struct HandshakeState {
   }
 };
 
-// Replaces OpenSSL's verification, and stores in the session how long the verdict holds.
+std::string EncodeDer(std::span<const x509::Certificate> certificates) {
+  std::string out;
+  for (const x509::Certificate& certificate : certificates) {
+    unsigned char* der = nullptr;
+    const int length = i2d_X509(certificate.get(), &der);
+    MS_CHECK(length > 0);
+    out.append(reinterpret_cast<const char*>(der), static_cast<size_t>(length));
+    OPENSSL_free(der);
+  }
+  return out;
+}
+
+// Returns the chain that the other end of an established connection has presented, leaf first.
+std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
+  std::vector<x509::Certificate> out;
+  out.emplace_back(SSL_get1_peer_certificate(ssl), X509_free);
+  const std::string& der = HandshakeState::Of(ssl).intermediates;
+  const auto* at = reinterpret_cast<const unsigned char*>(der.data());
+  for (const unsigned char* const end = at + der.size(); at < end;) {
+    MS_CHECK(out.emplace_back(d2i_X509(nullptr, &at, end - at), X509_free) != nullptr);
+  }
+  return out;
+}
+
+// Replaces OpenSSL's verification. The session ticket records how long the verdict holds, and the
+// intermediate certificates, because OpenSSL keeps only the leaf of a resumed session.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
@@ -175,12 +197,21 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
     X509_up_ref(presented.emplace_back(sk_X509_value(sent, i), X509_free).get());
   }
   const x509::Verdict verdict =
-      x509::Verify(state.loaded->policy, presented, state.server_name, UnixSeconds(state.clock));
+      x509::Verify(state.loaded->policy, presented, state.server_name, state.Now());
   state.refusal = verdict.reason;
   X509_STORE_CTX_set_error(store, verdict.error);
-  return verdict.ok() ? SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), &verdict.valid,
-                                                        sizeof verdict.valid)
-                      : 0;
+  if (!verdict.ok()) {
+    return 0;
+  }
+  state.valid = verdict.valid;
+  state.intermediates = EncodeDer(std::span(presented).subspan(1));
+  if (state.intermediates.size() > kTicketChainBytesMax) {
+    return 1;  // CheckTicket() ignores a ticket without data.
+  }
+  const std::string data =
+      std::string(reinterpret_cast<const char*>(&state.valid), sizeof state.valid) +
+      state.intermediates;
+  return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), data.data(), data.size());
 }
 
 // A ticket whose chain has expired leads to a full handshake, where the client may show a new one.
@@ -190,13 +221,17 @@ SSL_TICKET_RETURN CheckTicket(
   size_t size = 0;
   x509::Period valid;
   if ((status != SSL_TICKET_SUCCESS && status != SSL_TICKET_SUCCESS_RENEW) ||
-      SSL_SESSION_get0_ticket_appdata(session, &data, &size) != 1 || size != sizeof valid) {
+      SSL_SESSION_get0_ticket_appdata(session, &data, &size) != 1 || size < sizeof valid) {
     return SSL_TICKET_RETURN_IGNORE_RENEW;
   }
-  std::memcpy(&valid, data, size);
-  return valid.Contains(UnixSeconds(HandshakeState::Of(ssl).clock))
-             ? SSL_TICKET_RETURN_USE_RENEW
-             : SSL_TICKET_RETURN_IGNORE_RENEW;
+  std::memcpy(&valid, data, sizeof valid);
+  HandshakeState& state = HandshakeState::Of(ssl);
+  if (!valid.Contains(state.Now())) {
+    return SSL_TICKET_RETURN_IGNORE_RENEW;
+  }
+  state.valid = valid;
+  state.intermediates.assign(static_cast<const char*>(data) + sizeof valid, size - sizeof valid);
+  return SSL_TICKET_RETURN_USE_RENEW;
 }
 
 // h2 if the client offers it. A client that offers only http/1.1 is served without a result, as
@@ -217,21 +252,7 @@ int SelectAlpn(SSL*,
   return SSL_TLSEXT_ERR_NOACK;
 }
 
-Status RequireCertificate(const TlsOptions& options, TlsFactory::Loaded& loaded) {
-  x509::Policy& policy = loaded.policy;
-  MS_ASSIGN_OR_RETURN(policy, x509::Trust(loaded.files.authorities));
-  policy.allowed_hosts = options.allowed_names;
-  policy.allowed_common_names = options.allowed_common_names;
-  if (const StatusOr<x509::File>& file = loaded.files.revoked; !file.ok()) {
-    policy.revoked_serials = file.status();
-  } else if (!file->path.empty()) {
-    policy.revoked_serials = x509::ParseRevokedSerials(*file);
-  }
-  if (!policy.revoked_serials.ok()) {
-    MS_LOG(kWarn, "the revocation list cannot be read; every certificate is refused")
-        .Error(Message(policy.revoked_serials.status()));
-  }
-  SSL_CTX* const ctx = loaded.ctx.get();
+void RequireCertificate(SSL_CTX* ctx, const x509::Policy& policy) {
   SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_cert_verify_callback(ctx, VerifyOtherEnd, nullptr);
   // Only a server uses the following two settings.
@@ -239,17 +260,11 @@ Status RequireCertificate(const TlsOptions& options, TlsFactory::Loaded& loaded)
   for (const x509::Certificate& authority : policy.authorities) {
     MS_CHECK(SSL_CTX_add_client_CA(ctx, authority.get()) == 1);
   }
-  return absl::OkStatus();
 }
 
 Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory::Loaded& loaded) {
-  ERR_clear_error();
-  const bool server = side == TlsFactory::Side::kServer;
-  SSL_CTX* const ctx = SSL_CTX_new(server ? TLS_server_method() : TLS_client_method());
-  if (ctx == nullptr) {
-    return Internal("tls: " + LastTlsError());
-  }
-  loaded.ctx.reset(ctx, SSL_CTX_free);
+  MS_ASSIGN_OR_RETURN(loaded.ctx, NewSslContext(side));
+  SSL_CTX* const ctx = loaded.ctx.get();
   SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
   SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                             SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
@@ -257,37 +272,136 @@ Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory
   SSL_CTX_set_read_ahead(ctx, 1);
   // Sessions are resumed by ticket only, as in Go. A cached session would bypass CheckTicket().
   SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-  if (server) {
+  if (side == TlsFactory::Side::kServer) {
     static constexpr unsigned char kSessionContext[] = "mainstay";
     SSL_CTX_set_session_id_context(ctx, kSessionContext, sizeof kSessionContext - 1);
     SSL_CTX_set_options(ctx, SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_alpn_select_cb(ctx, SelectAlpn, nullptr);
   }
   MS_RETURN_IF_ERROR(SetProtocol(ctx, options));
-  if (server || !options.cert_file.empty()) {
-    MS_RETURN_IF_ERROR(UsePair(ctx, loaded.files, *options.clock));
+  if (!loaded.pair.chain.empty()) {
+    MS_RETURN_IF_ERROR(UsePair(ctx, loaded.pair, loaded.cert.path));
   }
-  return options.client_auth ? RequireCertificate(options, loaded) : absl::OkStatus();
+  if (options.client_auth) {
+    RequireCertificate(ctx, loaded.policy);
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
 
-StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
-  // Contents are compared, because size and time stamp can stay the same when a file is replaced.
-  const auto fresh = std::make_shared<Loaded>();
-  MS_ASSIGN_OR_RETURN(fresh->files.cert, x509::ReadFile(options_.cert_file));
-  MS_ASSIGN_OR_RETURN(fresh->files.key, x509::ReadFile(options_.key_file));
-  MS_ASSIGN_OR_RETURN(fresh->files.authorities, x509::ReadFile(options_.ca_file));
-  fresh->files.revoked = x509::ReadFile(options_.crl_file);
-  MutexLock lock(mu_);
-  if (loaded_ == nullptr || loaded_->files != fresh->files) {
-    MS_RETURN_IF_ERROR(BuildContext(side_, options_, *fresh));
-    if (loaded_ != nullptr) {
-      MS_LOG(kInfo, "loaded the certificate again").Str("cert-file", options_.cert_file);
-    }
-    loaded_ = fresh;
+std::time_t UnixSeconds(const Clock& clock) {
+  return std::chrono::floor<std::chrono::seconds>(clock.WallNow()).count();
+}
+
+Status TlsFactory::Open() {
+  MS_RETURN_IF_ERROR(Load().status());
+  if (options_.watch.monitor != nullptr) {
+    options_.watch.monitor->Add(shared_from_this());
   }
+  return absl::OkStatus();
+}
+
+Status TlsFactory::UpdatePair(const Contents& contents, Loaded& next) const {
+  if (side_ == Side::kClient && options_.cert_file.empty()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(contents.cert.status());
+  MS_RETURN_IF_ERROR(contents.key.status());
+  MS_ASSIGN_OR_RETURN(x509::KeyPair pair, x509::ParseKeyPair(*contents.cert, *contents.key));
+  // OpenSSL can refuse a well-formed pair, for example because of a weak key.
+  MS_ASSIGN_OR_RETURN(const std::shared_ptr<SSL_CTX> trial, NewSslContext(side_));
+  MS_RETURN_IF_ERROR(UsePair(trial.get(), pair, options_.cert_file));
+  next.cert = *contents.cert;
+  next.key = *contents.key;
+  next.pair = std::move(pair);
+  return absl::OkStatus();
+}
+
+Status TlsFactory::UpdatePolicy(const Contents& contents, Loaded& next) const {
+  if (!options_.client_auth) {
+    return absl::OkStatus();
+  }
+  next.policy.allowed_hosts = options_.allowed_names;
+  next.policy.allowed_common_names = options_.allowed_common_names;
+  const auto update_authorities = [&]() -> Status {
+    MS_RETURN_IF_ERROR(contents.authorities.status());
+    if (next.trust_version == 0 || next.authorities != *contents.authorities) {
+      MS_ASSIGN_OR_RETURN(x509::Policy trusted, x509::Trust(*contents.authorities));
+      next.policy.authorities = std::move(trusted.authorities);
+      next.policy.system = std::move(trusted.system);
+      next.authorities = *contents.authorities;
+      ++next.trust_version;
+    }
+    return absl::OkStatus();
+  };
+  const auto update_revoked = [&]() -> Status {
+    MS_RETURN_IF_ERROR(contents.revoked.status());
+    if (next.revoked != *contents.revoked) {
+      MS_ASSIGN_OR_RETURN(next.policy.revoked_serials,
+                          x509::ParseRevokedSerials(*contents.revoked));
+      next.revoked = *contents.revoked;
+      ++next.trust_version;
+    }
+    return absl::OkStatus();
+  };
+  Status status = update_authorities();
+  status.Update(update_revoked());
+  return status;
+}
+
+void TlsFactory::ReportReload(const Status& status) {
+  reload_failed_.store(!status.ok());
+  if (status.ok()) {
+    MS_LOG(kInfo, "reloaded the TLS files")
+        .Str("role", options_.watch.role)
+        .Str("cert-file", options_.cert_file);
+  } else {
+    MS_LOG(kWarn, "failed to reload a TLS file; its last good version stays in use")
+        .Str("role", options_.watch.role)
+        .Error(Message(status))
+        .Str("advice", "repair the file; the process cannot restart with it");
+  }
+}
+
+StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
+  MutexLock lock(load_mu_);
+  // Contents are compared, because size and time stamp can stay the same when a file is replaced.
+  Contents contents{x509::ReadFile(options_.cert_file), x509::ReadFile(options_.key_file),
+                    x509::ReadFile(options_.ca_file), x509::ReadFile(options_.crl_file)};
+  if (loaded_ != nullptr && contents == last_read_) {
+    return loaded_;
+  }
+  const auto next = std::make_shared<Loaded>(loaded_ != nullptr ? *loaded_ : Loaded());
+  Status status = UpdatePair(contents, *next);
+  status.Update(UpdatePolicy(contents, *next));
+  if (loaded_ == nullptr) {
+    MS_RETURN_IF_ERROR(status);
+    MS_RETURN_IF_ERROR(BuildContext(side_, options_, *next));
+    loaded_ = next;
+  } else {
+    if (next->cert != loaded_->cert || next->key != loaded_->key ||
+        next->trust_version != loaded_->trust_version) {
+      if (const Status built = BuildContext(side_, options_, *next); !built.ok()) {
+        ReportReload(built);
+        return loaded_;  // The files are not at fault, so the next call tries them again.
+      }
+      loaded_ = next;
+    }
+    ReportReload(status);
+  }
+  last_read_ = std::move(contents);
   return loaded_;
+}
+
+void TlsFactory::Enforce(std::shared_ptr<const Loaded> loaded) {
+  MutexLock lock(mu_);
+  enforced_ = std::move(loaded);
+}
+
+std::shared_ptr<const TlsFactory::Loaded> TlsFactory::enforced() const {
+  MutexLock lock(mu_);
+  return enforced_;
 }
 
 StatusOr<SSL*> TlsFactory::NewSsl(std::optional<std::string> server_name) {
@@ -298,9 +412,38 @@ StatusOr<SSL*> TlsFactory::NewSsl(std::optional<std::string> server_name) {
     return Internal("tls: " + LastTlsError());
   }
   auto* const state =
-      new HandshakeState{std::move(loaded), *options_.clock, std::move(server_name), {}};
+      new HandshakeState{shared_from_this(), std::move(loaded), std::move(server_name)};
   MS_CHECK(SSL_set_ex_data(ssl, HandshakeState::Slot(), state) == 1);
   return ssl;
+}
+
+std::string RecheckTls(const SSL* ssl, MonoTime tick) {
+  HandshakeState& state = HandshakeState::Of(ssl);
+  if (!state.factory->options().client_auth) {
+    return {};
+  }
+  const std::shared_ptr<const TlsFactory::Loaded> enforced = state.factory->enforced();
+  const bool outdated =
+      enforced != nullptr && enforced->trust_version > state.loaded->trust_version;
+  if (!outdated && state.valid.Contains(state.Now())) {
+    return {};
+  }
+  static thread_local MonoTime counted_tick{};
+  static thread_local int rechecks = 0;
+  rechecks = std::exchange(counted_tick, tick) == tick ? rechecks + 1 : 1;
+  if (rechecks > kRechecksPerTickMax) {
+    return {};
+  }
+  if (outdated) {
+    state.loaded = enforced;
+  }
+  const x509::Verdict verdict =
+      x509::Verify(state.loaded->policy, PresentedChain(ssl), state.server_name, state.Now());
+  state.valid = verdict.valid;
+  if (!verdict.ok()) {
+    ++state.factory->connections_closed();
+  }
+  return verdict.reason;
 }
 
 std::string LastTlsError() {
@@ -341,7 +484,10 @@ Status CheckCipherSuites(const std::vector<std::string>& names) {
     const auto* found = std::find_if(std::begin(kCipherSuites), std::end(kCipherSuites),
                                      [&](const CipherSuite& suite) { return suite.go == name; });
     if (found == std::end(kCipherSuites)) {
-      return InvalidArgument(fmt::format("unexpected TLS cipher suite \"{}\"", name));
+      return InvalidArgument(
+          fmt::format("unexpected TLS cipher suite \"{}\"; expected Go's names, such as "
+                      "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+                      name));
     }
     usable = usable || found->use != CipherSuite::kBroken;
   }

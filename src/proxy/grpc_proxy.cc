@@ -12,6 +12,7 @@
 #include "env/file_system.h"
 #include "mainstay/client.h"
 #include "net/server.h"
+#include "net/tls_monitor.h"
 #include "proxy/commands.h"
 #include "proxy/directory.h"
 #include "proxy/http_pages.h"
@@ -152,7 +153,8 @@ client::Options MemberOptions(const cli::FlagSet& flags) {
 }
 
 // Null if clients connect without TLS.
-StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags) {
+StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags,
+                                                       net::TlsMonitor& monitor) {
   net::TlsOptions tls{.cert_file = flags.String("cert-file"),
                       .key_file = flags.String("key-file"),
                       .ca_file = flags.String("trusted-ca-file"),
@@ -160,12 +162,14 @@ StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags
                       .client_auth = !flags.String("trusted-ca-file").empty(),
                       .cipher_suites = flags.Strings("listen-cipher-suites"),
                       .min_version = flags.String("tls-min-version"),
-                      .max_version = flags.String("tls-max-version")};
+                      .max_version = flags.String("tls-max-version"),
+                      .watch = {.monitor = &monitor, .role = "client"}};
   if ((tls.cert_file + tls.key_file + tls.ca_file).empty()) {
     if (!flags.Bool("auto-tls")) {
       return nullptr;
     }
     const std::string folder = flags.String("data-dir") + "/fixtures/proxy";
+    tls.watch.check_own_certificate = false;
     tls.cert_file = folder + "/cert.pem";
     tls.key_file = folder + "/key.pem";
     if (!PosixFileSystem().Exists(tls.cert_file) || !PosixFileSystem().Exists(tls.key_file)) {
@@ -181,6 +185,19 @@ StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags
     return InvalidArgument("--cert-file and --key-file must both be present");
   }
   return net::NewTlsContext(std::move(tls));
+}
+
+// gRPC reads the TLS files only when a channel is made, and cannot check an open connection again.
+// So each change of the files leads to new channels. While a file is unusable, the old ones stay.
+void ReconnectUpstream(net::Loop& loop, Upstream& upstream, bool trust_changed) {
+  if (upstream.Reconnect(/*end_streams=*/trust_changed).ok()) {
+    MS_LOG(kInfo, "reconnecting to the members with the new TLS files");
+    return;
+  }
+  // The TLS monitor logs what is wrong with the file.
+  loop.After(std::chrono::seconds(1), [&loop, &upstream, trust_changed] {
+    ReconnectUpstream(loop, upstream, trust_changed);
+  });
 }
 
 Status ListenAll(const cli::FlagSet& flags, net::ListenerOptions listener, net::Server& server) {
@@ -225,19 +242,26 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   MS_RETURN_IF_ERROR(CheckProxyFlags(flags));
   MS_RETURN_IF_ERROR(CheckNoCommonName(flags.String("cert")));
   const client::Options members = MemberOptions(flags);
-  MS_ASSIGN_OR_RETURN(const auto tls, ListenerTls(flags));
-  MS_ASSIGN_OR_RETURN(const auto dialler,
-                      net::NewTlsDialler({.cert_file = members.tls.cert_file,
-                                          .key_file = members.tls.key_file,
-                                          .ca_file = members.tls.ca_file,
-                                          .skip_verify = members.tls.skip_verify}));
-
   MetricRegistry metrics;
+  net::TlsMonitor tls_monitor(SystemClock(), metrics);
+  MS_ASSIGN_OR_RETURN(const auto tls, ListenerTls(flags, tls_monitor));
+
   net::ConnectionLimit connections(setup.descriptors_max);
   net::Server server(FrontOptions(flags, connections), SystemClock());
   server.AddMetrics(metrics);
   net::Loop& loop = *server.loops().front();
   const auto upstream = NewUpstream(loop, members, flags.Bool("permit-without-stream"));
+  const auto reconnect = [&](bool trust_changed) {
+    loop.Post([&, trust_changed] { ReconnectUpstream(loop, *upstream, trust_changed); });
+  };
+  MS_ASSIGN_OR_RETURN(
+      const auto dialler,
+      net::NewTlsDialler(
+          {.cert_file = members.tls.cert_file,
+           .key_file = members.tls.key_file,
+           .ca_file = members.tls.ca_file,
+           .skip_verify = members.tls.skip_verify,
+           .watch = {.monitor = &tls_monitor, .role = "upstream", .on_change = reconnect}}));
   const ProxyContext context{loop, *upstream, metrics, flags.String("namespace"),
                              flags.Bool("experimental-enable-grpc-logging")};
   const std::string& advertised = flags.String("advertise-client-url");
@@ -261,6 +285,8 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   // The loop has no work before this call has posted some.
   MS_RETURN_IF_ERROR(upstream->SetEndpoints(setup.endpoints));
   loop.Post([&] { directory.Start(); });
+  const std::unique_ptr<Executor> executor = NewThreadExecutor(SystemClock());
+  const std::unique_ptr<TaskHandle> tls_task = executor->Start("tls", tls_monitor);
   server.Accept();
   MS_LOG(kInfo, "started gRPC proxy").Str("address", flags.String("listen-addr"));
   setup.serve();

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <deque>
 #include <map>
+#include <set>
 #include <thread>
 #include <utility>
 
@@ -57,25 +58,9 @@ class ChannelPool : public Upstream {
                                      std::function<void(Status)> on_end) override;
 
   Status SetEndpoints(const std::vector<std::string>& endpoints) override {
-    MS_CHECK(!endpoints.empty());
-    Channels wanted;
-    for (const std::string& endpoint : endpoints) {
-      if (channels_.contains(endpoint)) {
-        wanted[endpoint] = channels_[endpoint];
-      } else {
-        MS_ASSIGN_OR_RETURN(
-            wanted[endpoint],
-            client::OpenChannel(options_, endpoint, {ping_without_calls_, kStreamWindowBytes}));
-      }
-    }
-    const Channels before = std::exchange(channels_, wanted);
-    for (const auto& [endpoint, channel] : wanted) {
-      if (!before.contains(endpoint)) {
-        KeepConnected(endpoint, channel, GRPC_CHANNEL_IDLE);
-      }
-    }
-    return absl::OkStatus();
+    return UseEndpoints(endpoints, /*keep_channels=*/true);
   }
+  Status Reconnect(bool end_streams) override;
 
   std::string PreferredEndpoint() override {
     for (const auto& [endpoint, channel] : channels_) {
@@ -90,6 +75,28 @@ class ChannelPool : public Upstream {
   class CallState;
   class CallHandle;
   using Channels = std::map<std::string, std::shared_ptr<grpc::Channel>>;
+
+  Status UseEndpoints(const std::vector<std::string>& endpoints, bool keep_channels) {
+    MS_CHECK(!endpoints.empty());
+    const Channels kept = keep_channels ? channels_ : Channels();
+    Channels wanted;
+    for (const std::string& endpoint : endpoints) {
+      if (kept.contains(endpoint)) {
+        wanted[endpoint] = kept.at(endpoint);
+      } else {
+        MS_ASSIGN_OR_RETURN(
+            wanted[endpoint],
+            client::OpenChannel(options_, endpoint, {ping_without_calls_, kStreamWindowBytes}));
+      }
+    }
+    channels_ = wanted;
+    for (const auto& [endpoint, channel] : wanted) {
+      if (!kept.contains(endpoint)) {
+        KeepConnected(endpoint, channel, GRPC_CHANNEL_IDLE);
+      }
+    }
+    return absl::OkStatus();
+  }
 
   void Poll() {
     void* tag = nullptr;
@@ -136,6 +143,7 @@ class ChannelPool : public Upstream {
   Channels channels_;
   size_t next_ = 0;
   size_t calls_ = 0;
+  std::set<CallState*> streams_;  // the streaming calls that were started
   grpc::CompletionQueue queue_;
   std::thread poller_{[this] { Poll(); }};
 };
@@ -164,7 +172,16 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       context_.set_deadline(std::chrono::system_clock::now() + *head.timeout);
     }
   }
-  ~CallState() { --pool_.calls_; }
+  ~CallState() {
+    --pool_.calls_;
+    pool_.streams_.erase(this);
+  }
+
+  // Cancels the stream. Its caller sees Unavailable, as if the connection had broken.
+  void Interrupt() {
+    interrupted_ = true;
+    context_.TryCancel();
+  }
 
   void Start(int polls) {
     if (polls == 0 && pool_.calls_ > kUpstreamCallsMax) {
@@ -184,6 +201,7 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       unary_->StartCall();
       return unary_->Finish(&received_, &status_, Tag(&CallState::OnFinished));
     }
+    pool_.streams_.insert(this);
     stream_ = stub.PrepareCall(&context_, path_, &pool_.queue_);
     stream_->StartCall(Tag(&CallState::OnStarted));
   }
@@ -234,6 +252,9 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
   }
   void OnFinished(bool) {
     ended_ = true;
+    if (interrupted_) {
+      return on_end_(Unavailable("the proxy reconnects because its trusted CAs have changed"));
+    }
     status_.ok() ? on_end_(FromGrpcBytes(received_)) : on_end_(client::FromGrpc(status_));
   }
 
@@ -249,7 +270,22 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
   grpc::ByteBuffer received_;
   grpc::Status status_;
   bool can_write_ = false, can_read_ = false, paused_ = false, closing_ = false, ended_ = false;
+  bool interrupted_ = false;
 };
+
+Status ChannelPool::Reconnect(bool end_streams) {
+  std::vector<std::string> endpoints;
+  for (const auto& [endpoint, channel] : channels_) {
+    endpoints.push_back(endpoint);
+  }
+  MS_RETURN_IF_ERROR(UseEndpoints(endpoints, /*keep_channels=*/false));
+  if (end_streams) {
+    for (CallState* stream : streams_) {
+      stream->Interrupt();
+    }
+  }
+  return absl::OkStatus();
+}
 
 class ChannelPool::CallHandle : public UpstreamCall {
  public:

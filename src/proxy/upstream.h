@@ -59,6 +59,10 @@ class Upstream {
                                              std::function<void(Status)> on_end) = 0;
   // Calls under way keep their connections. After an error the old endpoints stay.
   virtual Status SetEndpoints(const std::vector<std::string>& endpoints) = 0;
+  // Replaces all connections by new ones that use the TLS files as they are now. With
+  // `end_streams`, streams on the old connections end as Unavailable. After an error nothing has
+  // changed.
+  virtual Status Reconnect(bool end_streams) = 0;
   // The first connected endpoint, or the first of all.
   virtual std::string PreferredEndpoint() = 0;
 };

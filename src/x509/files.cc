@@ -112,16 +112,30 @@ StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key) {
 }
 
 StatusOr<std::set<std::string>> ParseRevokedSerials(const File& file) {
-  const std::unique_ptr<X509_CRL, decltype(&X509_CRL_free)> list(
-      d2i_X509_CRL_bio(ReaderOf(file).get(), nullptr), X509_CRL_free);
-  if (list == nullptr) {
-    return BadContent(file, "x509: malformed crl: a revocation list must be in DER");
-  }
   std::set<std::string> out;
-  const STACK_OF(X509_REVOKED)* const entries = X509_CRL_get_REVOKED(list.get());
-  for (int i = 0; i < sk_X509_REVOKED_num(entries); ++i) {
-    out.insert(SerialText(*X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(entries, i))));
+  const auto add_and_free = [&out](X509_CRL* list) {
+    const STACK_OF(X509_REVOKED)* const entries = X509_CRL_get_REVOKED(list);
+    for (int i = 0; i < sk_X509_REVOKED_num(entries); ++i) {
+      out.insert(SerialText(*X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(entries, i))));
+    }
+    X509_CRL_free(list);
+  };
+  if (X509_CRL* const der = d2i_X509_CRL_bio(ReaderOf(file).get(), nullptr)) {
+    add_and_free(der);
+    return out;
   }
+  ERR_clear_error();
+  const auto reader = ReaderOf(file);
+  bool found = false;
+  while (X509_CRL* const pem =
+             PEM_read_bio_X509_CRL(reader.get(), nullptr, NoPassPhrase, nullptr)) {
+    add_and_free(pem);
+    found = true;
+  }
+  if (!found || ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
+    return BadContent(file, "x509: malformed crl: expected a revocation list in DER or PEM");
+  }
+  ERR_clear_error();
   return out;
 }
 

@@ -36,7 +36,8 @@ struct KeyPair {
 // Refuses an encrypted key instead of asking for its pass phrase.
 StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key);
 
-// The serial numbers of a revocation list in DER, in the form of SerialText().
+// Returns the revoked serial numbers, in the form of SerialText(). The file holds one revocation
+// list in DER, or one or more in PEM. A file without a list, or with a truncated one, is an error.
 StatusOr<std::set<std::string>> ParseRevokedSerials(const File& file);
 // Lower-case hexadecimal.
 std::string SerialText(const ASN1_INTEGER& serial);

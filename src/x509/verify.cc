@@ -15,11 +15,14 @@
 namespace mainstay::x509 {
 namespace {
 
-constexpr int kSecurityBits = 112;
-constexpr int kSecurityLevel = 2;  // OpenSSL's name for kSecurityBits
+constexpr int kSecurityBits = 80;  // what kSecurityLevel demands
 
-Period Overlap(Period a, Period b) {
-  return {std::max(a.begin, b.begin), std::min(a.end, b.end)};
+bool IsUnknownAuthority(int error) {
+  return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
+         error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+         error == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT ||
+         error == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+         error == X509_V_ERR_CERT_SIGNATURE_FAILURE;
 }
 
 struct FreeStack {
@@ -42,6 +45,10 @@ std::string TimeText(std::time_t time) {
 }
 
 std::string ChainErrorText(int error, const X509& culprit, std::time_t now) {
+  if (IsUnknownAuthority(error)) {
+    return fmt::format("certificate signed by unknown authority: {}",
+                       X509_verify_cert_error_string(error));
+  }
   switch (error) {
     case X509_V_ERR_CERT_HAS_EXPIRED:
     case X509_V_ERR_CERT_NOT_YET_VALID: {
@@ -50,13 +57,6 @@ std::string ChainErrorText(int error, const X509& culprit, std::time_t now) {
           "certificate has expired or is not yet valid: current time {} is {}", TimeText(now),
           now < valid.begin ? "before " + TimeText(valid.begin) : "after " + TimeText(valid.end));
     }
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-      return fmt::format("certificate signed by unknown authority: {}",
-                         X509_verify_cert_error_string(error));
     case X509_V_ERR_INVALID_PURPOSE:
       return "certificate specifies an incompatible key usage for this purpose";
     default:
@@ -172,16 +172,13 @@ struct ChainSearch {
 };
 
 Verdict CheckSerials(const Policy& policy, std::span<const Certificate> presented) {
-  if (!policy.revoked_serials.ok()) {
-    return {X509_V_ERR_CERT_REJECTED, std::string(Message(policy.revoked_serials.status()))};
-  }
   for (const Certificate& certificate : presented) {
     const ASN1_INTEGER& serial = *X509_get0_serialNumber(certificate.get());
     if (serial.type == V_ASN1_NEG_INTEGER) {
       return {X509_V_ERR_CERT_REJECTED, "x509: negative serial number"};
     }
     // Like etcd, this compares serial numbers without regard to the issuer.
-    if (const std::string text = SerialText(serial); policy.revoked_serials->contains(text)) {
+    if (const std::string text = SerialText(serial); policy.revoked_serials.contains(text)) {
       return {X509_V_ERR_CERT_REVOKED, "transport: certificate serial " + text + " revoked"};
     }
   }
@@ -234,6 +231,40 @@ Period ValidityOf(const X509& certificate) {
     return ASN1_TIME_to_tm(time, &parts) == 1 ? ::timegm(&parts) : 0;
   };
   return {seconds(X509_get0_notBefore(&certificate)), seconds(X509_get0_notAfter(&certificate))};
+}
+
+Period Overlap(Period a, Period b) {
+  return {std::max(a.begin, b.begin), std::min(a.end, b.end)};
+}
+
+bool Verdict::unknown_authority() const {
+  return IsUnknownAuthority(error);
+}
+
+Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now) {
+  MS_CHECK(!chain.empty());
+  const ChainSearch search{policy, chain, XKU_SSL_SERVER | XKU_SSL_CLIENT, now};
+  Verdict out = policy.authorities.empty()
+                    ? search.Refuse(X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, *chain[0])
+                    : search.Run();
+  if (out.ok()) {
+    const Verdict serials = CheckSerials(policy, chain);
+    out = {serials.error, serials.reason, out.valid};
+  } else {
+    // There is no verified chain, so the dates of all certificates in the file count.
+    Period valid;
+    for (const Certificate& link : chain) {
+      valid = Overlap(valid, ValidityOf(*link));
+      if (out.unknown_authority() && !valid.Contains(now)) {
+        out = search.Refuse(X509_V_ERR_CERT_HAS_EXPIRED, *link);
+      }
+    }
+    out.valid = valid;
+  }
+  if (!out.ok()) {
+    out.reason += " (" + Describe(*chain[0]) + ")";
+  }
+  return out;
 }
 
 Verdict Verify(const Policy& policy,

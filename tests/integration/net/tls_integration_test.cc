@@ -14,6 +14,7 @@
 
 #include "common/log.h"
 #include "common/mutex.h"
+#include "net/tls_monitor.h"
 #include "tests/integration/net/fixture.h"
 #include "tests/support/authority.h"
 #include "x509/files.h"
@@ -290,11 +291,192 @@ TEST_F(ClientCertTest, ARevokedSerialIsRefusedAndTheListIsReadEachTime) {
   authority.Revoke(0x5678);
   EXPECT_TRUE(Served("alice"));
   EXPECT_FALSE(Served("bob"));
-  // A list that cannot be read lets nobody in.
-  std::filesystem::resize_file(crl, 10);
+}
+
+TEST_F(ClientCertTest, RevocationListsMayBeInPem) {
+  const std::string crl = dir + "/lists.pem";
+  for (const long serial : {0x1234, 0x9999}) {
+    const std::string der = x509::ReadFile(authority.Revoke(serial))->bytes;
+    BIO* const out = BIO_new_file(crl.c_str(), "a");
+    PEM_write_bio(out, PEM_STRING_X509_CRL, "", reinterpret_cast<const unsigned char*>(der.data()),
+                  static_cast<long>(der.size()));
+    BIO_free(out);
+  }
+  ServeTls({.ca_file = authority.ca_file(), .crl_file = crl});
   EXPECT_FALSE(Served("alice"));
-  std::filesystem::remove(crl);
-  EXPECT_FALSE(Served("alice"));
+  EXPECT_TRUE(Served("bob"));
+  EXPECT_EQ(UserOf({.serial = 0x9999}), "refused");
+  std::filesystem::resize_file(crl, std::filesystem::file_size(crl) - 100);
+  EXPECT_THAT(
+      NewTlsContext({dir + "/cert", dir + "/key", authority.ca_file(), crl}).status().ToString(),
+      HasSubstr("expected a revocation list in DER or PEM"));
+}
+
+// The test runs the monitor's task by hand.
+class TlsMonitorTest : public ClientCertTest {
+ protected:
+  ~TlsMonitorTest() override { server = nullptr; }
+
+  void ServeWatched(const std::string& ca_file, const std::string& crl_file = "") {
+    ServeTls({.ca_file = ca_file, .crl_file = crl_file, .watch = {&monitor, "client"}});
+  }
+  void Poll(int times = 2) {
+    for (int i = 0; i < times; ++i) {
+      clock.Advance(seconds(1));
+      EXPECT_TRUE(monitor.RunOnce());
+    }
+  }
+  bool HasMetric(const std::string& name, int value) {
+    return metrics.RenderText().find("\nmainstay_tls_" + name + "{role=\"client\"} " +
+                                     std::to_string(value) + "\n") != std::string::npos;
+  }
+  // Makes dir/own.cert the server's certificate.
+  void Present(const std::string& own) {
+    for (const std::string part : {"cert", "key"}) {
+      std::filesystem::copy_file(dir + "/" + own + "." + part, dir + "/" + part,
+                                 std::filesystem::copy_options::overwrite_existing);
+    }
+  }
+
+  // A connection that stays open, of a client with the certificate `base`.cert.
+  struct OpenConnection {
+    OpenConnection(int port, const std::string& base, SSL_SESSION* resume = nullptr)
+        : socket(port), ssl(nullptr, SSL_free) {
+      SSL_CTX* const ctx = SSL_CTX_new(TLS_client_method());
+      EXPECT_EQ(SSL_CTX_use_certificate_chain_file(ctx, (base + ".cert").c_str()), 1);
+      EXPECT_EQ(SSL_CTX_use_PrivateKey_file(ctx, (base + ".key").c_str(), SSL_FILETYPE_PEM), 1);
+      ssl.reset(SSL_new(ctx));
+      SSL_CTX_free(ctx);
+      SSL_set_session(ssl.get(), resume);
+      SSL_set_fd(ssl.get(), socket.fd());
+      EXPECT_EQ(SSL_connect(ssl.get()), 1);
+      EXPECT_EQ(SSL_session_reused(ssl.get()) == 1, resume != nullptr);
+      EXPECT_TRUE(Works());
+    }
+    bool Works() {
+      const std::string_view request = "GET /open HTTP/1.1\r\nHost: x\r\n\r\n";
+      SSL_write(ssl.get(), request.data(), static_cast<int>(request.size()));
+      std::string text;
+      char buffer[4096];
+      for (int got = 0; !text.ends_with("/open"); text.append(buffer, static_cast<size_t>(got))) {
+        if (got = SSL_read(ssl.get(), buffer, sizeof buffer); got <= 0) {
+          return false;
+        }
+      }
+      return true;
+    }
+    Socket socket;
+    std::unique_ptr<SSL, decltype(&SSL_free)> ssl;
+  };
+  void ExpectClosed(OpenConnection& connection) {
+    clock.Advance(seconds(1));
+    EXPECT_TRUE(Eventually([&] { return !connection.Works(); }));
+  }
+
+  MetricRegistry metrics;
+  TlsMonitor monitor{clock, metrics};
+};
+
+TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedUntrustedOrExpired) {
+  Authority other(Folder("other"), nullptr, {{"other"}});
+  other.Issue("carol", {.serial = 7});
+  authority.Issue("short", {.serial = 8, .end_s = 600});
+  ServeWatched(Bundle({authority.ca_file(), other.ca_file()}), authority.Revoke(99));
+  OpenConnection alice(port, dir + "/alice"), bob(port, dir + "/bob"),
+      carol(port, dir + "/other/carol"), brief(port, dir + "/short");
+  authority.Revoke(0x1234);
+  Poll();
+  ExpectClosed(alice);
+  EXPECT_TRUE(log.HasLine("no longer trusted.*serial 1234 revoked"));
+  EXPECT_TRUE(carol.Works());
+  Bundle({authority.ca_file()});
+  Poll();
+  ExpectClosed(carol);
+  EXPECT_TRUE(brief.Works());
+  clock.Advance(seconds(600));
+  ExpectClosed(brief);
+  EXPECT_TRUE(bob.Works());
+  EXPECT_TRUE(HasMetric("connections_closed_total", 3));
+}
+
+TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
+  Authority middle(Folder("middle"), &authority, {.common_names = {"middle"}, .serial = 7});
+  middle.Issue("carol", {.serial = 8});
+  ServeWatched(authority.ca_file(), authority.Revoke(99));
+  OpenConnection carol(port, dir + "/middle/carol", Ask("", 0, "middle/carol").session.get());
+  OpenConnection alice(port, dir + "/alice");
+  authority.Revoke(0x1234);
+  Poll();
+  ExpectClosed(alice);
+  EXPECT_TRUE(carol.Works());
+  authority.Revoke(7);
+  Poll();
+  ExpectClosed(carol);
+}
+
+TEST_F(TlsMonitorTest, ABundleThatIsBrieflyIncompleteClosesNoConnection) {
+  Authority other(Folder("other"), nullptr, {{"other"}});
+  authority.Issue("short", {.end_s = 600});
+  ServeWatched(Bundle({other.ca_file(), authority.ca_file()}));
+  OpenConnection alice(port, dir + "/alice"), brief(port, dir + "/short");
+  Bundle({other.ca_file()});
+  Poll(1);
+  clock.Advance(seconds(600));
+  ExpectClosed(brief);  // So the loop has looked at its connections.
+  EXPECT_TRUE(alice.Works());
+}
+
+TEST_F(TlsMonitorTest, EachUnusableFileFallsBackToItsLastGoodVersion) {
+  const std::string ca = Bundle({authority.ca_file()}), crl = authority.Revoke(0x1234);
+  ServeWatched(ca, crl);
+  for (const std::string& path : {dir + "/cert", dir + "/key", ca, crl}) {
+    const std::string good = x509::ReadFile(path)->bytes;
+    for (const size_t bytes : {good.size() / 2, size_t{0}, std::string::npos}) {
+      bytes == std::string::npos ? void(std::filesystem::remove(path))
+                                 : std::filesystem::resize_file(path, bytes);
+      Poll();
+      EXPECT_TRUE(HasMetric("reload_failed", 1)) << path;
+      EXPECT_TRUE(Served("bob")) << path;
+      EXPECT_FALSE(Served("alice")) << path;
+    }
+    EXPECT_TRUE(log.HasLine("last good version stays in use.*" + path));
+    std::ofstream(path) << good;
+    Poll();
+    EXPECT_TRUE(HasMetric("reload_failed", 0)) << path;
+  }
+  // A key that does not match must not hold up a revocation.
+  std::ofstream(dir + "/key") << std::ifstream(dir + "/bob.key").rdbuf();
+  authority.Revoke(0x5678);
+  EXPECT_TRUE(Served("alice"));
+  EXPECT_FALSE(Served("bob"));
+}
+
+TEST_F(TlsMonitorTest, TheOwnCertificateIsReportedWhileItIsExpiredRevokedOrUntrusted) {
+  Authority other(Folder("other"), nullptr, {{"other"}});
+  authority.Issue("short", {.serial = 8, .end_s = 600});
+  const auto problem = [&] {
+    Poll();
+    std::string text = monitor.CertificateProblem("client");
+    EXPECT_TRUE(HasMetric("certificate_invalid", text.empty() ? 0 : 1));
+    return text;
+  };
+  ServeWatched(Bundle({authority.ca_file()}), authority.Revoke(0x1234));
+  EXPECT_EQ(problem(), "");  // The clients' CA need not be the server's.
+  Present("alice");
+  EXPECT_THAT(problem(), HasSubstr("revoked"));
+  Present("short");
+  EXPECT_EQ(problem(), "");
+  Bundle({other.ca_file()});
+  EXPECT_THAT(problem(), HasSubstr("unknown authority"));
+  Bundle({authority.ca_file()});
+  EXPECT_EQ(problem(), "");
+  clock.Advance(seconds(600));
+  EXPECT_THAT(problem(), HasSubstr("has expired"));
+  EXPECT_TRUE(log.HasLine("certificate is not valid.*has expired"));
+  Make("two");
+  EXPECT_EQ(problem(), "");
+  clock.Advance(std::chrono::days(366));
+  EXPECT_THAT(problem(), HasSubstr("has expired"));
 }
 
 TEST_F(ClientCertTest, TheCommonNameReachesTheHandler) {
@@ -460,13 +642,11 @@ TEST_F(ClientCertTest, M05AnUnusableFileIsNamedWithItsReason) {
   EXPECT_THAT(error("/cert", "/"), HasSubstr("is a directory"));
 }
 
-TEST_F(TlsTest, ABrokenPairFailsHandshakesUntilItIsMended) {
+TEST_F(TlsTest, ABrokenPairLeavesTheOldOneInUseUntilItIsRepaired) {
   ServeTls({});
   EXPECT_TRUE(Ask("").shaken);
-  std::filesystem::copy_file(dir + "/key", dir + "/kept");
   std::ofstream(dir + "/key") << "no key";
-  EXPECT_FALSE(Ask("").shaken);
-  // Plaintext and the process go on; so does TLS, with the next good pair.
+  EXPECT_EQ(Ask("").names, "one");
   Make("two");
   EXPECT_EQ(Ask("").names, "other");
 }
