@@ -11,6 +11,7 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/log.h"
 #include "membership/rows.h"
 #include "migration/etcd_log.h"
 #include "proto/membershippb/membership.pb.h"
@@ -112,10 +113,8 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   if (entry.data.empty()) {
     return absl::OkStatus();
   }
-  const V2Request v2 = server::ReadV2Request(entry.data.view());
-  if (v2.kind == V2Request::Kind::kClientData) {
-    return FailedPrecondition("the log holds v2 data, such as the key " + v2.path +
-                              ", and Mainstay has no v2 API");
+  if (server::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
+    return absl::OkStatus();  // CheckV2Data() decides about it.
   }
   server::DecodedEntry request;
   if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
@@ -147,6 +146,39 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
     MS_RETURN_IF_ERROR(ReplayOnCluster(entry, cluster));
   }
   return *cluster.view();
+}
+
+// `keys` are the v2 keys before `entries`. Fails if any are left after them, unless `policy` allows
+// it.
+Status CheckV2Data(std::set<std::string> keys,
+                   std::span<const raft::Entry> entries,
+                   Index commit,
+                   V2Data policy) {
+  for (const raft::Entry& entry : entries) {
+    const V2Request v2 =
+        entry.is_conf_change() ? V2Request() : server::ReadV2Request(entry.data.view());
+    if (v2.kind == V2Request::Kind::kClientData) {
+      keys.insert(v2.path);
+    } else if (v2.removes != V2Request::Removes::kNothing && entry.index <= commit) {
+      keys.erase(v2.path);
+      if (v2.removes == V2Request::Removes::kTree) {
+        keys.erase(keys.lower_bound(v2.path + '/'), keys.lower_bound(v2.path + char{'/' + 1}));
+      }
+    }
+  }
+  if (keys.empty()) {
+    return absl::OkStatus();
+  }
+  if (policy == V2Data::kRefuse) {
+    return FailedPrecondition(fmt::format(
+        "it holds v2 data, such as the key {}, and Mainstay has no v2 API; delete the v2 keys with "
+        "etcd, or leave them behind with --v2-deprecation=write-only-skip-check",
+        *keys.begin()));
+  }
+  MS_LOG(kWarn, "v2 keys are not taken over; they stay only in the kept files of etcd")
+      .Unsigned("count", keys.size())
+      .Str("first-key", *keys.begin());
+  return absl::OkStatus();
 }
 
 // A member that counts other voters than its peers do could split the cluster.
@@ -209,7 +241,8 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
 
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                                  const server::DataDir& dir,
-                                 const server::Options& options) {
+                                 const server::Options& options,
+                                 V2Data v2_data) {
   const std::string snap_dir = dir.member + server::kSnapDir;
   MS_ASSIGN_OR_RETURN(const EtcdLog log, ScanEtcdLog(files, dir.wal));
   MS_ASSIGN_OR_RETURN(const DatabaseHead head, FindDatabase(files, snap_dir, log.snapshot.index));
@@ -226,15 +259,19 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   EtcdMember out;
   out.database = head.path;
   out.cluster = head.cluster;
+  std::set<std::string> v2_keys;
   if (!head.has_storage_version) {
     // etcd 3.5 goes by its v2 store. Its database may keep removed members and miss promotions.
     membership::View at_snapshot;
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
-      MS_ASSIGN_OR_RETURN(at_snapshot, server::DecodeV2Store(v2_store.view()));
+      MS_ASSIGN_OR_RETURN(at_snapshot, server::DecodeV2Store(v2_store.view(), &v2_keys));
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
   }
+  // Since etcd 3.6, nothing can read the v2 keys that were applied before.
+  MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
+                                 std::max(log.hard_state.commit, applied.index), v2_data));
   // A snapshot record that etcd 3.4 left has no configuration.
   if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
     MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));

@@ -21,6 +21,9 @@ namespace mainstay::migration {
 // In member/snap.
 inline constexpr char kEtcdDatabase[] = "/db";
 
+// What to do if the directory holds keys of v2 clients, which Mainstay cannot serve.
+enum class V2Data : uint8_t { kRefuse, kLeaveBehind };
+
 struct EtcdMember {
   // snap/db, or a leader's snapshot that etcd had accepted and not yet put in its place.
   std::string database;
@@ -31,6 +34,7 @@ struct EtcdMember {
 
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                                  const server::DataDir& dir,
-                                 const server::Options& options);
+                                 const server::Options& options,
+                                 V2Data v2_data = V2Data::kRefuse);
 
 }  // namespace mainstay::migration

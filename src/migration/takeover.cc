@@ -32,13 +32,13 @@ class Takeover {
   bool IsCommitted() const { return files_.Exists(new_member_) && files_.Exists(kept_snap_); }
 
   // Everything up to the commit.
-  Status Convert() {
+  Status Convert(V2Data v2_data) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
     MS_RETURN_IF_ERROR(CheckNothingIsKept());
     MS_LOG(kInfo, "taking over the data directory of etcd")
         .Str("data-dir", options_.data_dir)
         .Str("wal-dir", dir_.wal);
-    MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_));
+    MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd); !status.ok()) {
       // A rename that reports an error may have happened all the same.
@@ -250,17 +250,21 @@ class Takeover {
 
 }  // namespace
 
-Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools) {
+Status RefuseTakeover(const server::Options& options, std::string_view reason) {
+  return FailedPrecondition(
+      fmt::format("cannot take over etcd's data directory {}, which stays as it was: {}",
+                  options.data_dir, reason));
+}
+
+Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools, V2Data v2_data) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(tools.files, options));
   Takeover takeover(options, tools, dir);
   if (!takeover.IsCommitted()) {
     if (!dir.made_by_etcd) {
       return absl::OkStatus();
     }
-    if (const Status converted = takeover.Convert(); !converted.ok()) {
-      return FailedPrecondition(
-          fmt::format("cannot take over etcd's data directory {}, which stays as it was: {}",
-                      options.data_dir, Message(converted)));
+    if (const Status converted = takeover.Convert(v2_data); !converted.ok()) {
+      return RefuseTakeover(options, Message(converted));
     }
   }
   Status finished = takeover.Finish();

@@ -21,6 +21,7 @@
 #include "env/clock.h"
 #include "env/file_system.h"
 #include "env/random.h"
+#include "migration/etcd_dir.h"
 #include "request/options.h"
 
 namespace mainstay::migration {
@@ -41,6 +42,11 @@ struct TakeoverTools {
 };
 
 // Does nothing to a directory that is new or Mainstay's.
-Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools);
+Status TakeOverEtcdDir(const server::Options& options,
+                       const TakeoverTools& tools,
+                       V2Data v2_data = V2Data::kRefuse);
+
+// Returns the error for a takeover that is refused for `reason` and has changed nothing.
+Status RefuseTakeover(const server::Options& options, std::string_view reason);
 
 }  // namespace mainstay::migration

@@ -26,8 +26,11 @@ Status LoadImported(const PrepareParams& params,
   }
   // etcd 3.5 goes by the members in its v2 store. Those in its database may be stale.
   if (imported.storage_version.empty() && !v2_store.empty()) {
-    MS_ASSIGN_OR_RETURN(const membership::View members,
-                        DecodeV2Store(v2_store, /*skip_client_data=*/true));
+    std::set<std::string> v2_keys;
+    MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store, &v2_keys));
+    if (!v2_keys.empty()) {
+      MS_LOG(kError, "the snapshot holds keys of v2 clients, which Mainstay does not keep");
+    }
     MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));

@@ -26,12 +26,15 @@ constexpr char kV2Removed[] = "/0/removed_members";
 constexpr char kV2Version[] = "/0/version";
 constexpr char kV2Attributes[] = "/attributes";
 constexpr char kV2RaftAttributes[] = "/raftAttributes";
+// The v2 auth API leaves this switch behind when its last user and role have been deleted.
+constexpr char kV2AuthEnabled[] = "/2/enabled";
 // Parsed, JSON can take twelve times its size.
 constexpr size_t kV2StoreBytesMax = 16 << 20;
 
 // etcdserverpb.Request, which etcd 3.7 no longer has. The fields that are not named are varints.
 constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2ValueField = 4,
-                   kV2PrevValueField = 6, kV2LastField = 17;
+                   kV2DirField = 5, kV2PrevValueField = 6, kV2PrevIndexField = 7,
+                   kV2RecursiveField = 12, kV2LastField = 17;
 
 std::string V2Strings(std::vector<std::string> list) {
   for (std::string& item : list) {
@@ -83,6 +86,11 @@ void CollectV2Keys(const Json& node,
   }
 }
 
+// Everything below /0 is etcd's own bookkeeping.
+bool IsV2ClientKey(std::string_view path) {
+  return !path.starts_with("/0/") && path != kV2AuthEnabled;
+}
+
 Status LoadV2Key(const std::string& path, const std::string& value, membership::View* view) {
   if (path == kV2Version) {
     view->cluster_version = value;
@@ -99,9 +107,6 @@ Status LoadV2Key(const std::string& path, const std::string& value, membership::
     membership::Member& member = view->members[*named];
     member.name = std::move(part.name);
     member.client_urls = std::move(part.client_urls);
-  } else {
-    return FailedPrecondition("the snapshot holds v2 data, such as the key " + path +
-                              ", and Mainstay has no v2 API");
   }
   return absl::OkStatus();
 }
@@ -112,6 +117,9 @@ V2Request TranslatedV2(uint64_t id, RequestKind kind, const std::string& request
 }
 
 V2Request TranslateV2Put(uint64_t id, std::string_view path, std::string_view value) {
+  if (path == kV2AuthEnabled) {
+    return TranslatedV2(id, RequestKind::kRange, "");
+  }
   if (path == kV2Version) {
     if (!ParseServerVersion(value)) {
       return {};
@@ -162,7 +170,8 @@ std::string EncodeV2Store(const membership::View& cluster) {
                      V2Folder("/", {V2Folder("/0", parts), V2Folder("/1", {})}));
 }
 
-StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client_data) {
+StatusOr<membership::View> DecodeV2Store(std::string_view json,
+                                         std::set<std::string>* client_keys) {
   if (json.size() > kV2StoreBytesMax) {
     return FailedPrecondition(
         fmt::format("the snapshot holds too much v2 data to be read: {} bytes, and the limit is {}",
@@ -174,12 +183,11 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client
   if (!store.ok() || keys.empty()) {
     return DataLoss("the snapshot's v2 store is malformed");
   }
-  if (skip_client_data &&
-      std::erase_if(keys, [](const auto& key) { return !key.first.starts_with("/0/"); }) > 0) {
-    MS_LOG(kError, "the snapshot holds keys of v2 clients, which Mainstay does not keep");
-  }
   membership::View view;
   for (const auto& [path, value] : keys) {
+    if (IsV2ClientKey(path)) {
+      client_keys->insert(path);
+    }
     MS_RETURN_IF_ERROR(LoadV2Key(path, value, &view));
   }
   for (const auto& [id, member] : view.members) {
@@ -197,6 +205,7 @@ V2Request ReadV2Request(std::string_view data) {
   }
   uint64_t id = 0;
   std::string_view method, path, value;
+  bool directory = false, conditional = false, recursive = false;
   WireReader r(data);
   while (r.Next()) {
     const bool is_text = (r.field() >= kV2MethodField && r.field() <= kV2ValueField) ||
@@ -212,20 +221,37 @@ V2Request ReadV2Request(std::string_view data) {
       path = r.bytes();
     } else if (r.field() == kV2ValueField) {
       value = r.bytes();
+    } else if (r.field() == kV2DirField) {
+      directory = r.varint() != 0;
+    } else if (r.field() == kV2PrevValueField) {
+      conditional = conditional || !r.bytes().empty();
+    } else if (r.field() == kV2PrevIndexField) {
+      conditional = conditional || r.varint() != 0;
+    } else if (r.field() == kV2RecursiveField) {
+      recursive = r.varint() != 0;
     }
   }
   if (!r.ok()) {
     return {};
   }
-  if (method == "PUT") {
+  if (method == "PUT" && !directory) {
     return TranslateV2Put(id, path, value);
   }
   if (method == "POST") {
-    return {.kind = V2Request::Kind::kClientData, .path = std::string(path)};
+    // The key's name is an index of the v2 store, which is not known here.
+    return {.kind = V2Request::Kind::kClientData, .path = std::string(path) + "/*"};
   }
-  // With --enable-v2 each health check is a QGET. A read in the log has no effect either.
-  const bool stores_nothing = method == "QGET" || method == "SYNC" || method == "DELETE";
-  return stores_nothing ? TranslatedV2(id, RequestKind::kRange, "") : V2Request{};
+  // With --enable-v2 each health check is a QGET. A read in the log has no effect either, and an
+  // empty directory holds no data.
+  if (method != "QGET" && method != "SYNC" && method != "DELETE" && method != "PUT") {
+    return {};
+  }
+  V2Request out = TranslatedV2(id, RequestKind::kRange, "");
+  if (method == "DELETE" && !conditional) {
+    out.path = path;
+    out.removes = recursive ? V2Request::Removes::kTree : V2Request::Removes::kKey;
+  }
+  return out;
 }
 
 bool DecodeAnyEntry(std::string_view data, DecodedEntry* out) {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -22,9 +23,10 @@ inline constexpr Version kEtcd36{3, 6};  // the last one that reads them, and th
 
 // The data of a Raft snapshot. etcd 3.5 takes its members from it, and not from the database.
 std::string EncodeV2Store(const membership::View& cluster);
-// Members, removed members and the cluster version. FailedPrecondition if the tree holds keys of
-// v2 clients, unless those are skipped, or is larger than 16 MiB; DataLoss if it is malformed.
-StatusOr<membership::View> DecodeV2Store(std::string_view json, bool skip_client_data = false);
+// Returns the members, the removed members and the cluster version. Adds the paths of the keys that
+// v2 clients have stored to `client_keys`. FailedPrecondition if the tree is larger than 16 MiB;
+// DataLoss if it is malformed.
+StatusOr<membership::View> DecodeV2Store(std::string_view json, std::set<std::string>* client_keys);
 
 struct V2Request {
   enum class Kind : uint8_t {
@@ -34,7 +36,9 @@ struct V2Request {
   };
   Kind kind = Kind::kNone;
   Buffer translation{};  // kTranslated: an InternalRaftRequest with the same id and effect
-  std::string path{};
+  std::string path{};    // kClientData: the key. Otherwise what `removes` refers to.
+  // What a DELETE removes for certain. One with a condition may have failed, so it removes nothing.
+  enum class Removes : uint8_t { kNothing, kKey, kTree } removes = Removes::kNothing;
 };
 // `data` is the payload of a normal entry. Any other request is recognised by its first byte.
 V2Request ReadV2Request(std::string_view data);

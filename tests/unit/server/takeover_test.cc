@@ -70,12 +70,14 @@ class TakeoverTest : public ::testing::Test {
   server::BackendFactory Stores() {
     return [this](const std::string& dir) { return testing::FileBackend::Open(*disk_, dir); };
   }
-  Status TakeOver() {
+  Status TakeOver(V2Data v2_data = V2Data::kRefuse) {
     return TakeOverEtcdDir(
-        options_, {*disk_, clock_, random_, Stores(), [](const std::string&) { return false; }});
+        options_, {*disk_, clock_, random_, Stores(), [](const std::string&) { return false; }},
+        v2_data);
   }
   StatusOr<EtcdMember> Read() {
-    return ReadEtcdDir(*disk_, server::SurveyDataDir(*disk_, options_).value(), options_);
+    return ReadEtcdDir(*disk_, server::SurveyDataDir(*disk_, options_).value(), options_,
+                       V2Data::kLeaveBehind);
   }
   std::string Segment() const { return options_.wal_dir + "/" + wal::SegmentName(0, Index(0)); }
   Files Below(const std::string& dir) const {
@@ -165,6 +167,25 @@ class TakeoverTest : public ::testing::Test {
     entry.index = entry.index.Next();
     entry.data = Buffer::Copy(data);
     AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
+  }
+
+  // Appends a committed v2 request. `fields` are its further fields, encoded.
+  void CommitV2(const std::string& method,
+                const std::string& path,
+                const std::string& fields = "") {
+    AppendEntry(fmt::format("\x08\x01\x12{:c}{}\x1a{:c}{}{}", method.size(), method, path.size(),
+                            path, fields));
+    wal::Contents log = Read().value().log;
+    log.hard_state.commit = log.entries.back().index;
+    AppendState(log.hard_state);
+  }
+  // Adds children to the root of the v2 store in the newest snapshot.
+  void AddToV2Store(const std::string& children) {
+    const raft::SnapshotMeta at = ScanEtcdLog(*disk_, options_.wal_dir).value().snapshot;
+    std::string json(ReadSnapFile(*disk_, kSnap, at.id()).value().view());
+    constexpr std::string_view kChildren = R"("Children":{)";
+    json.insert(json.find(kChildren) + kChildren.size(), children + ",");
+    ASSERT_EQ(WriteSnapFile(*disk_, kSnap, {at, Buffer::Copy(json)}), Status());
   }
 
   std::unique_ptr<sim::Disk> disk_;
@@ -276,15 +297,42 @@ TEST_F(TakeoverTest, WhatCannotBeServedIsRefusedByName) {
   ExpectRefusal("v2 data, such as the key /1/k");
   AppendEntry("\x7a\x01x");  // a request in field 15
   ExpectRefusal("cannot apply");
-  EXPECT_THAT(
-      server::DecodeV2Store(R"({"Root":{"Children":{"k":{"Children":null}}}})").status().ToString(),
-      HasSubstr("v2 data, such as the key /k"));
+  std::set<std::string> v2_keys;
   membership::View view;
   view.cluster_version = "3.5.0";
   const std::string tree = server::EncodeV2Store(view);
-  EXPECT_TRUE(server::DecodeV2Store(tree).ok());
-  EXPECT_THAT(server::DecodeV2Store(tree + std::string(16 << 20, ' ')).status().ToString(),
-              HasSubstr("too much v2 data"));
+  EXPECT_TRUE(server::DecodeV2Store(tree, &v2_keys).ok());
+  EXPECT_THAT(
+      server::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
+      HasSubstr("too much v2 data"));
+}
+
+TEST_F(TakeoverTest, V2KeysAreLeftBehindOnlyOnRequest) {
+  constexpr char kKey[] = R"("3":{"Children":{"k":{"Children":null}}})";
+  AddToV2Store(kKey);
+  ExpectRefusal("such as the key /3/k");
+  CommitV2("POST", "/1/queue");
+  ExpectRefusal("--v2-deprecation=write-only-skip-check");
+  CommitV2("PUT", "/1/k");
+  CommitV2("DELETE", "/1/k", "\x38\x05");  // if its index is 5
+  ExpectRefusal("such as the key /1/k");
+  AddToV2Store(kKey);
+  CommitV2("PUT", "/1/k");
+  ASSERT_EQ(TakeOver(V2Data::kLeaveBehind), Status());
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, DeletedV2KeysAndRolesDoNotCount) {
+  AddToV2Store(R"("2":{"Children":{"enabled":{"Value":"false","Children":null},)"
+               R"("users":{"Children":{}},"roles":{"Children":{"old":{"Children":null}}}}})");
+  CommitV2("DELETE", "/2/roles/old");
+  CommitV2("PUT", "/2/roles/", "\x28\x01");  // a directory
+  CommitV2("PUT", "/2/enabled");
+  CommitV2("PUT", "/2/roles/new");
+  CommitV2("DELETE", "/2/roles/new");
+  CommitV2("POST", "/1/queue");
+  CommitV2("DELETE", "/1/queue", "\x60\x01");  // recursive
+  ExpectServes();
 }
 
 TEST_F(TakeoverTest, MembersThatOnlyTheDatabaseKnowsGetNoVote) {
