@@ -95,6 +95,7 @@ struct Config {
   bool was_set(const std::string& flag) const { return set.contains(flag); }
   // True if a client or metrics URL is https or unixs.
   bool serves_client_tls() const;
+  bool skips_v2_check() const { return v2_deprecation == "write-only-skip-check"; }
   bool gate(const std::string& name) const;
 };
 

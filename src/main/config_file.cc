@@ -92,6 +92,15 @@ std::string YamlAsFlagText(const YAML::Node& node, FlagValue::Type type) {
   return node.Scalar();
 }
 
+// Returns the flag for an experimental-* key of etcd 3.5 or 3.6. The value counts only for a gate.
+Replacement ReplacementOfKey(const std::string& key, const YAML::Node& node) {
+  if (key == "experimental-snapshot-catch-up-entries") {  // The flag is spelled differently.
+    return {"snapshot-catchup-entries", {}};
+  }
+  return ReplaceExperimental(key,
+                             node.IsScalar() ? YamlAsFlagText(node, FlagValue::Type::kSwitch) : "");
+}
+
 // Methods return nothing, or what is wrong. They let yaml-cpp's exceptions pass.
 class YamlLoader {
  public:
@@ -135,6 +144,13 @@ class YamlLoader {
     if (const auto flag = flags_.find(key); flag != flags_.end()) {
       return SetFlag(*FindFlag(flag->second), node);
     }
+    if (const Replacement now = ReplacementOfKey(key, node); !now.flag.empty()) {
+      notes_.push_back({true,
+                        "this key was removed in etcd 3.7; its present name is used",
+                        {{"key", key}, {"use", now.flag}}});
+      return SetFlag(*FindFlag(now.flag),
+                     now.flag == "feature-gates" ? YAML::Node(now.value) : node);
+    }
     if (const auto below = flags_.lower_bound(key + "/");
         below != flags_.end() && below->first.starts_with(key + "/")) {
       return LoadMap(node, key + "/");
@@ -154,12 +170,14 @@ class YamlLoader {
   std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
     std::string text = YamlAsFlagText(node, row.value.type);
     // Flags that etcd lacks also take a duration with its unit.
-    const bool has_unit = row.name.starts_with("backup-") && GoParseDuration(text).ok();
+    const bool has_unit = row.name.starts_with("backup-") && !GoParseInt(text, 0).ok();
     if (row.value.type == FlagValue::Type::kDuration && !has_unit) {
       const Parsed<int64_t> count = GoParseInt(text, 0);
       if (!count.ok()) {
-        return fmt::format("error unmarshaling JSON: cannot unmarshal \"{}\" into {} (nanoseconds)",
-                           text, row.name);
+        return fmt::format(
+            "error unmarshaling JSON: cannot unmarshal \"{}\" into {}; expected a number of "
+            "nanoseconds without a unit, such as 5000000000 for 5s",
+            text, row.name);
       }
       text = fmt::format("{}ns", count.value);
     }
@@ -167,12 +185,13 @@ class YamlLoader {
       return {};
     }
     if (row.name == "initial-cluster-state" && text != "new" && text != "existing") {
-      return fmt::format("unexpected clusterState \"{}\"", text);
+      return fmt::format("unexpected clusterState \"{}\"; expected new or existing", text);
     }
-    if (const std::string reason = row.value.set(config_, text); !reason.empty()) {
+    if (const std::string reason = row.Set(config_, text); !reason.empty()) {
       return row.name.ends_with("-urls")
                  ? fmt::format("unexpected error setting up {}: {}", row.name, reason)
-                 : fmt::format("error unmarshaling JSON: {}: {}", row.name, reason);
+                 : fmt::format("invalid value \"{}\" for {} in the configuration file: {}", text,
+                               row.name, reason);
     }
     // In a file, listen-client-urls does not require advertise-client-urls.
     if (row.name != "listen-client-urls") {

@@ -3,12 +3,14 @@
 #include <algorithm>
 #include <array>
 #include <chrono>
+#include <limits>
 #include <span>
 #include <tuple>
 #include <type_traits>
 #include <utility>
 
 #include "absl/strings/str_join.h"
+#include "fmt/format.h"
 
 #include "common/go_text.h"
 
@@ -20,6 +22,23 @@ constexpr FlagValue::Type kFlagTypeOf = std::is_same_v<T, bool>         ? FlagVa
                                         : std::is_integral_v<T>         ? FlagValue::Type::kNumber
                                         : std::is_same_v<T, Config::Ns> ? FlagValue::Type::kDuration
                                                                         : FlagValue::Type::kText;
+
+template <class T>
+std::string ExpectedForm() {
+  if constexpr (std::is_same_v<T, bool>) {
+    return "true or false";
+  } else if constexpr (std::is_integral_v<T>) {
+    return sizeof(T) < sizeof(uint64_t)
+               ? fmt::format("a whole number from {} to {}", std::numeric_limits<T>::min(),
+                             std::numeric_limits<T>::max())
+           : std::is_signed_v<T> ? "a whole number"
+                                 : "a whole number that is not negative";
+  } else if constexpr (std::is_same_v<T, Config::Ns>) {
+    return "a duration with the units ns, us, ms, s, m or h, such as 500ms, 1h30m or 24h";
+  } else {
+    return {};
+  }
+}
 
 // Reads `text` as Go's flag package reads a value of this type.
 template <class T>
@@ -72,14 +91,14 @@ FlagValue Into(T Part::*field) {
             return ParseFlagValue(v, std::get<Part&>(PartsOf(c)).*field);
           },
           [=](const Config& c) { return FlagText(std::get<const Part&>(PartsOf(c)).*field); },
-          std::is_same_v<T, std::vector<std::string>>};
+          std::is_same_v<T, std::vector<std::string>>, ExpectedForm<T>()};
 }
 template <class T>
 FlagValue Into(TlsConfig Config::*side, T TlsConfig::*field) {
   return {kFlagTypeOf<T>,
           [=](Config& c, std::string_view v) { return ParseFlagValue(v, c.*side.*field); },
           [=](const Config& c) { return FlagText(c.*side.*field); },
-          std::is_same_v<T, std::vector<std::string>>};
+          std::is_same_v<T, std::vector<std::string>>, ExpectedForm<T>()};
 }
 // Checks the value and drops it.
 template <class T>
@@ -89,7 +108,18 @@ FlagValue Discard(T initial = {}) {
             T unused{};
             return ParseFlagValue(v, unused);
           },
-          [=](const Config&) { return FlagText(initial); }};
+          [=](const Config&) { return FlagText(initial); }, false, ExpectedForm<T>()};
+}
+FlagValue Expecting(std::string form, FlagValue value) {
+  value.expected = std::move(form);
+  return value;
+}
+FlagValue Bytes(FlagValue value) {
+  return Expecting("a number of bytes without a unit, such as 8589934592 for 8 GiB",
+                   std::move(value));
+}
+FlagValue Milliseconds(FlagValue value) {
+  return Expecting("a number of milliseconds without a unit, such as 1000", std::move(value));
 }
 FlagValue ReadWith(FlagValue value, decltype(FlagValue::set) set) {
   value.set = std::move(set);
@@ -100,13 +130,16 @@ FlagValue ShowWith(FlagValue value, decltype(FlagValue::get) get) {
   return value;
 }
 FlagValue Urls(std::vector<std::string> Config::*field) {
-  return ReadWith(Into(field), [=](Config& c, std::string_view v) {
+  const FlagValue urls =
+      Expecting("URLs separated by commas, such as https://10.0.0.1:2379", Into(field));
+  return ReadWith(urls, [=](Config& c, std::string_view v) {
     (c.*field).clear();
     return v.empty() ? std::string() : ParseUrls(v, &(c.*field));
   });
 }
 FlagValue OneOf(std::string Config::*field, std::vector<std::string> allowed, std::string reason) {
-  return ReadWith(Into(field), [=](Config& c, std::string_view v) -> std::string {
+  const FlagValue choice = Expecting("one of " + absl::StrJoin(allowed, ", "), Into(field));
+  return ReadWith(choice, [=](Config& c, std::string_view v) -> std::string {
     if (std::find(allowed.begin(), allowed.end(), v) == allowed.end()) {
       return reason.empty() ? "invalid value \"" + std::string(v) + "\"" : reason;
     }
@@ -168,10 +201,10 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&server::Options::max_wals),
      .help = "Log segments to keep (0: all)."},
     {.name = "heartbeat-interval",
-     .value = Into(&Config::heartbeat_ms),
+     .value = Milliseconds(Into(&Config::heartbeat_ms)),
      .help = "Milliseconds between heartbeats."},
     {.name = "election-timeout",
-     .value = Into(&Config::election_ms),
+     .value = Milliseconds(Into(&Config::election_ms)),
      .help = "Milliseconds without a leader before an election."},
     {.name = "initial-election-tick-advance",
      .value = Into(&server::Options::initial_election_tick_advance),
@@ -189,7 +222,7 @@ const FlagRow kMemberFlags[] = {
      .value = Urls(&Config::listen_metrics_urls),
      .help = "Further URLs that answer /metrics and health."},
     {.name = "quota-backend-bytes",
-     .value = Into(&server::Options::quota_backend_bytes),
+     .value = Bytes(Into(&server::Options::quota_backend_bytes)),
      .help = "Size at which writes stop with an alarm (0: 2 GiB; negative: no quota)."},
     {.name = "backend-bbolt-freelist-type",
      .value = Discard<std::string>("map"),
@@ -204,10 +237,10 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&rpc::ServicesOptions::txn_ops_max),
      .help = "Operations allowed in one transaction."},
     {.name = "max-request-bytes",
-     .value = Into(&server::Options::max_request_bytes),
+     .value = Bytes(Into(&server::Options::max_request_bytes)),
      .help = "Largest request, in bytes."},
     {.name = "max-client-memory-bytes",
-     .value = Into(&net::ServerOptions::memory_bytes_max),
+     .value = Bytes(Into(&net::ServerOptions::memory_bytes_max)),
      .help = "Memory for the requests and unsent answers of all clients; one connection may use "
              "half. Never less than 16 of the largest requests."},
     {.name = "max-concurrent-streams",
@@ -241,7 +274,8 @@ const FlagRow kMemberFlags[] = {
      .value = Into(&http::FrontOptions::gateway),
      .help = "Serve JSON under /v3/."},
     {.name = "feature-gates",
-     .value = {FlagValue::Type::kText, SetGates, ShowGates},
+     .value = {FlagValue::Type::kText, SetGates, ShowGates, false,
+               "Name=true or Name=false, separated by commas; --help lists the names"},
      .help = "Feature switches, Name=bool, comma separated."},
 };
 
@@ -325,13 +359,15 @@ const FlagRow kClusteringFlags[] = {
     // The next two are flags of etcd 3.5 that many units and manifests still carry.
     {.name = "enable-v2", .value = Discard<bool>(), .no_effect = "there is no v2 API"},
     {.name = "proxy",
-     .value = ReadWith(Discard<std::string>("off"), CheckProxyIsOff),
+     .value = Expecting("off", ReadWith(Discard<std::string>("off"), CheckProxyIsOff)),
      .no_effect = "there is no v2 proxy"},
     {.name = "v2-deprecation",
      .value = OneOf(&Config::v2_deprecation,
                     {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
                     ""),
-     .no_effect = "there is no v2 store",
+     .help =
+         "'write-only-skip-check' lets a takeover of etcd's data leave v2 keys behind. All other "
+         "values refuse such a takeover.",
      .deprecation = "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default "
                     "value is enforced, ignoring user input."},
 };
@@ -357,7 +393,7 @@ const FlagRow kSecurityFlags[] = {
      .help = "Authorities for client certificates; set alone it requires them."},
     {.name = "client-crl-file",
      .value = Into(&Config::client_tls, &TlsConfig::crl_file),
-     .help = "Revoked client certificates (DER)."},
+     .help = "Revoked client certificates (DER or PEM)."},
     {.name = "client-cert-allowed-hostname",
      .value = Into(&Config::client_tls, &TlsConfig::allowed_hostname),
      .help = "Names, one of which a client certificate must carry."},
@@ -384,7 +420,7 @@ const FlagRow kSecurityFlags[] = {
      .help = "Authorities for members."},
     {.name = "peer-crl-file",
      .value = Into(&Config::peer_tls, &TlsConfig::crl_file),
-     .help = "Revoked member certificates (DER)."},
+     .help = "Revoked member certificates (DER or PEM)."},
     {.name = "peer-cert-allowed-cn",
      .value = Into(&Config::peer_tls, &TlsConfig::allowed_cn),
      .help = "Common names allowed for members."},
@@ -398,7 +434,8 @@ const FlagRow kSecurityFlags[] = {
      .value = Into(&Config::peer_tls, &TlsConfig::skip_client_san_verification),
      .help = "Do not compare a member's address with its certificate."},
     {.name = "self-signed-cert-validity",
-     .value = Into(&Config::self_signed_cert_validity_years),
+     .value = Expecting("a number of years without a unit, such as 1",
+                        Into(&Config::self_signed_cert_validity_years)),
      .help = "Years for which self-signed certificates hold."},
     {.name = "cipher-suites",
      .value = Into(&Config::cipher_suites),
@@ -410,7 +447,8 @@ const FlagRow kSecurityFlags[] = {
      .value = Into(&Config::tls_max_version),
      .help = "TLS1.2 or TLS1.3 (empty: newest)."},
     {.name = "cors",
-     .value = ReadWith(Into(&http::FrontOptions::cors), SetCors),
+     .value = Expecting("*, or URLs separated by commas",
+                        ReadWith(Into(&http::FrontOptions::cors), SetCors)),
      .help = "Origins allowed to use the JSON API from a browser."},
     {.name = "host-whitelist",
      .value = Into(&http::FrontOptions::host_whitelist),
@@ -425,7 +463,8 @@ const FlagRow kAuthFlags[] = {
      .value = Into(&Config::bcrypt_cost),
      .help = "Cost of hashing passwords, 4 to 31."},
     {.name = "auth-token-ttl",
-     .value = Into(&Config::auth_token_ttl_s),
+     .value = Expecting("a number of seconds without a unit, such as 300",
+                        Into(&Config::auth_token_ttl_s)),
      .help = "Seconds that a simple token lives unused."},
 };
 
@@ -499,7 +538,8 @@ const FlagRow kFeatureFlags[] = {
      .value = Discard<Config::Ns>(std::chrono::seconds(5)),
      .no_effect = "versions are checked at a fixed interval"},
     {.name = "bootstrap-defrag-threshold-megabytes",
-     .value = Into(&Config::bootstrap_defrag_threshold_mib),
+     .value = Expecting("a number of megabytes without a unit, such as 100",
+                        Into(&Config::bootstrap_defrag_threshold_mib)),
      .help = "Defragment after the start if that frees at least so much (0: never)."},
     {.name = "max-learners",
      .value = Into(&server::Options::learners_max),
@@ -581,6 +621,12 @@ const std::vector<FlagRow>& FlagTable() {
     return all;
   }();
   return table;
+}
+
+std::string FlagRow::Set(Config& config, std::string_view text) const {
+  const std::string reason = value.set(config, text);
+  return reason.empty() || value.expected.empty() ? reason
+                                                  : reason + "; expected " + value.expected;
 }
 
 const FlagRow* FindFlag(std::string_view name) {

@@ -22,6 +22,7 @@ struct FlagValue {
   // nothing returns its default.
   std::function<std::string(const Config&)> get;
   bool is_list = false;
+  std::string expected{};  // the form of a valid value, for errors: "true or false"
 };
 
 struct FlagRow {
@@ -34,6 +35,8 @@ struct FlagRow {
   std::string_view section{};      // filled in by FlagTable()
 
   bool is_switch() const { return value.type == FlagValue::Type::kSwitch; }
+  // Stores `text` in `config`. Returns nothing, or etcd's reason followed by the expected form.
+  std::string Set(Config& config, std::string_view text) const;
 };
 
 const std::vector<FlagRow>& FlagTable();

@@ -193,7 +193,9 @@ std::string SetLogLevelByName(const std::string& name) {
       return {};
     }
   }
-  return fmt::format("unrecognized level: \"{}\"", name);
+  return fmt::format(
+      "unrecognized level: \"{}\"; --log-level must be debug, info, warn, error, panic or fatal",
+      name);
 }
 
 }  // namespace mainstay::main

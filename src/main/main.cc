@@ -20,7 +20,11 @@ namespace {
 
 void LogNotes(const ParseOutcome& outcome) {
   for (const ParseOutcome::Note& note : outcome.notes) {
-    LogLine line(note.warn ? LogLevel::kWarn : LogLevel::kInfo, __FILE__, __LINE__, note.message);
+    const LogLevel level = note.warn ? LogLevel::kWarn : LogLevel::kInfo;
+    if (!LogEnabled(level)) {
+      continue;
+    }
+    LogLine line(level, __FILE__, __LINE__, note.message);
     for (const auto& [key, value] : note.fields) {
       line.Str(key, value);
     }
@@ -58,13 +62,14 @@ int Main(int argc, char** argv) {
   }
   const Config& config = outcome.config;
   if (const std::string error = SetLogLevelByName(config.log_level); !error.empty()) {
-    std::fprintf(stderr, "panic: %s\n", error.c_str());
+    std::fprintf(stderr, "%s\n", error.c_str());
     return 2;
   }
   SetLogFormat(config.log_format == "console" ? LogFormat::kConsole : LogFormat::kJson);
   StatusOr<std::unique_ptr<LogSink>> sink = OpenLogOutputs(config);
   if (!sink.ok()) {
-    std::fprintf(stderr, "%s\n", std::string(Message(sink.status())).c_str());
+    std::fprintf(stderr, "%s; check --log-outputs and --log-rotation-config-json\n",
+                 std::string(Message(sink.status())).c_str());
     return 1;
   }
   SetLogSink(sink->get());

@@ -66,7 +66,10 @@ class Parser {
       return End(0);
     }
     if (positional_) {
-      return Fail(fmt::format("\"{}\" is not a valid flag", *positional_));
+      return Fail(fmt::format("\"{}\" is not a valid flag{}", *positional_,
+                              GoParseBool(*positional_).ok()
+                                  ? "; a boolean flag takes its value as --name=value"
+                                  : "; `mainstay --help` lists the flags"));
     }
     const std::string file =
         !out_.config.config_file.empty() ? out_.config.config_file : FromEnvironment("CONFIG_FILE");
@@ -116,7 +119,8 @@ class Parser {
         return true;
       }
       if (word[0] == '-' || word[0] == '=') {
-        return BadUsage(fmt::format("bad flag syntax: {}", args_[i]));
+        return BadUsage(
+            fmt::format("bad flag syntax: {}; expected --name or --name=value", args_[i]));
       }
       const size_t equals = word.find('=');
       const std::string name(word.substr(0, equals));
@@ -143,8 +147,9 @@ class Parser {
     if (name == "version") {
       const auto on = GoParseBool(value.value_or("true"));
       if (!on.ok()) {
-        return BadUsage(
-            fmt::format("invalid boolean value \"{}\" for -version: parse error", *value));
+        return BadUsage(fmt::format(
+            "invalid boolean value \"{}\" for -version: parse error; expected true or false",
+            *value));
       }
       version_ = on.value;
       return true;
@@ -159,7 +164,11 @@ class Parser {
     const std::string target = replaced ? ReplaceExperimental(name, "").flag : name;
     row = FindFlag(target);
     if (row == nullptr) {
-      return BadUsage(fmt::format("flag provided but not defined: -{}", name));
+      const bool of_v2 = name == "discovery" || name == "discovery-proxy" ||
+                         name.starts_with("proxy-") || name == "experimental-enable-v2v3";
+      return BadUsage(fmt::format(
+          "flag provided but not defined: -{}; {}", name,
+          of_v2 ? "it belongs to the v2 API, so remove it" : "`mainstay --help` lists the flags"));
     }
     const bool takes_word = !(row->is_switch() || (replaced && target == "feature-gates"));
     if (!value) {
@@ -168,7 +177,7 @@ class Parser {
       } else if (*at + 1 < args_.size()) {
         value = args_[++*at];
       } else {
-        return BadUsage(fmt::format("flag needs an argument: -{}", name));
+        return BadUsage(fmt::format("flag needs an argument: -{0}; write --{0}=VALUE", name));
       }
     }
     if (replaced) {
@@ -177,7 +186,7 @@ class Parser {
                             {{"flag", name}, {"use", target}}});
       value = ReplaceExperimental(name, *value).value;
     }
-    if (const std::string reason = row->value.set(out_.config, *value); !reason.empty()) {
+    if (const std::string reason = row->Set(out_.config, *value); !reason.empty()) {
       return BadUsage(
           row->is_switch()
               ? fmt::format("invalid boolean value \"{}\" for -{}: {}", *value, name, reason)
@@ -227,7 +236,7 @@ class Parser {
       if (value.empty()) {
         continue;
       }
-      if (const std::string reason = row.value.set(out_.config, value); !reason.empty()) {
+      if (const std::string reason = row.Set(out_.config, value); !reason.empty()) {
         return fmt::format("invalid value \"{}\" for {}: {}", value, name, reason);
       }
       out_.config.set[std::string(row.name)] = true;
@@ -254,7 +263,10 @@ class Parser {
       }
       if (const Replacement now = ReplaceExperimental(flag, entry.substr(equals + 1));
           !now.flag.empty()) {
-        if (const std::string reason = FindFlag(now.flag)->value.set(out_.config, now.value);
+        if (equals + 1 == entry.size()) {
+          continue;  // An empty variable counts as unset.
+        }
+        if (const std::string reason = FindFlag(now.flag)->Set(out_.config, now.value);
             !reason.empty()) {
           return fmt::format("invalid value \"{}\" for {}: {}", now.value, name, reason);
         }
@@ -279,8 +291,9 @@ class Parser {
     return {};
   }
 
+  // Unlike etcd, this prints no usage text, so that the error is the last line.
   bool BadUsage(std::string text) {
-    out_.to_stderr = std::move(text) + "\n" + std::string(kUsage);
+    out_.to_stderr = std::move(text) + "\n";
     out_.exit_code = 2;
     return false;
   }

@@ -60,7 +60,9 @@ std::string CheckBind(const std::vector<std::string>& urls) {
     const std::string host = url.host.substr(0, url.host.find('%'));
     if (inet_pton(AF_INET, host.c_str(), address.data()) != 1 &&
         inet_pton(AF_INET6, host.c_str(), address.data()) != 1) {
-      return fmt::format("expected IP in URL for binding ({})", text);
+      return fmt::format(
+          "expected IP in URL for binding ({}); a listen URL needs an IP address or localhost",
+          text);
     }
   }
   return {};
@@ -184,8 +186,9 @@ std::string CheckTls(Config* c) {
 
 std::string CheckLogging(const Config& c) {
   if (c.logger != "zap") {
-    return c.logger == "capnslog" ? "--logger=capnslog is removed in v3.5"
-                                  : fmt::format("unknown logger option \"{}\"", c.logger);
+    return c.logger == "capnslog"
+               ? "--logger=capnslog is removed in v3.5"
+               : fmt::format("unknown logger option \"{}\"; expected zap", c.logger);
   }
   if (c.log_outputs.size() > 1 &&
       std::find(c.log_outputs.begin(), c.log_outputs.end(), "default") != c.log_outputs.end()) {
@@ -228,7 +231,7 @@ std::string CheckTiming(const Config& c) {
   }
   const std::string token = c.auth_token.substr(0, c.auth_token.find(','));
   if (!token.empty() && token != "simple" && token != "jwt") {
-    return "auth: invalid auth options";
+    return "auth: invalid auth options; --auth-token must begin with simple or jwt";
   }
   if (c.member.compact_hash_check_time <= std::chrono::nanoseconds(0)) {
     return fmt::format("--compact-hash-check-time must be >0 (set to {}ns)",
@@ -239,10 +242,11 @@ std::string CheckTiming(const Config& c) {
 
 std::string SetAutoCompaction(Config* c) {
   if (c->auto_compaction_mode.empty()) {
-    return "undefined auto-compaction-mode";
+    return "undefined auto-compaction-mode; expected periodic or revision";
   }
   if (c->auto_compaction_mode != "periodic" && c->auto_compaction_mode != "revision") {
-    return fmt::format("unknown auto-compaction-mode \"{}\"", c->auto_compaction_mode);
+    return fmt::format("unknown auto-compaction-mode \"{}\"; expected periodic or revision",
+                       c->auto_compaction_mode);
   }
   // A plain number counts hours or revisions. As revisions, a duration counts its nanoseconds.
   const bool periodic = c->auto_compaction_mode == "periodic";
@@ -252,7 +256,9 @@ std::string SetAutoCompaction(Config* c) {
   }
   const Parsed<Config::Ns> retention = GoParseDuration(text);
   if (!retention.ok()) {
-    return "error parsing CompactionRetention: " + retention.error;
+    return "error parsing CompactionRetention: " + retention.error +
+           "; --auto-compaction-retention must be a number of hours or revisions, or a duration "
+           "such as 30m or 24h";
   }
   if (retention.value.count() > 0 && periodic) {
     c->member.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
@@ -329,7 +335,9 @@ void FillDefaults(Config* c, Notes* notes) {
     c->data_dir = c->name + ".etcd";
     notes->push_back({true, "'data-dir' was empty; using default", {{"data-dir", c->data_dir}}});
   }
-  c->v2_deprecation = "write-only";
+  if (!c->skips_v2_check()) {
+    c->v2_deprecation = "write-only";
+  }
   c->front.profiles = c->front.profiles || c->log_level == "debug";
   if (c->log_outputs.empty()) {
     c->log_outputs = {"default"};
@@ -370,12 +378,6 @@ void FillDefaults(Config* c, Notes* notes) {
                       "into issue when multiple members have the same default name",
                       {{"name", c->name}}});
   }
-  if (c->listen_client_http_urls.empty()) {
-    notes->push_back(
-        {true,
-         "Running http and grpc server on single port. This is not recommended for production.",
-         {}});
-  }
 }
 
 void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
@@ -385,7 +387,8 @@ void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
                       {{kind, std::string(name)}, {"reason", std::string(reason)}}});
   };
   for (const FlagRow& row : FlagTable()) {
-    if (!row.deprecation.empty() && c.was_set(std::string(row.name))) {
+    const bool honoured = row.name == "v2-deprecation" && c.skips_v2_check();
+    if (!row.deprecation.empty() && c.was_set(std::string(row.name)) && !honoured) {
       notes->push_back({true, std::string(row.deprecation), {}});
     }
     if (!row.no_effect.empty() && c.was_set(std::string(row.name))) {

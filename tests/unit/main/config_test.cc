@@ -9,6 +9,7 @@
 #include <fstream>
 
 #include "common/go_text.h"
+#include "main/flag_table.h"
 #include "main/log_output.h"
 
 namespace mainstay::main {
@@ -57,10 +58,11 @@ TEST(FlagTest, PortsOpenToAllAreNotAdvertisedAsLocalhost) {
 TEST(FlagTest, BoolTakesNoWord) {
   const ParseOutcome out = Parse({"--pre-vote", "false"});
   EXPECT_EQ(out.exit_code, 1);
-  EXPECT_EQ(FailureOf(out), "\"false\" is not a valid flag");
+  EXPECT_EQ(FailureOf(out),
+            "\"false\" is not a valid flag; a boolean flag takes its value as --name=value");
 }
 
-TEST(FlagTest, BadOnesEndWithUsageAndTwo) {
+TEST(FlagTest, BadOnesEndWithOneLineAndTwo) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {"--foo", "flag provided but not defined: -foo"},
       {"--max-txn-ops=x", "invalid value \"x\" for flag -max-txn-ops: parse error"},
@@ -86,8 +88,29 @@ TEST(FlagTest, BadOnesEndWithUsageAndTwo) {
   for (const auto& [arg, text] : cases) {
     const ParseOutcome out = Parse({arg});
     EXPECT_EQ(out.exit_code, 2) << arg;
-    EXPECT_THAT(out.to_stderr, StartsWith(text + "\nUsage:\n")) << arg;
+    EXPECT_THAT(out.to_stderr, StartsWith(text + "; ")) << arg;
+    EXPECT_EQ(std::ranges::count(out.to_stderr, '\n'), 1) << arg;
   }
+}
+
+TEST(FlagTest, EveryParseErrorNamesTheExpectedForm) {
+  for (const FlagRow& row : FlagTable()) {
+    const ParseOutcome out = Parse({"--" + std::string(row.name) + "=?"});
+    if (row.value.type != FlagValue::Type::kText || out.exit_code == 2) {
+      EXPECT_THAT(out.to_stderr, HasSubstr("; expected ")) << row.name;
+    }
+  }
+  EXPECT_THAT(Parse({"--quota-backend-bytes=8GB"}).to_stderr, HasSubstr("bytes without a unit"));
+  EXPECT_THAT(Parse({"--backup-every=1d"}).to_stderr, HasSubstr("24h"));
+  EXPECT_THAT(FailureOf(Parse({}, {"ETCD_ELECTION_TIMEOUT=1s"})), HasSubstr("milliseconds"));
+}
+
+TEST(FlagTest, OrdinaryFlagsBringNoWarning) {
+  EXPECT_THAT(Parse({"--name=a", "--data-dir=d"}).notes, testing::IsEmpty());
+  const ParseOutcome skip =
+      Parse({"--name=a", "--data-dir=d", "--v2-deprecation=write-only-skip-check"});
+  EXPECT_THAT(skip.notes, testing::IsEmpty());
+  EXPECT_TRUE(skip.config.skips_v2_check());
 }
 
 TEST(FlagTest, BrokenRulesEndWithOne) {
@@ -123,7 +146,8 @@ TEST(FlagTest, BrokenRulesEndWithOne) {
   for (const auto& [args, text] : cases) {
     const ParseOutcome out = Parse(args);
     EXPECT_EQ(out.exit_code, 1) << args[0];
-    EXPECT_EQ(FailureOf(out), text) << args[0];
+    // etcd's text may be followed by the next step.
+    EXPECT_EQ(FailureOf(out).substr(0, FailureOf(out).find("; ")), text) << args[0];
   }
 }
 
@@ -183,7 +207,9 @@ TEST(EnvironmentTest, FlagAndVariableTogetherAreRefused) {
 TEST(EnvironmentTest, BadValueNamesTheVariable) {
   const ParseOutcome out = Parse({}, {"ETCD_MAX_TXN_OPS=x"});
   EXPECT_EQ(out.exit_code, 1);
-  EXPECT_EQ(FailureOf(out), "invalid value \"x\" for ETCD_MAX_TXN_OPS: parse error");
+  EXPECT_EQ(FailureOf(out),
+            "invalid value \"x\" for ETCD_MAX_TXN_OPS: parse error; expected a whole number that "
+            "is not negative");
 }
 
 class ConfigFileTest : public testing::Test {
@@ -291,7 +317,26 @@ TEST_F(ConfigFileTest, M58ASettingWithoutEffectSaysSo) {
 }
 
 TEST_F(ConfigFileTest, DurationTextIsRefused) {
-  EXPECT_EQ(Load("watch-progress-notify-interval: 5s\n").exit_code, 1);
+  EXPECT_THAT(FailureOf(Load("watch-progress-notify-interval: 5s\n")),
+              HasSubstr("expected a number of nanoseconds"));
+}
+
+TEST_F(ConfigFileTest, AParseErrorNamesTheExpectedForm) {
+  EXPECT_THAT(FailureOf(Load("quota-backend-bytes: 8GB")), HasSubstr("bytes without a unit"));
+  EXPECT_THAT(FailureOf(Load("backup-every: 1d")), HasSubstr("24h"));
+}
+
+TEST_F(ConfigFileTest, ExperimentalKeysOfOlderVersionsKeepTheirEffect) {
+  const ParseOutcome out = Load(R"(
+experimental-initial-corrupt-check: yes
+experimental-watch-progress-notify-interval: 5000000000
+experimental-snapshot-catch-up-entries: 7
+)");
+  ASSERT_FALSE(out.exit_code) << FailureOf(out);
+  EXPECT_TRUE(out.config.gate("InitialCorruptCheck"));
+  EXPECT_EQ(out.config.member.watch_progress_interval, std::chrono::seconds(5));
+  EXPECT_EQ(out.config.member.snapshot_catchup_entries, 7u);
+  EXPECT_FALSE(Parse({}, {"ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK="}).exit_code);
 }
 
 TEST_F(ConfigFileTest, MalformedTlsMapIsNamed) {
