@@ -6,6 +6,7 @@
 
 #include "fmt/format.h"
 
+#include "backup/packer.h"
 #include "backup/retention.h"
 #include "backup/target.h"
 
@@ -29,6 +30,14 @@ std::string CheckSettings(const Settings& settings) {
         kNamesMax / 2);
   }
   return std::string(Message(retention.status()));
+}
+
+Status CheckFiles(const Settings& settings) {
+  if (settings.url.empty()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(Packer::Load(settings.key_file).status());
+  return OpenTarget(settings.url, settings.credentials_file, [] { return Status(); }).status();
 }
 
 std::string PrintableUrl(const Settings& settings) {

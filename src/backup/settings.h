@@ -4,6 +4,8 @@
 #include <chrono>
 #include <string>
 
+#include "common/status.h"
+
 namespace mainstay::backup {
 
 struct Settings {
@@ -19,6 +21,9 @@ struct Settings {
 
 // Returns what is wrong with the flags, or nothing. It opens no file.
 std::string CheckSettings(const Settings& settings);
+// Returns an error if the key file, the credentials or the target's CA file cannot be used. It does
+// not contact the target and writes nothing.
+Status CheckFiles(const Settings& settings);
 // The URL for a log line. One that is invalid may hold a password and is hidden.
 std::string PrintableUrl(const Settings& settings);
 

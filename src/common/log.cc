@@ -6,12 +6,15 @@
 #include <atomic>
 #include <cstdlib>
 #include <ctime>
+#include <map>
 
 #include "fmt/format.h"
 
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/go_text.h"
+#include "common/log_peers.h"
+#include "common/mutex.h"
 
 namespace mainstay {
 namespace {
@@ -36,6 +39,19 @@ LogSink& Sink() {
   static StderrSink standard_error;
   LogSink* sink = g_sink.load(std::memory_order_acquire);
   return sink != nullptr ? *sink : standard_error;
+}
+
+struct NamedPeers {
+  struct Peer {
+    std::string name, urls;
+  };
+  Mutex mu;
+  std::map<uint64_t, Peer> by_id ABSL_GUARDED_BY(mu);
+};
+
+NamedPeers& PeersInLog() {
+  static NamedPeers* const peers = new NamedPeers;  // Threads may log while the process exits.
+  return *peers;
 }
 
 constexpr std::array<std::string_view, 7> kLevelNames = {"debug",  "info",  "warn", "error",
@@ -66,6 +82,12 @@ std::string Caller(const char* file, int line) {
 }
 
 }  // namespace
+
+void NamePeerInLog(uint64_t id, std::string name, std::string urls) {
+  NamedPeers& peers = PeersInLog();
+  MutexLock lock(peers.mu);
+  peers.by_id[id] = {std::move(name), std::move(urls)};
+}
 
 void SetLogSink(LogSink* sink) {
   g_sink.store(sink, std::memory_order_release);
@@ -168,7 +190,20 @@ LogLine& LogLine::Bool(std::string_view key, bool value) {
   return *this;
 }
 LogLine& LogLine::Hex(std::string_view key, uint64_t id) {
-  return Str(key, HexId(id));
+  Str(key, HexId(id));
+  NamedPeers& peers = PeersInLog();
+  MutexLock lock(peers.mu);
+  if (const auto peer = peers.by_id.find(id); peer != peers.by_id.end()) {
+    std::string stem(key);
+    if (const size_t at = stem.find("-id"); at != std::string::npos) {
+      stem.erase(at, 3);
+    }
+    if (!peer->second.name.empty()) {
+      Str(stem + "-name", peer->second.name);
+    }
+    Str(stem + "-urls", peer->second.urls);
+  }
+  return *this;
 }
 LogLine& LogLine::Duration(std::string_view key, std::chrono::nanoseconds value) {
   return Str(key, GoDuration(value));

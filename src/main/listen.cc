@@ -29,8 +29,6 @@ ListenUrl Split(const std::string& text) {
 // then decides.
 Status ListenOn(const std::vector<std::string>& urls,
                 net::Protocols protocols,
-                net::Handler* grpc,
-                net::Handler* http,
                 net::TlsContext* tls,
                 net::Server* server) {
   struct Modes {
@@ -50,8 +48,6 @@ Status ListenOn(const std::vector<std::string>& urls,
     listener.plaintext = modes.plain;
     listener.tls = modes.tls ? tls : nullptr;
     listener.protocols = protocols;
-    listener.grpc = grpc;
-    listener.http = http;
     MS_RETURN_IF_ERROR(server->Listen(std::move(listener)));
   }
   return absl::OkStatus();
@@ -59,7 +55,8 @@ Status ListenOn(const std::vector<std::string>& urls,
 
 }  // namespace
 
-StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
+StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
+                                                     net::TlsMonitor& monitor) {
   // As etcd, also where nothing is encrypted.
   MS_RETURN_IF_ERROR(net::CheckCipherSuites(config.cipher_suites));
   for (const std::string& url : config.listen_client_urls) {
@@ -88,7 +85,9 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config) {
   options.cipher_suites = config.cipher_suites;
   options.min_version = config.tls_min_version;
   options.max_version = config.tls_max_version;
+  options.watch = {.monitor = &monitor, .role = kClientRole};
   if (options.cert_file.empty() && config.client_tls.auto_tls) {
+    options.watch.check_own_certificate = false;
     MS_RETURN_IF_ERROR(MakeSelfSigned(config, "client", config.listen_client_urls,
                                       &options.cert_file, &options.key_file));
   }
@@ -118,32 +117,20 @@ Status MakeSelfSigned(const Config& config,
   return absl::OkStatus();
 }
 
-Status ListenClients(const Config& config,
-                     const Handlers& handlers,
-                     net::TlsContext* tls,
-                     net::Server* server) {
+Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* server) {
   const bool split = !config.listen_client_http_urls.empty();
   MS_RETURN_IF_ERROR(ListenOn(config.listen_client_urls,
-                              split ? net::Protocols::kGrpcOnly : net::Protocols::kAll,
-                              handlers.grpc, handlers.http, tls, server));
-  return ListenOn(config.listen_client_http_urls, net::Protocols::kHttpOnly, nullptr, handlers.http,
-                  tls, server);
+                              split ? net::Protocols::kGrpcOnly : net::Protocols::kAll, tls,
+                              server));
+  return ListenOn(config.listen_client_http_urls, net::Protocols::kHttpOnly, tls, server);
 }
 
-Status ListenMetrics(const Config& config,
-                     const Handlers& handlers,
-                     net::TlsContext* tls,
-                     net::Server* server) {
-  return ListenOn(config.listen_metrics_urls, net::Protocols::kHttpOnly, nullptr, handlers.metrics,
-                  tls, server);
+Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server) {
+  return ListenOn(config.listen_metrics_urls, net::Protocols::kHttpOnly, tls, server);
 }
 
-Status ListenMigration(const Config& config,
-                       net::Handler* grpc,
-                       net::TlsContext* tls,
-                       net::Server* server) {
-  return ListenOn(config.listen_migration_urls, net::Protocols::kGrpcOnly, grpc, nullptr, tls,
-                  server);
+Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server) {
+  return ListenOn(config.listen_migration_urls, net::Protocols::kGrpcOnly, tls, server);
 }
 
 }  // namespace mainstay::main

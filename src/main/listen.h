@@ -11,16 +11,15 @@
 
 namespace mainstay::main {
 
-// The handlers that listeners are given; all outlive the net::Server.
-struct Handlers {
-  net::Handler* grpc = nullptr;
-  net::Handler* http = nullptr;
-  net::Handler* metrics = nullptr;
-};
+// The roles under which the TLS monitor knows a member's three sets of files.
+inline constexpr char kClientRole[] = "client";  // also the metrics and migration ports
+inline constexpr char kPeerRole[] = "peer";
+inline constexpr char kPeerDialRole[] = "peer-dial";
 
-// The TLS settings of the client port; null when no URL needs them. Makes the self-signed pair for
-// --auto-tls.
-StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config);
+// The TLS settings of the client port, watched by `monitor`; null when no URL needs them. Makes the
+// self-signed pair for --auto-tls.
+StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
+                                                     net::TlsMonitor& monitor);
 // The self-signed pair of --auto-tls and --peer-auto-tls, <data-dir>/fixtures/<side>: made for the
 // hosts of `urls` if it is not there yet.
 Status MakeSelfSigned(const Config& config,
@@ -29,20 +28,14 @@ Status MakeSelfSigned(const Config& config,
                       std::string* cert_file,
                       std::string* key_file);
 
-// Binds every client, client-HTTP and metrics URL. `tls` may be null when no URL is https or unixs.
-Status ListenClients(const Config& config,
-                     const Handlers& handlers,
-                     net::TlsContext* tls,
-                     net::Server* server);
+// The following functions bind URLs. The caller adds the handlers with net::Server::SetHandlers().
+// `tls` may be null when no URL is https or unixs.
+
+// Binds every client and client-HTTP URL.
+Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* server);
 // Binds the metrics URLs on a server of their own, which answers before the member is ready.
-Status ListenMetrics(const Config& config,
-                     const Handlers& handlers,
-                     net::TlsContext* tls,
-                     net::Server* server);
+Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server);
 // Binds the migration URLs, which serve gRPC only.
-Status ListenMigration(const Config& config,
-                       net::Handler* grpc,
-                       net::TlsContext* tls,
-                       net::Server* server);
+Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server);
 
 }  // namespace mainstay::main

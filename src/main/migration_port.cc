@@ -8,7 +8,6 @@
 #include "common/limits.h"
 #include "common/log.h"
 #include "env/random.h"
-#include "main/listen.h"
 #include "proto/migrationpb/migration.pb.h"
 #include "rpc/errors.h"
 
@@ -61,16 +60,16 @@ Status BeginToWait(server::Server& server) {
 
 MigrationPort::MigrationPort(const Config& config,
                              rpc::Services& services,
-                             net::ServerOptions options)
+                             std::unique_ptr<net::Server> bound)
     : config_(config),
       services_(services),
       front_(services),
       handler_(net::NewGrpcHandler(
           front_, {.receive_bytes_max = config.member.max_request_bytes + kGrpcOverheadBytes})),
-      net_(std::make_unique<net::Server>(std::move(options), services.clock())) {}
+      net_(std::move(bound)) {}
 
-Status MigrationPort::Listen(net::TlsContext* tls) {
-  MS_RETURN_IF_ERROR(ListenMigration(config_, handler_.get(), tls, net_.get()));
+Status MigrationPort::Start() {
+  net_->SetHandlers(handler_.get(), nullptr);
   loop_ = std::make_unique<rpc::NetLoop>(services_, *net_->loops().front());
   net_->AddMetrics(services_.metric_registry());
   return net_->Start();

@@ -17,9 +17,10 @@ namespace mainstay::main {
 
 class MigrationPort {
  public:
-  // REQUIRES: options.loops is 1.
-  MigrationPort(const Config& config, rpc::Services& services, net::ServerOptions options);
-  Status Listen(net::TlsContext* tls);
+  // REQUIRES: `bound` has one loop, and listens on the migration URLs (ListenMigration()).
+  MigrationPort(const Config& config, rpc::Services& services, std::unique_ptr<net::Server> bound);
+  // Starts the loop. Connections wait until Open().
+  Status Start();
   // Makes a new cluster wait, then accepts connections. Blocks until the cluster has agreed.
   // FailedPrecondition if it has data of its own. REQUIRES: the member is ready.
   Status Open();

@@ -40,11 +40,14 @@
 #include "main/migration_port.h"
 #include "main/open_files.h"
 #include "main/peer_links.h"
+#include "main/peer_reporter.h"
 #include "main/process_metrics.h"
+#include "main/start_checks.h"
 #include "membership/member.h"
 #include "migration/takeover.h"
 #include "net/grpc.h"
 #include "net/server.h"
+#include "net/tls_monitor.h"
 #include "profile/heap.h"
 #include "release/release.h"
 #include "replication/snapshot_image.h"
@@ -76,6 +79,23 @@ constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // gRPC gives up on a connection after 20 seconds, and then backs off.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
+
+constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
+constexpr StartStep kOpenDataDir{"failed to open the data directory",
+                                 "check --data-dir and --wal-dir, and see docs/operations.md"};
+constexpr StartStep kLoadTls{
+    "failed to set up TLS", "check the certificate, key, CA and CRL files and the other TLS flags"};
+constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
+                                   "check --auth-token and the key files that it names"};
+constexpr StartStep kSetUpBackups{"failed to set up backups",
+                                  "check the --backup-* flags and the files that they name"};
+constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
+constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
+                              "see \"If it is interrupted or refused\" in docs/migration.md"};
+constexpr StartStep kBootstrap{"failed to bootstrap the member",
+                               "check --name, --initial-advertise-peer-urls, --initial-cluster and "
+                               "--initial-cluster-state"};
+constexpr StartStep kDiscover{"discovery failed", "check the --discovery-* flags"};
 
 std::atomic<int> g_signal{0};
 int g_event = -1;
@@ -150,6 +170,7 @@ net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit&
 
 // transport::CallUrl() with the files of one side.
 Ask AskWith(net::ClientTlsOptions tls) {
+  tls.watch = {};  // Each call loads the files anew.
   return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
                                 std::chrono::nanoseconds timeout) {
     return transport::CallUrl(url, call, tls, timeout);
@@ -182,6 +203,9 @@ class Process {
   Process& operator=(const Process&) = delete;
   ~Process() { Shutdown(); }
 
+  // Creates the parts of the member. Everything that can fail because of the configuration comes
+  // before OpenServer(), which is the first step that creates a member or takes over etcd's data.
+  // After an error, step() says what failed.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
@@ -194,10 +218,14 @@ class Process {
     // A snapshot that waited behind hashes and defragmentations would be given up as silent.
     image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kUpkeepNice);
     executor_ = NewThreadExecutor(SystemClock());
-    MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_));
+    tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
     server::Options options = ServerOptions(config_);
-    MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), &options));
-    MS_RETURN_IF_ERROR(OpenPeers(&options));
+    MS_RETURN_IF_ERROR(AwaitDataDir(options));
+    MS_RETURN_IF_ERROR(LoadFiles(&options));
+    MS_RETURN_IF_ERROR(BindPeerPort());
+    MS_RETURN_IF_ERROR(BindClientPorts());
+    MS_RETURN_IF_ERROR(CheckTakeover(options));
+    MS_RETURN_IF_ERROR(SetBootstrapOptions(&options));
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(
@@ -208,18 +236,18 @@ class Process {
     front.mainstay_version = release::kVersion;
     front.commit = release::kCommit;
     front.command_line = command_line_;
+    if (!tls_monitor_->empty()) {
+      front.certificate_check = [this] {
+        return CertificateProblem(/*with_peers=*/server_->Members()->members.size() > 1);
+      };
+    }
     http_front_ = std::make_unique<http::HttpFront>(*services_, front);
     front.metrics_only = true;
     metrics_front_ = std::make_unique<http::HttpFront>(*services_, front);
     grpc_handler_ = net::NewGrpcHandler(
         *grpc_front_, {.receive_bytes_max = config_.member.max_request_bytes + kGrpcOverheadBytes});
-    const Handlers handlers{grpc_handler_.get(), http_front_.get(), metrics_front_.get()};
-    const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
-    net_ = std::make_unique<net::Server>(NetOptions(config_, loops, *connections_), SystemClock());
-    MS_RETURN_IF_ERROR(ListenClients(config_, handlers, tls_.get(), net_.get()));
-    metrics_net_ =
-        std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
-    MS_RETURN_IF_ERROR(ListenMetrics(config_, handlers, tls_.get(), metrics_net_.get()));
+    net_->SetHandlers(grpc_handler_.get(), http_front_.get());
+    metrics_net_->SetHandlers(nullptr, metrics_front_.get());
     for (net::Server* server : {net_.get(), metrics_net_.get()}) {
       for (const std::unique_ptr<net::Loop>& loop : server->loops()) {
         net_loops_.push_back(std::make_unique<rpc::NetLoop>(*services_, *loop));
@@ -227,11 +255,19 @@ class Process {
       server->AddMetrics(*metrics_);
       MS_RETURN_IF_ERROR(server->Start());
     }
-    return config_.listen_migration_urls.empty() ? absl::OkStatus() : BuildMigrationPort();
+    if (migration_net_ == nullptr) {
+      return absl::OkStatus();
+    }
+    migration_ = std::make_unique<MigrationPort>(config_, *services_, std::move(migration_net_));
+    return migration_->Start();
   }
+
+  const StartStep& step() const { return step_; }
 
   // Starts the member; the metrics listener answers at once, the others once the member is ready.
   void Start() {
+    CompareFlagsWithDirectory();
+    StartObservers();
     metrics_net_->Accept();
     for (const std::string& url : config_.listen_metrics_urls) {
       MS_LOG(kInfo, "serving metrics").Str("address", url);
@@ -252,6 +288,16 @@ class Process {
     }
     for (const std::string& url : config_.listen_peer_urls) {
       MS_LOG(kInfo, "serving peer traffic").Str("address", url);
+    }
+  }
+
+  // Warns of flags that contradict an existing data directory, once. It does nothing while the
+  // store does not know this member, which can last until the WAL has been replayed.
+  void CompareFlagsWithDirectory() {
+    const std::shared_ptr<const membership::View> cluster = server_->Members();
+    const MemberId self = server_->Header().member_id;
+    if (cluster->Find(self) != nullptr && std::exchange(flags_unchecked_, false)) {
+      WarnOfContradictingFlags(config_, *cluster, self);
     }
   }
 
@@ -291,6 +337,7 @@ class Process {
     if (server_ == nullptr) {
       return;
     }
+    observers_.clear();
     const auto timeout = server_->options().request_timeout();
     if (ready()) {
       HandOver(timeout);
@@ -329,12 +376,90 @@ class Process {
   }
 
  private:
-  Status BuildMigrationPort() {
+  // Checks the access to the directories, and waits while another process holds them. That comes
+  // before the ports are bound, because an old process of this member holds those too.
+  Status AwaitDataDir(const server::Options& options) {
+    step_ = kOpenDataDir;
+    FileSystem& files = PosixFileSystem();
+    MS_RETURN_IF_ERROR(CheckDirectoryAccess("--data-dir", options.data_dir));
+    if (!options.wal_dir.empty() && !server::HasMember(files, options)) {
+      MS_RETURN_IF_ERROR(CheckDirectoryAccess("--wal-dir", options.wal_dir));
+    }
+    const std::string lock_file = options.data_dir + "/member" + server::kLockFile;
+    return RetryWhileLocked([&]() -> StatusOr<std::unique_ptr<FileLock>> {
+             return files.Exists(lock_file) ? files.Lock(lock_file) : nullptr;
+           })
+        .status();
+  }
+
+  // Loads the files that the flags name, except for those of the peer port.
+  Status LoadFiles(server::Options* options) {
+    step_ = kLoadTls;
+    MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
+    step_ = kLoadTokenKeys;
+    MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), options));
+    step_ = kSetUpBackups;
+    return backup::CheckFiles(config_.backups);
+  }
+
+  Status BindClientPorts() {
+    step_ = kListen;
+    const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
+    net_ = std::make_unique<net::Server>(NetOptions(config_, loops, *connections_), SystemClock());
+    MS_RETURN_IF_ERROR(ListenClients(config_, tls_.get(), net_.get()));
+    metrics_net_ =
+        std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
+    MS_RETURN_IF_ERROR(ListenMetrics(config_, tls_.get(), metrics_net_.get()));
+    if (config_.listen_migration_urls.empty()) {
+      return absl::OkStatus();
+    }
     net::ServerOptions options = NetOptions(config_, 1, *connections_);
     options.name = options.loop_name = "migration";
     options.memory_bytes_max = MemoryBudgetBytes(config_, kMigrationMemoryBytes);
-    migration_ = std::make_unique<MigrationPort>(config_, *services_, std::move(options));
-    return migration_->Listen(tls_.get());
+    migration_net_ = std::make_unique<net::Server>(std::move(options), SystemClock());
+    return ListenMigration(config_, tls_.get(), migration_net_.get());
+  }
+
+  // Returns why clients, or with `with_peers` also members, will refuse this member's certificate.
+  std::string CertificateProblem(bool with_peers) const {
+    std::string problem = tls_monitor_->CertificateProblem(kClientRole);
+    for (const char* role : {kPeerRole, kPeerDialRole}) {
+      if (problem.empty() && with_peers) {
+        problem = tls_monitor_->CertificateProblem(role);
+      }
+    }
+    return problem;
+  }
+
+  // Refuses to take over etcd's data directory with settings under which the member could not
+  // serve.
+  Status CheckTakeover(const server::Options& options) {
+    step_ = kOpenDataDir;
+    MS_ASSIGN_OR_RETURN(const server::DataDir dir,
+                        server::SurveyDataDir(PosixFileSystem(), options));
+    if (!dir.made_by_etcd || dir.in_takeover) {
+      return absl::OkStatus();
+    }
+    step_ = kTakeOver;
+    if (!config_.listen_migration_urls.empty()) {
+      return migration::RefuseTakeover(
+          options, "--listen-migration-urls needs an empty data directory; remove the flag");
+    }
+    const std::string problem = CertificateProblem(/*with_peers=*/true);
+    return problem.empty()
+               ? absl::OkStatus()
+               : migration::RefuseTakeover(options, problem + "; renew the certificate");
+  }
+
+  void StartObservers() {
+    peer_reporter_ = std::make_unique<PeerReporter>(
+        SystemClock(), *server_,
+        membership::ParseInitialCluster(config_.initial_cluster).value_or(server::UrlsByName()),
+        ask_peer_);
+    observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
+    if (!tls_monitor_->empty()) {
+      observers_.push_back(executor_->Start("tls", *tls_monitor_));
+    }
   }
 
   // Transfers leadership while clients are still served, so that their requests complete.
@@ -357,26 +482,45 @@ class Process {
   std::unique_ptr<WorkPool> upkeep_pool_;
   std::unique_ptr<WorkPool> image_pool_;
   std::unique_ptr<Executor> executor_;
+  std::unique_ptr<net::TlsMonitor> tls_monitor_;
   std::unique_ptr<net::TlsContext> tls_;
+  StartStep step_ = kClaimOpenFiles;
+  Ask ask_peer_;
+  bool flags_unchecked_ = false;
 
-  // Binds the peer URLs, then finds out who this member is if it is new.
-  Status OpenPeers(server::Options* options) {
+  Status BindPeerPort() {
+    step_ = kLoadTls;
     MS_LOG(kInfo, "configuring peer listeners")
         .Str("listen-peer-urls", fmt::format("{}", fmt::join(config_.listen_peer_urls, ",")));
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
     network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
-    const FirstBootTools tools{
-        .names = SystemNames(),
-        .ask_peer = AskWith(network.client_tls),
-        .ask_discovery = AskWith(DiscoveryTls(config_)),
-        .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
+    // Nobody verifies a certificate of --peer-auto-tls, or one that is given beside http URLs.
+    const bool verified = network.server_tls && !network.client_tls.skip_verify;
+    network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
+    if (network.server_tls) {
+      network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
+    }
+    ask_peer_ = AskWith(network.client_tls);
     MS_ASSIGN_OR_RETURN(
         peers_, transport::NewNetwork(std::move(network),
                                       {SystemClock(), *image_pool_, *metrics_, PosixFileSystem()}));
+    return absl::OkStatus();
+  }
+
+  // Finds out who this member is if it is new.
+  Status SetBootstrapOptions(server::Options* options) {
     if (!server::HasMember(PosixFileSystem(), *options)) {
+      const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
+      step_ = discovers ? kDiscover : kBootstrap;
+      const FirstBootTools tools{
+          .names = SystemNames(),
+          .ask_peer = ask_peer_,
+          .ask_discovery = AskWith(DiscoveryTls(config_)),
+          .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
       return SetFirstBoot(config_, tools, options);
     }
+    flags_unchecked_ = true;
     if (!config_.discovery_endpoints.empty()) {
       MS_LOG(kWarn,
              "discovery token is ignored since cluster already initialized; valid logs are found")
@@ -406,8 +550,11 @@ class Process {
     rocks.open_files_max = open_files_.store;
     rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
     const server::BackendFactory open = StoreOpener(rocks);
+    step_ = kTakeOver;
     MS_RETURN_IF_ERROR(migration::TakeOverEtcdDir(
-        options, {files, SystemClock(), SystemRandom(), open, HasRecordLock}));
+        options, {files, SystemClock(), SystemRandom(), open, HasRecordLock},
+        config_.skips_v2_check() ? migration::V2Data::kLeaveBehind : migration::V2Data::kRefuse));
+    step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
         server::Server::Open(
@@ -420,19 +567,25 @@ class Process {
     return server;
   }
 
-  // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
   StatusOr<std::unique_ptr<server::Server>> OpenServer(const server::Options& options) {
+    return RetryWhileLocked([&] { return TryOpenServer(options); });
+  }
+
+  // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
+  // Returns the first result of `attempt` that is not Unavailable.
+  template <class Attempt>
+  std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);
     constexpr int kRetriesPerLine = 100;
     for (int i = 0;; ++i) {
-      StatusOr<std::unique_ptr<server::Server>> server = TryOpenServer(options);
-      if (!absl::IsUnavailable(server.status())) {
-        return server;
+      auto result = attempt();
+      if (!absl::IsUnavailable(result.status())) {
+        return result;
       }
       if (i % kRetriesPerLine == 0) {
         MS_LOG(kInfo, "another process holds the data directory; waiting for it to end")
             .Str("data-dir", config_.data_dir)
-            .Error(Message(server.status()));
+            .Error(Message(result.status()));
       }
       std::this_thread::sleep_for(kRetry);
     }
@@ -446,8 +599,11 @@ class Process {
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_, metrics_net_;
+  std::unique_ptr<net::Server> migration_net_;  // until migration_ takes it
   std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
   std::unique_ptr<MigrationPort> migration_;
+  std::unique_ptr<PeerReporter> peer_reporter_;
+  std::vector<std::unique_ptr<TaskHandle>> observers_;
   std::atomic<bool> failed_{false}, ready_{false};
   Status fatal_;
 };
@@ -462,9 +618,30 @@ int Fatal(std::string_view message, const Status& status) {
 // error if it was started again after its removal.
 int Removed(const Status& status, bool served) {
   MS_LOG(kWarn, "server error").Error(Message(status));
-  MS_LOG(kWarn, "data-dir used by this member must be removed");
+  LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
+          "data-dir used by this member must be removed")
+      .Error(Message(status))
+      .Str("advice",
+           "to rejoin, run `mainstayctl member add`, empty the data directory, and start with "
+           "--initial-cluster-state existing");
   FlushLog();
   return served ? 0 : 1;
+}
+
+// Logs the last line of a start that has failed in `step`, and returns the exit code.
+int StartFailed(const Config& config, const StartStep& step, const Status& status) {
+  if (server::WasRemoved(status)) {
+    return Removed(status, false);
+  }
+  if (DiscoveryFailed(status) && Message(status).find("cluster is full") != std::string::npos) {
+    MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
+        .Str("discovery-token", config.discovery_token)
+        .Error(Message(status));
+  }
+  const StartStep explained = ExplainFailure(step, status);
+  MS_LOG(kFatal, explained.message).Error(Message(status)).Str("advice", explained.advice);
+  FlushLog();
+  return 1;
 }
 
 void Wait() {
@@ -477,6 +654,7 @@ void Wait() {
 
 // Returns after a signal, or when the member has failed.
 Status ServeUntilStopped(Process& process) {
+  process.CompareFlagsWithDirectory();
   MS_RETURN_IF_ERROR(process.OpenMigrationPort());
   struct sigaction action {};
   action.sa_handler = OnSignal;
@@ -551,16 +729,13 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
     return Fatal("failed to lock memory", locked);
   }
+  const StartCleanup cleanup(config);
   auto process = std::make_unique<Process>(config, command_line);
   if (const Status built = process->Build(); !built.ok()) {
-    if (DiscoveryFailed(built)) {
-      MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
-          .Str("discovery-token", config.discovery_token)
-          .Error(Message(built));
-      MS_LOG(kWarn, "do not reuse discovery token; generate a new one to bootstrap a cluster");
-      return 1;
-    }
-    return server::WasRemoved(built) ? Removed(built, false) : Fatal("discovery failed", built);
+    const StartStep step = process->step();
+    process.reset();
+    cleanup.Run();
+    return StartFailed(config, step, built);
   }
   process->Start();
   // Until the member is ready, a signal's default action ends it at once. It has acknowledged
@@ -569,6 +744,7 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     Wait();
   }
   if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {
+    process.reset();  // Its log lines come before the reason.
     return Fatal("the member cannot go on", ran);
   }
   if (process->failed()) {

@@ -226,19 +226,32 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
   return out;
 }
 
-bool IsBootstrapped(MemberId id,
-                    const std::string& name,
-                    const server::UrlsByName& cluster,
-                    const Ask& ask) {
+Status CheckMayBootstrap(MemberId id,
+                         const std::string& name,
+                         const server::UrlsByName& cluster,
+                         const Ask& ask) {
   for (const std::string& url : UrlsOfOthers(cluster, name)) {
     const StatusOr<RunningCluster> running = MembersFrom(url, ask, kBootstrappedTimeout);
-    if (running.ok()) {
-      return std::any_of(running->members.begin(), running->members.end(), [&](const auto& member) {
-        return member.id == id && !member.client_urls.empty();
-      });
+    if (!running.ok()) {
+      continue;
     }
+    for (const membership::Member& member : running->members) {
+      if (member.id == id && !member.client_urls.empty()) {
+        return FailedPrecondition(
+            fmt::format("member {:x} has already been bootstrapped", id.value()));
+      }
+      // Initial members have a name from the beginning. An added one has none until it starts.
+      if (member.id != id && !member.IsStarted() &&
+          std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
+        return FailedPrecondition(fmt::format(
+            "this member was added to the running cluster {:x} at {}, but its flags would create a "
+            "new cluster; start it with --initial-cluster-state existing",
+            running->id.value(), url));
+      }
+    }
+    break;
   }
-  return false;
+  return absl::OkStatus();
 }
 
 }  // namespace mainstay::main

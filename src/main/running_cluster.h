@@ -34,11 +34,13 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const Ask& ask,
                                                    NameService& names);
 
-// Whether the others know member `id` as one that has served clients: it lost its data directory,
-// and must not begin again under the same id.
-bool IsBootstrapped(MemberId id,
-                    const std::string& name,
-                    const server::UrlsByName& cluster,
-                    const Ask& ask);
+// Asks the other members of `cluster` whether they know the member `name`, whose ID in a new
+// cluster would be `id`. Returns FailedPrecondition if it must join instead of bootstrapping:
+// because it has served clients and lost its data directory, or because `member add` has added its
+// peer URLs. Returns OK if no other member responds.
+Status CheckMayBootstrap(MemberId id,
+                         const std::string& name,
+                         const server::UrlsByName& cluster,
+                         const Ask& ask);
 
 }  // namespace mainstay::main

@@ -192,7 +192,7 @@ void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
     return;
   }
   for (const std::string& name : *names) {
-    if (name != "member" && name != "lost+found") {
+    if (name != "member" && name != "lost+found" && name != "fixtures") {
       MS_LOG(kWarn, "found invalid file under data directory")
           .Str("filename", name)
           .Str("data-dir", data_dir);

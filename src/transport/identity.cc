@@ -53,7 +53,9 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
         .Hex("local-member-cluster-id", identity.cluster.value())
         .Str("remote-peer-server-name", headers.Get("x-server-from"))
         .Str("remote-peer-server-version", server)
-        .Str("remote-peer-cluster-id", cluster);
+        .Str("remote-peer-urls", headers.Get("x-peerurls"))
+        .Str("remote-peer-cluster-id", cluster)
+        .Str("advice", kClusterMismatchAdvice);
     return kClusterMismatch;
   }
   return {};

@@ -152,6 +152,9 @@ void StreamReader::Refused(const std::string& text) {
   reason = fmt::format("{} ({})", reason, status_);
   if (reason != logged_) {
     logged_ = reason;
+    if (text.starts_with(kClusterMismatch)) {
+      reason += fmt::format(": {}", kClusterMismatchAdvice);
+    }
     MS_LOG(kWarn, text.starts_with(kClusterMismatch)
                       ? "request sent was ignored by remote peer due to cluster ID mismatch"
                   : text.starts_with(kIncompatibleVersion)

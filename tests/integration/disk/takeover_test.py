@@ -7,6 +7,8 @@ import fcntl
 import json
 import pathlib
 import shutil
+import socket
+import subprocess
 import sys
 import unittest
 
@@ -64,6 +66,27 @@ class TakeoverTest(unittest.TestCase):
         member.kill()
         self.assertRaisesRegex(AssertionError, 'check --wal-dir', self.export, member, '3.6')
         self.export(member, '3.6', '--wal-dir', wal)
+
+    def test_a_start_that_fails_on_its_configuration_takes_nothing_over(self):
+        member, _ = self.unpack('3.5')
+        work, before = member.cluster.work, files(member.dir)
+        busy = socket.create_server(('127.0.0.1', 0))
+        self.addCleanup(busy.close)
+        busy_url, free = f'http://127.0.0.1:{busy.getsockname()[1]}', '127.0.0.1:0'
+        for name, days in ('good', '1'), ('expired', '-1'):
+            subprocess.run(f'openssl req -new -newkey ed25519 -nodes -keyout {name}.key -subj /CN=a | '
+                           f'openssl x509 -req -key {name}.key -days {days} -out {name}',
+                           shell=True, cwd=work, check=True, capture_output=True)
+
+        def tls(name):
+            return [f'--listen-metrics-urls=https://{free}', f'--cert-file={work / name}', f'--key-file={work / name}.key']
+        for words, flags in (('address already in use', [f'--listen-client-urls={busy_url}']),
+                             ('no-such-key', [f'--backup-to=file://{work}/backups', '--backup-key-file=no-such-key']),
+                             ('needs an empty data directory', [f'--listen-migration-urls=http://{free}']),
+                             ('malformed crl', [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good']),
+                             ('has expired', tls('expired'))):
+            self.assertIn(words, member.refusal(*flags))
+            self.assertEqual(files(member.dir), before, words)
 
     def test_both_locks_of_etcd_are_respected(self):
         member, _ = self.unpack('3.7')

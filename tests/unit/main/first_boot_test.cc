@@ -140,6 +140,11 @@ TEST_F(FirstBootTest, MemberThatServedBeforeDoesNotBeginAgain) {
                            " has already been bootstrapped");
 }
 
+TEST_F(FirstBootTest, AnAddedMemberDoesNotCreateAClusterOfItsOwn) {
+  Answer("http://10.0.0.1:2380/members", kMembers);
+  EXPECT_THAT(Refusal(), HasSubstr("start it with --initial-cluster-state existing"));
+}
+
 TEST_F(FirstBootTest, JoinerTakesItsIdsFromTheCluster) {
   config_.initial_cluster_state = "existing";
   Answer("http://10.0.0.1:2380/members", kMembers);
