@@ -68,7 +68,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The member's certificate or one of its issuers expires within 14 days. Its connections end then.
+      summary: The member's certificate or one of its issuers expires within 14 days. Renew it.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
     for: 1h

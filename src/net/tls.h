@@ -88,9 +88,9 @@ StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options);
 
 // Checks whether the other end of an established connection is still trusted. Returns the reason
 // why the connection must be closed, or an empty string. Call it from Pollable::OnTick(), with the
-// time of that tick. The chain is verified again only if it has expired, or if the TlsMonitor has
-// seen new authorities or a new revocation list. One tick verifies at most 500 chains on a thread,
-// so that the loop keeps serving; the other connections get their turn at the following ticks.
+// time of that tick. The chain is verified again only if the TlsMonitor has seen new authorities or
+// a new revocation list, so expiry alone closes nothing. One tick verifies at most 500 chains on a
+// thread, so that the loop keeps serving; the others get their turn at the following ticks.
 std::string RecheckTls(const ssl_st* ssl, MonoTime tick);
 
 // Why the last call on `ssl` failed, for a log line. Empty if the other end just went away.

@@ -144,8 +144,7 @@ struct HandshakeState {
   std::shared_ptr<const TlsFactory::Loaded> loaded;  // what the other end was last checked against
   std::optional<std::string> server_name;
   std::string refusal = {};
-  x509::Period valid = {};         // of the other end's verified chain
-  std::string intermediates = {};  // what it sent after its leaf, as concatenated DER
+  std::string intermediates = {};  // what the other end sent after its leaf, as concatenated DER
 
   std::time_t Now() const { return UnixSeconds(*factory->options().clock); }
 
@@ -203,13 +202,12 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   if (!verdict.ok()) {
     return 0;
   }
-  state.valid = verdict.valid;
   state.intermediates = EncodeDer(std::span(presented).subspan(1));
   if (state.intermediates.size() > kTicketChainBytesMax) {
     return 1;  // CheckTicket() ignores a ticket without data.
   }
   const std::string data =
-      std::string(reinterpret_cast<const char*>(&state.valid), sizeof state.valid) +
+      std::string(reinterpret_cast<const char*>(&verdict.valid), sizeof verdict.valid) +
       state.intermediates;
   return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), data.data(), data.size());
 }
@@ -229,7 +227,6 @@ SSL_TICKET_RETURN CheckTicket(
   if (!valid.Contains(state.Now())) {
     return SSL_TICKET_RETURN_IGNORE_RENEW;
   }
-  state.valid = valid;
   state.intermediates.assign(static_cast<const char*>(data) + sizeof valid, size - sizeof valid);
   return SSL_TICKET_RETURN_USE_RENEW;
 }
@@ -423,9 +420,7 @@ std::string RecheckTls(const SSL* ssl, MonoTime tick) {
     return {};
   }
   const std::shared_ptr<const TlsFactory::Loaded> enforced = state.factory->enforced();
-  const bool outdated =
-      enforced != nullptr && enforced->trust_version > state.loaded->trust_version;
-  if (!outdated && state.valid.Contains(state.Now())) {
+  if (enforced == nullptr || enforced->trust_version <= state.loaded->trust_version) {
     return {};
   }
   static thread_local MonoTime counted_tick{};
@@ -434,12 +429,9 @@ std::string RecheckTls(const SSL* ssl, MonoTime tick) {
   if (rechecks > kRechecksPerTickMax) {
     return {};
   }
-  if (outdated) {
-    state.loaded = enforced;
-  }
+  state.loaded = enforced;
   const x509::Verdict verdict =
       x509::Verify(state.loaded->policy, PresentedChain(ssl), state.server_name, state.Now());
-  state.valid = verdict.valid;
   if (!verdict.ok()) {
     ++state.factory->connections_closed();
   }

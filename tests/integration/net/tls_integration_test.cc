@@ -372,18 +372,25 @@ class TlsMonitorTest : public ClientCertTest {
     clock.Advance(seconds(1));
     EXPECT_TRUE(Eventually([&] { return !connection.Works(); }));
   }
+  // Returns after the loop has looked at its connections, which shows when it closes a silent one.
+  void AwaitLoopTick(size_t open_connections) {
+    Socket silent(port);
+    ASSERT_TRUE(Eventually([&] { return server->connection_count() == open_connections + 1; }));
+    clock.Advance(2 * ServerOptions().handshake_timeout);
+    silent.Rest();
+    ASSERT_FALSE(silent.timed_out());
+  }
 
   MetricRegistry metrics;
   TlsMonitor monitor{clock, metrics};
 };
 
-TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedUntrustedOrExpired) {
+TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedOrUntrusted) {
   Authority other(Folder("other"), nullptr, {{"other"}});
   other.Issue("carol", {.serial = 7});
-  authority.Issue("short", {.serial = 8, .end_s = 600});
   ServeWatched(Bundle({authority.ca_file(), other.ca_file()}), authority.Revoke(99));
   OpenConnection alice(port, dir + "/alice"), bob(port, dir + "/bob"),
-      carol(port, dir + "/other/carol"), brief(port, dir + "/short");
+      carol(port, dir + "/other/carol");
   authority.Revoke(0x1234);
   Poll();
   ExpectClosed(alice);
@@ -392,11 +399,21 @@ TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedUntrustedO
   Bundle({authority.ca_file()});
   Poll();
   ExpectClosed(carol);
-  EXPECT_TRUE(brief.Works());
-  clock.Advance(seconds(600));
-  ExpectClosed(brief);
   EXPECT_TRUE(bob.Works());
-  EXPECT_TRUE(HasMetric("connections_closed_total", 3));
+  EXPECT_TRUE(HasMetric("connections_closed_total", 2));
+}
+
+TEST_F(TlsMonitorTest, AnExpiredCertificateKeepsItsConnectionUntilTheTrustChanges) {
+  authority.Issue("short", {.serial = 8, .end_s = 600});
+  ServeWatched(authority.ca_file(), authority.Revoke(99));
+  OpenConnection brief(port, dir + "/short");
+  clock.Advance(seconds(600));
+  Poll();
+  AwaitLoopTick(/*open_connections=*/1);
+  EXPECT_TRUE(brief.Works());
+  authority.Revoke(0x1234);
+  Poll();
+  ExpectClosed(brief);
 }
 
 TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
@@ -416,13 +433,11 @@ TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
 
 TEST_F(TlsMonitorTest, ABundleThatIsBrieflyIncompleteClosesNoConnection) {
   Authority other(Folder("other"), nullptr, {{"other"}});
-  authority.Issue("short", {.end_s = 600});
   ServeWatched(Bundle({other.ca_file(), authority.ca_file()}));
-  OpenConnection alice(port, dir + "/alice"), brief(port, dir + "/short");
+  OpenConnection alice(port, dir + "/alice");
   Bundle({other.ca_file()});
   Poll(1);
-  clock.Advance(seconds(600));
-  ExpectClosed(brief);  // So the loop has looked at its connections.
+  AwaitLoopTick(/*open_connections=*/1);
   EXPECT_TRUE(alice.Works());
 }
 
