@@ -1,6 +1,6 @@
 # Mainstay's build. Layers and their law: docs/architecture.md; checked by tools/check_layers.
 cmake_minimum_required(VERSION 3.25)
-project(mainstay VERSION 0.1.0 LANGUAGES C CXX)
+project(mainstay VERSION 0.2.0 LANGUAGES C CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)

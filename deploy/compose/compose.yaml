@@ -1,6 +1,6 @@
 # Three members with mutual TLS, for clients and among themselves. Run ./make_certificates first (docs/install.md).
 x-member: &member
-  image: localhost/mainstay:0.1.0
+  image: localhost/mainstay:0.2.0
   user: ${MAINSTAY_USER:?run make_certificates first}
   read_only: true
   cap_drop: [ALL]
