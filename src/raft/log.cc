@@ -34,6 +34,7 @@ Log::Log(const CoreOptions& options, InitialState* initial)
     uncommitted_bytes_ += At(i).data.size();
   }
   persisted_ = in_progress_ = last_;
+  unpersisted_bytes_ = 0;
   Trim();
   CheckInvariants();
 }
@@ -93,6 +94,7 @@ void Log::Push(Entry&& entry) {
   }
   tail_bytes_ += entry.cost_bytes();
   uncommitted_bytes_ += entry.data.size();
+  unpersisted_bytes_ += entry.data.size();
   entries_.push_back(std::move(entry));
 }
 
@@ -132,6 +134,7 @@ void Log::TruncateFrom(Index index) {
   while (last_ > keep) {
     tail_bytes_ -= entries_.back().cost_bytes();
     uncommitted_bytes_ -= entries_.back().data.size();
+    unpersisted_bytes_ -= entries_.back().index > persisted_ ? entries_.back().data.size() : 0;
     entries_.pop_back();
     last_ = last_.Prev();
   }
@@ -171,6 +174,7 @@ void Log::Restore(const SnapshotMeta& meta) {
   conf_changes_.clear();
   tail_bytes_ = 0;
   uncommitted_bytes_ = 0;
+  unpersisted_bytes_ = 0;
   last_ = committed_ = applying_ = persisted_ = in_progress_ = meta.index;
   for (Write& write : writes_) {
     write.last = meta.index;
@@ -192,7 +196,10 @@ std::vector<Entry> Log::BeginPersist() {
 
 void Log::Persisted(uint64_t seq) {
   while (!writes_.empty() && writes_.front().seq <= seq) {
-    persisted_ = std::max(persisted_, writes_.front().last);
+    while (persisted_ < writes_.front().last) {
+      persisted_ = persisted_.Next();
+      unpersisted_bytes_ -= At(persisted_).data.size();
+    }
     writes_.pop_front();
   }
 }

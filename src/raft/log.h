@@ -51,6 +51,8 @@ class Log {
   size_t tail_bytes() const { return tail_bytes_; }
   // Payload of the entries above the commit index.
   size_t uncommitted_bytes() const { return uncommitted_bytes_; }
+  // The payload of the entries that this member's disk does not have yet, committed or not.
+  size_t unpersisted_bytes() const { return unpersisted_bytes_; }
 
   // Term of the entry at `index`; nothing below compacted().index or above last_index().
   std::optional<Term> TermAt(Index index) const;
@@ -149,6 +151,7 @@ class Log {
   size_t applying_bytes_ = 0;
   size_t tail_bytes_ = 0;
   size_t uncommitted_bytes_ = 0;
+  size_t unpersisted_bytes_ = 0;
 };
 
 }  // namespace mainstay::raft

@@ -115,7 +115,8 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   }
   // One batch is always let in, however big, and so is one without payload.
   const size_t bytes = PayloadBytes(entries);
-  const size_t before = log_.uncommitted_bytes();
+  // Followers can commit entries that the leader's slow disk has not written. Those stay in memory.
+  const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
   if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
   }

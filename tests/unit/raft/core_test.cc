@@ -535,5 +535,21 @@ TEST(CoreRecoveryTest, ItFollowsOnlyALeaderThatWasElectedWithoutIt) {
   EXPECT_FALSE(member.core().recovering());
 }
 
+TEST(CoreLimitTest, ALeaderWithASlowDiskLimitsWhatItHasNotPersisted) {
+  CoreSetup setup;
+  setup.options.uncommitted_bytes_max = 100;
+  CoreHarness leader(setup);
+  leader.Lead();
+  leader.disk_at_once = false;
+  const ProposeResult first = leader.Propose(std::string(80, 'x'));
+  for (const uint64_t follower : {2U, 3U}) {
+    leader.Step(CoreHarness::Acknowledge(follower, leader.core().term(), first.first.value()));
+  }
+  ASSERT_EQ(leader.core().commit_index(), first.first);
+  EXPECT_EQ(leader.Propose(std::string(80, 'y')).outcome, ProposeOutcome::kTooMuchUncommitted);
+  leader.PersistOne();
+  EXPECT_EQ(leader.Propose(std::string(80, 'y')).outcome, ProposeOutcome::kAccepted);
+}
+
 }  // namespace
 }  // namespace mainstay::raft
