@@ -23,6 +23,7 @@ void Tokens::DropEnded(Time now) {
 }
 
 void Tokens::Drop(std::list<Token>::iterator token) {
+  name_bytes_ -= token->user.size();
   by_letters_.erase(token->letters);
   by_deadline_.erase(token);
 }
@@ -33,7 +34,9 @@ void Tokens::Add(std::string letters, std::string user, Time now) {
   if (const auto same = by_letters_.find(letters); same != by_letters_.end()) {
     Drop(same->second);
   }
-  if (by_deadline_.size() >= kTokensMax) {
+  name_bytes_ += user.size();
+  while (!by_deadline_.empty() &&
+         (by_deadline_.size() >= kTokensMax || name_bytes_ > kTokenNameBytesMax)) {
     Drop(by_deadline_.begin());
   }
   by_deadline_.push_back({letters, std::move(user), now + ttl_});
@@ -65,6 +68,7 @@ void Tokens::DropUser(std::string_view user) {
 
 void Tokens::Clear() {
   MutexLock lock(mu_);
+  name_bytes_ = 0;
   by_deadline_.clear();
   by_letters_.clear();
 }

@@ -3,7 +3,8 @@
 //
 // Invariants  The letters identify a token. The number is the log index of its login.
 // Threads     Any.
-// Limits      kTokensMax; beyond it the token that expires first is evicted.
+// Limits      kTokensMax and kTokenNameBytesMax; beyond either, the token that expires first is
+//             evicted.
 // Sources     etcd: server/auth/simple_token.go.
 #pragma once
 
@@ -20,6 +21,8 @@
 namespace mainstay::auth {
 
 inline constexpr size_t kTokensMax = 100'000;
+// The user names of all tokens together.
+inline constexpr size_t kTokenNameBytesMax = 32 << 20;
 inline constexpr size_t kTokenLetters = 16;
 
 struct SimpleToken {
@@ -50,6 +53,7 @@ class Tokens {
 
   const Time ttl_;
   Mutex mu_;
+  size_t name_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   std::list<Token> by_deadline_ ABSL_GUARDED_BY(mu_);
   std::unordered_map<std::string, std::list<Token>::iterator> by_letters_ ABSL_GUARDED_BY(mu_);
 };

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <cstdlib>
@@ -18,6 +19,10 @@
 
 namespace mainstay {
 namespace {
+
+// Clients choose some of the texts that are logged, and thousands of lines can wait for a slow
+// output. A longer field is truncated.
+constexpr size_t kLogFieldBytesMax = 8 << 10;
 
 class StderrSink : public LogSink {
  public:
@@ -171,7 +176,20 @@ void LogLine::Key(std::string_view key) {
 }
 LogLine& LogLine::Str(std::string_view key, std::string_view value) {
   Key(key);
-  AppendJsonString(&fields_, value);
+  const size_t start = fields_.size();
+  // Escapes make a text up to six times as long, so one cut may not be enough.
+  for (size_t kept = std::min(value.size(), kLogFieldBytesMax);; kept /= 2) {
+    if (kept == value.size()) {
+      AppendJsonString(&fields_, value);
+    } else {
+      AppendJsonString(&fields_,
+                       fmt::format("{}... ({} bytes)", value.substr(0, kept), value.size()));
+    }
+    if (fields_.size() - start <= kLogFieldBytesMax) {
+      break;
+    }
+    fields_.resize(start);
+  }
   return *this;
 }
 LogLine& LogLine::Num(std::string_view key, int64_t value) {

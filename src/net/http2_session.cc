@@ -214,6 +214,9 @@ class Http2Session : public Session {
     const ServerOptions& o = *config_.options;
     settings_work_ = 0;
     ShedStreams(now);
+    for (const auto& [id, stream] : streams_) {
+      stream->body_.CopyWaitingSlices();
+    }
     if (!heard_settings_ && now - opened_ > o.header_timeout) {
       return false;
     }

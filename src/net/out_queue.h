@@ -142,17 +142,31 @@ class BodyQueue {
     if (count() == 0) {
       Clear();
     } else if (first_ >= 64 && first_ >= pieces_.size() / 2) {
+      copied_ -= std::min(copied_, first_);
+      seen_ -= std::min(seen_, first_);
       pieces_.erase(pieces_.begin(), pieces_.begin() + std::exchange(first_, 0));
     }
   }
   void Clear() {
     pieces_.clear();
-    first_ = bytes_ = 0;
+    first_ = bytes_ = copied_ = seen_ = 0;
+  }
+  // Copies the small pieces that were already queued at the previous call. A small piece is often a
+  // slice of a shared 64 KiB block and keeps the whole block alive, which no budget counts.
+  void CopyWaitingSlices() {
+    for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
+      if (pieces_[i].size() < kSliceBytesMax) {
+        pieces_[i] = Buffer::Copy(pieces_[i].view());
+      }
+    }
+    copied_ = std::exchange(seen_, pieces_.size());
   }
 
  private:
+  static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> pieces_;
   size_t first_ = 0;
+  size_t copied_ = 0, seen_ = 0;  // positions in `pieces_`, for CopyWaitingSlices()
   size_t bytes_ = 0;
 };
 

@@ -12,6 +12,7 @@ namespace {
 // Enough to fill a sync, and few enough to keep a round short.
 constexpr size_t kProposeBatchMax = 8192;
 constexpr size_t kForwardedHeldMax = 4096;
+constexpr size_t kForwardedHeldBytesMax = 64 << 20;
 
 }  // namespace
 
@@ -33,9 +34,18 @@ void PendingProposals::Submit(std::span<PendingProposal> proposals) {
 
 void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   const MonoTime deadline = c_.clock.Now() + c_.options.request_timeout();
-  for (raft::Entry& entry : entries) {
-    if (held_.size() < kForwardedHeldMax) {
-      held_.push_back({entry.type, std::move(entry.data), {.deadline = deadline}});
+  if (held_.size() >= kForwardedHeldMax) {
+    return;
+  }
+  size_t bytes = 0;
+  for (const PendingProposal& held : held_) {
+    bytes += held.data.size();
+  }
+  for (const raft::Entry& entry : entries) {
+    if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
+      bytes += entry.data.size();
+      // A copy, because the entry's buffer keeps the whole message alive.
+      held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
     }
   }
 }

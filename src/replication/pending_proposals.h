@@ -6,7 +6,7 @@
 // Threads     Submit(), inbox_size(): any. All else: "raft".
 // Errors      Never proposed: kTooManyRequests, kNotLeader, kNoLeader, kContextDeadlineExceeded.
 //             Proposed, and may still be applied: kTimeout and its two variants.
-// Limits      kProposalsPendingMax in the inbox; 4,096 held for other members.
+// Limits      kProposalsPendingMax in the inbox; 4,096 proposals or 64 MiB held for other members.
 #pragma once
 
 #include <chrono>

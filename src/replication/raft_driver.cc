@@ -15,6 +15,14 @@ constexpr int kRaftTicksLateMax = 1;
 // So many requests and messages take some microseconds.
 constexpr size_t kShortMax = 8;
 
+size_t EntryBytesOf(const raft::Message& message) {
+  size_t bytes = 0;
+  for (const raft::Entry& entry : message.entries) {
+    bytes += entry.cost_bytes();
+  }
+  return bytes;
+}
+
 }  // namespace
 
 RaftDriver::RaftDriver(Params params)
@@ -74,7 +82,14 @@ bool RaftDriver::Step(raft::Message message) {
         .Hex("from", message.from.value());
     return true;
   }
-  return messages_.TryPost(std::move(message));
+  // A message without entries, such as a heartbeat or a vote, is never refused for its size.
+  const size_t bytes = EntryBytesOf(message);
+  const bool fits = bytes == 0 || message_bytes_.fetch_add(bytes) < kMessageBytesPendingMax;
+  if (fits && messages_.TryPost(std::move(message))) {
+    return true;
+  }
+  message_bytes_ -= bytes;
+  return false;
 }
 
 void RaftDriver::Report(PeerReport report) {
@@ -230,6 +245,9 @@ bool RaftDriver::PollApplied() {
 // The core drops proposals while it hands over or knows no leader. Their clients on other members
 // would wait for a timeout, so the proposals are held instead.
 void RaftDriver::OnMessage(raft::Message& message) {
+  if (!message.entries.empty()) {
+    message_bytes_ -= EntryBytesOf(message);
+  }
   if (message.type == raft::MessageType::kProp &&
       (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember)) {
     proposals_.HoldForwarded(std::move(message.entries));

@@ -6,7 +6,8 @@
 // Invariants  I1 nothing here waits for a disk, a lock held over a disk call, or another thread.
 //             I2 the persisted and the applied position never move back.
 // Threads     RunOnce(), NextWake(): "raft". FailAll(): the owner. All else: any.
-// Limits      4,096 messages and 64 learner checks in their inboxes. The parts have their own limits.
+// Limits      4,096 messages with 256 MiB of entries, and 64 learner checks, in their inboxes. The
+//             parts have their own limits.
 #pragma once
 
 #include <atomic>
@@ -86,6 +87,7 @@ class RaftDriver : public Task {
 
  private:
   static constexpr size_t kMessagesPendingMax = 4096;
+  static constexpr size_t kMessageBytesPendingMax = 256 << 20;
   struct LearnerCheck {
     MemberId learner;
     Responder responder;
@@ -141,6 +143,7 @@ class RaftDriver : public Task {
 
   // ---- any thread
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
+  std::atomic<size_t> message_bytes_{0};  // of the entries in `messages_`
   Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
   Inbox<LearnerCheck> learner_checks_{c_, 64};
   Inbox<LogRead> log_reads_{c_};  // one for each member at most

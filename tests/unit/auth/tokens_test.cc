@@ -49,5 +49,15 @@ TEST(TokensTest, ParsesWhatEtcdGivesOut) {
   }
 }
 
+TEST(TokensTest, LongUserNamesFillTheTableSooner) {
+  Tokens tokens(seconds(10));
+  const std::string user(kTokenNameBytesMax / 4, 'u');
+  for (int i = 0; i < 6; ++i) {
+    tokens.Add(std::to_string(i), user, seconds(1));
+  }
+  EXPECT_FALSE(tokens.Use("1", seconds(1)).has_value());
+  EXPECT_TRUE(tokens.Use("2", seconds(1)).has_value());
+}
+
 }  // namespace
 }  // namespace mainstay::auth

@@ -204,5 +204,20 @@ TEST(BoundedQueueTest, RefusesWhenFullAndKeepsOrder) {
   EXPECT_FALSE(queue.PopAll(&out));
 }
 
+TEST(LogTest, ALongFieldIsTruncated) {
+  struct LastLine : LogSink {
+    void Write(LogLevel, std::string_view line) override { text = line; }
+    void Flush() override {}
+    std::string text;
+  } last;
+  SetLogSink(&last);
+  for (const char filler : {'x', '\1'}) {
+    MS_LOG(kWarn, "message").Str("long", std::string(1'000'000, filler)).Str("next", "whole");
+    EXPECT_LT(last.text.size(), 9000U);
+    EXPECT_TRUE(last.text.ends_with(R"-(... (1000000 bytes)","next":"whole"})-")) << last.text;
+  }
+  SetLogSink(nullptr);
+}
+
 }  // namespace
 }  // namespace mainstay

@@ -84,5 +84,21 @@ TEST(BodyQueueTest, MovesBytesAcrossTheBordersOfPieces) {
   EXPECT_EQ(body.count(), 0u);
 }
 
+TEST(BodyQueueTest, ASliceThatWaitsStopsKeepingItsBlockAlive) {
+  const Buffer block = Buffer::Copy(std::string(64 << 10, 'x'));
+  const Buffer slice = block.Slice(0, kReferenceBytesMin);
+  for (const int ticks : {1, 2}) {
+    BodyQueue body;
+    body.Push(slice);
+    for (int i = 0; i < ticks; ++i) {
+      body.CopyWaitingSlices();
+    }
+    OutQueue out;
+    body.MoveTo(&out, body.bytes());
+    EXPECT_EQ(out.front(), slice.view());
+    EXPECT_EQ(out.front().data() == slice.data(), ticks == 1);
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::net

@@ -395,5 +395,22 @@ TEST_F(RaftDriverTest, SnapshotReachesApplyOnlyAfterTheLogHasSwitchedToIt) {
   EXPECT_EQ(install(), false) << "a store that is not needed comes back";
 }
 
+TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  raft::Message forwarded;
+  forwarded.type = raft::MessageType::kProp;
+  forwarded.from = MemberId(8);
+  forwarded.to = kDriven;
+  forwarded.entries.push_back({.data = Buffer::Copy(std::string(1 << 20, 'x'))});
+  int taken = 0;
+  while (driver_->Step(forwarded)) {
+    ++taken;
+  }
+  EXPECT_EQ(taken, 256) << "in the inbox";
+  Run();
+  EXPECT_EQ(driver_->proposals().size(), 64U) << "held while there is no leader";
+  EXPECT_TRUE(driver_->Step(forwarded));
+}
+
 }  // namespace
 }  // namespace mainstay::server
