@@ -66,12 +66,10 @@ class CompactionHashes {
   uint64_t generation_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-// A compaction that has been applied and published. `before` is of the state before it: while it is
-// held no row goes.
+// A compaction that has been applied and published, and whose removal of rows has not begun.
 struct CompactionBegun {
   int64_t revision = 0;
   int64_t previous = -1;  // the watermark until then
-  mvcc::ReadView before;
   mvcc::ReadView after;
 };
 

@@ -204,7 +204,7 @@ class Execution : private mvcc::LeaseLookup {
     const int64_t previous = s_.store.compact_revision();
     const Error error = s_.store.Compact(request.revision(), batch_);
     if (error == Error::kOk) {
-      effects_.compaction = CompactionBegun{request.revision(), previous, s_.store.View(), {}};
+      effects_.compaction = CompactionBegun{request.revision(), previous, {}};
     }
     // As in etcd, a refused compaction also waits for the running removal.
     effects_.awaits_removal = request.physical() && s_.store.compacting() &&

@@ -192,7 +192,10 @@ class GatewaySink : public net::StreamSink {
         exchange_(std::move(exchange)) {
     call_->set_sink(this);
   }
-  ~GatewaySink() override { call_->set_sink(nullptr); }
+  ~GatewaySink() override {
+    call_->set_sink(nullptr);
+    call_->Release();
+  }
 
   void OnBody(Buffer data) override {
     if (!refused_ && !call_->ended() && Wanted()) {

@@ -72,16 +72,42 @@ void Store::Impl::AddRemovalRow(std::string_view removals, backend::WriteBatch& 
   batch.Put(RemovalRowKey(totals.next_removal++), removals);
 }
 
+// Returns true if no reader needs the rows that `waiting_job` would remove.
+bool Store::Impl::ReadersAllowRemoval() {
+  HeldViews& held = shared->held_views;
+  held.DropVersions();
+  const int64_t growth = totals.logical_bytes - waiting_job->logical_bytes;
+  if (growth > options.reader_growth_bytes_max) {
+    if (const size_t revoked = held.RevokeBelow(waiting_job->to); revoked > 0) {
+      MS_LOG(kWarn, "canceled reads that delayed a compaction for too long")
+          .Unsigned("reads", revoked)
+          .Num("compact-revision", waiting_job->to)
+          .Num("store-growth-bytes", growth)
+          .Num("limit-bytes", options.reader_growth_bytes_max);
+    }
+  }
+  // The order matters. A reader turns a view into a hold, and a hold into a removal delay, and it
+  // takes the new one before it drops the old one.
+  const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
+                       shared->removal_delays.use_count() == 1;
+  shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);
+  return allowed;
+}
+
 bool Store::CompactSome(backend::WriteBatch& batch) {
   Impl& s = *impl_;
   if (s.finished >= s.compact_revision) {
     return false;
   }
   if (s.job_to < 0) {
-    if (!s.gate.expired() || s.shared->removal_delays.use_count() > 1) {
-      return false;  // a reader may still need what would go
+    if (!s.waiting_job) {
+      s.waiting_job = Impl::WaitingJob{s.compact_revision, s.gate, s.totals.logical_bytes};
     }
-    s.job_to = s.compact_revision;
+    if (!s.ReadersAllowRemoval()) {
+      return false;
+    }
+    s.job_to = s.waiting_job->to;
+    s.waiting_job.reset();
     // Only this job changes these rows, so one iterator serves all steps.
     s.job = s.backend.NewIterator(nullptr, RevisionRowLower(s.finished < 0 ? 0 : s.finished),
                                   RevisionRowLower(s.job_to + 1));

@@ -86,7 +86,8 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
     return out;
   }
   // etcd skips superseded rows only while something is alive at the asked-for revision.
-  bool any_alive = LiveTotal(version_->root) > 0 && out.hash_revision == version_->revision;
+  bool any_alive =
+      !version_->index_is_newer && at == version_->revision && LiveTotal(version_->root) > 0;
   if (!any_alive) {
     TreeCursor cursor(version_->root);
     for (cursor.Seek(""); cursor.Valid() && !any_alive; cursor.Next()) {

@@ -85,6 +85,8 @@ struct VersionInfo {
   // Only the varint of 0 ends with a zero byte.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   KeyVersion Unpack() const;
+  // The size of its allocation, with the key if it has one.
+  size_t block_bytes() const { return sizeof(VersionInfo) + tail_bytes + key_bytes; }
 };
 static_assert(sizeof(VersionInfo) == 24);
 
@@ -103,6 +105,11 @@ struct KeyRecord {
   // The newest version visible at `revision`; null if the key was deleted by then.
   const VersionInfo* LiveAt(int64_t revision) const {
     const VersionInfo* v = At(revision);
+    return v != nullptr && !v->tombstone ? v : nullptr;
+  }
+  // The same for a reader that sees the changes up to `last`.
+  const VersionInfo* LiveUpTo(Revision last) const {
+    const VersionInfo* v = newest.mod < last.main ? &newest : UpTo(last);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
   // The versions of `before`, if there is one, follow `newest`; its older ones are shared.

@@ -60,6 +60,12 @@ class RecordSource {
       take(position, record, owner);
     });
   }
+  // Frees the working memory of Read().
+  void ReleaseMemory() {
+    cached_ = decltype(cached_)();
+    missed_ = decltype(missed_)();
+    refs_ = decltype(refs_)();
+  }
 
  private:
   // A larger range would push everything else out of the cache.
@@ -87,7 +93,7 @@ class RecordSource {
 // The live keys from `from` on, in order.
 class LiveWalk {
  public:
-  LiveWalk(const PublishedState& version, std::string_view from, int64_t at)
+  LiveWalk(const PublishedState& version, std::string_view from, Revision at)
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
   }
@@ -95,7 +101,7 @@ class LiveWalk {
   bool HasNextIn(KeyRange range) {
     for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
          cursor_.Next()) {
-      if (cursor_.record()->LiveAt(at_) != nullptr) {
+      if (cursor_.record()->LiveUpTo(at_) != nullptr) {
         return true;
       }
     }
@@ -105,17 +111,19 @@ class LiveWalk {
   Item Next() {
     while (true) {
       MS_CHECK(cursor_.Valid());
-      const Item item{cursor_.record(), cursor_.record()->LiveAt(at_)};
+      const Item item{cursor_.record(), cursor_.record()->LiveUpTo(at_)};
       cursor_.Next();
       if (item.version != nullptr) {
         return item;
       }
     }
   }
+  // The key from which another walk continues this one. REQUIRES: there is another live key.
+  std::string_view position() const { return cursor_.record()->key(); }
 
  private:
   TreeCursor cursor_;
-  int64_t at_;
+  Revision at_;
 };
 
 // A range's part of Options::sort_bytes_max, given back when it is destroyed.
@@ -124,11 +132,14 @@ class SortCharge {
   explicit SortCharge(const Shared& shared) : shared_(shared) {}
   SortCharge(const SortCharge&) = delete;
   SortCharge& operator=(const SortCharge&) = delete;
-  ~SortCharge() {
+  ~SortCharge() { Clear(); }
+  void Clear() {
     if (charged_ > 0) {
       shared_.sort_bytes -= charged_;
     }
+    held_ = charged_ = 0;
   }
+  bool charged() const { return charged_ > 0; }
   Status Add(size_t bytes) {
     held_ += bytes;
     if (held_ <= kFreeBytes) {
@@ -154,6 +165,7 @@ struct RangeCursor::State {
   State(std::shared_ptr<const PublishedState> seen, const RangeRequest& asked)
       : version(std::move(seen)),
         request(asked),
+        read_point(version->ReadPoint(asked.revision)),
         source(*version->shared),
         charge(*version->shared) {
     // What these point at may be gone.
@@ -171,9 +183,61 @@ struct RangeCursor::State {
   bool Has(size_t i) {
     if (i == items.size() && unwalked > 0) {
       --unwalked;
-      items.push_back(walk->Next());
+      items.push_back(walk ? walk->Next() : NextSavedItem());
     }
     return i < items.size();
+  }
+  Item NextSavedItem() {
+    const size_t size = saved_key_sizes[saved_key_sizes.size() - 1 - unwalked];
+    const KeyRecord* const key = FindKey(version->root, {saved_keys.data() + saved_offset, size});
+    saved_offset += size;
+    const VersionInfo* const live = key != nullptr ? key->LiveUpTo(read_point) : nullptr;
+    MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
+    return {key, live};
+  }
+  // Replaces the selected items, which point into the index, by their keys.
+  Status SaveSelection() {
+    const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
+    size_t bytes = 0;
+    for (const Item& item : rest) {
+      bytes += item.key->key().size();
+    }
+    charge.Clear();
+    MS_RETURN_IF_ERROR(charge.Add(bytes + rest.size() * sizeof(uint32_t)));
+    saved_keys.reserve(bytes);
+    saved_key_sizes.reserve(rest.size());
+    for (const Item& item : rest) {
+      saved_keys += item.key->key();
+      saved_key_sizes.push_back(item.key->newest.key_bytes);
+    }
+    unwalked = rest.size();
+    return absl::OkStatus();
+  }
+  // Drops the view and all pointers into its index.
+  Status Suspend() {
+    items = std::vector<Item>();
+    at = 0;
+    source.ReleaseMemory();
+    Status status;
+    if (walk) {
+      walk_from = std::string(unwalked > 0 ? walk->position() : "");
+      walk.reset();
+      charge.Clear();
+      status = charge.Add(walk_from->size());
+    }
+    version = nullptr;
+    if (unwalked == 0) {
+      held = {};
+    }
+    return status;
+  }
+  Status Resume() {
+    MS_ASSIGN_OR_RETURN(ReadView view, held.Resume());
+    version = std::move(view.version_);
+    if (walk_from) {
+      walk.emplace(*version, *walk_from, read_point);
+    }
+    return absl::OkStatus();
   }
   // Moves no more items than were read, so that a long selection is read in linear time.
   void Forget() {
@@ -182,23 +246,35 @@ struct RangeCursor::State {
       at = 0;
     }
   }
-  std::shared_ptr<const PublishedState> version;
+  std::shared_ptr<const Shared> shared;           // set by Detach(), for `source` and `charge`
+  std::shared_ptr<const PublishedState> version;  // after Detach(): only during Read()
   RangeRequest request;
+  const Revision read_point;
   std::vector<Item> items;  // [at, end): selected and not read yet
   size_t at = 0;
   // An answer in the index's order selects as it goes: however long, it holds one piece.
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
-  SortCharge charge;  // for `items`, where they are selected all at once
+  SortCharge charge;  // for `items`, where they are selected all at once, or for the keys below
+
+  // After Detach(): the next key of a walk, or else the keys of the selection, one after the other.
+  HeldView held;
+  std::optional<std::string> walk_from;
+  std::string saved_keys;
+  std::vector<uint32_t> saved_key_sizes;
+  size_t saved_offset = 0;  // of the next key
 };
 
 RangeCursor::RangeCursor() = default;
 RangeCursor::~RangeCursor() = default;
 RangeCursor::RangeCursor(RangeCursor&&) noexcept = default;
 RangeCursor& RangeCursor::operator=(RangeCursor&&) noexcept = default;
-int64_t RangeCursor::compact_revision() const {
-  return state_->version->compact_revision;
+int64_t RangeCursor::read_revision() const {
+  return state_->read_point.main;
+}
+bool RangeCursor::uses_sort_budget() const {
+  return state_->charge.charged();
 }
 size_t RangeCursor::kv_count() const {
   return state_->items.size() - state_->at + state_->unwalked;
@@ -207,7 +283,18 @@ bool RangeCursor::done() const {
   return kv_count() == 0;
 }
 
+Status RangeCursor::Detach() {
+  State& s = *state_;
+  s.shared = s.version->shared;
+  if (!s.walk) {
+    MS_RETURN_IF_ERROR(s.SaveSelection());
+  }
+  s.held = HeldView(s.shared->held_views.Add(s.version, read_revision(), /*keep_version=*/false));
+  return s.Suspend();
+}
+
 StatusOr<Buffer> RangeCursor::ReadOne() {
+  MS_CHECK(state_->version != nullptr);
   state_->Forget();
   MS_CHECK(state_->Has(state_->at));
   const Item& item = state_->items[state_->at++];
@@ -216,6 +303,19 @@ StatusOr<Buffer> RangeCursor::ReadOne() {
 }
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
+  if (state_->version != nullptr) {
+    return ReadPiece(bytes_max, out);
+  }
+  if (done()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(state_->Resume());
+  Status status = ReadPiece(bytes_max, out);
+  status.Update(state_->Suspend());
+  return status;
+}
+
+Status RangeCursor::ReadPiece(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
   // Sizes are known, so that one block takes all that is not worth a reference.
   const auto copied = [&s](size_t size) {
@@ -300,13 +400,11 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
 // Walks over what will be read, for its length.
 void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
   State& s = *state_;
-  const int64_t newest = s.version->revision;
-  const int64_t at = request.revision <= 0 ? newest : request.revision;
   const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
-  LiveWalk walk(*s.version, range.key, at);
+  LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
   int64_t kvs = 0;
-  if (at == newest) {  // the index knows the count
+  if (s.version->CountsApply(request.revision)) {  // the index knows the count
     count_ = CountLive(*s.version, range);
     for (; kvs < std::min(count_, limit); ++kvs) {
       encoded_bytes_ += s.EncodedBytes(walk.Next());

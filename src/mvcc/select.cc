@@ -74,15 +74,15 @@ StatusOr<Selection> Select(const PublishedState& version,
                            const RecordReader& read) {
   Selection out;
   const KeyRange range{request.key, request.range_end};
-  const bool newest = request.revision <= 0 || request.revision >= version.revision;
-  const int64_t at = newest ? version.revision : request.revision;
+  const bool newest = version.CountsApply(request.revision);
+  const Revision at = version.ReadPoint(request.revision);
   const bool whole = request.sorts() || request.has_filters();
   const size_t scan_max = request.count_only            ? 0
                           : whole || request.limit <= 0 ? SIZE_MAX
                                                         : static_cast<size_t>(request.limit) + 1;
   if (range.single()) {
     const KeyRecord* record = FindKey(version.root, request.key);
-    if (const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr; v != nullptr) {
+    if (const VersionInfo* v = record != nullptr ? record->LiveUpTo(at) : nullptr; v != nullptr) {
       out.count = 1;
       if (scan_max > 0) {
         out.items.push_back({record, v});
@@ -103,7 +103,7 @@ StatusOr<Selection> Select(const PublishedState& version,
       if (!range.open_ended() && record->key() >= range.end) {
         break;
       }
-      const VersionInfo* v = record->LiveAt(at);
+      const VersionInfo* v = record->LiveUpTo(at);
       if (v == nullptr) {
         continue;
       }

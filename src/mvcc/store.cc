@@ -39,7 +39,7 @@ void Store::Impl::DropVersions(const Position& position, const VersionInfo* firs
     totals.size -= IndexWeight(record.key());
   }
   for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
-    garbage.Add(v);
+    garbage.Add(v, v->block_bytes());
   }
   if (kept.empty()) {
     tree.Remove(record.key(), &garbage);
@@ -291,6 +291,7 @@ Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteCo
 
 Store::Store(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), current_(impl_->State()) {
   impl_->published = current_;
+  impl_->shared->held_views.SetNewest(current_);
   impl_->tree.NextVersion();
 }
 
@@ -364,6 +365,10 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   if (before_visible) {
     before_visible(std::move(events));
   }
+  s.shared->held_views.SetNewest(next);
+  s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
+  // A batch that changes no key still leaves a version behind.
+  s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
     MutexLock lock(mu_);
@@ -376,6 +381,10 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
     s.published = current_;
   }
   s.garbage = Garbage();
+  if (s.replaced_since_drop > s.options.held_view_bytes_max) {
+    s.replaced_since_drop = 0;
+    s.shared->held_views.DropVersions();
+  }
 }
 
 std::unique_ptr<Store> Store::Exchange(
@@ -468,6 +477,13 @@ int64_t Store::open_views() const {
   MutexLock lock(mu_);
   const int64_t views = current_.use_count();  // first, since a worker begins with a view
   return views + current_->shared->workers.use_count() - 1;
+}
+
+Store::ReaderCosts Store::reader_costs() const {
+  MutexLock lock(mu_);
+  const Shared& shared = *current_->shared;
+  return {shared.held_views.size(), shared.replaced_bytes.load(std::memory_order_relaxed),
+          shared.compaction_wait_bytes.load(std::memory_order_relaxed)};
 }
 
 bool Store::published_compacting() const {

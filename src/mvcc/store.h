@@ -37,10 +37,32 @@
 
 namespace mainstay::mvcc {
 
+class ReadView;
 struct PublishedState;
+struct ViewHold;
+
+// A ReadView that is put aside while its reader waits, for a client or in a queue. Unlike a
+// ReadView, it keeps only a limited amount of memory alive (mvcc/held_views.h). Use it wherever a
+// client can influence the length of the wait. One thread at a time may use it.
+class HeldView {
+ public:
+  HeldView() = default;  // holds nothing; only assignable
+  HeldView(HeldView&&) = default;
+  HeldView& operator=(HeldView&&) = default;
+  // Returns a view with the revision and content of the original. It supports Range(), OpenRange(),
+  // HashKvWith() and DelayRemoval() only. REQUIRES: no view from an earlier call is still in use.
+  // Errors: Aborted if the hold was revoked because it delayed a compaction for too long.
+  StatusOr<ReadView> Resume() const;
+
+ private:
+  friend class RangeCursor;
+  friend class ReadView;
+  explicit HeldView(std::shared_ptr<ViewHold> hold) : hold_(std::move(hold)) {}
+  std::shared_ptr<ViewHold> hold_;
+};
 
 // Reads one range in bounded pieces. Its answer's length is known before any value is read. Not
-// thread-safe; may touch the disk. Keeps its view alive.
+// thread-safe; may touch the disk. Keeps its view alive until Detach().
 class RangeCursor {
  public:
   ~RangeCursor();
@@ -49,24 +71,31 @@ class RangeCursor {
   int64_t count() const { return count_; }
   bool more() const { return more_; }
   int64_t revision() const { return revision_; }
-  // Of the view that it reads: a later compaction waits for this cursor.
-  int64_t compact_revision() const;
+  // The revision that it reads. A compaction of a later revision waits for this cursor.
+  int64_t read_revision() const;
+  // True if it uses a part of Store::Options::sort_bytes_max.
+  bool uses_sort_budget() const;
   // Records that are left.
   size_t kv_count() const;
   // Bytes of all records as `repeated KeyValue kvs = 2` of a RangeResponse.
   uint64_t encoded_bytes() const { return encoded_bytes_; }
   bool done() const;
   // Appends records, framed as field 2, until `bytes_max` is reached or all are out; at least one a
-  // call.
+  // call. Errors: after Detach(), those of Detach() and of HeldView::Resume().
   Status Read(size_t bytes_max, BufferChain* out);
-  // The next record alone, unframed. REQUIRES: !done().
+  // The next record alone, unframed. REQUIRES: !done(), and Detach() was not called.
   StatusOr<Buffer> ReadOne();
+  // Releases the view. From now on the cursor keeps only a HeldView between two calls of Read().
+  // Call it before waiting for a client. Errors: ResourceExhausted if the keys that the cursor must
+  // remember do not fit into Store::Options::sort_bytes_max.
+  Status Detach();
 
  private:
   friend class ReadView;
   struct State;
   RangeCursor();
   void Measure(KeyRange range, const RangeRequest& request);
+  Status ReadPiece(size_t bytes_max, BufferChain* out);
   std::unique_ptr<State> state_;
   int64_t count_ = 0;
   bool more_ = false;
@@ -74,14 +103,22 @@ class RangeCursor {
   uint64_t encoded_bytes_ = 0;
 };
 
-// One consistent state, cheap to take and to copy. Hold it shortly: it delays the physical part of
-// compaction.
+// One consistent state, cheap to take and to copy. Keep it only while reading: it keeps alive all
+// index nodes that later writes replace, and it delays the physical part of compaction. A reader
+// that has to wait uses Hold().
 class ReadView {
  public:
   ReadView() = default;  // of nothing; only assignable
   int64_t revision() const;
   // -1: never compacted. Reading at it works, below it does not.
   int64_t compact_revision() const;
+
+  // Returns a HeldView for later reads at `oldest_needed` or above. By default that is every
+  // revision that this view can read. REQUIRES: this view did not come from HeldView::Resume().
+  HeldView Hold(int64_t oldest_needed) const;
+  HeldView Hold() const { return Hold(compact_revision()); }
+  // True if ranges use more than half of Store::Options::sort_bytes_max.
+  bool sort_budget_half_used() const;
 
   // kFutureRev, kCompacted, or kOk. `at` <= 0 = the newest.
   Error CheckRevision(int64_t at) const;
@@ -140,6 +177,7 @@ class ReadView {
 
  private:
   friend class Store;
+  friend class HeldView;
   friend class RangeCursor;
   friend class RevisionImage;
   explicit ReadView(std::shared_ptr<const PublishedState> version) : version_(std::move(version)) {}
@@ -176,10 +214,11 @@ class RevisionImage {
 
 // A range of a write txn as the txn saw it: between what it did before and after.
 struct DeferredRange {
-  ReadView view;
+  HeldView view;
   RangeRequest request;  // without its keys
   std::string key, range_end;
   // REQUIRES: the txn's batch is in the backend, as it is once the txn is answered.
+  // Errors: those of HeldView::Resume() and ReadView::OpenRange().
   StatusOr<RangeCursor> Open() const;
 };
 
@@ -221,6 +260,10 @@ class Store {
     uint64_t txn_read_bytes_max = 1 << 20;
     // What all sorted or filtered ranges under way may hold together.
     size_t sort_bytes_max = 512 << 20;
+    // The replaced index memory that all HeldViews together may keep alive.
+    size_t held_view_bytes_max = 4 << 20;
+    // How much the logical size may grow while a compaction waits for HeldViews.
+    int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile saved_index{};
   };
   // Loads the index, from where SaveIndex() left it and the rows since then, or else from all rows.
@@ -247,7 +290,8 @@ class Store {
   // True while superseded rows of compactions wait to be removed.
   bool compacting() const;
   // One step of the removal: puts deletes of at most Options::compaction_batch rows into the batch.
-  // False if nothing can be done now (nothing to do, or a view of the time before still lives).
+  // False if nothing can be done now (nothing to do, or a reader still needs what would go).
+  // Revokes the HeldViews that it waits for once Options::reader_growth_bytes_max is exceeded.
   bool CompactSome(backend::WriteBatch& batch);
   // Makes the batch visible to readers, once it is in the backend. Returns its events.
   // `before_visible` gets them first, so that the watch hub knows a revision before any reader.
@@ -299,6 +343,16 @@ class Store {
 
   // How many hold the newest state or work on the content now, the store itself included.
   int64_t open_views() const;
+
+  // What the readers of the current content cost at this moment.
+  struct ReaderCosts {
+    size_t held_views = 0;
+    // Replaced index memory that is still alive for views of any kind.
+    size_t retained_bytes = 0;
+    // The growth of the logical size since a compaction began to wait for readers; 0 if none waits.
+    int64_t compaction_wait_bytes = 0;
+  };
+  ReaderCosts reader_costs() const;
 
   // Every live key with a lease, for the lessor's start.
   void ForEachLeasedKey(

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <optional>
 #include <span>
 #include <utility>
 #include <vector>
@@ -106,6 +107,7 @@ struct Store::Impl {
   std::vector<const KeyRecord*> LiveRecords(KeyRange range);
 
   // compaction.cc
+  bool ReadersAllowRemoval();
   void CompactKey(std::string_view key,
                   int64_t at,
                   backend::WriteBatch& batch,
@@ -139,6 +141,15 @@ struct Store::Impl {
   std::unique_ptr<backend::Iterator> job;
   std::weak_ptr<PublishedState> published;   // what readers see now; the Store keeps it alive
   std::weak_ptr<const PublishedState> gate;  // the last version of before the newest Compact()
+  // The next job, while it waits for readers. Later compactions do not change it. Otherwise readers
+  // that overlap could keep every job from starting.
+  struct WaitingJob {
+    int64_t to = 0;
+    std::weak_ptr<const PublishedState> gate;
+    int64_t logical_bytes = 0;  // when the wait began
+  };
+  std::optional<WaitingJob> waiting_job;
+  size_t replaced_since_drop = 0;  // bytes, since the last HeldViews::DropVersions()
 };
 
 // view.cc: live keys in the range, at the newest revision.

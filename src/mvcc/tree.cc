@@ -177,6 +177,7 @@ void Garbage::Free() {
     std::free(const_cast<void*>(block));
   }
   blocks_.clear();
+  bytes_ = 0;
 }
 
 Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
@@ -194,7 +195,7 @@ Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
     copy = inner;
   }
   copy->birth = birth_;
-  garbage->Add(node);
+  garbage->Add(node, node->leaf ? sizeof(Leaf) : sizeof(Inner));
   return copy;
 }
 
@@ -224,7 +225,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
 void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* garbage) {
   MS_CHECK(old.record->key() == record->key());
   const int live_delta = (record->live() ? 1 : 0) - (old.record->live() ? 1 : 0);
-  garbage->Add(old.record);
+  garbage->Add(old.record, old.record->newest.block_bytes());
   const Node** link = &root_;
   for (size_t depth = 0;; ++depth) {
     Node* node = Own(*link, garbage);
@@ -341,7 +342,7 @@ void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
   root_ = RemoveIn(root_, key, &live_delta, garbage);
   while (root_ != nullptr && !root_->leaf && root_->count == 1) {
     const Node* child = AsInner(root_).children[0];
-    garbage->Add(root_);
+    garbage->Add(root_, sizeof(Inner));
     root_ = child;
   }
 }
@@ -355,10 +356,10 @@ Node* TreeEditor::RemoveIn(const Node* node,
     const int at = LowerBound(*leaf, key);
     MS_CHECK(at < leaf->count && leaf->records[at]->key() == key);
     *live_delta = leaf->records[at]->live() ? -1 : 0;
-    garbage->Add(leaf->records[at]);
+    garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
     EraseRecord(*leaf, at);
     if (leaf->count == 0) {
-      garbage->Add(leaf);
+      garbage->Add(leaf, sizeof(Leaf));
       return nullptr;
     }
     return leaf;
@@ -372,11 +373,11 @@ Node* TreeEditor::RemoveIn(const Node* node,
     return inner;
   }
   if (inner->count == 1) {
-    garbage->Add(inner);
+    garbage->Add(inner, sizeof(Inner));
     return nullptr;
   }
   const int separator = at > 0 ? at - 1 : 0;
-  garbage->Add(inner->separators[separator]);
+  garbage->Add(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size());
   EraseAt(inner->children, inner->count, at);
   EraseAt(inner->counts, inner->count, at);
   EraseAt(inner->separators, inner->count - 1, separator);

@@ -31,11 +31,17 @@ class Garbage {
   Garbage& operator=(Garbage&&) = default;
   ~Garbage() { Free(); }
   // A node, a separator, a version, or a record without its older versions.
-  void Add(const void* block) { blocks_.push_back(block); }
+  void Add(const void* block, size_t bytes) {
+    blocks_.push_back(block);
+    bytes_ += bytes + sizeof block;
+  }
   void Free();
+  // The memory that Free() releases.
+  size_t bytes() const { return bytes_; }
 
  private:
   std::vector<const void*> blocks_;
+  size_t bytes_ = 0;
 };
 
 // The leaves of some keys, from which trees are built. Several threads may fill one each.

@@ -141,9 +141,10 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
   tree.NextVersion();  // what the txn changes from here on is not seen
   // What the batch replaces is freed with the version before it.
   seen->next = published.lock();
-  out.deferred = std::make_shared<DeferredRange>(DeferredRange{ReadView(std::move(seen)), request,
-                                                               std::string(request.key),
-                                                               std::string(request.range_end)});
+  const int64_t needed = seen->ReadPoint(request.revision).main;
+  out.deferred = std::make_shared<DeferredRange>(
+      DeferredRange{ReadView(std::move(seen)).Hold(needed), request, std::string(request.key),
+                    std::string(request.range_end)});
   return out;
 }
 
@@ -152,6 +153,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
   std::shared_ptr<PublishedState> seen = State();  // including the running batch
   seen->revision = Seen(*txn);
+  seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
     return DeferRange(std::move(seen), request);
   }
@@ -160,7 +162,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   MS_CHECK_MSG(selection.ok(), selection.status().ToString());
   uint64_t bytes = 0;
   for (const Selection::Item& item : selection->items) {
-    bytes += request.keys_only ? 0 : item.version->bytes;
+    bytes += request.keys_only ? item.key->key().size() : item.version->bytes;
   }
   if (bytes > 0 && txn->record_bytes + bytes > options.txn_read_bytes_max) {
     return DeferRange(std::move(seen), request);
@@ -180,7 +182,8 @@ StatusOr<RangeCursor> DeferredRange::Open() const {
   RangeRequest range = request;
   range.key = key;
   range.range_end = range_end;
-  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, view.OpenRange(range));
+  MS_ASSIGN_OR_RETURN(const ReadView resumed, view.Resume());
+  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range));
   MS_CHECK(opened.ok());  // the txn was validated, and the view keeps what it saw
   return *std::move(opened);
 }

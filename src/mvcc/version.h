@@ -11,6 +11,7 @@
 
 #include "backend/backend.h"
 #include "env/random.h"
+#include "mvcc/held_views.h"
 #include "mvcc/record_cache.h"
 #include "mvcc/store.h"
 #include "mvcc/tree.h"
@@ -38,6 +39,9 @@ struct Shared {
   // Long work holds a copy of one of these instead of a view.
   const std::shared_ptr<const void> workers = std::make_shared<char>();
   const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
+  mutable HeldViews held_views;
+  mutable std::atomic<size_t> replaced_bytes = 0;  // of PublishedState::replaced, in all versions
+  mutable std::atomic<int64_t> compaction_wait_bytes = 0;  // see Store::ReaderCosts
 
   const IndexFile index_file;
   mutable Mutex saving_index;
@@ -61,6 +65,22 @@ struct PublishedState {
   int64_t compact_revision = -1;
   bool compacting = false;
   IndexTotals totals;
+  // A state inside a transaction shows the changes of `revision` only up to this sub-revision.
+  int64_t last_sub = INT64_MAX;
+  // Set in a state that HeldViews::Resume() made. `next` then owns `root`.
+  std::shared_ptr<ViewHold> hold;
+  // True if `root` also has later changes. Its counts of live keys are then not this state's.
+  bool index_is_newer = false;
+
+  // The last change that a read at `requested` sees (<= 0: the newest revision).
+  Revision ReadPoint(int64_t requested) const {
+    return requested > 0 && requested < revision ? Revision{requested, INT64_MAX}
+                                                 : Revision{revision, last_sub};
+  }
+  // True if the counts in the index are right for a read at `requested`.
+  bool CountsApply(int64_t requested) const {
+    return !index_is_newer && (requested <= 0 || requested >= revision);
+  }
 
   // Written once, by the apply thread, when the next version is published.
   std::shared_ptr<PublishedState> next;
@@ -69,6 +89,9 @@ struct PublishedState {
   // Frees a long chain of versions in a loop instead of recursively. A successor whose count drops
   // to zero passes its own successor to that loop.
   ~PublishedState() {
+    if (replaced.bytes() > 0) {
+      shared->replaced_bytes.fetch_sub(replaced.bytes(), std::memory_order_relaxed);
+    }
     static thread_local std::shared_ptr<PublishedState>* following = nullptr;
     if (following != nullptr) {
       *following = std::move(next);

@@ -7,6 +7,7 @@ namespace {
 // Records that a loop may look up by itself.
 constexpr int64_t kInlineRecordsMax = 64;
 constexpr int64_t kInlineTombstonesMax = 256;
+constexpr size_t kInlineKeyBytesMax = 256 << 10;
 constexpr uint32_t kInlineReadBytesMax = 32 << 10;
 
 }  // namespace
@@ -51,6 +52,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
   }
   int64_t seen = 0;
   int64_t tombstones = 0;
+  size_t key_bytes = 0;  // A response without values copies its keys.
   TreeCursor cursor(version_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
@@ -66,7 +68,8 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
     if (request.limit > 0 && seen >= request.limit) {
       return true;
     }
-    if (++seen > kInlineRecordsMax) {
+    key_bytes += record->key().size();
+    if (++seen > kInlineRecordsMax || key_bytes > kInlineKeyBytesMax) {
       return false;
     }
     if (!request.keys_only && !version_->shared->cache.Contains(record->newest.revision())) {
@@ -108,6 +111,10 @@ std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) c
 
 std::shared_ptr<const void> ReadView::DelayRemoval() const {
   return version_->shared->removal_delays;
+}
+
+bool ReadView::sort_budget_half_used() const {
+  return version_->shared->sort_bytes > version_->shared->sort_bytes_max / 2;
 }
 
 int64_t ReadView::Count(KeyRange range) const {

@@ -1,6 +1,7 @@
 // A member's settings. Flags and their checks are main's; these are the values after them.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -110,6 +111,9 @@ struct Options {
   size_t append_bytes_max = 1 << 20;   // entries in one message to a follower
   size_t watch_log_bytes = 16 << 20;   // newest events in memory; beyond, watchers read history
   size_t watch_chunk_bytes = 1 << 20;  // history that one step of catching up reads
+  // The budgets of waiting readers; see mvcc/held_views.h.
+  size_t held_view_bytes_max = 4 << 20;
+  int64_t reader_growth_bytes_max = 256 << 20;
 
   // 5 s + 2 x election timeout: bounds every proposal and every read barrier.
   std::chrono::nanoseconds request_timeout() const {
@@ -122,6 +126,12 @@ struct Options {
   }
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
+  }
+  // How much the store may grow while a compaction waits for readers. With a small quota this is an
+  // eighth of the quota, so that a slow reader does not cause the NOSPACE alarm.
+  int64_t reader_growth_bytes() const {
+    return quota_bytes() < 0 ? reader_growth_bytes_max
+                             : std::min(reader_growth_bytes_max, quota_bytes() / 8);
   }
 };
 

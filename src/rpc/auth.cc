@@ -40,7 +40,7 @@ void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
   }
   auto shared = std::make_shared<Request>(std::move(request));
   auto error = std::make_shared<Error>(Error::kOk);
-  call->loop().services().passwords().Run(
+  call->loop().services().passwords().RunInPool(
       call,
       [shared, error, &logins = ServerOf(*call).logins()] {
         ErrorOr<std::string> hash = logins.HashPassword(shared->password());
@@ -139,7 +139,7 @@ void LogIn(const CallPtr& call,
   }
   const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
   const auto right = std::make_shared<bool>(false);
-  call->loop().services().passwords().Run(
+  call->loop().services().passwords().RunInPool(
       call,
       [request, login, right] { *right = server::Logins::IsPassword(request->password(), *login); },
       [call, request, login, right] {

@@ -13,6 +13,9 @@
 namespace mainstay::rpc {
 namespace {
 
+// Smaller requests are limited well enough by the lengths of the queues.
+constexpr size_t kUncountedRequestBytesMax = 1 << 10;
+
 void Count(Counter* counter, double n = 1) {
   if (counter != nullptr) {
     counter->Add(n);
@@ -77,7 +80,19 @@ Call::Call(Loop& loop, const Method& method, std::string_view address, std::stri
   trace_.subject.user.Set(common_name);
 }
 
-Call::~Call() = default;
+Call::~Call() {
+  if (abandoned_total_ != nullptr) {
+    *abandoned_total_ -= trace_.request_bytes;
+  }
+}
+
+void Call::Release() {
+  if (trace_.request_bytes > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
+      weak_from_this().use_count() > 1) {
+    abandoned_total_ = loop_.services().abandoned_bytes();
+    *abandoned_total_ += trace_.request_bytes;
+  }
+}
 
 void Call::set_handler(std::unique_ptr<StreamHandler> handler) {
   if (!ended_) {
@@ -192,6 +207,10 @@ void Call::Incoming(Buffer message) {
   ++trace_.uncharged.requests;
   trace_.uncharged.received_bytes += message.size();
   trace_.request_bytes += message.size();
+  if (message.size() > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
+      *loop_.services().abandoned_bytes() > loop_.services().options().abandoned_bytes_max) {
+    return Finish(ToStatus(Error::kTooManyRequests));
+  }
   const wire::Form form = method_.request_schema->Inspect(
       message.view(), RequestFieldsMax(loop_.services().options().txn_ops_max));
   if (!wire::Readable(form)) {

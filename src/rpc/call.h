@@ -11,6 +11,7 @@
 // Limits      What was sent and is not written is the sender's to bound: Written() says what left.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -110,6 +111,11 @@ class Call : public std::enable_shared_from_this<Call> {
   // The call is over for a reason of the transport's: the client went away or reset it
   // (kCancelled), its deadline passed (kDeadlineExceeded). Nothing can be sent any more.
   void Gone(Code code);
+  // The transport is about to drop its reference, and the connection's memory budget stops counting
+  // the request. If the call still waits in a queue (for Raft, a read barrier or a pool), its
+  // request counts against ServicesOptions::abandoned_bytes_max until the call is destroyed.
+  // Otherwise a client could fill those queues by sending large requests and canceling them.
+  void Release();
 
  protected:
   // Whole message, or a part of one that DoSendBegin() announced.
@@ -129,6 +135,7 @@ class Call : public std::enable_shared_from_this<Call> {
   mutable CallTrace trace_;
   std::unique_ptr<StreamHandler> handler_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // 0 means none
+  std::shared_ptr<std::atomic<size_t>> abandoned_total_;  // set while this request counts there
   bool started_request_ = false;
   bool ended_ = false;
   bool working_ = false;

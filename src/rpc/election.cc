@@ -35,18 +35,18 @@ void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error
 }
 
 struct LeaderLook {
-  mvcc::ReadView view;
+  mvcc::HeldView held;
   int64_t revision = 0;
   Status status;
   Buffer record;  // empty if there is no leader
 
   void Run(const std::string& prefix) {
-    StatusOr<Buffer> found = FindByCreation(view, prefix);
+    const StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
+    StatusOr<Buffer> found = view.ok() ? FindByCreation(*view, prefix) : view.status();
     status = found.status();
     if (found.ok()) {
       record = *std::move(found);
     }
-    view = {};  // it would hold up compactions
   }
 };
 
@@ -59,12 +59,12 @@ void LookForLeader(const CallPtr& call, const std::string& prefix, int64_t revis
     }
     auto look = std::make_shared<LeaderLook>();
     look->revision = view.revision();
-    look->view = std::move(view);
+    look->held = view.Hold(view.revision());
     InPoolInner(
         call, [look, prefix] { look->Run(prefix); },
         [call, look, then] {
           if (!look->status.ok()) {
-            return FinishBroken(call, look->status);
+            return FinishFailedRead(call, look->status, Error::kTimeout);
           }
           then(*look);
         });

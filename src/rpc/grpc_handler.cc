@@ -77,6 +77,7 @@ class WireCall : public Call {
 class WireSink : public net::GrpcSink, public net::InCachedBlock {
  public:
   explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
+  ~WireSink() override { call_->Release(); }
   void OnMessage(Buffer message) override { call_->Incoming(std::move(message)); }
   void OnHalfClose() override { call_->HalfClosed(); }
   void OnWritten(size_t bytes) override { call_->WrittenWithPrefixes(bytes); }

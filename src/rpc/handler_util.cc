@@ -47,6 +47,23 @@ void FinishBroken(const CallPtr& call, const Status& status) {
   FinishError(call, Error::kInternal);
 }
 
+void FinishSlowReader(Call& call, Error error, std::string_view reason) {
+  MS_LOG(kWarn, "ended a call whose client hardly reads")
+      .Str("service", call.method().service)
+      .Str("method", call.method().name)
+      .Str("remote-addr", call.client_address())
+      .Str("reason", reason);
+  call.loop().services().metrics().slow_readers_ended->Add();
+  call.Finish(ToStatus(error));
+}
+
+void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked) {
+  if (absl::IsAborted(status)) {
+    return FinishSlowReader(*call, if_revoked, Message(status));
+  }
+  FinishBroken(call, status);
+}
+
 std::optional<std::string_view> TokenOf(const Call& call) {
   const std::optional<std::string_view> token = call.Metadata("token");
   return token.has_value() ? token : call.Metadata("authorization");

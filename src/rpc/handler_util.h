@@ -38,6 +38,11 @@ void FinishMalformed(const CallPtr& call);
 // The store or a file failed in a way that no client caused; the log says what. Only a used-up
 // budget (ResourceExhausted) reaches the client with its own text.
 void FinishBroken(const CallPtr& call, const Status& status);
+// Ends a call whose slow read keeps too much alive, logs `reason`, and counts the call.
+void FinishSlowReader(Call& call, Error error, std::string_view reason);
+// Ends a call whose read from a held view has failed. If the store has revoked the view, the client
+// gets `if_revoked`. Any other status is treated as by FinishBroken().
+void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
 // As the client sent it.
 std::optional<std::string_view> TokenOf(const Call& call);

@@ -39,7 +39,7 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     const bool ok = txn->status.ok() && txn->error == Error::kOk;
     call->loop().services().ObserveRead(ReadType::kReadonlyTxn, ok, call->started());
     if (!txn->status.ok()) {
-      FinishBroken(call, txn->status);
+      FinishFailedRead(call, txn->status, Error::kCompacted);
     } else if (txn->error != Error::kOk) {
       FinishError(call, txn->error);
     } else {
@@ -64,8 +64,8 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     answer();
   } else {
     call->memory().Expect(txn->whole_bytes_max);
-    InPool(
-        call, [txn] { txn->Run(); }, answer);
+    txn->held = std::exchange(txn->view, {}).Hold();
+    InPool(call, [txn] { txn->RunHeld(); }, answer);
   }
 }
 
@@ -98,7 +98,7 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
           return;
         }
         if (!status->ok()) {
-          return FinishBroken(call, *status);
+          return FinishFailedRead(call, *status, Error::kTimeout);
         }
         AnswerTxn(call, header, *result, Error::kTimeout);
       },

@@ -152,7 +152,17 @@ void TimeToLive(const CallPtr& call, Buffer request) {
     response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
     ReplyWith(c, response);
   };
-  ServerOf(*call).LeaseTimeToLive(id, asked.keys(), RespondTo(call, answer));
+  if (!asked.keys()) {
+    return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, answer));
+  }
+  CallQueue& queue = call->loop().services().lease_key_lists();
+  queue.Enter(call, [&queue, call, id, answer] {
+    auto respond = [&queue, then = OnSuccess(call, answer)](server::Reply&& reply) mutable {
+      then(std::move(reply));
+      queue.Leave();
+    };
+    ServerOf(*call).LeaseTimeToLive(id, true, call->loop().Await(std::move(respond)));
+  });
 }
 
 void Leases(const CallPtr& call, Buffer /*request*/) {

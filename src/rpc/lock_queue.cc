@@ -57,8 +57,8 @@ class TurnHandler : public StreamHandler, public HubListener {
 
   void Look(mvcc::ReadView view) {
     auto job = std::make_shared<Job>();
-    job->view = std::move(view);
-    job->revision = job->view.revision();
+    job->revision = view.revision();
+    job->held = view.Hold(job->revision);
     const CallPtr call = call_.shared_from_this();
     InPoolInner(
         call, [job, prefix = prefix_, place = place_] { job->Run(prefix, place); },
@@ -67,20 +67,18 @@ class TurnHandler : public StreamHandler, public HubListener {
 
  private:
   struct Job {
-    mvcc::ReadView view;
+    mvcc::HeldView held;
     int64_t revision = 0;
     // ---- after Run()
     Status status;
     bool stands = false;     // the own key
     std::string key_before;  // the youngest older one; empty: none
 
-    void Run(const std::string& prefix, const QueueEntry& place) {
-      status = Read(prefix, place);
-      view = {};  // it would hold up compactions
-    }
+    void Run(const std::string& prefix, const QueueEntry& place) { status = Read(prefix, place); }
 
    private:
     Status Read(const std::string& prefix, const QueueEntry& place) {
+      MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, std::exchange(held, {}).Resume());
       mvcc::RangeRequest own;
       own.key = place.key;
       own.keys_only = true;
@@ -102,7 +100,7 @@ class TurnHandler : public StreamHandler, public HubListener {
 
   void Decide(const CallPtr& call, const Job& job) {
     if (!job.status.ok()) {
-      return FinishBroken(call, job.status);
+      return FinishFailedRead(call, job.status, Error::kTimeout);
     }
     if (!job.stands) {
       settled_ = true;

@@ -17,27 +17,36 @@ constexpr size_t kChunkBytes = 256 << 10;
 struct RangeJob {
   Buffer bytes;  // what `request` points into
   mvcc::RangeRequest request;
-  mvcc::ReadView view;
+  mvcc::HeldView held;
   size_t whole_bytes_max = 0;
 
   // ---- after Open()
   Error error = Error::kOk;
   Status status;
-  std::optional<mvcc::RangeCursor> cursor;
-  BufferChain records;  // all of them, if they fit whole_bytes_max
+  std::optional<mvcc::RangeCursor> cursor;  // detached
+  BufferChain records;                      // all of them, if they fit whole_bytes_max
 
+  // Releases the request and the view, because the job lives for as long as the client reads.
   void Open() {
-    StatusOr<ErrorOr<mvcc::RangeCursor>> opened = view.OpenRange(request);
+    status = OpenCursor();
+    held = {};
+    request = {};
+    bytes = {};
+  }
+
+ private:
+  Status OpenCursor() {
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, held.Resume());
+    MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeCursor> opened, view.OpenRange(request));
+    error = opened.error();
     if (!opened.ok()) {
-      status = opened.status();
-    } else if (!opened->ok()) {
-      error = opened->error();
-    } else {
-      cursor.emplace(*std::move(*opened));
-      while (status.ok() && cursor->encoded_bytes() <= whole_bytes_max && !cursor->done()) {
-        status = cursor->Read(whole_bytes_max, &records);
-      }
+      return absl::OkStatus();
     }
+    cursor.emplace(*std::move(opened));
+    while (cursor->encoded_bytes() <= whole_bytes_max && !cursor->done()) {
+      MS_RETURN_IF_ERROR(cursor->Read(whole_bytes_max, &records));
+    }
+    return cursor->Detach();
   }
 };
 using JobPtr = std::shared_ptr<RangeJob>;
@@ -50,7 +59,7 @@ void TraceRange(CallTrace& trace, const mvcc::RangeRequest& range) {
 // True if the job failed; the call has ended then.
 bool Failed(const CallPtr& call, const RangeJob& job) {
   if (!job.status.ok()) {
-    FinishBroken(call, job.status);
+    FinishFailedRead(call, job.status, Error::kCompacted);
     return true;
   }
   if (job.error != Error::kOk) {
@@ -71,11 +80,8 @@ ResponseStreamer::Step NextPart(RangeJob& job,
   if (!std::exchange(*head_sent, true)) {
     part.Append(head);
   }
-  Status status = job.cursor->done() ? Status() : job.cursor->Read(kChunkBytes, &part);
-  if (!status.ok()) {
-    MS_LOG(kError, "a range was broken off: its records cannot be read").Error(Message(status));
-    step.done = true;
-    step.status = ToStatus(Error::kInternal);
+  step.read_error = job.cursor->Read(kChunkBytes, &part);
+  if (!step.read_error.ok()) {
     return step;
   }
   if (job.cursor->done()) {
@@ -100,7 +106,8 @@ void StreamAnswer(const CallPtr& call, const JobPtr& job) {
                                                    });
   ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  streamer.EndIfSlowWithView(job->view.compact_revision(), Error::kCompacted);
+  streamer.EndIfSlowWithCursors(job->cursor->read_revision(), job->cursor->uses_sort_budget(),
+                                Error::kCompacted);
   streamer.Start();
 }
 
@@ -135,7 +142,7 @@ void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found
 
 // `bytes` hold what `range` points into.
 void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
-  mvcc::ReadView view = ServerOf(*call).View();
+  const mvcc::ReadView view = ServerOf(*call).View();
   if (!MayDo(call, range)) {
     return;
   }
@@ -162,7 +169,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   auto job = std::make_shared<RangeJob>();
   job->bytes = std::move(bytes);
   job->request = range;
-  job->view = std::move(view);
+  job->held = view.Hold();
   job->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
   InPool(
       call, [job] { job->Open(); }, [call, job] { AnswerRange(call, job); });
@@ -210,7 +217,7 @@ class RangeStreamHandler : public StreamHandler {
 
  private:
   void Open(const CallPtr& call) {
-    job_->view = ServerOf(*call).View();
+    job_->held = ServerOf(*call).View().Hold();
     if (!MayDo(call, job_->request)) {
       return;
     }
@@ -233,7 +240,8 @@ class RangeStreamHandler : public StreamHandler {
                             std::exchange(first, false) ? kFirstChunkBytes : kChunkBytes;
                         return NextChunk(*job, server, head, tail, bytes);
                       });
-    streamer_->EndIfSlowWithView(job_->view.compact_revision(), Error::kCompacted);
+    streamer_->EndIfSlowWithCursors(job_->cursor->read_revision(), job_->cursor->uses_sort_budget(),
+                                    Error::kCompacted);
     streamer_->Start();
   }
   static ResponseStreamer::Step NextChunk(RangeJob& job,
@@ -250,11 +258,8 @@ class RangeStreamHandler : public StreamHandler {
       return step;
     }
     BufferChain records;
-    const Status status = job.cursor->done() ? Status() : job.cursor->Read(bytes_max, &records);
-    if (!status.ok()) {
-      MS_LOG(kError, "a range stream was broken off").Error(Message(status));
-      step.done = true;
-      step.status = ToStatus(Error::kInternal);
+    step.read_error = job.cursor->Read(bytes_max, &records);
+    if (!step.read_error.ok()) {
       return step;
     }
     BufferArena arena(64);

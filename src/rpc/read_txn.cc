@@ -104,6 +104,16 @@ bool ReadTxn::Compares() {
   return true;
 }
 
+void ReadTxn::RunHeld() {
+  StatusOr<mvcc::ReadView> resumed = std::exchange(held, {}).Resume();
+  status = resumed.status();
+  if (status.ok()) {
+    view = *std::move(resumed);
+    Run();
+    view = {};
+  }
+}
+
 void ReadTxn::Run() {
   result.revision = view.revision();
   result.succeeded = Compares();

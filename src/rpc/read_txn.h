@@ -16,6 +16,7 @@ struct ReadTxn {
   Buffer bytes;  // what `request` points into
   mvcc::TxnRequest request;
   mvcc::ReadView view;
+  mvcc::HeldView held;            // replaces `view` while the txn waits for the pool
   uint64_t whole_bytes_max = 0;   // up to which Run() reads; beyond it the result has cursors
   uint64_t answer_bytes_max = 0;  // beyond it Run() looks no further
 
@@ -28,6 +29,8 @@ struct ReadTxn {
   bool AnswersWithoutDisk() const;
   // REQUIRES: IsReadOnly(request), CheckTxn() said kOk, `view` is set.
   void Run();
+  // The same with `held` instead of `view`. Releases both.
+  void RunHeld();
 
  private:
   bool Compares();

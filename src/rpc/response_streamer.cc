@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/log.h"
 #include "rpc/handler_util.h"
 
 namespace mainstay::rpc {
@@ -26,14 +25,35 @@ void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, Pressing press
   LookAgain();
 }
 
-void ResponseStreamer::EndIfSlowWithView(int64_t compact_revision, Error error) {
+void ResponseStreamer::EndIfSlowWithCursors(int64_t read_revision,
+                                            bool uses_sort_budget,
+                                            Error error) {
   Services& services = call_.loop().services();
-  const auto missed = [&server = services.server(), compact_revision,
+  const auto missed = [&server = services.server(), read_revision, uses_sort_budget,
                        stores = services.server().stores_installed()] {
-    return server.View().compact_revision() > compact_revision ||
-           server.stores_installed() != stores;
+    const mvcc::ReadView view = server.View();
+    return view.compact_revision() > read_revision || server.stores_installed() != stores ||
+           (uses_sort_budget && view.sort_budget_half_used());
   };
   EndIfSlow(services.options().slow_range_period, missed, error);
+  limit_.pressing_periods_max = services.options().slow_range_periods_max;
+}
+
+void ResponseStreamer::Start(size_t held_bytes) {
+  if (CountHeld(held_bytes)) {
+    Kick();
+  }
+}
+
+bool ResponseStreamer::CountHeld(size_t bytes) {
+  if (bytes == 0 || call_.ended() || call_.memory().Reserve(bytes)) {
+    return true;
+  }
+  done_ = true;
+  // The error of a transaction that has written must not say that it was refused.
+  call_.FinishUnread(
+      ToStatus(limit_.error == Error::kTimeout ? Error::kTimeout : Error::kOverloaded));
+  return false;
 }
 
 void ResponseStreamer::LookAgain() {
@@ -51,15 +71,15 @@ void ResponseStreamer::Look() {
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
   // With nothing unwritten it is `produce` that is slow, not the client.
-  if (std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_room_) &&
-      limit_.pressing()) {
-    MS_LOG(kWarn, "ended a call whose client hardly reads")
-        .Str("service", call_.method().service)
-        .Str("method", call_.method().name)
-        .Str("remote-addr", call_.client_address());
+  const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_room_);
+  pressing_periods_ = limit_.pressing() ? pressing_periods_ + 1 : 0;
+  if (pressing_periods_ > 0 && (slow || pressing_periods_ == limit_.pressing_periods_max)) {
     done_ = true;
-    call_.Finish(ToStatus(limit_.error));  // and with it goes this streamer
-    return;
+    // This streamer is destroyed with the call.
+    return FinishSlowReader(
+        call_, limit_.error,
+        slow ? "the client read too little of a response that keeps old data alive"
+             : "the response has kept old data alive for too long");
   }
   LookAgain();
 }
@@ -109,6 +129,10 @@ void ResponseStreamer::OnStep() {
   running_ = false;
   call_.trace().waits_for = CallPhase::kSending;
   Step step = std::exchange(shared_->step, {});
+  if (!step.read_error.ok() && !call_.ended()) {
+    done_ = true;
+    return FinishFailedRead(call_.shared_from_this(), step.read_error, limit_.error);
+  }
   done_ = step.done;  // before sending: what is written at once must not start another step
   for (BufferChain& part : step.parts) {
     unwritten_ += part.size();
@@ -122,7 +146,7 @@ void ResponseStreamer::OnStep() {
     call_.Finish(std::move(step.status));
     return;
   }
-  Kick();
+  Start(step.held_bytes);
 }
 
 }  // namespace mainstay::rpc

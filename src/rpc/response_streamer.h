@@ -14,6 +14,7 @@
 
 #include "common/buffer.h"
 #include "common/error.h"
+#include "common/status.h"
 #include "env/executor.h"
 #include "rpc/call.h"
 #include "rpc/status.h"
@@ -26,6 +27,9 @@ class ResponseStreamer {
     std::vector<BufferChain> parts;
     bool done = false;
     GrpcStatus status;  // with `done`
+    // Not OK: a read from the store has failed, and the call ends as FinishFailedRead() decides.
+    Status read_error = {};
+    size_t held_bytes = 0;  // see Start()
   };
   using Produce = absl::AnyInvocable<Step()>;
   using Pressing = absl::AnyInvocable<bool()>;
@@ -37,14 +41,18 @@ class ResponseStreamer {
   ResponseStreamer(const ResponseStreamer&) = delete;
   ResponseStreamer& operator=(const ResponseStreamer&) = delete;
   ~ResponseStreamer();
-  void Start() { Kick(); }
+  // `held_bytes` is the memory that `produce` keeps for later steps. It counts in the connection's
+  // memory budget until the next step reports a new value. The call ends if it does not fit.
+  void Start(size_t held_bytes = 0);
   // From now on, every `period`: if `pressing` says that what is held is missed elsewhere, and the
   // client took less than ServicesOptions::slow_progress_bytes_min since the last look, the call
   // ends with `error` and `produce` is let go of.
   void EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error);
-  // The same where `produce` holds a view with that compact revision. It is missed once a later
-  // compaction waits for it, or once it keeps a store that has been replaced.
-  void EndIfSlowWithView(int64_t compact_revision, Error error);
+  // The same where `produce` holds detached cursors that read `read_revision` or later. They are
+  // missed once a compaction waits for them, once they keep a store that has been replaced, or, with
+  // `uses_sort_budget`, once that budget runs short. If they are missed for
+  // ServicesOptions::slow_range_periods_max periods, the call ends however fast its client reads.
+  void EndIfSlowWithCursors(int64_t read_revision, bool uses_sort_budget, Error error);
   void OnWritten(size_t bytes);
 
  private:
@@ -57,7 +65,10 @@ class ResponseStreamer {
     std::chrono::nanoseconds period{0};
     Pressing pressing;
     Error error = Error::kOk;
+    int pressing_periods_max = 0;  // 0: no limit
   };
+  // Returns false if the bytes do not fit; the call has ended then.
+  bool CountHeld(size_t bytes);
   void LookAgain();
   void Look();
   void Kick();
@@ -70,6 +81,7 @@ class ResponseStreamer {
   Limit limit_;
   size_t unwritten_ = 0;
   size_t written_ = 0;  // since the last look
+  int pressing_periods_ = 0;  // in a row
   bool running_ = false;
   bool awaits_room_ = false;  // in the memory budget of the connection
   bool done_ = false;

@@ -79,6 +79,12 @@ void Services::MakeMetrics() {
   metrics_.watch_send_failures = failures("send", "watch");
   metrics_.keep_alive_receive_failures = failures("receive", "lease-keepalive");
   metrics_.keep_alive_send_failures = failures("send", "lease-keepalive");
+  metrics_.slow_readers_ended =
+      &r.AddCounter("mainstay_readers_ended_total",
+                    "Calls that were ended because their slow reads kept too much alive.");
+  r.AddGaugeFn("mainstay_abandoned_request_bytes",
+               "Bytes of requests that still wait in a queue although their clients have gone.",
+               [bytes = abandoned_bytes_] { return static_cast<double>(bytes->load()); });
   ranges_ = &r.AddCounter("etcd_mvcc_range_total", "Total number of ranges seen by this member.");
   for (size_t ok = 0; ok < 2; ++ok) {
     range_seconds_[ok] = &r.AddHistogram(

@@ -25,9 +25,9 @@
 #include "env/clock.h"
 #include "env/executor.h"
 #include "rpc/call.h"
+#include "rpc/call_queue.h"
 #include "rpc/loop.h"
 #include "rpc/method.h"
-#include "rpc/password_queue.h"
 #include "rpc/request_log.h"
 #include "server/server.h"
 
@@ -52,11 +52,15 @@ struct ServicesOptions {
   // How often a range that is being sent is looked at: if a compaction waits for it and its client
   // hardly reads, it ends.
   std::chrono::nanoseconds slow_range_period = std::chrono::seconds(30);
+  // After so many such periods in a row, the range ends however fast its client reads.
+  int slow_range_periods_max = 10;
   // The same for snapshots, always: each keeps what is removed meanwhile on the disk. And how many
   // there may be.
   std::chrono::nanoseconds slow_snapshot_period = std::chrono::minutes(5);
   size_t snapshots_max = 8;
   size_t slow_progress_bytes_min = 8 << 20;  // in a period
+  // The requests that still wait in a queue after their clients have gone; see Call::Release().
+  size_t abandoned_bytes_max = 128 << 20;
   RequestLogOptions log{};
 };
 
@@ -71,6 +75,7 @@ struct ServicesMetrics {
   Histogram* snapshot_seconds = nullptr;      // as long as the state is held
   Counter* keep_alive_receive_failures = nullptr;
   Counter* keep_alive_send_failures = nullptr;
+  Counter* slow_readers_ended = nullptr;
 };
 
 // Labels `type` of etcd_server_request_duration_seconds that reads have; the server observes those
@@ -118,7 +123,12 @@ class Services {
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
-  PasswordQueue& passwords() { return passwords_; }
+  // Hashing a password takes tens of milliseconds. One at a time leaves the pool to readers.
+  CallQueue& passwords() { return passwords_; }
+  // Each list of a lease's keys is a copy of all of them, made before any budget can count it.
+  CallQueue& lease_key_lists() { return lease_key_lists_; }
+  // The sum that ServicesOptions::abandoned_bytes_max limits. A call may outlive this object.
+  const std::shared_ptr<std::atomic<size_t>>& abandoned_bytes() const { return abandoned_bytes_; }
   void ObserveRead(ReadType type, bool success, MonoTime started);
   // The right to make a snapshot, until the last copy goes (any thread); null if all are given
   // away.
@@ -137,7 +147,10 @@ class Services {
   absl::flat_hash_map<absl::string_view, const Method*> by_path_;
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
   ServicesMetrics metrics_;
-  PasswordQueue passwords_;
+  CallQueue passwords_{/*running_max=*/1, /*waiting_max=*/1000};
+  CallQueue lease_key_lists_{/*running_max=*/4, /*waiting_max=*/10'000};
+  const std::shared_ptr<std::atomic<size_t>> abandoned_bytes_ =
+      std::make_shared<std::atomic<size_t>>(0);
   RequestLog request_log_{p_.options.log, p_.clock, p_.metrics};
   Counter* ranges_ = nullptr;
   Histogram* range_seconds_[2] = {};

@@ -44,12 +44,11 @@ EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_
 // What the pool works on.
 class Sending {
  public:
-  Sending(Services& services, server::PinnedState state, std::string version)
+  Sending(Services& services, std::string version)
       : services_(services),
         version_(std::move(version)),
         began_(services.clock().Now()),
-        state_(std::move(state)),
-        revision_(state_->view.revision()),
+        revision_(services.server().View().revision()),
         digest_(services.upkeep_pool()) {}
   Sending(const Sending&) = delete;
   Sending& operator=(const Sending&) = delete;
@@ -65,6 +64,11 @@ class Sending {
     ResponseStreamer::Step step;
     if (!services_.server().store_ok()) {  // a valid digest must not vouch for a diverged store
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
+    }
+    if (KeepsReplacedStoreTooLong()) {
+      step.read_error =
+          absl::AbortedError("the snapshot keeps a store alive that has been replaced");
+      return step;
     }
     YieldWhenPreempted pace;
     mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
@@ -92,6 +96,15 @@ class Sending {
   }
 
  private:
+  // The snapshot keeps the index and the files of its store alive. Once another store has replaced
+  // that one, the client has one more period to finish, however fast it reads.
+  bool KeepsReplacedStoreTooLong() {
+    const MonoTime now = services_.clock().Now();
+    if (image_ == nullptr || services_.server().stores_installed() == stores_installed_) {
+      current_at_ = now;
+    }
+    return now - current_at_ > services_.options().slow_snapshot_period;
+  }
   // Otherwise what preempts a step is most likely the snapshot's own sending and receiving.
   bool OthersWrite() {
     const MonoTime now = services_.clock().Now();
@@ -101,8 +114,10 @@ class Sending {
     }
     return now < polite_until_;
   }
+  // The state is pinned only now, because a client can delay the first step for minutes.
   mainstay::Status Open() {
-    MS_ASSIGN_OR_RETURN(image_, services_.open_snapshot()(*std::exchange(state_, std::nullopt),
+    stores_installed_ = services_.server().stores_installed();
+    MS_ASSIGN_OR_RETURN(image_, services_.open_snapshot()(services_.server().PinState(),
                                                           [this] { return wanted_.load(); }));
     return {};
   }
@@ -118,10 +133,11 @@ class Sending {
   Services& services_;
   const std::string version_;
   const MonoTime began_;
-  std::optional<server::PinnedState> state_;
   std::unique_ptr<ByteStream> image_;
   std::string blob_;
   uint64_t sent_ = 0;
+  uint64_t stores_installed_ = 0;  // when the state was pinned
+  MonoTime current_at_{0};         // when its store was last seen to be the current one
   int64_t revision_;  // the newest that was seen
   MonoTime polite_until_{0};
   StreamDigest digest_;
@@ -148,8 +164,8 @@ class SnapshotHandler : public StreamHandler {
       return FinishError(call_.shared_from_this(), Error::kTooManyRequests);
     }
     server::Server& server = ServerOf(call_);
-    sending_ = std::make_shared<Sending>(call_.loop().services(), server.PinState(),
-                                         server.GetStatus().storage_version);
+    sending_ =
+        std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
     // The place is free again when the state is: a step may still run when the call has ended.
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.upkeep_pool(),
                       [sending = sending_, place = std::move(place)] { return sending->Next(); });

@@ -6,7 +6,6 @@
 #include <variant>
 #include <vector>
 
-#include "common/log.h"
 #include "rpc/handler_util.h"
 #include "rpc/response_streamer.h"
 
@@ -14,10 +13,21 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr size_t kPartBytes = 256 << 10;
+// About what a detached cursor takes.
+constexpr size_t kCursorBytes = 2 << 10;
 
 struct Sending {
   std::vector<TxnPiece> pieces;
   size_t at = 0;
+
+  // The memory of the pieces that are not sent yet. They can hold the previous values of many keys.
+  size_t HeldBytes() const {
+    size_t bytes = 0;
+    for (size_t i = at; i < pieces.size(); ++i) {
+      bytes += pieces[i].bytes.size() + kCursorBytes;
+    }
+    return bytes;
+  }
 };
 
 ResponseStreamer::Step NextPart(Sending& sending) {
@@ -27,19 +37,18 @@ ResponseStreamer::Step NextPart(Sending& sending) {
     TxnPiece& piece = sending.pieces[sending.at];
     part.Append(std::move(piece.bytes));
     if (piece.rest != nullptr && !piece.rest->done()) {
-      if (const Status status = piece.rest->Read(kPartBytes, &part); !status.ok()) {
-        MS_LOG(kError, "a transaction's answer was broken off: its records cannot be read")
-            .Error(Message(status));
-        step.done = true;
-        step.status = ToStatus(Error::kInternal);
+      step.read_error = piece.rest->Read(kPartBytes, &part);
+      if (!step.read_error.ok()) {
         return step;
       }
     }
     if (piece.rest == nullptr || piece.rest->done()) {
+      piece.rest = nullptr;
       ++sending.at;
     }
   }
   step.done = sending.at == sending.pieces.size();
+  step.held_bytes = sending.HeldBytes();
   step.parts.push_back(std::move(part));
   return step;
 }
@@ -55,7 +64,7 @@ Status FinishRange(mvcc::RangeCursor cursor,
   *answer_bytes += cursor.encoded_bytes();
   if (*answer_bytes > whole_max && !cursor.done()) {
     out->rest = std::make_shared<mvcc::RangeCursor>(std::move(cursor));
-    return absl::OkStatus();
+    return out->rest->Detach();
   }
   out->kvs.reserve(cursor.kv_count());
   while (!cursor.done()) {
@@ -111,14 +120,23 @@ void AnswerTxn(const CallPtr& call,
   if (call->ended()) {
     return;
   }
-  const int64_t seen = answer.pieces.front().rest->compact_revision();
+  int64_t oldest = INT64_MAX;
+  bool uses_sort_budget = false;
+  for (const TxnPiece& piece : answer.pieces) {
+    if (piece.rest != nullptr) {
+      oldest = std::min(oldest, piece.rest->read_revision());
+      uses_sort_budget = uses_sort_budget || piece.rest->uses_sort_budget();
+    }
+  }
+  Sending sending{std::move(answer.pieces)};
+  const size_t held_bytes = sending.HeldBytes();
   auto handler = std::make_unique<StreamerHandler>(
       *call, ResponseStreamer::Mode::kParts,
-      [sending = Sending{std::move(answer.pieces)}]() mutable { return NextPart(sending); });
+      [sending = std::move(sending)]() mutable { return NextPart(sending); });
   ResponseStreamer& streamer = handler->streamer();
   call->set_handler(std::move(handler));
-  streamer.EndIfSlowWithView(seen, if_slow);
-  streamer.Start();
+  streamer.EndIfSlowWithCursors(oldest, uses_sort_budget, if_slow);
+  streamer.Start(held_bytes);
 }
 
 }  // namespace mainstay::rpc

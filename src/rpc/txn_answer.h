@@ -17,7 +17,7 @@
 namespace mainstay::rpc {
 
 // Puts an opened range into a txn's answer: its records while the answer is at most `whole_max`
-// bytes, else the cursor. Adds to `answer_bytes`.
+// bytes, else the detached cursor. Adds to `answer_bytes`.
 Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t whole_max,
                    uint64_t* answer_bytes,

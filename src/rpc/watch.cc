@@ -2,6 +2,7 @@
 
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "rpc/handler_util.h"
 #include "rpc/hub_stream.h"
@@ -31,6 +32,8 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
 // on with few. The hub's own limit on a stream is higher.
 constexpr size_t kUntakenMax = 256;
 constexpr size_t kUntakenFew = 64;
+// The input also pauses while those requests are larger than this together.
+constexpr size_t kUntakenBytesMax = 1 << 20;
 
 // etcd gives the refusal's reason with the prefix of Go's gRPC status.
 std::string RefusalReason(Error error) {
@@ -78,8 +81,9 @@ class WatchHandler : public StreamHandler, public HubListener {
     if (!taken) {
       return call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }
-    ++untaken_;
-    if (!paused_ && untaken_ >= kUntakenMax) {
+    untaken_.push_back(message.size());
+    untaken_bytes_ += message.size();
+    if (!paused_ && (untaken_.size() >= kUntakenMax || untaken_bytes_ > kUntakenBytesMax)) {
       paused_ = true;
       call_.SetInputPaused(true);
     }
@@ -89,12 +93,30 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnWritten(size_t bytes) override { stream_.Drained(bytes); }
 
  private:
-  void OnHubMessage(BufferChain body) override { call_.Send(std::move(body)); }
+  void OnHubMessage(BufferChain body) override {
+    call_.Send(std::move(body));
+    if (untaken_bytes_ > 0) {
+      CountUntaken();  // The transport counts a request only until the next message is sent.
+    }
+  }
+  // Counts the requests that wait in the hub in the connection's memory budget. They wait for as
+  // long as the client does not read. Returns false if they do not fit; the call has ended then.
+  bool CountUntaken() {
+    if (call_.ended() || call_.memory().Reserve(untaken_bytes_)) {
+      return true;
+    }
+    call_.FinishUnread(ToStatus(Error::kOverloaded));
+    return false;
+  }
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
   // May come back here through OnMessage().
   void OnHubRequestHandled() override {
-    --untaken_;
-    if (paused_ && untaken_ <= kUntakenFew) {
+    untaken_bytes_ -= untaken_.front();
+    untaken_.erase(untaken_.begin());
+    if (!CountUntaken()) {
+      return;
+    }
+    if (paused_ && untaken_.size() <= kUntakenFew && untaken_bytes_ <= kUntakenBytesMax) {
       paused_ = false;
       call_.SetInputPaused(false);
     }
@@ -114,7 +136,8 @@ class WatchHandler : public StreamHandler, public HubListener {
 
   Call& call_;
   HubStream stream_;
-  size_t untaken_ = 0;
+  std::vector<size_t> untaken_;  // the sizes of the requests, oldest first
+  size_t untaken_bytes_ = 0;
   bool paused_ = false;
 };
 

@@ -300,6 +300,7 @@ MemberMetrics::Sources Member::MetricSources() {
           .revision = [this] { return static_cast<double>(shared_.revision.load()); },
           .compact_revision = [this] { return static_cast<double>(View().compact_revision()); },
           .open_views = [this] { return static_cast<double>(boot_.store->open_views()); },
+          .reader_costs = [this] { return boot_.store->reader_costs(); },
           .auth_revision = [this] { return static_cast<double>(authorizer_.revision()); }};
 }
 

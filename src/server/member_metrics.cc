@@ -27,6 +27,15 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
           std::move(sources.compact_revision));
   AddRead("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
           std::move(sources.open_views));
+  const auto costs = std::move(sources.reader_costs);
+  AddRead("mainstay_readers_waiting", "Reads that wait for their client or in a queue.",
+          [costs] { return static_cast<double>(costs().held_views); });
+  AddRead("mainstay_readers_retained_bytes",
+          "Memory of replaced index nodes that is kept alive for reads in progress.",
+          [costs] { return static_cast<double>(costs().retained_bytes); });
+  AddRead("mainstay_readers_compaction_wait_bytes",
+          "Growth of the store since a compaction began to wait for reads; 0 if none waits.",
+          [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
   AddRead("etcd_debugging_auth_revision", "The current revision of auth store.",
           std::move(sources.auth_revision));
 }

@@ -8,6 +8,7 @@
 
 #include "common/metrics.h"
 #include "common/types.h"
+#include "mvcc/store.h"
 
 namespace mainstay::server {
 
@@ -19,6 +20,7 @@ class MemberMetrics {
     std::function<double()> revision;
     std::function<double()> compact_revision;
     std::function<double()> open_views;
+    std::function<mvcc::Store::ReaderCosts()> reader_costs;
     std::function<double()> auth_revision;
   };
   // The sources are asked until this object goes.

@@ -20,7 +20,7 @@ constexpr std::chrono::seconds kSavingIndexMax(5);
 // Less dead space is left alone.
 constexpr int64_t kDeadBytesMin = 64 << 20;
 constexpr std::chrono::minutes kChoreRetry(1);
-// Each hash at a compaction reads all rows, and holds two views until it begins. A follower that
+// Each hash at a compaction reads all rows, and delays the removal of rows. A follower that
 // catches up meets compactions faster than it can hash a large store.
 constexpr int64_t kRowsToHashMax = 1'000'000;
 
@@ -218,11 +218,20 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t rows = p_.store.index_lag().size;
   rows_to_hash_ += rows;
+  // Clients can fill the pool with long jobs, so the view is put aside until this job's turn.
   const bool taken = p_.pool.TrySubmit(
-      [this, generation, rows, canceled = FollowStore(), begun = std::move(begun)]() mutable {
-        const std::shared_ptr<const void> delay = std::exchange(begun.before, {}).DelayRemoval();
+      [this, generation, rows, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
+       revision = begun.revision, previous = begun.previous]() mutable {
+        StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
+        if (!view.ok()) {
+          rows_to_hash_ -= rows;
+          MS_LOG(kInfo, "the store is not hashed at a compaction: the hash waited for too long")
+              .Num("compact-revision", revision);
+          return;
+        }
+        const std::shared_ptr<const void> delay = view->DelayRemoval();
         const StatusOr<mvcc::ReadView::KvHash> hash =
-            std::move(begun.after).HashKvWith(begun.revision, begun.previous, canceled.get());
+            std::move(*view).HashKvWith(revision, previous, canceled.get());
         rows_to_hash_ -= rows;
         if (!hash.ok()) {
           HashFailed(hash.status());
@@ -231,7 +240,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
         compaction_hashes_.Store(*hash, generation);
         MS_LOG(kInfo, "storing new hash")
             .Unsigned("hash", hash->hash)
-            .Num("compact-revision", begun.revision)
+            .Num("compact-revision", revision)
             .Num("revision", hash->hash_revision);
       });
   if (!taken) {

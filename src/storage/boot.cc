@@ -96,6 +96,8 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
       out.store, mvcc::Store::Open(
                      *out.backend,
                      {.compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
+                      .held_view_bytes_max = boot.options.held_view_bytes_max,
+                      .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
                       .saved_index = {&boot.env.files, out.dir.store + kSavedIndexFile}}));
   return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }

@@ -494,6 +494,18 @@ TEST_F(SlowClientTest, AReaderThatStopsDoesNotStopCompactions) {
   }
 }
 
+TEST_F(SlowClientTest, AReaderThatKeepsJustEnoughPaceCannotDelayACompactionForEver) {
+  member_.Stop();
+  member_.config().services.slow_progress_bytes_min = 0;  // Every pace is enough.
+  member_.config().services.slow_range_periods_max = 2;
+  member_.Start();
+  Reconnect();
+  Http slow(member_.port());
+  AskForAll(slow, "/etcdserverpb.KV/Range");
+  EXPECT_EQ(Compact(Put("big0", "new").header().revision(), /*physical=*/true), kFine);
+  EXPECT_NE(member_.MetricsText().find("\nmainstay_readers_ended_total 1\n"), std::string::npos);
+}
+
 // Each snapshot under way holds the state that it is made of.
 TEST_F(SlowClientTest, SnapshotsThatAreNotReadHoldNothingForEver) {
   Http stalled(member_.port());
@@ -646,6 +658,73 @@ TEST_F(HttpTest, M54MetricsAreCompressedOnRequest) {
   EXPECT_TRUE(packed.Has("Content-Encoding: gzip"));
   EXPECT_TRUE(packed.body.starts_with("\x1f\x8b"));
   EXPECT_LT(packed.body.size(), plain.body.size() / 5);
+}
+
+class AbandonedRequestTest : public RpcTest {
+ protected:
+  static TestMember::Config SmallBudget() {
+    TestMember::Config config = TestMember::DefaultConfig();
+    config.services.abandoned_bytes_max = 10'000;
+    return config;
+  }
+  AbandonedRequestTest() : RpcTest(SmallBudget()) {}
+  // Repeats a put of 2 KB until it has this outcome. False if that does not happen.
+  bool PutUntil(const Outcome& wanted) {
+    pb::PutRequest put;
+    put.set_key("large");
+    put.set_value(std::string(2000, 'v'));
+    pb::PutResponse response;
+    for (int attempt = 0; attempt < 5000; ++attempt) {
+      if (Call(*kv_, &pb::KV::Stub::Put, put, &response) == wanted) {
+        return true;
+      }
+    }
+    return false;
+  }
+};
+
+TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimitedInBytes) {
+  // A physical compaction waits for as long as this view lives.
+  mvcc::ReadView view = member_.server().View();
+  pb::CompactionRequest request;
+  request.set_revision(Put("k", "v").header().revision());
+  request.set_physical(true);
+  request.GetReflection()->MutableUnknownFields(&request)->AddLengthDelimited(99)->resize(20'000);
+  grpc::ClientContext context;
+  std::thread client([&] {
+    pb::CompactionResponse response;
+    EXPECT_EQ(kv_->Compact(&context, request, &response).error_code(), grpc::StatusCode::CANCELLED);
+  });
+  while (member_.server().View().compact_revision() != request.revision()) {
+    std::this_thread::yield();
+  }
+  context.TryCancel();
+  client.join();
+  EXPECT_TRUE(PutUntil({grpc::StatusCode::RESOURCE_EXHAUSTED, "etcdserver: too many requests"}));
+  Put("small", "requests are still served");
+  view = {};
+  EXPECT_TRUE(PutUntil(kFine));
+}
+
+using LeaseKeyListTest = RpcTest;
+
+TEST_F(LeaseKeyListTest, MoreCallsThanHaveATurnAreAllServed) {
+  pb::LeaseGrantResponse granted;
+  ASSERT_EQ(Grant(7, 600, &granted), kFine);
+  Put("leased", "v", 7);
+  std::vector<std::jthread> clients;
+  for (int i = 0; i < 16; ++i) {
+    clients.emplace_back([this] {
+      pb::LeaseTimeToLiveRequest request;
+      request.set_id(7);
+      request.set_keys(true);
+      for (int round = 0; round < 20; ++round) {
+        pb::LeaseTimeToLiveResponse response;
+        ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseTimeToLive, request, &response), kFine);
+        ASSERT_EQ(response.keys_size(), 1);
+      }
+    });
+  }
 }
 
 }  // namespace

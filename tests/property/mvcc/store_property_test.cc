@@ -353,6 +353,9 @@ class Pair {
     ASSERT_TRUE(cursor.ok() && cursor->ok());
     ASSERT_EQ((*cursor)->count(), wanted->count);
     ASSERT_EQ((*cursor)->more(), wanted->more);
+    if (generator_.Below(2) == 0) {
+      ASSERT_TRUE((*cursor)->Detach().ok());
+    }
     BufferChain out;
     while (!(*cursor)->done()) {
       ASSERT_TRUE((*cursor)->Read(1 + generator_.Below(200), &out).ok());
@@ -413,6 +416,8 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
+                                          // Some deferred ranges are read on a newer index.
+                                          .held_view_bytes_max = 1000,
                                           .saved_index = saved_index_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);

@@ -23,8 +23,7 @@ class StoreTest : public testing::Test {
   StoreTest() { Reopen(); }
   void Reopen() {
     store_ = nullptr;
-    StatusOr<std::unique_ptr<Store>> opened =
-        Store::Open(*backend_, {.record_cache_bytes = 1 << 20, .compaction_batch = 3});
+    StatusOr<std::unique_ptr<Store>> opened = Store::Open(*backend_, options_);
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
   }
@@ -79,6 +78,7 @@ class StoreTest : public testing::Test {
   }
 
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
+  Store::Options options_{.record_cache_bytes = 1 << 20, .compaction_batch = 3};
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;
   AnyLease leases_;
@@ -333,6 +333,181 @@ TEST_F(StoreTest, M22ALoopDoesNotWalkOverManyDeletedKeys) {
   EXPECT_FALSE(store_->View().AnswersWithoutDisk({.key = "k", .range_end = "l"}));
   EXPECT_EQ(Keys({.key = "a", .range_end = "zz"}), "a=1 z=2 ");
   EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
+}
+
+// Readers that wait, in a store whose budgets for them are small.
+class WaitingReaderTest : public StoreTest {
+ protected:
+  static constexpr size_t kMemoryBudget = 20'000;
+  static constexpr int64_t kGrowthBudget = 10'000;
+  WaitingReaderTest() {
+    options_.held_view_bytes_max = kMemoryBudget;
+    options_.reader_growth_bytes_max = kGrowthBudget;
+    Reopen();
+    for (int i = 0; i < 100; ++i) {
+      Put(Key(i * 7 % 100), "first");
+    }
+  }
+  static std::string Key(int i) { return "k" + std::to_string(100 + i); }
+  static RangeCursor Open(const ReadView& view, const RangeRequest& request) {
+    return **view.OpenRange(request);
+  }
+  RangeCursor OpenDetached(const RangeRequest& request) {
+    RangeCursor cursor = Open(store_->View(), request);
+    EXPECT_TRUE(cursor.Detach().ok());
+    return cursor;
+  }
+  static std::string ReadAll(RangeCursor cursor) {
+    BufferChain all;
+    EXPECT_TRUE(cursor.Read(SIZE_MAX, &all).ok());
+    return all.ToString();
+  }
+  void Compact(int64_t revision) {
+    EXPECT_EQ(store_->Compact(revision, batch_), Error::kOk);
+    Publish();
+  }
+  // Removes rows until the compaction is finished or has to wait.
+  void RemoveRows() {
+    while (store_->CompactSome(batch_)) {
+      Publish();
+    }
+  }
+  const RangeRequest all_{.key = "k", .range_end = "l"};
+};
+
+TEST_F(WaitingReaderTest, HeldViewsKeepNoMoreAliveThanTheBudgetAndStillShowTheirRevision) {
+  ReadView view = store_->View();
+  const std::string expected = ReadAll(Open(view, all_));
+  for (int i = 0; i < 100; ++i) {
+    Put(Key(i), "second");
+  }
+  EXPECT_GT(store_->reader_costs().retained_bytes, 4 * kMemoryBudget) << "for a plain view";
+  const HeldView held = std::exchange(view, {}).Hold();
+  for (int i = 0; i < 100; ++i) {
+    i % 2 == 0 ? Delete(Key(i)) : Put(Key(i + 100), "new");
+  }
+  for (int i = 0; i < 100; ++i) {
+    const HeldView later = store_->View().Hold();
+    Put(Key(i), "third");
+    EXPECT_LE(store_->reader_costs().retained_bytes, kMemoryBudget);
+  }
+  RangeCursor cursor = Open(*held.Resume(), all_);
+  EXPECT_EQ(cursor.count(), 100);
+  EXPECT_EQ(cursor.revision(), 101);
+  EXPECT_EQ(ReadAll(std::move(cursor)), expected);
+}
+
+TEST_F(WaitingReaderTest, DetachedCursorsReadTheirRevisionWhileItsKeysChange) {
+  RangeRequest sorted = all_;
+  sorted.sort_target = SortTarget::kMod;
+  sorted.sort_order = SortOrder::kDescend;
+  RangeRequest keys_only = sorted;
+  keys_only.keys_only = true;
+  for (const RangeRequest& request : {all_, sorted, keys_only}) {
+    const std::string expected = ReadAll(Open(store_->View(), request));
+    RangeCursor cursor = OpenDetached(request);
+    Compact(cursor.read_revision());
+    RemoveRows();
+    EXPECT_FALSE(store_->compacting()) << "the cursor needs nothing that this one removes";
+    BufferChain read;
+    for (int i = 0; !cursor.done(); ++i) {
+      ASSERT_TRUE(cursor.Read(1, &read).ok());
+      Delete(Key(i + 1));
+      Put(Key(i) + "+", "new");
+      EXPECT_EQ(store_->reader_costs().retained_bytes, 0U);
+    }
+    EXPECT_EQ(read.ToString(), expected);
+    EXPECT_EQ(store_->reader_costs().held_views, 0U);
+  }
+}
+
+TEST_F(WaitingReaderTest, ARangeInsideATxnSeesOnlyTheChangesBeforeItHoweverLongItWaits) {
+  TxnRequest txn;
+  txn.success.push_back({PutRequest{.key = "k100", .value = "before"}});
+  txn.success.push_back({all_});
+  txn.success.push_back({PutRequest{.key = "k101", .value = "behind"}});
+  WriteContext context{batch_, leases_, changes_};
+  const ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  Publish();
+  for (int i = 0; i < 100; ++i) {
+    Put(Key(i), "later");
+  }
+  EXPECT_LE(store_->reader_costs().retained_bytes, kMemoryBudget);
+  const std::string read =
+      ReadAll(*std::get<RangeResult>(result->responses[1].result).deferred->Open());
+  EXPECT_THAT(read, testing::HasSubstr("before"));
+  EXPECT_THAT(read, testing::Not(testing::HasSubstr("behind")));
+  EXPECT_THAT(read, testing::Not(testing::HasSubstr("later")));
+}
+
+TEST_F(WaitingReaderTest, ACompactionWaitsForAReaderUntilTheStoreHasGrownByTheBudget) {
+  RangeCursor cursor = OpenDetached(all_);
+  const int64_t revision = Put(Key(99), "second");
+  RangeCursor later = OpenDetached(all_);
+  Compact(revision);
+  RemoveRows();
+  Put("value", std::string(kGrowthBudget / 2, 'v'));
+  RemoveRows();
+  EXPECT_TRUE(store_->compacting());
+  EXPECT_GT(store_->reader_costs().compaction_wait_bytes, kGrowthBudget / 2);
+  BufferChain read;
+  EXPECT_TRUE(cursor.Read(1, &read).ok());
+
+  Put("value", std::string(kGrowthBudget / 2, 'v'));
+  RemoveRows();
+  EXPECT_FALSE(store_->compacting());
+  EXPECT_EQ(store_->reader_costs().compaction_wait_bytes, 0);
+  EXPECT_TRUE(absl::IsAborted(cursor.Read(1, &read)));
+  EXPECT_TRUE(later.Read(1, &read).ok());
+}
+
+TEST_F(WaitingReaderTest, NoRowIsRemovedInTheMiddleOfARead) {
+  const HeldView held = store_->View().Hold();
+  Compact(Put(Key(0), "second"));
+  RemoveRows();
+  ReadView reading = *held.Resume();
+  Put("value", std::string(2 * kGrowthBudget, 'v'));
+  RemoveRows();
+  EXPECT_EQ(store_->rows_removed(), 0);
+  reading = {};
+  EXPECT_TRUE(absl::IsAborted(held.Resume().status()));
+  RemoveRows();
+  EXPECT_EQ(store_->rows_removed(), 1);
+}
+
+TEST_F(WaitingReaderTest, ReadersThatOverlapDoNotKeepEveryCompactionFromStarting) {
+  RangeCursor reader = OpenDetached(all_);
+  for (int round = 0; round < 5; ++round) {
+    Compact(Put(Key(0), "again"));
+    RemoveRows();
+    reader = OpenDetached(all_);
+  }
+  EXPECT_GE(store_->rows_removed(), 3);
+}
+
+TEST_F(WaitingReaderTest, TheKeysOfADetachedSortedRangeCountInTheSortBudget) {
+  options_.sort_bytes_max = 10'000;
+  Reopen();
+  Put("k" + std::string(6000, 'x'), "long");
+  RangeRequest sorted = all_;
+  sorted.sort_order = SortOrder::kDescend;
+  const RangeCursor first = OpenDetached(sorted);
+  EXPECT_TRUE(first.uses_sort_budget());
+  EXPECT_TRUE(store_->View().sort_budget_half_used());
+  EXPECT_TRUE(absl::IsResourceExhausted(Open(store_->View(), sorted).Detach()));
+}
+
+TEST_F(StoreTest, LongKeysCountInWhatIsReadWithoutThePool) {
+  Put(std::string(600'000, 'a'), "");
+  Put(std::string(600'000, 'b'), "");
+  RangeRequest keys{.key = "a", .range_end = "c"};
+  keys.keys_only = true;
+  EXPECT_FALSE(store_->View().AnswersWithoutDisk(keys));
+  TxnRequest txn;
+  txn.success.push_back({keys});
+  WriteContext context{batch_, leases_, changes_};
+  const ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  EXPECT_NE(std::get<RangeResult>(result->responses[0].result).deferred, nullptr);
 }
 
 }  // namespace

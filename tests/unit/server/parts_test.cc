@@ -300,7 +300,7 @@ TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(1), Term(2), {}}).ok());
   store_->Publish([](std::vector<mvcc::EventBatch>&&) {});
   const auto hash_at = [&](int64_t revision) {
-    jobs.HashCompaction({revision, -1, store_->View(), store_->View()});
+    jobs.HashCompaction({revision, -1, store_->View()});
   };
   for (int i = 0; i < 100; ++i) {
     hash_at(2);
