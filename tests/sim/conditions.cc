@@ -43,6 +43,9 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
+  // Small enough for the stalled readers of a short run to reach.
+  out->held_view_bytes_max = 8 << 10;
+  out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);
 }
 

@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 
 #include "common/check.h"
+#include "tests/sim/stalled_reader.h"
 
 namespace mainstay::sim {
 
@@ -23,6 +24,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"network", &Faults::BadNetwork},
       {"stall", &Faults::StallDisk},
       {"thread", &Faults::StallThread},
+      {"reader", &Faults::StallReader},
       {"clock", &Faults::StepClock},
       {"transfer", &Faults::MoveLeader},
       {"eio", &Faults::FailDisk},
@@ -209,6 +211,13 @@ void Faults::StallThread(Span length) {
 void Faults::StallThreadOf(Node& node, Span length) {
   static constexpr const char* kTasks[] = {"raft", "apply", "timer", "watch-0"};
   node.process().Stall(kTasks[world_.random().Below(std::size(kTasks))], world_.now() + length);
+}
+
+// Long enough for a compaction to pass the reader's revision.
+void Faults::StallReader(Span length) {
+  if (Node& node = Any(); node.ready() && node.server().store_ok()) {
+    StartStalledReader(world_, node, 4 * length);
+  }
 }
 
 void Faults::StepClock(Span) {

@@ -55,6 +55,7 @@ class Faults {
   void BadNetwork(Span length);
   void StallDisk(Span length);
   void StallThread(Span length);
+  void StallReader(Span length);
   void StepClock(Span length);
   void MoveLeader(Span length);
   void FailDisk(Span length);

@@ -52,6 +52,7 @@ class Node {
   uint64_t life() const { return lives_; }
   // REQUIRES: running().
   server::Server& server() { return *life_->server; }
+  const MetricRegistry& metrics() const { return life_->metrics; }
   Process& process() { return life_->process; }
   const server::Server& server() const { return *life_->server; }
   // Of the member that runs, or ran last.

@@ -1,0 +1,146 @@
+#include "tests/sim/stalled_reader.h"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "fmt/format.h"
+
+namespace mainstay::sim {
+namespace {
+
+class StalledReader : public std::enable_shared_from_this<StalledReader> {
+ public:
+  StalledReader(World& world, Node& node, Span length)
+      : world_(world),
+        node_(node),
+        life_(node.life()),
+        stores_installed_(node.server().stores_installed()),
+        until_(world.now() + length),
+        crawls_(world.Chance(50)) {}
+
+  void Start() {
+    const std::string_view zero("\0", 1);
+    mvcc::RangeRequest request{.key = zero, .range_end = zero};
+    request.keys_only = world_.Chance(20);
+    if (world_.Chance(30)) {
+      request.sort_target = mvcc::SortTarget::kMod;
+      request.sort_order = mvcc::SortOrder::kDescend;
+    }
+    const mvcc::ReadView view = node_.server().View();
+    auto whole = view.OpenRange(request);
+    auto slow = view.OpenRange(request);
+    if (!Check(whole.status()) || !Check(slow.status()) ||
+        !Check((**whole).Read(SIZE_MAX, &expected_))) {
+      return;
+    }
+    cursor_.emplace(**std::move(slow));
+    queued_ = view.Hold(view.revision());
+    if (Check(cursor_->Detach())) {
+      LookLater();
+    }
+  }
+
+ private:
+  static constexpr Span kLookEvery = std::chrono::milliseconds(100);
+  // An earlier compaction may first wait for other readers, with a budget of its own, and one batch
+  // of writes can overshoot each budget. So the store may grow by the budget several times.
+  static constexpr int kBudgetsMax = 4;
+
+  void LookLater() {
+    world_.After(kLookEvery, [self = shared_from_this()] { self->Look(); });
+  }
+
+  void Look() {
+    if (!node_.running() || node_.life() != life_ || !node_.server().store_ok()) {
+      return;
+    }
+    CheckRetainedMemory();
+    CheckDelayedCompaction();
+    if (world_.now() < until_) {
+      if (!crawls_ || Read(1)) {
+        LookLater();
+      }
+    } else if (Read(SIZE_MAX) && received_.ToString() != expected_.ToString()) {
+      Fail("has read other records than the store held when it began");
+    }
+  }
+
+  // Returns false if the reader has ended.
+  bool Read(size_t bytes) {
+    const Status status = cursor_->Read(bytes, &received_);
+    if (!absl::IsAborted(status)) {
+      return Check(status);
+    }
+    if (!store_replaced() && !delays_compaction()) {
+      Fail("was ended although no compaction waits for it");
+    }
+    return false;
+  }
+
+  void CheckRetainedMemory() {
+    constexpr std::string_view kGauge = "\nmainstay_readers_retained_bytes ";
+    // Rendering all metrics is slow, so only some looks do it.
+    if (world_.now() < until_ && !world_.Chance(3)) {
+      return;
+    }
+    const std::string page = node_.metrics().RenderText();
+    const double retained = std::stod(page.substr(page.find(kGauge) + kGauge.size(), 32));
+    const size_t budget = node_.server().options().held_view_bytes_max;
+    if (retained > static_cast<double>(budget)) {
+      Fail(fmt::format("keeps {} bytes alive, and the budget is {}", retained, budget));
+    }
+  }
+
+  void CheckDelayedCompaction() {
+    if (store_replaced() || !delays_compaction()) {
+      return;
+    }
+    const int64_t size = node_.server().GetStatus().db_size_in_use_bytes;
+    size_mark_ = std::min(size_mark_, size);
+    if (size - size_mark_ > node_.server().options().reader_growth_bytes()) {
+      size_mark_ = size;
+      ++budgets_used_;
+    }
+    if (budgets_used_ > kBudgetsMax && queued_.Resume().ok()) {
+      Fail(fmt::format("still delays a compaction after the store has grown by {} budgets",
+                       budgets_used_));
+    }
+  }
+
+  bool store_replaced() const { return node_.server().stores_installed() != stores_installed_; }
+  bool delays_compaction() const {
+    return node_.server().View().compact_revision() > cursor_->read_revision();
+  }
+  bool Check(const Status& status) {
+    if (!status.ok()) {
+      Fail("met an error: " + std::string(Message(status)));
+    }
+    return status.ok();
+  }
+  void Fail(const std::string& what) {
+    world_.Violation(fmt::format("a stalled reader on member {} {}", node_.number(), what));
+  }
+
+  World& world_;
+  Node& node_;
+  const uint64_t life_;
+  const uint64_t stores_installed_;
+  const MonoTime until_;
+  const bool crawls_;  // It reads one record at each look.
+  std::optional<mvcc::RangeCursor> cursor_;
+  mvcc::HeldView queued_;  // as of a second request of this client that waits for the pool
+  BufferChain expected_, received_;
+  int64_t size_mark_ = INT64_MAX;  // of the store, when the current budget began
+  int budgets_used_ = 0;
+};
+
+}  // namespace
+
+void StartStalledReader(World& world, Node& node, Span length) {
+  std::make_shared<StalledReader>(world, node, length)->Start();
+}
+
+}  // namespace mainstay::sim
