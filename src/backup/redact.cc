@@ -57,7 +57,8 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
     return server::EncodeEntry(header, kUnsupportedKind, "");
   }
   const server::RequestKindInfo& info = *server::FindRequestKind(decoded.kind);
-  const bool anonymous = header.username.empty() && header.auth_revision == 0;
+  // A certificate without a common name gives an auth revision, but no user either.
+  const bool anonymous = header.username.empty();
   // A login only creates a token, and tokens are not part of a snapshot.
   if (info.kind == RequestKind::kAuthenticate || info.scope == server::RequestScope::kNothing ||
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {

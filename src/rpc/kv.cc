@@ -1,5 +1,7 @@
 #include "rpc/kv.h"
 
+#include <memory>
+#include <optional>
 #include <utility>
 
 #include "rpc/handler_util.h"
@@ -75,6 +77,41 @@ void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
   } else {
     AfterBarrier(call, [call, txn = std::move(txn)] { ServeReadTxn(call, txn); });
   }
+}
+
+// Returns the result of a txn that names no key at any depth. Returns nothing for any other txn.
+std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
+  if (!txn.compare.empty()) {
+    return std::nullopt;
+  }
+  mvcc::TxnResult result;
+  result.succeeded = true;
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      const auto* inner = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request);
+      std::optional<mvcc::TxnResult> nested = inner ? ResultOfEmptyTxn(**inner) : std::nullopt;
+      if (!nested) {
+        return std::nullopt;
+      }
+      if (branch == &txn.success) {
+        result.responses.push_back({std::make_unique<mvcc::TxnResult>(*std::move(nested))});
+      }
+    }
+  }
+  return result;
+}
+
+// Responds as the state machine would: only an invalid token or the CORRUPT alarm is an error.
+void AnswerEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
+  if (const ErrorOr<server::RequestInfo> who = WhoAsks(*call); !who.ok()) {
+    return FinishError(call, who.error());
+  }
+  for (const server::AlarmMember& alarm : ServerOf(*call).GetHealth().alarms) {
+    if (alarm.type == server::AlarmType::kCorrupt) {
+      return FinishError(call, Error::kCorrupt);
+    }
+  }
+  AnswerTxn(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
 // The txn is done, whatever comes of its answer: no error here may say that it is not.
@@ -167,6 +204,13 @@ void Txn(const CallPtr& call, Buffer request) {
     call->trace().SetReadOnly("read-only txn ");
     txn->bytes = std::move(request);
     return StartReadTxn(call, std::move(txn));
+  }
+  // A txn that names no key needs no permission. Anyone may send it, so it stays out of the WAL.
+  if (ServerOf(*call).authorizer().enabled()) {
+    if (std::optional<mvcc::TxnResult> result = ResultOfEmptyTxn(txn->request)) {
+      txn->result = *std::move(result);
+      return AfterBarrier(call, [call, txn] { AnswerEmptyTxn(call, txn->result); });
+    }
   }
   ProposeFor(call, RequestKind::kTxn, std::move(request), AnswerWriteTxn);
 }

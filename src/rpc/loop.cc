@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "common/status.h"
+#include "request/entry_codec.h"
+#include "request/quota.h"
 #include "rpc/errors.h"
 #include "rpc/services.h"
 
@@ -18,6 +20,49 @@ constexpr size_t kClientVersionBytesMax = 128;
 // The producing thread sends up to this many answers itself; more go to the loop's thread.
 constexpr size_t kFewAnswers = 8;
 constexpr int kAnswerRoundsMax = 64;
+
+// Returns the permission error that the state machine would give if the client is not a user, and
+// otherwise kOk. Such a client is anonymous, or its certificate or JWT names no existing user.
+Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
+  using enum server::RequestKind;
+  if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
+    return Error::kOk;
+  }
+  const server::RequestKind kind = proposal.kind;
+  const bool writes_keys = kind == kPut || kind == kDeleteRange || kind == kTxn;
+  const bool changes_auth =
+      kind != kAuthenticate &&
+      server::FindRequestKind(static_cast<uint32_t>(kind))->scope == server::RequestScope::kAuth;
+  if (!writes_keys && !changes_auth) {
+    return Error::kOk;  // The handlers of all other requests check the permission themselves.
+  }
+  // Only users have permissions, so the key does not matter.
+  const server::Operation operation{.access = writes_keys ? server::Access::kWrite
+                                                          : server::Access::kAdmin};
+  return server.Authorize(proposal.info, {&operation, 1});
+}
+
+// Returns the error that etcd reports for a write without permission. It checks the size and the
+// alarms first, so their errors take precedence over `refusal`.
+Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
+  const auto kind = static_cast<uint32_t>(proposal.kind);
+  const std::string_view request = proposal.request.view();
+  if (server::EncodedEntrySize({}, kind, request) > server.options().max_request_bytes) {
+    return Error::kRequestTooLarge;
+  }
+  if (server::FindRequestKind(kind)->scope != server::RequestScope::kKeys) {
+    return refusal;
+  }
+  for (const server::AlarmMember& alarm : server.GetHealth().alarms) {
+    if (alarm.type == server::AlarmType::kCorrupt) {
+      return Error::kCorrupt;
+    }
+    if (alarm.type == server::AlarmType::kNoSpace && server::RequestCost(kind, request) > 0) {
+      refusal = Error::kNoSpace;
+    }
+  }
+  return refusal;
+}
 
 }  // namespace
 
@@ -42,18 +87,19 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then) {
     proposals_.push_back(std::move(admitted));
   };
   server::Server& server = services_.server();
-  if (!server.authorizer().enabled() || proposal.info.auth_revision != 0 ||
-      proposal.kind == server::RequestKind::kAuthenticate) {
+  if (RefusalOfNonUser(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
-  // The state machine would refuse this anonymous write, but only after it has reached every WAL
-  // and the backup target. The read barrier shows whether authentication is really still enabled.
+  // The state machine would refuse this write, but only after it has reached every WAL and the
+  // backup target. This member may lag, so it checks again after a read barrier.
   server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
-    if (barrier.error == Error::kOk && !server.authorizer().enabled()) {
+    const Error refusal =
+        barrier.error == Error::kOk ? RefusalOfNonUser(server, proposal) : barrier.error;
+    if (refusal == Error::kOk) {
       return enqueue(proposal, then);
     }
-    then(server::Reply{.error = barrier.error == Error::kOk ? Error::kUserEmpty : barrier.error});
+    then(server::Reply{.error = FirstErrorOf(server, proposal, refusal)});
   }));
 }
 

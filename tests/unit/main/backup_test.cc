@@ -178,6 +178,13 @@ TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEna
     EXPECT_EQ(entries[i] == originals[i], i > 2) << i;
   }
   EXPECT_THAT(entries[2].data.view(), Not(HasSubstr("key")));
+  // This is the header for a certificate without a common name.
+  raft::Entry nameless =
+      RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
+                                   static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
+                   .view());
+  RedactEntries({&nameless, 1}, true);
+  EXPECT_THAT(nameless.data.view(), Not(HasSubstr("key")));
 }
 
 // ---- the choice between histories
