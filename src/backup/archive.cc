@@ -176,6 +176,8 @@ void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
   }
   if (earlier->parent_seen != WallTime(0)) {
     parent_seen = earlier->parent_seen;
+    replaced = earlier->replaced;
+    replaced_seen = earlier->replaced_seen;
   }
 }
 
@@ -186,9 +188,10 @@ std::string HistoryToJson(const std::optional<HistoryRecord>& record) {
   const History& history = record->history;
   return fmt::format(
       R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
-      R"("origin":{},"members":{}}})",
+      R"("replaced":"{:016x}","replaced_seen":"{}","origin":{},"members":{}}})",
       history.id, history.parent, TimeText(record->parent_seen), NameOf(history.start),
-      history.first_revision, JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
+      history.first_revision, record->replaced, TimeText(record->replaced_seen),
+      JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
       JsonString(record->members.substr(0, kHistoryTextBytesMax)));
 }
 
@@ -202,7 +205,9 @@ std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
                   .first_revision = json["first_revision"].Signed(),
                   .origin = json["origin"].String()},
       .members = json["members"].String(),
-      .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0))};
+      .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0)),
+      .replaced = ToInteger<uint64_t>(json["replaced"].String(), 16).value_or(0),
+      .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0))};
   for (const HistoryStart start :
        {HistoryStart::kBootstrapped, HistoryStart::kRestored, HistoryStart::kForced}) {
     if (json["start"].String() == NameOf(start)) {

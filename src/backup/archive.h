@@ -87,10 +87,15 @@ struct HistoryDir {
 struct HistoryRecord {
   History history{};
   std::string members{};  // their names, separated by commas
-  // The parent's last write to the target when this history first looked, by the parent's clocks.
+  // The time of the parent's last write to the target, as this history found it when it first
+  // reached the target. It comes from the parent's clocks, so a later time there is a later write.
   WallTime parent_seen{0};
+  // If other histories had been made from the parent by then, this one has replaced the newest of
+  // them. These are its ID and the time of its last write. Otherwise both are 0.
+  uint64_t replaced = 0;
+  WallTime replaced_seen{0};
 
-  // Takes over from an earlier record of the same history what not every member knows.
+  // Fills in what this member does not know from an earlier record of the same history.
   void Complete(const std::optional<HistoryRecord>& earlier);
 };
 // Returns a JSON object, or "null". Long texts are cut, so that it always fits into a document.

@@ -53,17 +53,30 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
   return absl::OkStatus();
 }
 
-const StoredHistory* ParentOf(const Catalog& catalog, const StoredHistory& child) {
-  const uint64_t parent = child.record ? child.record->history.parent : 0;
-  return parent == 0 ? nullptr : FindHistory(catalog, parent);
+// The history whose place another one has taken.
+struct Predecessor {
+  const StoredHistory* history = nullptr;  // null if the target has none
+  WallTime seen{0};                        // its last write when its successor began
+};
+
+// Returns the history that `successor` has replaced if the target has it, and otherwise its parent.
+Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
+  const HistoryRecord record = successor.record.value_or(HistoryRecord{});
+  for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
+                                 std::pair(record.history.parent, record.parent_seen)}) {
+    if (const StoredHistory* const found = id == 0 ? nullptr : FindHistory(catalog, id)) {
+      return {found, seen};
+    }
+  }
+  return {};
 }
 
-// Returns the history, its parent, and so on, as far as the target has them.
+// Returns the history, its predecessor, and so on, as far as the target has them.
 Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   Histories out;
   for (const StoredHistory* next = &history;
        next != nullptr && std::find(out.begin(), out.end(), next) == out.end();
-       next = ParentOf(catalog, *next)) {
+       next = PredecessorOf(catalog, *next).history) {
     out.push_back(next);
   }
   return out;
@@ -98,12 +111,11 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
       continue;
     }
     for (size_t i = 0; lineage[i] != ordered.back(); ++i) {
-      const StoredHistory& child = *lineage[i];
-      const StoredHistory& parent = *lineage[i + 1];
-      if (!parent.error.ok() || parent.last_seen > child.record->parent_seen) {
-        return MustChoose(candidates,
-                          fmt::format("history {} may have been in use after {} was made from it",
-                                      HistoryName(parent.id), HistoryName(child.id)));
+      const Predecessor before = PredecessorOf(catalog, *lineage[i]);
+      if (!before.history->error.ok() || before.history->last_seen > before.seen) {
+        return MustChoose(
+            candidates, fmt::format("history {} may have been in use after {} began",
+                                    HistoryName(before.history->id), HistoryName(lineage[i]->id)));
       }
     }
     return ordered;
@@ -171,9 +183,12 @@ StatusOr<HistoryChoice> ChooseAmong(const Catalog& catalog,
                                              HistoryName(lineage.front()->id))};
   }
   const History& history = chosen->record->history;
-  return HistoryChoice{chosen,
-                       fmt::format("it was {} from history {}, which has written nothing since",
-                                   NameOf(history.start), HistoryName(history.parent))};
+  std::string reason =
+      fmt::format("it was {} from history {}", NameOf(history.start), HistoryName(history.parent));
+  if (chosen->record->replaced != 0) {
+    reason += " in place of " + HistoryName(chosen->record->replaced);
+  }
+  return HistoryChoice{chosen, reason + ", which has written nothing since"};
 }
 
 std::string HowItBegan(const std::optional<HistoryRecord>& record) {
@@ -219,10 +234,10 @@ StatusOr<Catalog> ReadCatalog(Target& target, const Packer& packer) {
   for (const HistoryDir& dir : dirs) {
     Archive archive(target, packer, dir);
     StatusOr<StoredHistory> history = ReadHistory(archive);
+    // A directory is left out if it has only a lease that a member claimed without a history ID.
     if (!history.ok()) {
       out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
     } else if (history->end.series != 0 || history->history_id() != 0 || !history->damage.ok()) {
-      // Otherwise it has at most a lease that a member claimed before it knew its history ID.
       out.push_back(*std::move(history));
     }
   }
@@ -241,6 +256,20 @@ const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id) {
     return one.id == id || one.dir.id() == id;
   });
   return found == catalog.end() ? nullptr : &*found;
+}
+
+const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history) {
+  const StoredHistory* newest = nullptr;
+  size_t longest = 0;
+  for (const StoredHistory& other : catalog) {
+    const Histories lineage = LineageOf(catalog, other);
+    if (lineage.size() > longest &&
+        std::find(lineage.begin() + 1, lineage.end(), &history) != lineage.end()) {
+      newest = &other;
+      longest = lineage.size();
+    }
+  }
+  return newest;
 }
 
 std::string HistoryName(uint64_t id) {
@@ -329,8 +358,9 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Any other origin may be a restore that left no trace. Equal cluster IDs mean equal URLs, and
-    // so perhaps the same clients.
+    // Two lineages are unrelated only if both began with a bootstrap and have different cluster
+    // IDs. Any other beginning may be a restore of the other lineage that was not recorded. Equal
+    // cluster IDs mean equal URLs, and so perhaps the same clients.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {
@@ -349,7 +379,7 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump) {
   MS_CHECK(bump > 0);
   if (highest <= revision || bump > INT64_MAX / 2) {
-    return bump;  // A bump of the second kind is out of range, and the restore refuses it.
+    return bump;  // The restore refuses a bump that is too large.
   }
   const uint64_t needed = static_cast<uint64_t>(highest - revision) + (bump + 1) / 2;
   return (needed + bump - 1) / bump * bump;

@@ -1,7 +1,7 @@
 // The histories that have backups on a target, and the choice between them.
 //
 // Invariants  I1 of several histories, one is chosen only if the operator named it, or if all the
-//                others are its ancestors and have not written since their successors began.
+//                others are its predecessors and have not written since their successors began.
 //             I2 that decision never compares the clocks of two histories.
 // Threads     The caller's. It only reads the target.
 // Sources     docs/backups.md, "Histories"; docs/decisions.md, D100.
@@ -45,6 +45,9 @@ StatusOr<StoredHistory> ReadHistory(Archive& archive);
 StatusOr<Catalog> ReadCatalog(Target& target, const Packer& packer);
 // Returns the history that has this name, or null.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
+// Returns the last of the histories that have followed `history` one after another, or null if none
+// has. If they form several chains, it takes the longest, and ChooseHistory() refuses to choose.
+const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history);
 
 // Returns 16 hex digits.
 std::string HistoryName(uint64_t id);

@@ -176,10 +176,18 @@ Status Placement::ObserveParent(HistoryRecord* record) {
   if (record->history.parent == 0 || record->parent_seen != WallTime(0)) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(const Catalog catalog, ReadCatalog(target_, packer_));
+  MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, packer_));
+  // Another member of this history may have written already. A history does not replace itself.
+  std::erase_if(catalog, [record](const StoredHistory& other) {
+    return other.history_id() != 0 && other.history_id() == record->history.id;
+  });
   const StoredHistory* const parent = FindHistory(catalog, record->history.parent);
   if (parent != nullptr && parent->error.ok()) {
     record->parent_seen = parent->last_seen;
+    if (const StoredHistory* const replaced = NewestSuccessor(catalog, *parent)) {
+      record->replaced = replaced->id;
+      record->replaced_seen = replaced->last_seen;
+    }
     return absl::OkStatus();
   }
   // The parent may be in a directory that failed to be read. That must not prevent backups for

@@ -58,7 +58,7 @@ class Placement {
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
   bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
   StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
-  // Notes in `record` when the parent history last wrote to the target.
+  // Notes in `record` when the parent history and its newest successor last wrote to the target.
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;

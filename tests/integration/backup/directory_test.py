@@ -142,6 +142,53 @@ class OneMemberTest(unittest.TestCase):
         m.headers = headers
         self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
 
+    def test_a_certificate_that_names_no_user_adds_nothing_to_the_wal(self):
+        m, c = self.m, self.c
+        for name, subject in ('stranger', '/CN=stranger'), ('nameless', '/O=nameless'), ('root', '/CN=root'):
+            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', subject,
+                            '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', f'{name}.key', '-out', f'{name}.crt'],
+                           cwd=c.work, check=True, capture_output=True)
+        ca, url = c.work / 'ca.pem', f'https://127.0.0.1:{c.reserve_port()}'
+        ca.write_text(''.join(path.read_text() for path in c.work.glob('*.crt')))
+        self.start('--bcrypt-cost=4', f'--listen-client-urls=http://127.0.0.1:{m.port},{url}', '--client-cert-auth',
+                   f'--trusted-ca-file={ca}', f'--cert-file={c.work}/root.crt', f'--key-file={c.work}/root.key')
+        enable_auth(m)
+
+        def ctl(name, *arguments):
+            done = subprocess.run([c.bin / 'mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.crt', f'--key={name}.key',
+                                   '--dial-timeout=60s', '--command-timeout=60s', *arguments], cwd=c.work, capture_output=True, text=True)
+            return done.stdout + done.stderr
+        index = m.call('maintenance/status', {})['raftIndex']
+        for name, admin_error in ('stranger', 'user name not found'), ('nameless', 'user name is empty'):
+            self.assertIn('permission denied', ctl(name, 'put', 'k', 'v'))
+            self.assertIn(admin_error, ctl(name, 'role', 'add', 'r'))
+        self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
+        self.assertIn('granted', ctl('stranger', 'lease', 'grant', '900'))  # etcd allows this too.
+        self.assertEqual(ctl('root', 'put', 'k', 'v'), 'OK\n')
+
+    def test_an_anonymous_write_gets_the_response_that_etcd_gives(self):
+        m = self.m
+        self.start('--bcrypt-cost=4', '--max-request-bytes=1000')
+        enable_auth(m)
+
+        def anonymous(path, request):
+            index = m.call('maintenance/status', {})['raftIndex']
+            with unittest.mock.patch.object(m, 'headers', {}):
+                text = ask(m, 'POST', '/v3/' + path, request)[1]
+            self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
+            return text
+        key, empty = {'key': encode('k')}, {'request_txn': {}}
+        response = json.loads(anonymous('kv/txn', {'success': [empty, empty], 'failure': [empty]}))
+        self.assertEqual((response.get('succeeded'), [one['response_txn']['succeeded'] for one in response.get('responses', [])]), (True, [True, True]))
+        self.assertIn('user name is empty', anonymous('kv/txn', {'success': [empty], 'failure': [{'request_txn': {'compare': [key]}}]}))
+        self.assertIn('request is too large', anonymous('kv/put', {**key, 'value': encode('v' * 1000)}))
+        for alarm, put_error, delete_error in ('NOSPACE', 'space exceeded', 'user name is empty'), ('CORRUPT', 'corrupt', 'corrupt'):
+            m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': 1, 'alarm': alarm})
+            self.assertIn(put_error, anonymous('kv/put', key))
+            self.assertIn(delete_error, anonymous('kv/deleterange', key))
+            self.assertIn('user name is empty', anonymous('auth/role/add', {'name': 'r'}))
+        self.assertIn('corrupt', anonymous('kv/txn', {'success': [empty]}))
+
     def test_verification_agrees_with_the_store_after_compactions_and_a_bump(self):
         m, c = self.m, self.c
         for _ in range(2):
@@ -241,7 +288,7 @@ class OneMemberTest(unittest.TestCase):
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--history', first, '--to-history', second), [['changed', 'k', '2', '1003']])
         m.dir = original
         self.start()
-        self.assertIn(f'history {first} may have been in use after {second}', c.refusal())
+        self.assertIn(f'history {first} may have been in use after {second} began', c.refusal())
 
     def test_a_second_restore_goes_above_every_revision_that_clients_have_seen(self):
         m, c = self.m, self.c
@@ -255,6 +302,25 @@ class OneMemberTest(unittest.TestCase):
             seen = self.save({'a': '1', 'b': '2'})[0]
         self.assertIn(f'clients may have seen revision {seen}',
                       c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--history', c.histories()[0]).stderr)
+
+    def test_a_second_restore_of_one_history_replaces_the_first_while_that_is_silent(self):
+        m, c = self.m, self.c
+        self.start()
+        moment, revisions = self.save({'k': 'original'})[0], []
+        for value in 'first', 'second':
+            m.stop()
+            previous = m.dir.rename(c.work / f'before-{value}')
+            c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', moment, '--bump-revision=1000', '--mark-compacted')
+            self.start()
+            revisions.append(self.save({'k': value})[0])
+        m.stop()
+        original, first, second = c.histories()
+        self.assertIn(f'{second}: it was restored from history {original} in place of {first}', c.utl('drill', '--from', c.url))
+        for flags, value in ((), 'second'), (('--revision', revisions[0]), 'first'), (('--revision', moment), 'original'):
+            self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
+        m.dir = previous
+        self.start()
+        self.assertIn(f'history {first} may have been in use after {second} began', c.refusal())
 
     def test_a_cluster_that_started_empty_neither_hides_nor_removes_the_old_one(self):
         m, c = self.m, self.c
