@@ -374,8 +374,7 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   cursor.state_ = std::make_unique<RangeCursor::State>(version_, request);
   RangeCursor::State& state = *cursor.state_;
   const KeyRange range{request.key, request.range_end};
-  if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts() &&
-      request.sort_target == SortTarget::kKey) {
+  if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
     cursor.Measure(range, request);
   } else {
     SortCharge values(*version_->shared);  // held only while they are sorted

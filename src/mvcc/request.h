@@ -34,10 +34,10 @@ struct RangeRequest {
     return min_mod_revision != 0 || max_mod_revision != 0 || min_create_revision != 0 ||
            max_create_revision != 0;
   }
-  // True if more than index order is asked for.
+  // Returns true if the response is not in ascending key order, so that the whole range must be
+  // sorted before the limit applies. A sort target without an order means ascending order.
   bool sorts() const {
-    return sort_order == SortOrder::kDescend ||
-           (sort_order == SortOrder::kAscend && sort_target != SortTarget::kKey);
+    return sort_order == SortOrder::kDescend || sort_target != SortTarget::kKey;
   }
 };
 

@@ -120,8 +120,7 @@ StatusOr<Selection> Select(const PublishedState& version,
     std::erase_if(out.items,
                   [&](const Item& item) { return !Keep(request, item.version->Unpack()); });
   }
-  // A target without an order sorts upwards, but only what the limit let in: as etcd.
-  if (request.sort_order != SortOrder::kNone || request.sort_target != SortTarget::kKey) {
+  if (request.sorts()) {
     MS_RETURN_IF_ERROR(SortItems(request, read, &out.items));
   }
   if (request.limit > 0 && out.items.size() > static_cast<size_t>(request.limit)) {

@@ -35,7 +35,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
   if (request.count_only) {
     return newest || range.single();
   }
-  if (request.sorts() || request.has_filters() || request.sort_target == SortTarget::kValue) {
+  if (request.sorts() || request.has_filters()) {
     return false;
   }
   if (CheckRevision(request.revision) != Error::kOk) {

@@ -180,7 +180,7 @@ Error CheckStream(const mvcc::RangeRequest& range) {
   if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return error;
   }
-  if (range.sorts()) {
+  if (range.sorts() && range.sort_order != mvcc::SortOrder::kNone) {
     return Error::kRangeStreamSortOrder;
   }
   return range.has_filters() ? Error::kRangeStreamFilters : Error::kOk;

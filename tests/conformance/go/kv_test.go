@@ -95,6 +95,13 @@ func TestRangeOptions(t *testing.T) {
 	want(t, "by version, descending, limit 1",
 		keysOf(get(clientv3.WithSort(clientv3.SortByVersion, clientv3.SortDescend), clientv3.WithLimit(1)), p), "a")
 	want(t, "by value", keysOf(get(clientv3.WithSort(clientv3.SortByValue, clientv3.SortDescend)), p), "d c b a")
+	// etcd sorts only the first limit+1 keys if the request has no order (docs/compatibility.md).
+	oldest := "a"
+	if isMainstay(t) {
+		oldest = "c"
+	}
+	want(t, "by create, no order, limit 1",
+		keysOf(get(clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortNone), clientv3.WithLimit(1)), p), oldest)
 	filtered := get(clientv3.WithMinModRev(revs[2]))
 	want(t, "min mod", keysOf(filtered, p), "a b d")
 	want(t, "count ignores filters (C17)", filtered.Count, int64(4))

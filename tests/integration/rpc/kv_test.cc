@@ -465,6 +465,41 @@ TEST_F(KvTest, M41KeysOnlyKeepsTheLease) {
   EXPECT_EQ(inside.responses(0).response_range().kvs().at(0).lease(), 7);
 }
 
+TEST_F(KvTest, ASortTargetWithoutAnOrderSortsBeforeTheLimit) {
+  Put("k9", "a");  // the last key is the lowest by every other target
+  for (int i = 0; i < 10; ++i) {
+    Put("k" + std::to_string(i % 5), "z");
+  }
+  for (const auto target : {pb::RangeRequest::VERSION, pb::RangeRequest::CREATE,
+                            pb::RangeRequest::MOD, pb::RangeRequest::VALUE}) {
+    pb::RangeRequest range;
+    range.set_key("k");
+    range.set_range_end("l");
+    range.set_sort_target(target);
+    range.set_limit(1);
+    std::vector<pb::RangeResponse> responses(1);
+    ASSERT_EQ(Range(range, &responses[0]), kFine);
+    for (const bool writes : {false, true}) {
+      pb::TxnRequest txn;
+      *txn.add_success()->mutable_request_range() = range;
+      if (writes) {
+        txn.add_success()->mutable_request_put()->set_key("other");
+      }
+      grpc::ClientContext context;
+      SetDeadline(&context);
+      pb::TxnResponse response;
+      ASSERT_EQ(Of(kv_->Txn(&context, txn, &response)), kFine);
+      responses.push_back(response.responses(0).response_range());
+    }
+    for (const pb::RangeResponse& response : responses) {
+      ASSERT_EQ(response.kvs_size(), 1);
+      EXPECT_EQ(response.kvs(0).key(), "k9") << "target " << target;
+      EXPECT_TRUE(response.more());
+      EXPECT_EQ(response.count(), 6);
+    }
+  }
+}
+
 TEST_F(KvTest, M42RangeStreamWithASortTargetEqualsRange) {
   for (int i = 0; i < 20; ++i) {
     Put("k" + std::to_string(i * 7 % 13), std::string(9000, static_cast<char>('z' - i)));

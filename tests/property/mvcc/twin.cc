@@ -121,12 +121,6 @@ TwinRange Twin::RangeAt(const RangeRequest& request, int64_t at) const {
              (request.max_create_revision != 0 && kv.create > request.max_create_revision);
     });
   }
-  // Without an order and filters etcd reads no more than it needs, and only then sorts what it
-  // read.
-  if (request.sort_order == SortOrder::kNone && !request.has_filters() && request.limit > 0 &&
-      static_cast<int64_t>(all.size()) > request.limit) {
-    all.resize(static_cast<size_t>(request.limit) + 1);
-  }
   SortOrder order = request.sort_order;
   if (request.sort_target != SortTarget::kKey && order == SortOrder::kNone) {
     order = SortOrder::kAscend;
