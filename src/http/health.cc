@@ -36,6 +36,9 @@ std::string_view HealthAlarmName(server::AlarmType type) {
 // Empty text: a linearizable read would be served now. Else why not.
 void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   server::Server& server = loop.services().server();
+  if (loop.services().starting()) {
+    return done(rpc::kStartingText);
+  }
   if (server.ReadBarrierInline()) {
     return done("");
   }

@@ -79,6 +79,9 @@ constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // gRPC gives up on a connection after 20 seconds, and then backs off.
 constexpr std::chrono::seconds kClientHoldPeriod(5);
+// A client that balances over several members sends at most one request in this time to a member
+// that is not ready. It is well below the second that gRPC C++ allows for a connection.
+constexpr std::chrono::milliseconds kClientTricklePeriod(250);
 
 constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
 constexpr StartStep kOpenDataDir{"failed to open the data directory",
@@ -281,7 +284,11 @@ class Process {
       ready_.store(true);
       OnSignal(0);
     });
-    server_->OnNotServing([this] { net_->SendAway(); });
+    server_->OnNotServing([this] {
+      net_->SendAway();
+      cannot_serve_.store(true);
+      WakeMainThread();
+    });
     server_->Start();
     if (config_.bootstrap_defrag_threshold_mib > 0) {
       DefragmentIfWorthIt(*server_, uint64_t{config_.bootstrap_defrag_threshold_mib} << 20);
@@ -305,6 +312,16 @@ class Process {
   const Status& fatal() const { return fatal_; }
   bool ready() const { return ready_.load(); }
 
+  // Lets an operator see why the member is not ready, once it is clear that it has no quorum. Until
+  // then connections wait in the kernel, so an ordinary restart refuses no request.
+  void ServeStatusIfStuck() {
+    if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
+      services_->set_starting(true);
+      net_->Trickle(kClientTricklePeriod);
+      MS_LOG(kWarn, "serving only status and health requests until this member has a quorum");
+    }
+  }
+
   Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
   bool migrating() const { return server_->Members()->migrating; }
   void HoldClients() {
@@ -313,6 +330,7 @@ class Process {
   }
 
   void Serve() {
+    services_->set_starting(false);
     net_->Accept();
     const std::string traffic = config_.listen_client_http_urls.empty() ? "grpc+http" : "grpc";
     for (const std::string& url : config_.listen_client_urls) {
@@ -604,7 +622,7 @@ class Process {
   std::unique_ptr<MigrationPort> migration_;
   std::unique_ptr<PeerReporter> peer_reporter_;
   std::vector<std::unique_ptr<TaskHandle>> observers_;
-  std::atomic<bool> failed_{false}, ready_{false};
+  std::atomic<bool> failed_{false}, ready_{false}, cannot_serve_{false};
   Status fatal_;
 };
 
@@ -741,6 +759,7 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   // Until the member is ready, a signal's default action ends it at once. It has acknowledged
   // nothing to clients yet.
   while (!process->ready() && !process->failed()) {
+    process->ServeStatusIfStuck();
     Wait();
   }
   if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {

@@ -240,14 +240,17 @@ void Connection::Feed(std::string_view bytes) {
       return Close();  // As with etcd, a gRPC client fails to connect and uses its other addresses.
     }
     Begin(may_be_http2);
-    const std::string first = std::exchange(preface_, {});
-    if (!session_->OnBytes(first)) {
-      closing_ = true;
-    }
-    return;
+    return FeedSession(std::exchange(preface_, {}));
   }
+  FeedSession(bytes);
+}
+
+void Connection::FeedSession(std::string_view bytes) {
   if (!session_->OnBytes(bytes)) {
     closing_ = true;
+  } else if (sends_away_at_request_ && !session_->idle()) {
+    sends_away_at_request_ = false;
+    session_->Shutdown();
   }
 }
 

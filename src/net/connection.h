@@ -52,6 +52,8 @@ class Connection : public Pollable, public SessionHost {
   void SendAway();
   // The client will be told to come again, and none of its requests is read. Call it first.
   void TurnAway() { turned_away_ = true; }
+  // The first request is served, and the client is told to connect again for the next. Call it first.
+  void SendAwayAtFirstRequest() { sends_away_at_request_ = true; }
 
  private:
   enum class Phase { kSniff, kHandshake, kVetting, kPreface, kServing, kLinger };
@@ -71,6 +73,7 @@ class Connection : public Pollable, public SessionHost {
   void HandshakeDone();
   void Vetted(const std::string& refusal);
   void Feed(std::string_view bytes);
+  void FeedSession(std::string_view bytes);
   void Begin(bool http2);
   void Linger();
   void Drain();
@@ -104,6 +107,7 @@ class Connection : public Pollable, public SessionHost {
   bool closing_ = false;   // close once output is out
   bool closed_ = false;
   bool turned_away_ = false;
+  bool sends_away_at_request_ = false;
 };
 
 }  // namespace mainstay::net

@@ -394,6 +394,11 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
     ResetStream(code);
   }
+  void Refuse() override {
+    finished_ = true;
+    CancelTimer();
+    stream_->Reset(kHttp2RefusedStream);
+  }
   size_t unsent_bytes() const override { return stream_ != nullptr ? stream_->unsent_bytes() : 0; }
 
  private:

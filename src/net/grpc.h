@@ -53,6 +53,9 @@ class GrpcCall {
   // Ends the call without waiting for the peer to read. If anything is unsent, it is dropped and
   // the stream is reset with the HTTP/2 error that is closest to `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
+  // Ends the call with HTTP/2's REFUSED_STREAM. gRPC libraries then repeat it once by themselves,
+  // even if it is a write. REQUIRES: the request has had no effect, and nothing was sent.
+  virtual void Refuse() = 0;
   virtual size_t unsent_bytes() const = 0;
   // While input is paused, the sink gets no message and no half-close, and the peer's window does
   // not grow. Unpausing may call OnMessage() and OnHalfClose() before it returns.

@@ -28,6 +28,7 @@ inline constexpr int32_t kStreamWindow = 1 << 20;
 
 // Error codes for Stream::Reset() (RFC 9113 7).
 inline constexpr uint32_t kHttp2InternalError = 0x2;
+inline constexpr uint32_t kHttp2RefusedStream = 0x7;
 inline constexpr uint32_t kHttp2Cancel = 0x8;
 inline constexpr uint32_t kHttp2EnhanceYourCalm = 0xb;
 

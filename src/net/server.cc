@@ -61,6 +61,12 @@ struct Server::Impl {
             std::string client,
             ConnectionLimit::Slot slot);
   void StartAcceptors();
+  void StartHolding(std::chrono::nanoseconds period, bool trickle) {
+    hold_period.store(period);
+    trickling.store(trickle);
+    holding.store(true);
+    StartAcceptors();
+  }
   // Counts one more connection of this address, unless it has all that it may have.
   bool Admit(const std::string& client) {
     if (options.connections_per_client_max == 0 || client.empty()) {
@@ -96,7 +102,8 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  std::chrono::nanoseconds hold_period{0};
+  std::atomic<bool> trickling{false};  // counts only while `holding` is set
+  std::atomic<std::chrono::nanoseconds> hold_period{};
   std::vector<std::unique_ptr<Loop>> loops;  // last: what they drop still counts in the above
 };
 
@@ -124,7 +131,7 @@ class Server::Impl::Acceptor : public Pollable {
     if (!server_.holding.load()) {
       AcceptQueued();
     } else if (!resume_.armed()) {
-      resume_.Set(server_.hold_period, [this] { AcceptQueued(); });
+      resume_.Set(server_.hold_period.load(), [this] { AcceptQueued(); });
     }
   }
   void ResumeSoon() {
@@ -228,7 +235,7 @@ void Server::Impl::Hand(int fd,
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
   if (holding.load()) {
-    connection->TurnAway();
+    trickling.load() ? connection->SendAwayAtFirstRequest() : connection->TurnAway();
   }
   loop.Post([this, &loop, connection = std::move(connection)]() mutable {
     Connection* raw = connection.get();
@@ -439,9 +446,11 @@ void Server::Impl::StartAcceptors() {
 }
 
 void Server::Hold(std::chrono::nanoseconds period) {
-  impl_->hold_period = period;
-  impl_->holding.store(true);
-  impl_->StartAcceptors();
+  impl_->StartHolding(period, /*trickle=*/false);
+}
+
+void Server::Trickle(std::chrono::nanoseconds period) {
+  impl_->StartHolding(period, /*trickle=*/true);
 }
 
 void Server::Accept() {

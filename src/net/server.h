@@ -84,6 +84,10 @@ class Server {
   // they are turned away with GOAWAY or status 503. To gRPC that is no failure, so its clients queue
   // again at once instead of backing off for up to two minutes, and Accept() finds them waiting.
   void Hold(std::chrono::nanoseconds period);
+  // As Hold(), but each connection is served after it has queued, and is sent away with its first
+  // request. A client that balances over several servers is thus rarely connected to this one, and
+  // a client that wants this one gets a response.
+  void Trickle(std::chrono::nanoseconds period);
   // Lets connections in on all listeners.
   void Accept();
   // Tells the present clients to take another server: GOAWAY, or "connection: close". What they

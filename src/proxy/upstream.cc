@@ -11,6 +11,7 @@
 
 #include "client/transport.h"
 #include "common/log.h"
+#include "common/semver.h"
 #include "net/loop_timer.h"
 
 namespace mainstay::proxy {
@@ -162,6 +163,7 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
         on_end_(std::move(on_end)),
         timer_(pool.loop_) {
     ++pool_.calls_;
+    context_.AddMetadata("client-api-version", kEtcdVersion);
     if (!head.caller.token.empty()) {
       context_.AddMetadata("token", head.caller.token);
     }

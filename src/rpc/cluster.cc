@@ -98,7 +98,9 @@ void MemberList(const CallPtr& call, Buffer request) {
     ReplyWith(call,
               WithMembers<etcdserverpb::MemberListResponse>(call, *ServerOf(*call).Members()));
   };
-  if (list.linearizable()) {
+  if (list.linearizable() && call->loop().services().starting()) {
+    Services::FinishAsNotReady(*call);
+  } else if (list.linearizable()) {
     AfterBarrier(call, answer);
   } else {
     answer();

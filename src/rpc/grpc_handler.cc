@@ -124,6 +124,13 @@ std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
 
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
   const Method* method = services_.Find(call.path());
+  // Clients that send this header repeat the call after the error of FinishAsNotReady(). All others
+  // repeat a write only if its stream is refused.
+  if (method != nullptr && services_.RefusesWhileStarting(*method) &&
+      call.Metadata("client-api-version").data() == nullptr) {
+    call.Refuse();
+    return nullptr;
+  }
   return method != nullptr ? BeginGrpcCall(services_, *method, call) : nullptr;
 }
 

@@ -18,12 +18,12 @@ using grpc::health::v1::HealthCheckResponse;
 using Serving = HealthCheckResponse::ServingStatus;
 
 // etcd always says SERVING, which sends clients to a member that cannot serve them.
-Serving StatusOf(const Call& call, std::string_view service) {
+Serving StatusOf(Call& call, std::string_view service) {
   if (!service.empty()) {
     return HealthCheckResponse::SERVICE_UNKNOWN;
   }
-  return ServerOf(call).GetHealth().serving ? HealthCheckResponse::SERVING
-                                            : HealthCheckResponse::NOT_SERVING;
+  const bool serving = ServerOf(call).GetHealth().serving && !call.loop().services().starting();
+  return serving ? HealthCheckResponse::SERVING : HealthCheckResponse::NOT_SERVING;
 }
 
 std::string EncodeStatus(Serving status) {

@@ -79,6 +79,9 @@ void Status(const CallPtr& call, Buffer /*request*/) {
   if (status.leader == MemberId(0)) {
     response.add_errors(std::string(ErrorText(Error::kNoLeader)));
   }
+  if (call->loop().services().starting()) {
+    response.add_errors(std::string(kStartingText));
+  }
   for (const server::AlarmMember& alarm : status.alarms) {
     response.add_errors(AlarmLine(alarm));
   }

@@ -146,6 +146,14 @@ Error Services::CheckGate(Call& call, bool stream) {
   return Error::kOk;
 }
 
+void Services::FinishAsNotReady(Call& call) {
+  // etcd's Go client, which sends this header, repeats a write at another endpoint only after this
+  // exact text. Mainstay's client library and gRPC proxy follow it.
+  const bool repeats = call.Metadata("client-api-version").has_value();
+  call.Finish({Code::kUnavailable,
+               std::string(repeats ? "there is no connection available" : kStartingText)});
+}
+
 void Services::Begin(const CallPtr& call) {
   const Method& method = call->method();
   if (method.metrics_on_use) {
@@ -153,6 +161,9 @@ void Services::Begin(const CallPtr& call) {
                    [&] { MakeMethodMetrics(method); });
   }
   method.metrics.started->Add();
+  if (RefusesWhileStarting(method)) {
+    return FinishAsNotReady(*call);
+  }
   const bool stream = method.type != MethodType::kUnary;
   if (const Error error = CheckGate(*call, stream); error != Error::kOk) {
     call->Finish(ToStatus(error));
@@ -170,7 +181,7 @@ void Services::Begin(const CallPtr& call) {
 
 bool Services::MustCatchUp(const Call& call) {
   // With one voter the view shows every login.
-  if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline()) {
+  if (!p_.server.authorizer().enabled() || p_.server.ReadBarrierInline() || starting()) {
     return false;
   }
   const std::optional<std::string_view> token = TokenOf(call);

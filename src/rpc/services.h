@@ -82,6 +82,10 @@ struct ServicesMetrics {
 // of writes.
 enum class ReadType : uint8_t { kRange, kReadonlyTxn, kCount };
 
+// Why a member does not serve while Services::starting() is set.
+inline constexpr std::string_view kStartingText =
+    "mainstay: this member has not caught up with a quorum since it started";
+
 class Services {
  public:
   struct Params {
@@ -112,6 +116,18 @@ class Services {
   // The gate, in etcd's order: learner, client-api-version, hasleader. A unary call then waits for
   // its message; a stream gets its handler. A refused call is finished at once.
   void Begin(const CallPtr& call);
+
+  // While this is set, the member accepts connections although it is not ready. It then serves only
+  // Status, a serializable MemberList and the standard gRPC services. Any thread.
+  void set_starting(bool starting) { starting_.store(starting); }
+  bool starting() const { return starting_.load(std::memory_order_relaxed); }
+  // Returns true if starting() is set and `method` is not served then.
+  bool RefusesWhileStarting(const Method& method) const {
+    // MemberList refuses a linearizable request itself.
+    return starting() && !method.served_without_store && method.name != "MemberList";
+  }
+  // Ends `call` with an Unavailable error that says that the request had no effect.
+  static void FinishAsNotReady(Call& call);
 
   server::Server& server() { return p_.server; }
   Clock& clock() { return p_.clock; }
@@ -146,6 +162,7 @@ class Services {
   std::vector<std::once_flag> used_;  // of each method with metrics_on_use
   absl::flat_hash_map<absl::string_view, const Method*> by_path_;
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
+  std::atomic<bool> starting_{false};
   ServicesMetrics metrics_;
   CallQueue passwords_{/*running_max=*/1, /*waiting_max=*/1000};
   CallQueue lease_key_lists_{/*running_max=*/4, /*waiting_max=*/10'000};

@@ -114,7 +114,7 @@ class Housekeeper : public Task {
   MonoTime low_since_ = kNever;  // usage is well below the quota since then
   std::vector<Answer> popped_;
   absl::AnyInvocable<void()> not_serving_;
-  bool was_serving_ = false;
+  bool was_serving_ = true;  // so that a member that never had a leader is reported too
   Counter& leases_expired_;
 };
 
