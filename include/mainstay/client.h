@@ -9,8 +9,9 @@
 // Errors      absl::Status with the gRPC code and the server's text, for example OutOfRange
 //             "etcdserver: mvcc: required revision has been compacted". Throws nothing.
 //             A call is tried up to 100 times, as by etcd's Go client. Any call is retried if it was
-//             refused for an old token or auth revision, or by a learner. Reads, lease grants and
-//             revokes, Alarm and MoveLeader are also retried after Unavailable. Other writes then
+//             refused for an old token or auth revision, by a learner, or by a member that
+//             is not ready. Reads, lease grants and revokes,
+//             Alarm and MoveLeader are also retried after Unavailable. Other writes then
 //             return the error, and may have been applied.
 // Limits      One connection an endpoint. Queues of undelivered events are bounded (WatchOptions).
 #pragma once
@@ -48,7 +49,7 @@ struct TlsOptions {
 
 struct Options {
   // "host:port", "http://…", "https://…", "unix://…" or "unixs://…". Calls start at the next one in
-  // turn.
+  // turn. An empty host means localhost. HTTPS_PROXY and NO_PROXY apply as in Go.
   std::vector<std::string> endpoints{"127.0.0.1:2379"};
   TlsOptions tls;
   std::string user;
@@ -65,6 +66,11 @@ struct Options {
   // Called for each endpoint when none can be reached: at the call's deadline, or after two seconds
   // if it has none. Runs on the thread that waits.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
+  // Called for each endpoint when a call fails in a way that does not name the cause: it timed out,
+  // or the service was unavailable or unknown. `still_waits` is true if instead a call or stream
+  // without a deadline finds no member that serves, and keeps trying. Runs on the thread that waits.
+  std::function<void(const Options& options, const std::string& endpoint, bool still_waits)>
+      on_no_response{};
 };
 
 struct CallOptions {

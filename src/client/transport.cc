@@ -1,9 +1,13 @@
 #include "client/transport.h"
 
+#include <dlfcn.h>
+#include <grpc/grpc.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/security/tls_certificate_provider.h>
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
 
 #include <algorithm>
 #include <climits>
@@ -11,6 +15,11 @@
 #include <thread>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+
+#include "client/http_proxy.h"
+#include "client/probe.h"
+#include "common/go_text.h"
 #include "common/semver.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 #include "x509/names.h"
@@ -24,10 +33,14 @@ constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
+// A member that is not ready refuses a request with this text before it has any effect.
+constexpr std::string_view kMemberNotReady = "there is no connection available";
 
 struct Target {
-  std::string address;  // as gRPC wants it
+  std::string address;  // host:port, or the path of a socket
   std::string host;
+  bool is_unix = false;
+  std::optional<HttpProxy> proxy;
   enum class Security { kNever, kAlways, kIfEnabled } security = Security::kIfEnabled;
 
   bool secure(const TlsOptions& tls) const {
@@ -38,29 +51,69 @@ struct Target {
 Target ParseEndpoint(std::string_view endpoint) {
   Target target;
   const auto strip = [&](std::string_view scheme, Target::Security security) {
-    if (!endpoint.starts_with(scheme)) {
+    if (absl::AsciiStrToLower(std::string(endpoint.substr(0, scheme.size()))) != scheme) {
       return false;
     }
     endpoint.remove_prefix(scheme.size());
     target.security = security;
     return true;
   };
-  const bool is_unix =
+  target.is_unix =
       strip("unixs:", Target::Security::kAlways) || strip("unix:", Target::Security::kIfEnabled);
-  if (is_unix) {
+  if (target.is_unix) {
     if (endpoint.starts_with("//")) {
       endpoint.remove_prefix(2);
     }
-    target.address = "unix:" + std::string(endpoint);
+    target.address = endpoint;
     target.host = x509::HostOfSocket(endpoint);
     return target;
   }
   strip("https://", Target::Security::kAlways) || strip("http://", Target::Security::kNever);
   endpoint = endpoint.substr(0, endpoint.find('/'));
-  target.address = "dns:///" + std::string(endpoint);
-  target.host =
-      std::string(endpoint.ends_with(']') ? endpoint : endpoint.substr(0, endpoint.rfind(':')));
+  // The defaults are those of grpc-go.
+  const auto [host, given_port] = SplitHostPort(endpoint);
+  const std::string port(given_port.empty() ? "443" : given_port);
+  target.host = host.empty() && !endpoint.empty() ? "localhost" : host;
+  target.address = target.host + ":" + port;
+  target.proxy = ChooseProxy(ProxySettings::FromEnvironment(), target.host, port);
   return target;
+}
+
+// Returns the name that gRPC is to dial, and sets the arguments for an HTTP CONNECT if it is a proxy.
+std::string DialledName(const Target& target, grpc::ChannelArguments& args) {
+  args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);  // gRPC must not read the environment itself.
+  if (!target.proxy) {
+    return (target.is_unix ? "unix:" : "dns:///") + target.address;
+  }
+  args.SetString("grpc.http_connect_server", target.address);
+  if (!target.proxy->credentials.empty()) {
+    args.SetString("grpc.http_connect_headers",
+                   "Proxy-Authorization:Basic " + ToBase64(target.proxy->credentials));
+  }
+  return "dns:///" + target.proxy->address;
+}
+
+bool IsInGrpcLibrary(const void* code) {
+  Dl_info found{}, grpc{};
+  return ::dladdr(code, &found) != 0 &&
+         ::dladdr(reinterpret_cast<const void*>(&grpc_init), &grpc) != 0 &&
+         found.dli_fbase == grpc.dli_fbase;
+}
+
+// gRPC offers only the curve P-256 and AES-GCM, and has no setting for the curves. With TLS 1.2 that
+// rules out servers with a P-384 or P-521 key, as --auto-tls makes it, and some --cipher-suites.
+// OpenSSL calls this for each new connection of the process. It gives those of gRPC, which are
+// known by their verify callback, what Go's client offers.
+void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT
+  SSL* const ssl = static_cast<SSL*>(connection);
+  if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
+    return;
+  }
+  // If OpenSSL's configuration forbids one of these, gRPC's own list stays.
+  ERR_set_mark();
+  SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
+  SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
+  ERR_pop_to_mark();
 }
 
 // Replaces gRPC's own check of the server, which takes only self-signed anchors, falls back to the
@@ -91,6 +144,8 @@ class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
 StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls,
                                                                    const std::string& host) {
   namespace e = grpc::experimental;
+  [[maybe_unused]] static const int hook =
+      SSL_get_ex_new_index(0, nullptr, OfferWhatGoOffers, nullptr, nullptr);
   MS_ASSIGN_OR_RETURN(const x509::File ca, x509::ReadFile(tls.ca_file));
   MS_ASSIGN_OR_RETURN(const x509::File cert, x509::ReadFile(tls.cert_file));
   MS_ASSIGN_OR_RETURN(const x509::File key, x509::ReadFile(tls.key_file));
@@ -122,14 +177,18 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   return e::TlsCredentials(options);
 }
 
-// gRPC reveals why a channel is down only as the status of a call that does not wait for it.
-std::string WhyUnreachable(const std::shared_ptr<grpc::Channel>& channel, bool secure) {
+// Implements ProbeEndpoint(). gRPC reveals why a channel is down only as the status of a call that
+// does not wait for it.
+StatusOr<pb::StatusResponse> Probe(const std::shared_ptr<grpc::Channel>& channel,
+                                   std::chrono::nanoseconds timeout) {
   grpc::ClientContext context;
-  context.set_deadline(Transport::Clock::now() + std::chrono::milliseconds(100));
+  context.set_deadline(Transport::Clock::now() +
+                       std::chrono::duration_cast<Transport::Clock::duration>(timeout));
+  context.AddMetadata("hasleader", "true");
   pb::StatusResponse response;
   const grpc::Status status = pb::Maintenance::NewStub(channel)->Status(&context, {}, &response);
-  if (status.error_code() != grpc::StatusCode::UNAVAILABLE) {
-    return "no answer in time from the name service or the server";
+  if (status.ok()) {
+    return response;
   }
   std::string text = status.error_message();
   for (const std::string_view preamble :
@@ -138,15 +197,13 @@ std::string WhyUnreachable(const std::shared_ptr<grpc::Channel>& channel, bool s
       text.erase(0, at + preamble.size());
     }
   }
-  for (const std::string_view clear : {"Failed to connect", "DNS resolution", "x509: ",
-                                       "No such file", "Connection refused", "unreachable"}) {
-    if (text.find(clear) != std::string::npos) {
-      return text;
-    }
-  }
-  // The server has accepted the connection and then ended it.
-  return text + (secure ? "; the server may want another client certificate, or no TLS"
-                        : "; the server may expect TLS (https://)");
+  return FromGrpc({status.error_code(), text});
+}
+
+std::string WhyUnreachable(const std::shared_ptr<grpc::Channel>& channel) {
+  const Status status = Probe(channel, std::chrono::milliseconds(100)).status();
+  return absl::IsUnavailable(status) ? std::string(Message(status))
+                                     : "no answer in time from the name service or the server";
 }
 
 int Milliseconds(std::chrono::nanoseconds duration) {
@@ -203,7 +260,26 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& option
       args.SetSslTargetNameOverride(options.tls.server_name);
     }
   }
-  return grpc::CreateCustomChannel(target.address, credentials, args);
+  const bool overrides_name = target.secure(options.tls) && !options.tls.server_name.empty();
+  if (target.proxy && !overrides_name) {
+    args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, target.address);
+  }
+  const std::string name = DialledName(target, args);
+  return grpc::CreateCustomChannel(name, credentials, args);
+}
+
+EndpointRoute RouteTo(const Options& options, const std::string& endpoint) {
+  const Target target = ParseEndpoint(endpoint);
+  return {.url = std::string(target.is_unix ? "unix" : "http") +
+                 (target.secure(options.tls) ? "s://" : "://") + target.address,
+          .proxy = target.proxy ? std::optional(target.proxy->address) : std::nullopt};
+}
+
+StatusOr<pb::StatusResponse> ProbeEndpoint(const Options& options,
+                                           const std::string& endpoint,
+                                           std::chrono::nanoseconds timeout) {
+  MS_ASSIGN_OR_RETURN(const auto channel, OpenChannel(options, endpoint));
+  return Probe(channel, timeout);
 }
 
 absl::StatusOr<std::shared_ptr<Transport>> Transport::Create(Options options) {
@@ -236,7 +312,10 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
     const TimePoint now = Clock::now();
     if (waited && now >= report_at) {
       report_at = TimePoint::max();
-      ReportUnreachable();
+      if (!refused_as_not_ready_.load(std::memory_order_relaxed)) {
+        ReportUnreachable();
+      }
+      ReportNoResponse(/*still_waits=*/deadline == TimePoint::max());
     }
     if (now >= deadline || (stopped && stopped())) {
       return nullptr;
@@ -252,8 +331,13 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
 void Transport::ReportUnreachable() {
   for (size_t i = 0; options_.on_unreachable && i < channels_.size(); ++i) {
     const std::string& endpoint = options_.endpoints[i];
-    options_.on_unreachable(
-        endpoint, WhyUnreachable(channels_[i], ParseEndpoint(endpoint).secure(options_.tls)));
+    options_.on_unreachable(endpoint, WhyUnreachable(channels_[i]));
+  }
+}
+
+void Transport::ReportNoResponse(bool still_waits) {
+  for (size_t i = 0; options_.on_no_response && i < options_.endpoints.size(); ++i) {
+    options_.on_no_response(options_, options_.endpoints[i], still_waits);
   }
 }
 
@@ -306,10 +390,14 @@ bool Transport::NeedsLogin(std::string_view text) const {
 }
 
 bool Transport::NeedsOtherEndpoint(std::string_view text) const {
-  return text == "etcdserver: rpc not supported for learner" && channels_.size() > 1;
+  return text == kMemberNotReady ||
+         (text == "etcdserver: rpc not supported for learner" && channels_.size() > 1);
 }
 
 absl::Status Transport::PrepareReopen(const absl::Status& ended, int& refusals) {
+  if (Message(ended) == kMemberNotReady && channels_.size() == 1) {
+    ReportNoResponse(/*still_waits=*/true);
+  }
   if (ended.ok() || absl::IsUnavailable(ended) || absl::IsInternal(ended)) {
     return absl::OkStatus();
   }
@@ -328,6 +416,17 @@ absl::Status Transport::Unary(bool repeatable, const CallOptions& call, const Se
 }
 
 absl::Status Transport::Retry(const Attempts& how, const Send& send) {
+  absl::Status status = RetryWithoutReport(how, send);
+  // A server that is not an etcd may answer with an HTTP error, which gRPC maps to the last two.
+  if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
+      absl::IsUnimplemented(status) ||
+      (absl::IsUnknown(status) && !Message(status).starts_with("etcdserver: "))) {
+    ReportNoResponse(/*still_waits=*/false);
+  }
+  return status;
+}
+
+absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send) {
   bool logged_in = false;
   for (int attempt = 1;; ++attempt) {
     const std::shared_ptr<grpc::Channel> channel = Connected(how.deadline);
@@ -338,6 +437,7 @@ absl::Status Transport::Retry(const Attempts& how, const Send& send) {
     how.with_token ? Prepare(context, how.deadline) : PrepareAnonymous(context, how.deadline);
     const absl::Status status = FromGrpc(send(channel, context));
     const std::string_view text = Message(status);
+    refused_as_not_ready_.store(text == kMemberNotReady, std::memory_order_relaxed);
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
@@ -351,6 +451,9 @@ absl::Status Transport::Retry(const Attempts& how, const Send& send) {
       return status;
     }
     if (static_cast<size_t>(attempt) % channels_.size() == 0) {  // Each endpoint has had its turn.
+      if (transient && how.deadline == TimePoint::max()) {
+        ReportNoResponse(/*still_waits=*/true);
+      }
       std::this_thread::sleep_until(std::min(how.deadline, Clock::now() + kRetryPause));
     }
     if (login) {

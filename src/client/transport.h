@@ -79,10 +79,14 @@ class Transport {
     TimePoint deadline;
   };
   absl::Status Retry(const Attempts& how, const Send& send);
+  absl::Status RetryWithoutReport(const Attempts& how, const Send& send);
   void ReportUnreachable();
+  void ReportNoResponse(bool still_waits);
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
+  // The last response came from a member that is not ready. Such a member ends each connection.
+  std::atomic<bool> refused_as_not_ready_{false};
   std::atomic<size_t> next_{0};  // spreads calls; no order needed
   Mutex mu_;
   std::string token_ ABSL_GUARDED_BY(mu_);

@@ -5,6 +5,7 @@
 #include <string_view>
 #include <utility>
 
+#include "client/probe.h"
 #include "common/go_text.h"
 #include "common/http_status.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -66,10 +67,9 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
 
   void ScrapeMember() {
     const std::string endpoint = pages_.context_.upstream.PreferredEndpoint();
-    StatusOr<net::Url> url = net::ParseUrl(endpoint);
-    if (!url.ok()) {
-      url = net::ParseUrl((pages_.secure_ ? "https://" : "http://") + endpoint);
-    }
+    client::Options options;
+    options.tls.enabled = pages_.secure_;
+    const StatusOr<net::Url> url = net::ParseUrl(client::RouteTo(options, endpoint).url);
     if (!url.ok() || pages_.scrapes_ == kMemberScrapesMax) {
       return Respond(kHttpUnavailable, url.ok() ? "overloaded" : Message(url.status()));
     }

@@ -223,7 +223,12 @@ void AcceptClients(GatewayState& gateway, int listener, net::LoopTimer& again) {
             [&gateway, listener, &again] { AcceptClients(gateway, listener, again); });
 }
 
-StatusOr<net::Url> ParseTcpAddress(const std::string& text) {
+// `default_host` stands in for an empty host, as in ":2379".
+StatusOr<net::Url> ParseTcpAddress(std::string text, std::string_view default_host) {
+  const size_t host_at = text.find("://") == std::string::npos ? 0 : text.find("://") + 3;
+  if (text.compare(host_at, 1, ":") == 0) {
+    text.insert(host_at, default_host);
+  }
   StatusOr<net::Url> url =
       net::ParseUrl(text.find("://") == std::string::npos ? "http://" + text : text);
   if (!url.ok() || url->unix_socket ||
@@ -245,7 +250,7 @@ std::vector<SocketAddress> LookUpNow(const net::Url& url) {
 
 Status RunTcpGateway(const ProxySetup& setup) {
   const std::string& listen = setup.flags.String("listen-addr");
-  const StatusOr<net::Url> listen_url = ParseTcpAddress(listen);
+  const StatusOr<net::Url> listen_url = ParseTcpAddress(listen, "0.0.0.0");
   if (!listen_url.ok()) {
     return InvalidArgument("failed to validate listen address: " + listen);
   }
@@ -260,7 +265,7 @@ Status RunTcpGateway(const ProxySetup& setup) {
     gateway.retry_delay = std::chrono::minutes(5);  // as in etcd
   }
   for (const std::string& endpoint : setup.endpoints) {
-    MS_ASSIGN_OR_RETURN(gateway.remotes.emplace_back().url, ParseTcpAddress(endpoint));
+    MS_ASSIGN_OR_RETURN(gateway.remotes.emplace_back().url, ParseTcpAddress(endpoint, "localhost"));
     for (const SocketAddress& address : LookUpNow(gateway.remotes.back().url)) {
       if (address.text() == own[0].text()) {
         return InvalidArgument(fmt::format(

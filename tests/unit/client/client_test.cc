@@ -111,6 +111,17 @@ class ClientTest : public testing::Test {
   std::unique_ptr<Client> client_;
 };
 
+TEST_F(ClientTest, AWriteIsRepeatedIfTheMemberWasNotReady) {
+  int puts = 0;
+  kv_.put = [&](ServerContext&) {
+    return ++puts < 3
+               ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "there is no connection available")
+               : grpc::Status::OK;
+  };
+  EXPECT_TRUE(Start().Put("k", "v").ok());
+  EXPECT_EQ(puts, 3);
+}
+
 pb::WatchResponse Created(int64_t revision) {
   pb::WatchResponse response;
   response.set_created(true);

@@ -1,0 +1,145 @@
+#include "client/http_proxy.h"
+
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <cstdlib>
+
+#include "absl/strings/ascii.h"
+
+#include "common/text.h"
+
+namespace mainstay::client {
+namespace {
+
+// An IPv4 address is held in its IPv4-mapped form.
+using IpAddress = std::array<uint8_t, 16>;
+constexpr size_t kMappedPrefixBits = 96;
+
+std::optional<IpAddress> ParseIp(std::string_view text) {
+  if (text.starts_with('[') && text.ends_with(']')) {
+    text = text.substr(1, text.size() - 2);
+  }
+  const std::string as_v6 =
+      (text.find(':') == std::string_view::npos ? "::ffff:" : "") + std::string(text);
+  IpAddress address{};
+  const bool is_address = text.find_first_of(".:") != std::string_view::npos &&
+                          ::inet_pton(AF_INET6, as_v6.c_str(), address.data()) == 1;
+  return is_address ? std::optional(address) : std::nullopt;
+}
+
+bool SharePrefix(const IpAddress& a, const IpAddress& b, size_t bits) {
+  for (size_t i = 0; i < bits; ++i) {
+    if (((a[i / 8] ^ b[i / 8]) & (0x80 >> (i % 8))) != 0) {
+      return false;
+    }
+  }
+  return true;
+}
+
+bool IsIpv4(const IpAddress& address) {
+  return SharePrefix(address, *ParseIp("0.0.0.0"), kMappedPrefixBits);
+}
+
+bool InNetwork(const IpAddress& address, std::string_view cidr) {
+  const size_t slash = cidr.find('/');
+  const std::optional<IpAddress> network = ParseIp(cidr.substr(0, slash));
+  const std::optional<uint8_t> length = ToInteger<uint8_t>(cidr.substr(slash + 1));
+  if (!network || !length || IsIpv4(*network) != IsIpv4(address)) {
+    return false;
+  }
+  const size_t bits = *length + (cidr.find(':') == std::string_view::npos ? kMappedPrefixBits : 0);
+  return bits <= 8 * address.size() && SharePrefix(address, *network, bits);
+}
+
+// Returns true if one entry of NO_PROXY covers the target. Both are in lower case.
+bool Excludes(std::string_view entry, std::string_view host, std::string_view port) {
+  const std::optional<IpAddress> address = ParseIp(host);
+  if (entry == "*") {
+    return true;
+  }
+  if (entry.find('/') != std::string_view::npos) {
+    return address && InNetwork(*address, entry);
+  }
+  auto [pattern, only_port] = SplitHostPort(entry);
+  if (pattern.empty() || (!only_port.empty() && only_port != port)) {
+    return false;
+  }
+  if (address) {
+    return address == ParseIp(pattern);
+  }
+  // "example.com" covers that name and its subdomains. With "." or "*." it covers only subdomains.
+  pattern.remove_prefix(pattern.starts_with("*.") ? 1 : 0);
+  return pattern.starts_with('.') ? host.ends_with(pattern)
+                                  : host == pattern || host.ends_with("." + std::string(pattern));
+}
+
+std::string PercentDecoded(std::string_view text) {
+  std::string out;
+  for (size_t i = 0; i < text.size(); ++i) {
+    const std::optional<uint8_t> byte = text[i] == '%' && i + 2 < text.size()
+                                            ? ToInteger<uint8_t>(text.substr(i + 1, 2), 16)
+                                            : std::nullopt;
+    out += byte ? static_cast<char>(*byte) : text[i];
+    i += byte ? 2 : 0;
+  }
+  return out;
+}
+
+// As grpc-go, this ignores the scheme and uses port 443 if the URL has none.
+std::optional<HttpProxy> ParseProxyUrl(std::string_view url) {
+  if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) {
+    url.remove_prefix(scheme + 3);
+  }
+  url = url.substr(0, url.find_first_of("/?#"));
+  HttpProxy proxy;
+  if (const size_t at = url.rfind('@'); at != std::string_view::npos) {
+    const std::string_view user = url.substr(0, at);
+    proxy.credentials = PercentDecoded(user) + (user.find(':') == user.npos ? ":" : "");
+    url.remove_prefix(at + 1);
+  }
+  proxy.address = std::string(url) + (SplitHostPort(url).port.empty() ? ":443" : "");
+  return url.empty() ? std::nullopt : std::optional(proxy);
+}
+
+std::string FirstVariable(const char* upper, const char* lower) {
+  for (const char* name : {upper, lower}) {
+    const char* const value = std::getenv(name);  // NOLINT(concurrency-mt-unsafe): nobody sets it
+    if (value != nullptr && *value != '\0') {
+      return value;
+    }
+  }
+  return "";
+}
+
+}  // namespace
+
+ProxySettings ProxySettings::FromEnvironment() {
+  return {FirstVariable("HTTPS_PROXY", "https_proxy"), FirstVariable("NO_PROXY", "no_proxy")};
+}
+
+HostPort SplitHostPort(std::string_view address) {
+  const size_t colon = address.rfind(':');
+  const bool has_port =
+      colon != std::string_view::npos && (address.find(':') == colon || address[colon - 1] == ']');
+  return has_port ? HostPort{address.substr(0, colon), address.substr(colon + 1)}
+                  : HostPort{address, ""};
+}
+
+std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
+                                     std::string_view host,
+                                     std::string_view port) {
+  const std::string name = absl::AsciiStrToLower(std::string(host));
+  const std::vector<std::string> entries =
+      Split(absl::AsciiStrToLower("localhost,127.0.0.0/8,::1," + settings.no_proxy), ',');
+  // Go treats only "localhost" itself as loopback, not its subdomains.
+  const bool direct =
+      name == entries.front() ||
+      std::any_of(entries.begin() + 1, entries.end(),
+                  [&](const std::string& entry) { return Excludes(Trim(entry), name, port); });
+  return direct ? std::nullopt : ParseProxyUrl(settings.https_proxy);
+}
+
+}  // namespace mainstay::client
