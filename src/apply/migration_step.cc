@@ -6,6 +6,7 @@
 #include <string_view>
 #include <utility>
 
+#include "auth/password.h"
 #include "common/check.h"
 #include "common/log.h"
 #include "proto/migrationpb/migration.pb.h"
@@ -81,6 +82,13 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
+    // OPEN needs no key: it changes no data, and a later run of the command may send it.
+    const bool needs_key = step_.action() != StepRequest::BEGIN &&
+                           step_.action() != StepRequest::UNSEAL &&
+                           step_.action() != StepRequest::OPEN;
+    if (needs_key && SessionKeyHash() != state_.session_key_hash()) {
+      return "the session belongs to another mainstayctl migrate";
+    }
     switch (step_.action()) {
       case StepRequest::BEGIN:
       case StepRequest::UNSEAL:
@@ -98,6 +106,10 @@ class MigrationStep {
       default:
         return "the action is unknown";
     }
+  }
+
+  std::string SessionKeyHash() const {
+    return step_.session_key().empty() ? "" : auth::Fingerprint(step_.session_key());
   }
 
   std::string_view Await() {
@@ -120,6 +132,7 @@ class MigrationStep {
       return "there were too many sessions";
     }
     state_.set_session(state_.session() + 1);
+    state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
     // No lease has a deadline now, so all members list them by id.

@@ -4,6 +4,7 @@
 //             I2 a step is checked whole first: a refused one has no effect.
 //             I3 once a session has begun, no step of an earlier one has an effect. So the command
 //                may open the source again without a late step opening this cluster too.
+//             I4 only the client that began a session can change data in it.
 // Threads     "apply".
 // Sources     proto/migrationpb/migration.proto; docs/migration.md.
 #pragma once

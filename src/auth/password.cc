@@ -2,11 +2,13 @@
 
 #include <crypt.h>
 #include <openssl/crypto.h>
+#include <openssl/sha.h>
 
 #include <memory>
 #include <optional>
 
 #include "common/check.h"
+#include "common/coding.h"
 
 namespace mainstay::auth {
 namespace {
@@ -64,6 +66,13 @@ bool IsPassword(std::string_view password, const std::string& hash) {
   return found.has_value() && found->size() == hash.size() &&
          CRYPTO_memcmp(found->data() + kSettingSize, hash.data() + kSettingSize,
                        kHashSize - kSettingSize) == 0;
+}
+
+std::string Fingerprint(std::string_view secret) {
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  MS_CHECK(SHA256(reinterpret_cast<const unsigned char*>(secret.data()), secret.size(),
+                  reinterpret_cast<unsigned char*>(digest.data())) != nullptr);
+  return Hex(digest);
 }
 
 }  // namespace mainstay::auth

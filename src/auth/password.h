@@ -21,4 +21,8 @@ ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Sal
 // Also false for a malformed hash.
 bool IsPassword(std::string_view password, const std::string& hash);
 
+// Returns the SHA-256 of `secret` in hex. It is fast, so it suits only secrets that cannot be
+// guessed, such as a random key or a salted hash.
+std::string Fingerprint(std::string_view secret);
+
 }  // namespace mainstay::auth

@@ -17,6 +17,29 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
+// A provisional JWT names its user as NAME, this mark, and the fingerprint of the password hash.
+// No such user exists in another cluster that trusts the same signing key.
+constexpr std::string_view kProvisionalMark = "#migration:";
+
+// Returns NAME if `claimed` is a provisional name whose password hash is current, else `claimed`.
+std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
+  const size_t mark = claimed.rfind(kProvisionalMark);
+  if (mark == std::string::npos) {
+    return claimed;
+  }
+  const std::shared_ptr<const auth::View> view = users.view();
+  const auth::Account* const account = view->Find(claimed.substr(0, mark));
+  const bool current = account != nullptr && claimed.substr(mark + kProvisionalMark.size()) ==
+                                                 auth::Fingerprint(account->user.password);
+  return current ? claimed.substr(0, mark) : claimed;
+}
+
+std::string ClaimedName(const Logins::Login& login) {
+  return login.provisional
+             ? login.user + std::string(kProvisionalMark) + auth::Fingerprint(login.password_hash)
+             : login.user;
+}
+
 }  // namespace
 
 Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
@@ -31,7 +54,7 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
   if (options_.tokens == TokenKind::kJwt) {
     std::optional<auth::Jwt::Claims> claims = options_.jwt->Verify(token, clock_.WallNow());
     if (claims.has_value()) {
-      who->username = std::move(claims->user);
+      who->username = ResolveProvisionalName(std::move(claims->user), users_);
       who->auth_revision = claims->revision;
       return Error::kOk;
     }
@@ -98,7 +121,7 @@ ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& res
     case TokenKind::kSimple:
       return login.letters + "." + std::to_string(result.index.value() - 1);
     case TokenKind::kJwt:
-      return options_.jwt->Sign({login.user, result.auth_revision}, clock_.WallNow());
+      return options_.jwt->Sign({ClaimedName(login), result.auth_revision}, clock_.WallNow());
     case TokenKind::kNone:
       break;
   }

@@ -50,6 +50,9 @@ class Logins {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
     std::string letters;  // of its simple token
+    // Set while the cluster waits for a migration, when any client may have created the user. A JWT
+    // is then valid only as long as the user has this password hash.
+    bool provisional = false;
   };
   ErrorOr<Login> Prepare(std::string_view user);
   // Takes as long as the hash says.

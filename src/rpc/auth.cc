@@ -124,7 +124,11 @@ void ProposeLogin(const CallPtr& call,
       return;
     }
     const auto& result = std::get<server::LoginResult>(reply.body);
-    if (result.auth_revision != login->auth_revision) {
+    // A migration replaces all users, and the auth revision may be the same afterwards.
+    const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
+    const auth::Account* const account = users->Find(login->user);
+    if (result.auth_revision != login->auth_revision || account == nullptr ||
+        account->user.password != login->password_hash) {
       return LogIn(call, request);  // the password may have changed since it was looked at
     }
     AnswerLogin(call, *login, result, MakeHeader(*call, reply));
@@ -137,6 +141,7 @@ void LogIn(const CallPtr& call,
   if (!prepared.ok()) {
     return FinishError(call, prepared.error());
   }
+  prepared->provisional = ServerOf(*call).Members()->migrating;
   const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
   const auto right = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(

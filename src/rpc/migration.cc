@@ -62,7 +62,9 @@ std::unique_ptr<net::GrpcSink> MigrationFront::OnCall(net::GrpcCall& call) {
   if (path == step_.path) {
     return BeginGrpcCall(services_, step_, call);
   }
-  const bool reads = path == "/etcdserverpb.KV/Range" || path == "/etcdserverpb.Maintenance/HashKV";
+  const bool reads = path == "/etcdserverpb.KV/Range" ||
+                     path == "/etcdserverpb.Maintenance/HashKV" ||
+                     path == "/etcdserverpb.Maintenance/Snapshot";
   if (path == "/etcdserverpb.Auth/Authenticate" ||
       (reads && services_.server().Members()->migrating)) {
     return BeginGrpcCall(services_, *services_.Find(path), call);

@@ -67,6 +67,75 @@ def leases(member):
     return {lease['ID']: (lease['grantedTTL'], sorted(lease.get('keys', []))) for lease in found}
 
 
+def message(*fields):
+    """Encodes pairs of a field number and an integer or bytes as a protobuf message."""
+    def varint(n):
+        return bytes([n]) if n < 128 else bytes([n & 127 | 128]) + varint(n >> 7)
+    return b''.join(varint(number << 3) + varint(value) if isinstance(value, int) else varint(number << 3 | 2) + varint(len(value)) + value
+                    for number, value in zip(fields[::2], fields[1::2]))
+
+
+def crc_register(register, data):
+    for byte in data:
+        register ^= byte
+        for _ in range(8):
+            register = register >> 1 ^ 0x82F63B78 * (register & 1)
+    return register
+
+
+def invisible_key(key):
+    """Returns a KeyValue of revision 1 that leaves the CRC-32C of HashKV as it is."""
+    row_key, record = (1).to_bytes(8, 'big') + b'_' + bytes(8), message(1, key, 2, 1, 3, 1, 4, 1, 5, b'....')[:-4]
+    start = wanted = crc_register(0xFFFFFFFF, b'key')
+    for _ in range(32):
+        wanted = (wanted ^ 0x82F63B78) << 1 | 1 if wanted >> 31 else wanted << 1
+    return record + (wanted ^ crc_register(start, row_key + record)).to_bytes(4, 'little')
+
+
+class Intruder:
+    """Sends its own requests to the migration URL of a new cluster."""
+    BEGIN, USERS, CHANGES, SEAL = 2, 4, 5, 7
+    HASH_OF_GUESS = b'$2b$04$abcdefghijklmnopqrstuuH.6T/5lILiYI6jxaEuOqp4fspei./aW'
+
+    def __init__(self, member, source):
+        self.port, self.session, self.token = int(member.url.rsplit(':', 1)[1]), 0, ''
+        self.step(self.BEGIN, 4, int(source.call('maintenance/status', {})['header']['cluster_id']))
+        self.session = 1
+
+    def call(self, path, request):
+        """Returns the response message of a gRPC call, or None if the call fails."""
+        def frame(kind, flags, stream, payload):
+            return len(payload).to_bytes(3, 'big') + bytes([kind, flags, 0, 0, 0, stream]) + payload
+
+        def length(n):
+            return bytes([n] if n < 127 else [127, (n - 127) & 127 | 128, (n - 127) >> 7])
+        head = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'localhost', 'content-type': 'application/grpc'}
+        if self.token:
+            head['token'] = self.token
+        fields = b''.join(b'\0%c%s%s%s' % (len(name), name.encode(), length(len(value)), value.encode())
+                          for name, value in head.items())
+        with socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S) as connection, connection.makefile('rb') as frames:
+            connection.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + frame(4, 0, 0, b'') + frame(1, 4, 1, fields) +
+                               frame(0, 1, 1, len(request).to_bytes(5, 'big') + request))
+            while True:
+                header = frames.read(9)
+                payload = frames.read(int.from_bytes(header[:3], 'big'))
+                if header[3] == 0 or (header[3] == 1 and header[4] & 1):  # DATA, or HEADERS that end the stream
+                    return payload[5:] if header[3] == 0 else None
+
+    def step(self, action, *fields):
+        self.state = self.call('/migrationpb.Migration/Step', message(1, action, 2, self.session, *fields))
+        assert self.state is not None
+
+    def plant_root(self, name, auth_revision, enabled):
+        rows = [(b'auth', b'authRevision', auth_revision.to_bytes(8, 'big')), (b'auth', b'authEnabled', bytes([enabled]))]
+        rows += [(b'authUsers', user, message(1, user, 2, self.HASH_OF_GUESS, 3, b'root')) for user in {b'root', name}]
+        self.step(self.USERS, *itertools.chain(*((6, message(1, bucket, 2, key, 3, value)) for bucket, key, value in rows)))
+
+    def claim_to_follow(self, *changes):
+        self.step(self.CHANGES, *changes, 9, 1)
+
+
 class Writer(threading.Thread):
     """Writes to one member whenever that lets it, and notes key, revision and time of each success."""
 
@@ -234,7 +303,7 @@ class MigrateTest(Fixture):
         write('a')
         self.follow().kill()
         write('b')
-        self.assertNotIn('snapshot', self.migrate())
+        self.assertIn('verifying the keys', self.migrate())
         self.check_moved()
 
     def test_resumes_after_the_source_has_compacted_past_the_copy(self):
@@ -282,6 +351,19 @@ class MigrateTest(Fixture):
         self.migrate('--command-timeout=1s', '--source-is-gone')
         old.start()
         self.check_writers(*writers)
+
+    def test_a_sealed_copy_that_equals_the_source_is_opened(self):
+        old, new = self.start_source(), self.start_target()
+        old.call('auth/user/add', {'name': 'user', 'password': 'secret'})
+        old.call('auth/role/add', {'name': 'role'})
+        old.call('lease/grant', {'ID': 1, 'TTL': 1000})
+        old.put({'a': '1', 'b': '1'})
+        old.call('kv/deleterange', {'key': encode('b')})
+        compact(old)
+        old.put({'a': '2'})
+        self.migrate(KILL_COMMAND, code=-signal.SIGKILL)
+        self.assertRegex(self.migrate(), '^verifying the copy that an earlier run has sealed\nhanded over')
+        self.check_moved()
 
     def test_wrong_clusters_are_refused(self):
         old, new = self.start_source(), self.start_target()
@@ -402,6 +484,53 @@ class TargetTest(Fixture):
         self.before_the_alarm(grant_again)
         self.migrate()
         self.assertEqual(leases(new), {'1': ('2000', []), '2': ('2000', []), '3': ('1000', [encode('leased3')])})
+
+    def test_planted_users_are_replaced_although_the_auth_revision_is_equal(self):
+        old, new = self.start_source(), self.start_target()
+        old.call('auth/user/add', {'name': 'real', 'password': 'secret'})
+        intruder = Intruder(new, old)
+        intruder.plant_root(b'mallory', 2, False)
+        intruder.claim_to_follow()
+        self.migrate()
+        self.assertEqual(new.call('auth/user/list', {})['users'], ['real'])
+
+    def test_a_planted_key_is_found_although_hashkv_is_equal(self):
+        old, new = self.start_source(), self.start_target()
+        old.put({'a': '1'})
+        Intruder(new, old).claim_to_follow(7, message(1, 1, 4, invisible_key(b'planted')))
+        self.assertIn('keys that did not come from this source', self.migrate(code=1))
+        self.assertEqual(alarms(old), [])
+
+    def test_a_copy_that_another_client_has_sealed_is_verified(self):
+        old, new = self.start_source(), self.start_target()
+        intruder = Intruder(new, old)
+        intruder.plant_root(b'mallory', 1, False)
+        intruder.claim_to_follow()
+        intruder.step(Intruder.SEAL, 11, 1)
+        tag = re.match(b'\x08\x03\x10([\x80-\xff]*.)', intruder.state, re.S)[1]
+        tag = sum((byte & 127) << 7 * i for i, byte in enumerate(tag))
+        old.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'CORRUPT', 'memberID': tag << 32 | 1})
+        self.migrate()
+        self.assertEqual(new.call('auth/user/list', {}).get('users'), None)
+
+    def test_the_jwt_of_a_planted_user_is_worthless_in_both_clusters(self):
+        key = self.cluster(1)[0].cluster.work / 'jwt.key'
+        key.write_text('shared by both clusters')
+        jwt = f'--auth-token=jwt,sign-method=HS256,priv-key={key}'
+        old, new = self.start_source(1, jwt), self.start_target(1, jwt)
+        old.call('auth/user/add', {'name': 'root', 'password': 'secret'})
+        old.call('auth/user/grant', {'user': 'root', 'role': 'root'})
+        old.call('auth/enable', {})
+        log_in(old)
+        intruder = Intruder(new, old)
+        intruder.plant_root(b'root', 1000, True)
+        login = intruder.call('/etcdserverpb.Auth/Authenticate', message(1, b'root', 2, b'guess'))
+        intruder.token = login[login.index(b'eyJ'):].decode()
+        intruder.plant_root(b'root', 1, False)
+        self.migrate('--user=root:secret')
+        for member in (new, old):
+            member.headers = {'Authorization': intruder.token}
+            self.assertNotEqual(post(member, 'auth/user/list', {})[0], 200)
 
     def test_a_terminal_shows_the_lag(self):
         old = self.start_source()

@@ -74,6 +74,17 @@ TEST_F(MigrationStepTest, ALateStepCannotOpenTheCluster) {
   EXPECT_TRUE(server_->Members()->migrating);
 }
 
+TEST_F(MigrationStepTest, OnlyTheClientThatBeganASessionChangesDataInIt) {
+  Fill();
+  ASSERT_EQ(Refusal("action: BEGIN session: 1 session_key: 'secret'"), "");
+  for (const std::string action : {"USERS", "CHANGES whole: true", "LEASES", "SEAL revision: 9"}) {
+    const std::string step = "session: 2 action: " + action;
+    EXPECT_NE(Refusal(step), "") << step;
+    EXPECT_NE(Refusal(step + " session_key: 'guess'"), "") << step;
+    EXPECT_EQ(Refusal(step + " session_key: 'secret'"), "") << step;
+  }
+}
+
 TEST_F(MigrationStepTest, AMalformedStepHasNoEffect) {
   Fill();
   const std::string before = server_->Members()->migration;
