@@ -28,14 +28,12 @@ constexpr size_t kReplayBatchBytes = 1 << 20;
 
 class StoreReplay : public Replay {
  public:
-  Status Load(const std::string& snapshot, const std::string& dir) {
+  Status Load(std::unique_ptr<backend::Backend> store) {
     // The cluster's own flags are not known, so these refuse and change the least.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
-    MS_ASSIGN_OR_RETURN(backend_, backend::OpenRocks(dir, {}));
-    MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                        snapshot::ImportImage(PosixFileSystem(), snapshot, *backend_, {}));
-    last_ = {imported.mark.term, imported.mark.index};
+    backend_ = std::move(store);
+    last_ = {backend_->applied().term, backend_->applied().index};
     MS_ASSIGN_OR_RETURN(store_, mvcc::Store::Open(*backend_, {}));
     store_->KeepEvents(false);
     MS_ASSIGN_OR_RETURN(cluster_, server::LoadCluster(*backend_, ClusterId(0), options_));
@@ -144,8 +142,14 @@ class StoreReplay : public Replay {
 
 StatusOr<std::unique_ptr<Replay>> Replay::Open(const std::string& snapshot,
                                                const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
+  MS_RETURN_IF_ERROR(snapshot::ImportImage(PosixFileSystem(), snapshot, *store, {}).status());
+  return Open(std::move(store));
+}
+
+StatusOr<std::unique_ptr<Replay>> Replay::Open(std::unique_ptr<backend::Backend> store) {
   auto replay = std::make_unique<StoreReplay>();
-  MS_RETURN_IF_ERROR(replay->Load(snapshot, dir));
+  MS_RETURN_IF_ERROR(replay->Load(std::move(store)));
   return replay;
 }
 

@@ -21,6 +21,8 @@ class Replay {
   // Makes the store in `dir`, which the caller removes afterwards.
   static StatusOr<std::unique_ptr<Replay>> Open(const std::string& snapshot,
                                                 const std::string& dir);
+  // Continues from the applied index of `store`, and writes to it.
+  static StatusOr<std::unique_ptr<Replay>> Open(std::unique_ptr<backend::Backend> store);
   virtual ~Replay() = default;
 
   virtual Index applied() const = 0;

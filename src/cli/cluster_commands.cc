@@ -1,7 +1,9 @@
 // endpoint, defrag, alarm, move-leader, downgrade: what is asked of members one by one.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
+#include <ranges>
 #include <thread>
 
 #include "cli/commands.h"
@@ -14,6 +16,8 @@ namespace mainstay::cli {
 namespace {
 
 constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
+constexpr int kHashRoundsMax = 5;
+constexpr std::chrono::milliseconds kHashRetryPause(100);
 
 // --endpoints, or with --cluster the client URLs of all members.
 int TargetEndpoints(const Invocation& in, const Session& session, std::vector<std::string>& into) {
@@ -131,26 +135,139 @@ int RunEndpointStatus(Invocation& in) {
   return printed == kExitOk && failed ? kExitError : printed;
 }
 
+struct HashedMember {
+  std::string endpoint;
+  std::unique_ptr<client::Client> client{};
+  absl::StatusOr<pb::HashKVResponse> hash{};
+  int64_t revision = 0;  // up to which `hash` goes
+};
+
+// Runs `work` for all members at once, so that a compaction rarely comes between them.
+void ForAllAtOnce(std::vector<HashedMember>& members,
+                  const std::function<void(HashedMember&)>& work) {
+  std::vector<std::jthread> threads;
+  for (HashedMember& member : members) {
+    threads.emplace_back([&work, &member] { work(member); });
+  }
+}
+
+void HashAt(const Session& session, int64_t revision, HashedMember& member) {
+  member.hash = member.client->HashKv(revision, session.Timed());
+  // etcd 3.5 does not report the revision that it has hashed.
+  member.revision =
+      revision != 0 || !member.hash.ok() ? revision : member.hash->header().revision();
+  if (member.hash.ok() && member.hash->hash_revision() != 0) {
+    member.revision = member.hash->hash_revision();
+  }
+}
+
+// Hashes all members at the newest revision that any of them has. A member that does not reach it
+// within --command-timeout, or has compacted it, is hashed at its own newest revision.
+void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& members) {
+  ForAllAtOnce(members, [&](HashedMember& member) {
+    const auto status = member.client->Status(session.Timed());
+    member.hash =
+        status.ok() ? absl::StatusOr<pb::HashKVResponse>(pb::HashKVResponse()) : status.status();
+    member.revision = status.ok() ? status->header().revision() : 0;
+  });
+  const int64_t newest = std::ranges::max(members | std::views::transform(&HashedMember::revision));
+  const auto end = std::chrono::steady_clock::now() + *session.Timed().timeout;
+  ForAllAtOnce(members, [&](HashedMember& member) {
+    if (!member.hash.ok()) {
+      return;
+    }
+    HashAt(session, newest, member);
+    while (Message(member.hash.status()).ends_with("future revision") &&
+           std::chrono::steady_clock::now() < end) {
+      std::this_thread::sleep_for(kHashRetryPause);
+      HashAt(session, newest, member);
+    }
+    if (absl::IsOutOfRange(member.hash.status())) {
+      HashAt(session, 0, member);
+    }
+  });
+}
+
+// Compares the members that responded. Returns DataLoss if their hashes differ, and Aborted if the
+// hashes cover different revisions.
+Status CompareHashes(const std::vector<HashedMember>& members) {
+  const HashedMember* first = nullptr;
+  Status verdict;
+  for (const HashedMember& member : members) {
+    if (!member.hash.ok()) {
+      continue;
+    }
+    first = first != nullptr ? first : &member;
+    if (member.revision != first->revision ||
+        member.hash->compact_revision() != first->hash->compact_revision()) {
+      verdict.Update(absl::AbortedError(fmt::format(
+          "the members were not compared: {} has hashed the revisions {} to {}, and {} has hashed "
+          "{} to {}; try again, and look for a member that lags with `endpoint status --cluster`",
+          first->endpoint, first->hash->compact_revision(), first->revision, member.endpoint,
+          member.hash->compact_revision(), member.revision)));
+    } else if (member.hash->hash() != first->hash->hash()) {
+      return DataLoss(fmt::format(
+          "{} and {} hold different data at revision {}; replace the member whose hash is in the "
+          "minority",
+          first->endpoint, member.endpoint, first->revision));
+    }
+  }
+  return verdict;
+}
+
+int ReportComparison(const std::vector<HashedMember>& members) {
+  if (members.size() < 2) {
+    Err("There is only one endpoint, so nothing was compared.\n");
+    return kExitOk;
+  }
+  if (const Status verdict = CompareHashes(members); !verdict.ok()) {
+    return Fail(kExitError, Message(verdict));
+  }
+  Err(fmt::format("All {} endpoints have the same hash at revision {}.\n", members.size(),
+                  members[0].revision));
+  return kExitOk;
+}
+
 int RunHashKv(Invocation& in) {
   Session session;
+  std::vector<std::string> endpoints;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
+  std::vector<HashedMember> members;
+  for (const std::string& endpoint : endpoints) {
+    members.push_back({endpoint});
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, members.back().client));
+  }
+  const int64_t revision = in.flags.Int("rev");
+  const bool compare = in.flags.Bool("compare");
+  const bool one_cluster = members.size() > 1 && (compare || in.flags.Bool("cluster"));
+  // A compaction that is under way can make hashes incomparable, and those of etcd even unequal.
+  for (int attempt = 1;; ++attempt) {
+    if (one_cluster && revision == 0) {
+      HashAtCommonRevision(session, members);
+    } else {
+      ForAllAtOnce(members, [&](HashedMember& member) { HashAt(session, revision, member); });
+    }
+    if (!one_cluster || attempt == kHashRoundsMax || CompareHashes(members).ok()) {
+      break;
+    }
+    std::this_thread::sleep_for(kHashRetryPause);
+  }
   std::vector<EndpointHash> all;
   std::string error;
-  const int64_t revision = in.flags.Int("rev");
-  const int code =
-      ForEachEndpoint(in, session, [&](const std::string& endpoint, client::Client& client) {
-        auto hash = client.HashKv(revision, session.Timed());
-        if (!hash.ok()) {
-          error = ErrorText(hash.status());
-          Err(fmt::format("Failed to get the hash of endpoint {} ({})\n", endpoint, error));
-          return;
-        }
-        all.push_back({endpoint, std::move(*hash)});
-      });
-  if (code != kExitOk) {
-    return code;
+  for (const HashedMember& member : members) {
+    if (member.hash.ok()) {
+      all.push_back({member.endpoint, *member.hash});
+    } else {
+      error = ErrorText(member.hash.status());
+      Err(fmt::format("Failed to get the hash of endpoint {} ({})\n", member.endpoint, error));
+    }
   }
-  const int printed = Print(session.printer().Hashes(all));
-  return printed == kExitOk && !error.empty() ? Fail(kExitError, error) : printed;
+  MS_RETURN_IF_FAILED(Print(session.printer().Hashes(all)));
+  if (!error.empty()) {
+    return Fail(kExitError, error);
+  }
+  return compare ? ReportComparison(members) : kExitOk;
 }
 
 int RunDefrag(Invocation& in) {
@@ -277,7 +394,12 @@ Command EndpointCommand() {
   Command hashkv{
       .name = "hashkv",
       .summary = "Shows the hash of each endpoint's history",
-      .flags = {{"rev", 0, FlagType::kInt, "0", "highest revision to hash (0: the newest)"}},
+      .description =
+          "Shows the hash of each endpoint's history. With --cluster or --compare, all members are "
+          "hashed at the same revision, so that the hashes can be compared while clients write.",
+      .flags = {{"rev", 0, FlagType::kInt, "0", "highest revision to hash (0: the newest)"},
+                {"compare", 0, FlagType::kBool, "false",
+                 "exit with 1 unless all endpoints have the same hash at the same revision"}},
       .run = RunHashKv};
   return {.name = "endpoint",
           .summary = "Endpoint related commands",

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "cli/commands.h"
+#include "cli/diagnosis.h"
 
 int main(int argc, char** argv) {
   // A server that goes away is an error to report, not a silent death.
@@ -16,6 +17,6 @@ int main(int argc, char** argv) {
   std::string_view name = argc > 0 ? argv[0] : "mainstayctl";
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
-  return mainstay::cli::RunCommandLine(name == "etcdctl" ? "etcdctl" : "mainstayctl",
-                                       mainstay::cli::ControlRoot(), args);
+  return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
+      name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cli::ControlRoot(), args));
 }

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 
+#include "cli/diagnosis.h"
 #include "cli/session.h"
 #include "common/status.h"
 
@@ -74,6 +75,7 @@ constexpr auto kKnownTexts = std::to_array<std::string_view>({
 }  // namespace
 
 std::string ErrorText(const absl::Status& status) {
+  NoteShownError(status);
   const std::string text(Message(status));
   if (std::binary_search(kKnownTexts.begin(), kKnownTexts.end(), std::string_view(text))) {
     return text;

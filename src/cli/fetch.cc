@@ -24,7 +24,8 @@ absl::StatusOr<std::string> FetchPlaintext(const std::string& host_port, const s
     return InvalidArgument(fmt::format("{}: missing port in address", host_port));
   }
   MS_ASSIGN_OR_RETURN(const auto found,
-                      LookUpHost(host_port.substr(0, colon), host_port.substr(colon + 1)));
+                      LookUpHost(colon == 0 ? "127.0.0.1" : host_port.substr(0, colon),
+                                 host_port.substr(colon + 1)));
   const int fd = ::socket(found[0].storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
   const auto closer = absl::MakeCleanup([fd] { ::close(fd); });
   const timeval timeout{.tv_sec = 5, .tv_usec = 0};

@@ -14,6 +14,7 @@
 
 #include "backup/crypto.h"
 #include "cli/commands.h"
+#include "cli/local_snapshot.h"
 #include "cli/snapshot_source.h"
 #include "cli/undelete.h"
 #include "common/coding.h"
@@ -337,7 +338,8 @@ Command SnapshotLsCommand() {
           .description = fmt::format(
               "Shows the keys and bytes of each prefix, the largest first.{}", kSourceHelp),
           .flags = WithMomentFlags(
-              {{"depth", 0, FlagType::kUint, "2", "how many names between slashes make a prefix"},
+              {kSourceWalDirFlag,
+               {"depth", 0, FlagType::kUint, "2", "how many names between slashes make a prefix"},
                {"backups", 0, FlagType::kBool, "false", "list the backups instead"}}),
           .run = [](Invocation& in) { return ExitWith(RunLs(in)); }};
 }
@@ -345,7 +347,8 @@ Command SnapshotLsCommand() {
 Command SnapshotGetCommand() {
   using enum FlagType;
   std::vector<FlagSpec> flags = WithMomentFlags(
-      {{"prefix", 0, kBool, "false", "all keys that begin with the key"},
+      {kSourceWalDirFlag,
+       {"prefix", 0, kBool, "false", "all keys that begin with the key"},
        {"print-value-only", 0, kBool, "false", "leave the keys out of the simple format"},
        {"deleted", 0, kBool, "false", "put the keys that --endpoints lacks back into it"},
        {"drop-leases", 0, kBool, "false",
@@ -376,11 +379,14 @@ Command SnapshotDiffCommand() {
       .description = fmt::format(
           "Lists the keys that were added, deleted, changed, or rewritten with the same value.{}",
           kSourceHelp),
-      .flags = WithMomentFlags({{"prefix", 0, kString, "", "only keys that begin with this"},
-                                {"to-at", 0, kString, "", "--at of the second state"},
-                                {"to-revision", 0, kInt, "0", "--revision of the second state"},
-                                {"to-history", 0, kString, "", "--history of the second state"},
-                                {"to-backup", 0, kString, "", "--backup of the second state"}}),
+      .flags = WithMomentFlags(
+          {{"prefix", 0, kString, "", "only keys that begin with this"},
+           kSourceWalDirFlag,
+           {"to-source-wal-dir", 0, kString, "", "--source-wal-dir of the second state"},
+           {"to-at", 0, kString, "", "--at of the second state"},
+           {"to-revision", 0, kInt, "0", "--revision of the second state"},
+           {"to-history", 0, kString, "", "--history of the second state"},
+           {"to-backup", 0, kString, "", "--backup of the second state"}}),
       .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
 }
 

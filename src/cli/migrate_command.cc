@@ -5,6 +5,10 @@
 //   2. Under that alarm it copies the rest and seals the copy. Only a sealed copy can be opened.
 //   3. The alarm of session n is taken back only if n has certainly not sealed, or after a later
 //      session has begun. The new cluster then refuses every step of n.
+//
+// Until the users are copied, any client that can connect may send steps to the new cluster. So a
+// run trusts only what it wrote under its own session key, and verifies or replaces all else.
+#include <openssl/rand.h>
 #include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -23,9 +27,13 @@
 
 #include "fmt/format.h"
 
+#include "backup/crypto.h"
 #include "cli/commands.h"
+#include "cli/diagnosis.h"
 #include "cli/migrate_copy.h"
 #include "cli/session.h"
+#include "common/check.h"
+#include "common/coding.h"
 
 namespace mainstay::cli {
 namespace {
@@ -43,6 +51,17 @@ constexpr int kSessionBits = 32;
 
 uint64_t AlarmIdOf(const migrationpb::State& state) {
   return uint64_t{state.tag()} << kSessionBits | state.session();
+}
+
+std::string NewSessionKey() {
+  unsigned char key[32];
+  MS_CHECK(RAND_bytes(key, sizeof key) == 1);
+  return {std::begin(key), std::end(key)};
+}
+
+client::Options WithFirstEndpoint(client::Options options) {
+  options.endpoints.resize(1);
+  return options;
 }
 
 bool IsWorthRetrying(const Status& status) {
@@ -130,6 +149,9 @@ class LiveMigration {
     if (status.ok()) {
       return kExitOk;
     }
+    if (may_be_closed_ || !IsWorthRetrying(status)) {
+      SuppressHints();
+    }
     return Fail(kExitError,
                 fmt::format("{}{}", Message(status),
                             may_be_closed_
@@ -145,6 +167,7 @@ class LiveMigration {
       may_be_closed_ = false;
       return FailedPrecondition("another mainstayctl migrate has taken over");
     }
+    copy_is_trusted_ = copy_is_trusted_ && HasOwnKey(state_);
     if (state_.phase() == migrationpb::State::DONE) {
       return ResumeDone();
     }
@@ -161,8 +184,12 @@ class LiveMigration {
       return absl::OkStatus();
     }
     MS_RETURN_IF_ERROR(BeginSession(StepRequest::BEGIN));
-    ClusterCopy copy({*source_, *target_, budget_, display_, flags_.String("spool-dir")}, state_);
-    MS_RETURN_IF_ERROR(copy.Start());
+    MS_RETURN_IF_ERROR(CheckKnowsSessionKey(to_.endpoints.front(), state_));
+    ClusterCopy copy({*source_, *target_, budget_, display_, flags_.String("spool-dir"),
+                      WithFirstEndpoint(to_), session_key_},
+                     state_);
+    MS_RETURN_IF_ERROR(copy.Start(copy_is_trusted_));
+    copy_is_trusted_ = true;
     const MonoTime began = SystemClock().Now();
     MS_ASSIGN_OR_RETURN(const int64_t compared, CompareAllMembers(copy));
     const bool hash_is_quick = SystemClock().Now() - began < flags_.Duration("max-pause") / 4;
@@ -206,8 +233,7 @@ class LiveMigration {
   // Takes the first member that answers.
   Status ConnectSource() {
     for (size_t tried = 1;; ++tried) {
-      client::Options one = from_;
-      one.endpoints.resize(1);
+      const client::Options one = WithFirstEndpoint(from_);
       StatusOr<MigrationSource> source = MigrationSource::Connect(one, budget_);
       if (source.ok()) {
         source_ = *std::move(source);
@@ -225,12 +251,27 @@ class LiveMigration {
   Status Step(StepRequest::Action action, StepRequest step = {}) {
     step.set_action(action);
     step.set_session(state_.session());
+    step.set_session_key(session_key_);
     // While the source is closed, a member that hangs is soon given up for the next.
     const bool urgent = action == StepRequest::SEAL || action == StepRequest::OPEN;
     const client::CallOptions call =
         urgent ? client::CallOptions{flags_.Duration("max-pause")} : budget_.Next();
     MS_ASSIGN_OR_RETURN(state_, target_->Step(step, call));
     return absl::OkStatus();
+  }
+
+  bool HasOwnKey(const migrationpb::State& state) const {
+    return state.session_key_hash() == Hex(backup::Sha256Of(session_key_));
+  }
+
+  // An older member ignores session keys, and would apply the steps of other clients.
+  Status CheckKnowsSessionKey(const std::string& endpoint, const migrationpb::State& state) const {
+    if (state.session() != own_session_ || HasOwnKey(state)) {
+      return absl::OkStatus();  // If another command has taken over, the next step shows that.
+    }
+    return FailedPrecondition(endpoint +
+                              " runs an older version of Mainstay than this command; upgrade all "
+                              "members of the new cluster");
   }
 
   bool IsOwnAlarm(const pb::AlarmMember& alarm) const {
@@ -318,6 +359,7 @@ class LiveMigration {
       for (const std::string& endpoint : to_.endpoints) {
         migrationpb::State state;
         MS_ASSIGN_OR_RETURN(client::MigrationClient member, ConnectMember(endpoint, &state));
+        MS_RETURN_IF_ERROR(CheckKnowsSessionKey(endpoint, state));
         status.Update(CompareMember(member, endpoint, expected));
       }
       if (!absl::IsDataLoss(status) || attempt == kHashAttemptsMax) {
@@ -439,6 +481,20 @@ class LiveMigration {
            alarms[0].memberid() == AlarmIdOf(state_);
   }
 
+  // Compares the sealed copy with the closed source: keys, history, users, roles and leases.
+  StatusOr<bool> SealedCopyEqualsSource() {
+    if (copy_is_trusted_) {
+      return true;
+    }
+    display_.Say("verifying the copy that an earlier run has sealed");
+    const std::string& spool_dir = flags_.String("spool-dir");
+    MS_ASSIGN_OR_RETURN(const SnapshotContent expected,
+                        FetchContent(*source_, WithFirstEndpoint(from_), budget_, spool_dir));
+    MS_ASSIGN_OR_RETURN(const SnapshotContent found,
+                        FetchContent(*source_, WithFirstEndpoint(to_), budget_, spool_dir));
+    return found == expected;
+  }
+
   Status ResumeSealed() {
     if (source_stopped_) {
       return StopSourceAndOpen();
@@ -455,11 +511,15 @@ class LiveMigration {
     MS_ASSIGN_OR_RETURN(const bool closed, SourceIsStillClosed());
     MS_ASSIGN_OR_RETURN(const bool same_users,
                         source_->HasAuthState(state_.auth_revision(), state_.auth_enabled()));
-    if (closed && same_users) {
+    MS_ASSIGN_OR_RETURN(const bool equal,
+                        closed&& same_users ? SealedCopyEqualsSource() : StatusOr<bool>(false));
+    // The comparison may take minutes, in which somebody may have disarmed the alarm.
+    MS_ASSIGN_OR_RETURN(const bool still_closed, SourceIsStillClosed());
+    if (equal && still_closed) {
       return StopSourceAndOpen();
     }
     MS_RETURN_IF_ERROR(BeginSession(StepRequest::UNSEAL));
-    return absl::AbortedError("the source has changed since the copy was sealed");
+    return absl::AbortedError("the sealed copy differs from the source");
   }
 
   // The new cluster may be left from a rehearsal, so its word alone does not count.
@@ -518,6 +578,9 @@ class LiveMigration {
   std::optional<client::MigrationClient> target_;
   migrationpb::State state_;  // without the steps of a ClusterCopy
   uint32_t own_session_ = 0;  // the last one that this run has asked for
+  const std::string session_key_ = NewSessionKey();
+  // This run has written or verified all that the new cluster holds.
+  bool copy_is_trusted_ = false;
   uint64_t failures_ = 0;
   int pauses_ = 0;
   std::optional<MonoTime> closed_at_;
@@ -547,6 +610,7 @@ int RunLiveMigrate(Invocation& in) {
   client::Options to = session.options();
   from.endpoints = flags.Strings("from");
   to.endpoints = flags.Strings("to");
+  to.on_no_response = nullptr;    // The diagnosis needs calls that a migration URL does not serve.
   to.send_bytes_max = INT32_MAX;  // The member has the limit.
   for (const auto& [name, file] :
        {std::pair("dest-cert", &to.tls.cert_file), std::pair("dest-key", &to.tls.key_file),

@@ -8,6 +8,7 @@
 
 #include "fmt/format.h"
 
+#include "backup/crypto.h"
 #include "cli/command.h"
 #include "common/coding.h"
 #include "membership/rows.h"
@@ -88,7 +89,65 @@ StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   return compacted;
 }
 
+// Adds the length too, so that no two lists of fields give the same bytes.
+void AddField(backup::RunningSha256& sha, std::string_view field) {
+  sha.Add(fmt::format("{}:", field.size()));
+  sha.Add(field);
+}
+
+// Two snapshots of one history differ in the old versions that compaction has not removed yet. So of
+// the versions up to the compacted revision, only the newest of each live key counts.
+StatusOr<std::string> HashHistory(const File& file) {
+  StepRequest unused;
+  MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &unused));
+  backup::RunningSha256 sha;
+  AddField(sha, std::to_string(std::max<int64_t>(compacted, 0)));
+  std::map<std::string, std::string> live_when_compacted;
+  MS_RETURN_IF_ERROR(ForEachChange(file, [&](migrationpb::Change& change) {
+    if (change.revision() > compacted) {
+      AddField(sha, change.SerializeAsString());
+    } else if (change.deleted() || change.kv().key().empty()) {
+      live_when_compacted.erase(change.kv().key());
+    } else {
+      live_when_compacted[change.kv().key()] = backup::Sha256Of(change.SerializeAsString());
+    }
+    return absl::OkStatus();
+  }));
+  for (const auto& [key, digest] : live_when_compacted) {
+    AddField(sha, digest);
+  }
+  return sha.Digest();
+}
+
 }  // namespace
+
+StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
+                                       const client::Options& member,
+                                       const CallBudget& budget,
+                                       const std::string& spool_dir) {
+  MS_ASSIGN_OR_RETURN(const auto connection, client::Client::Create(member, budget.each));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, source.Snapshot(*connection, spool_dir));
+  SnapshotContent content;
+  MS_ASSIGN_OR_RETURN(content.history, HashHistory(*file));
+  backup::RunningSha256 users;
+  const auto row = [&](std::string_view bucket, std::string_view, std::string_view value) {
+    if (bucket == "authUsers" || bucket == "authRoles") {
+      AddField(users, bucket);
+      AddField(users, value);
+    } else if (bucket == "lease") {
+      leasepb::Lease lease;
+      if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
+        return DataLoss("a lease in the snapshot of " + member.endpoints.front() +
+                        " does not decode");
+      }
+      content.lease_ttls[lease.id()] = lease.ttl();
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(WalkImage(*file, row, "key"));
+  content.users = users.Digest();
+  return content;
+}
 
 void MigrationDisplay::Progress(std::string_view text) {
   const MonoTime now = SystemClock().Now();
@@ -114,6 +173,7 @@ void MigrationDisplay::Say(std::string_view text) {
 Status ClusterCopy::Send(StepRequest::Action action, StepRequest step) {
   step.set_action(action);
   step.set_session(state_.session());
+  step.set_session_key(p_.session_key);
   MS_ASSIGN_OR_RETURN(state_, p_.target.Step(step, p_.budget.Next()));
   return absl::OkStatus();
 }
@@ -139,7 +199,7 @@ Status ClusterCopy::CompactAt(int64_t revision) {
   return Flush(/*whole=*/true);
 }
 
-Status ClusterCopy::Start() {
+Status ClusterCopy::Start(bool trusted) {
   MS_ASSIGN_OR_RETURN(const int64_t head, p_.source.Head());
   if (head < state_.revision()) {
     return FailedPrecondition(
@@ -151,7 +211,7 @@ Status ClusterCopy::Start() {
                       p_.source.CompactRevision(state_.compact_revision()));
   MS_ASSIGN_OR_RETURN(const bool same_users,
                       p_.source.HasAuthState(state_.auth_revision(), state_.auth_enabled()));
-  const bool resumes = state_.phase() == migrationpb::State::FOLLOWING &&
+  const bool resumes = trusted && state_.phase() == migrationpb::State::FOLLOWING &&
                        compacted <= state_.revision() && same_users;
   // The watch starts one revision early, because an old etcd loses the deletes of exactly the
   // compacted revision. It starts before the snapshot, to get ahead of compactions.
@@ -162,19 +222,42 @@ Status ClusterCopy::Start() {
   if (!resumes) {
     p_.display.Say(fmt::format("copying a snapshot of cluster {:x} (etcd {})",
                                p_.source.cluster_id(), p_.source.version()));
-    MS_RETURN_IF_ERROR(CopySnapshot(head));
+    const bool has_keys =
+        state_.revision() > 1 || state_.next_sub() > 0 || state_.compact_revision() >= 0;
+    MS_RETURN_IF_ERROR(CopySnapshotAndVerify(head, /*verify=*/has_keys && !trusted));
   }
   following_ = true;
   p_.display.Say(fmt::format("following from revision {}", state_.revision()));
   return absl::OkStatus();
 }
 
-Status ClusterCopy::CopySnapshot(int64_t head) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, p_.source.Snapshot(p_.spool_dir));
+Status ClusterCopy::CopySnapshotAndVerify(int64_t head, bool verify) {
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file,
+                      p_.source.Snapshot(p_.source.client(), p_.spool_dir));
+  MS_RETURN_IF_ERROR(CopySnapshot(*file, head));
+  if (!verify) {
+    return absl::OkStatus();
+  }
+  p_.display.Say("verifying the keys that the new cluster held before this run");
+  MS_ASSIGN_OR_RETURN(const std::string expected, HashHistory(*file));
+  file.reset();  // makes space for the second snapshot
+  MS_ASSIGN_OR_RETURN(const SnapshotContent found,
+                      FetchContent(p_.source, p_.target_options, p_.budget, p_.spool_dir));
+  if (found.history != expected) {
+    return DataLoss(fmt::format(
+        "the hashes differ at revision {}: the new cluster holds keys that did not come from this "
+        "source; check who can connect to its migration URLs, and begin again with an empty new "
+        "cluster",
+        state_.revision()));
+  }
+  return absl::OkStatus();
+}
+
+Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
   // Users go first, so that they protect the keys.
   StepRequest users;
   users.set_source_cluster_version(p_.source.version());
-  MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(*file, &users));
+  MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &users));
   MS_RETURN_IF_ERROR(Send(StepRequest::USERS, std::move(users)));
   MS_RETURN_IF_ERROR(p_.target.Login(p_.budget.Next()));
 
@@ -194,7 +277,7 @@ Status ClusterCopy::CopySnapshot(int64_t head) {
   const int64_t open = std::max(state_.revision(), state_.compact_revision() + 1);
   if (state_.revision() > 1 && open <= compacted) {
     std::set<std::string> live;
-    MS_RETURN_IF_ERROR(ForEachChange(*file, [&](migrationpb::Change& change) {
+    MS_RETURN_IF_ERROR(ForEachChange(file, [&](migrationpb::Change& change) {
       if (change.revision() <= compacted && change.deleted()) {
         live.erase(change.kv().key());
       } else if (change.revision() <= compacted) {
@@ -204,7 +287,7 @@ Status ClusterCopy::CopySnapshot(int64_t head) {
     }));
     MS_RETURN_IF_ERROR(DeleteAllBut(live, open));
   }
-  MS_RETURN_IF_ERROR(ForEachChange(*file, copy_if_new));
+  MS_RETURN_IF_ERROR(ForEachChange(file, copy_if_new));
   return CompactAt(compacted);
 }
 

@@ -6,8 +6,8 @@
 // Threads     One.
 // Errors      Aborted if a new session can mend it; otherwise those of the two clients.
 // Limits      Memory: one step, 64 MiB and an answer of the watch, and all lease ids with a key
-//             each. To go on after the source has compacted past the copy, also all keys without
-//             their values.
+//             each. To continue a copy that an earlier run began, or after the source has compacted
+//             past the copy, also all keys without their values.
 #pragma once
 
 #include <chrono>
@@ -38,6 +38,21 @@ class MigrationDisplay {
   bool drawn_ = false;
 };
 
+// What a snapshot holds, in a form that is equal for a source and its faithful copy. HashKV cannot
+// prove that: it is a CRC, so a client can add keys that leave it unchanged.
+struct SnapshotContent {
+  std::string history;  // SHA-256 of the compacted revision and of all keys that can be read
+  std::string users;    // SHA-256 of all users and roles
+  std::map<int64_t, int64_t> lease_ttls;  // in seconds, by lease ID
+  friend bool operator==(const SnapshotContent&, const SnapshotContent&) = default;
+};
+// Fetches a snapshot from the one endpoint of `member` and returns its content. The snapshot is
+// kept in `spool_dir` meanwhile.
+StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
+                                       const client::Options& member,
+                                       const CallBudget& budget,
+                                       const std::string& spool_dir);
+
 class ClusterCopy {
  public:
   struct Params {
@@ -46,13 +61,17 @@ class ClusterCopy {
     const CallBudget& budget;
     MigrationDisplay& display;
     std::string spool_dir;
+    client::Options target_options;  // with the one endpoint of `target`
+    std::string session_key;
   };
   ClusterCopy(Params params, migrationpb::State state)
       : p_(std::move(params)), state_(std::move(state)) {}
 
   const migrationpb::State& state() const { return state_; }
-  // Begins to follow the source. It copies a snapshot first, unless a watch can bring all that lacks.
-  Status Start();
+  // Begins to follow the source. `trusted` says that this run of the command has written or verified
+  // all that the new cluster holds; a watch may then be enough. Otherwise it copies a snapshot,
+  // replaces the users, and returns DataLoss if the keys that were there differ from the source's.
+  Status Start(bool trusted);
   // Copies the changes that have arrived; waits at most `wait` for the first.
   Status CopyEvents(std::chrono::nanoseconds wait);
   // Copies up to `revision` at least, or up to what the source has now.
@@ -70,7 +89,8 @@ class ClusterCopy {
   Status Send(migrationpb::StepRequest::Action action, migrationpb::StepRequest step);
   Status Append(migrationpb::Change change);
   Status Flush(bool whole);
-  Status CopySnapshot(int64_t head);
+  Status CopySnapshot(const File& file, int64_t head);
+  Status CopySnapshotAndVerify(int64_t head, bool verify);
   Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
   Status AppendEvents(client::WatchAnswer& answer);
   StatusOr<int64_t> ReadLeaseTtl(int64_t id);

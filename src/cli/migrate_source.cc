@@ -8,6 +8,7 @@
 #include "absl/strings/numbers.h"
 #include "fmt/format.h"
 
+#include "client/probe.h"
 #include "env/random.h"
 #include "snapshot/digest.h"
 #include "transport/network.h"
@@ -72,10 +73,7 @@ StatusOr<uint64_t> MigrationSource::AuthRevisionFromMetrics() {
   constexpr std::string_view kName = "\netcd_debugging_auth_revision ";
   constexpr double kRevisionMax = 1e15;
   const client::TlsOptions& tls = options_.tls;
-  std::string url = options_.endpoints.front();
-  if (url.find("://") == std::string::npos) {
-    url = (tls.enabled ? "https://" : "http://") + url;
-  }
+  const std::string url = client::RouteTo(options_, options_.endpoints.front()).url;
   MS_ASSIGN_OR_RETURN(const transport::UrlAnswer page,
                       transport::CallUrl(url, {.path = "/metrics"},
                                          {.cert_file = tls.cert_file,
@@ -118,7 +116,8 @@ StatusOr<bool> MigrationSource::HasAuthState(uint64_t revision, bool enabled) {
   return login.ok();
 }
 
-StatusOr<std::unique_ptr<File>> MigrationSource::Snapshot(const std::string& dir) {
+StatusOr<std::unique_ptr<File>> MigrationSource::Snapshot(client::Client& member,
+                                                          const std::string& dir) {
   const std::string path = fmt::format("{}/mainstay-migrate-{:x}", dir, SystemRandom().Next64());
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, PosixFileSystem().Open(path, OpenMode::kCreate));
   // The file holds all secrets, and must not outlast a kill.
@@ -130,7 +129,7 @@ StatusOr<std::unique_ptr<File>> MigrationSource::Snapshot(const std::string& dir
     return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
   };
   const std::chrono::seconds extra(status_.dbsize() / kSnapshotBytesPerSecond);
-  MS_RETURN_IF_ERROR(client_->Snapshot(append, budget_->Next(extra)).status());
+  MS_RETURN_IF_ERROR(member.Snapshot(append, budget_->Next(extra)).status());
   MS_RETURN_IF_ERROR(snapshot::CheckDigest(*file, snapshot::DigestCheck::kRequired));
   return file;
 }

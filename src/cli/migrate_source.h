@@ -48,8 +48,9 @@ class MigrationSource {
   // The compacted revision if that is above both `known` and 1, else `known`.
   StatusOr<int64_t> CompactRevision(int64_t known);
   StatusOr<bool> HasAuthState(uint64_t revision, bool enabled);
-  // Fetches a snapshot into a file in `dir` that has no name, and checks its digest.
-  StatusOr<std::unique_ptr<File>> Snapshot(const std::string& dir);
+  // Fetches a snapshot from `member` into a file in `dir` that has no name, and checks its digest.
+  // `member` is client(), or a member of the new cluster. The timeout follows the source's size.
+  StatusOr<std::unique_ptr<File>> Snapshot(client::Client& member, const std::string& dir);
 
   StatusOr<std::vector<etcdserverpb::AlarmMember>> Alarms();
   // Raises the CORRUPT alarm in the name of `id`, and sees that a write is refused.

@@ -4,9 +4,10 @@
 #include <unistd.h>
 
 #include "backend/backend.h"
-#include "backup/replay.h"
 #include "cli/commands.h"
+#include "cli/local_snapshot.h"
 #include "cli/snapshot_source.h"
+#include "cli/stopped_member.h"
 #include "common/log.h"
 #include "common/status.h"
 #include "common/text.h"
@@ -15,7 +16,6 @@
 #include "membership/member.h"
 #include "migration/export.h"
 #include "mvcc/store.h"
-#include "mvcc/upgrade.h"
 #include "storage/data_dir.h"
 #include "storage/etcd_guard.h"
 #include "storage/etcd_v2.h"
@@ -52,6 +52,23 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
   return options;
 }
 
+// Returns true if the runbook's `DIR/member/snap/db --skip-hash-check` names a member of etcd whose
+// WAL can be replayed. etcdutl ignores the WAL, and so loses the newest writes.
+bool NamesEtcdMemberWithWal(const Invocation& in) {
+  const std::optional<MemberDirectory> member = FindMemberDirectory(in.args[0]);
+  if (!member || !in.flags.Bool("skip-hash-check")) {
+    return false;
+  }
+  const auto segments = wal::ListSegments(PosixFileSystem(), member->path + "/wal");
+  if (in.flags.Changed("source-wal-dir") || (segments.ok() && !segments->empty())) {
+    return true;
+  }
+  MS_LOG(kWarn,
+         "found no WAL beside the database, so the newest writes may be missing; give the "
+         "member's --wal-dir as --source-wal-dir");
+  return false;
+}
+
 Status Restore(const Invocation& in) {
   if (in.flags.Changed("initial-memory-map-size")) {
     MS_LOG(kWarn, "this flag has no effect in Mainstay")
@@ -61,6 +78,14 @@ Status Restore(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
   options.snapshot = in.args[0];
   options.skip_hash_check = in.flags.Bool("skip-hash-check");
+  std::unique_ptr<ScratchDir> scratch;
+  if (NeedsConversion(in.args[0]) || NamesEtcdMemberWithWal(in)) {
+    MS_ASSIGN_OR_RETURN(scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+    options.snapshot = scratch->path() + "/snapshot.db";
+    options.make_snapshot = [&] {
+      return ConvertToSnapshot(in.args[0], in.flags.String("source-wal-dir"), options.snapshot);
+    };
+  }
   return server::RestoreMember(PosixFileSystem(), OpenStore, options);
 }
 
@@ -105,7 +130,7 @@ int RunRestore(Invocation& in) {
     return Fail(kExitBadArguments, "--mark-compacted required if --revision-bump > 0");
   }
   const Status status = Restore(in);
-  if (absl::IsNotFound(status)) {
+  if (absl::IsNotFound(status) && !NeedsConversion(in.args[0])) {
     return Fail(kExitError, fmt::format("open {}: no such file or directory", in.args[0]));
   }
   return status.ok() ? kExitOk : Fail(kExitError, Message(status));
@@ -271,33 +296,37 @@ Command SnapshotRestoreCommand() {
       .description =
           "Makes a data directory of a snapshot file, for one member of a new cluster. Run it for "
           "each member with the same file, --initial-cluster and --initial-cluster-token, then "
-          "start them all.",
-      .flags =
-          {{"data-dir", 0, FlagType::kString, "", "directory to make ('<name>.etcd' if empty)"},
-           {"wal-dir", 0, FlagType::kString, "",
-            "directory of the log, when it is to live apart from the data"},
-           {"name", 0, FlagType::kString, "default", "name of this member"},
-           {"initial-cluster", 0, FlagType::kString, "default=http://localhost:2380",
-            "members of the new cluster: name=url,name=url"},
-           {"initial-cluster-token", 0, FlagType::kString, "etcd-cluster",
-            "tells clusters with equal URLs apart"},
-           {"initial-advertise-peer-urls", 0, FlagType::kString, "http://localhost:2380",
-            "peer URLs of this member"},
-           {"skip-hash-check", 0, FlagType::kBool, "false",
-            "take a file without a digest, as copied from a data directory"},
-           {"initial-memory-map-size", 0, FlagType::kUint, "10737418240",
-            "accepted for etcdutl's sake"},
-           {"bump-revision", 0, FlagType::kUint, "0",
-            "how much greater than the file's the new revision is"},
-           {"mark-compacted", 0, FlagType::kBool, "false",
-            "mark everything up to the new revision as compacted (goes with --bump-revision)"}},
+          "start them all. The file may be compressed with gzip or zip. It may also be the data "
+          "directory of a stopped member, whose WAL is then replayed; that directory is only read.",
+      .flags = {{"data-dir", 0, FlagType::kString, "",
+                 "directory to make ('<name>.etcd' if empty)"},
+                {"wal-dir", 0, FlagType::kString, "",
+                 "directory of the log, when it is to live apart from the data"},
+                {"name", 0, FlagType::kString, "default", "name of this member"},
+                {"initial-cluster", 0, FlagType::kString, "default=http://localhost:2380",
+                 "members of the new cluster: name=url,name=url"},
+                {"initial-cluster-token", 0, FlagType::kString, "etcd-cluster",
+                 "tells clusters with equal URLs apart"},
+                {"initial-advertise-peer-urls", 0, FlagType::kString, "http://localhost:2380",
+                 "peer URLs of this member"},
+                {"skip-hash-check", 0, FlagType::kBool, "false",
+                 "take a file without a digest, as copied from a data directory"},
+                {"initial-memory-map-size", 0, FlagType::kUint, "10737418240",
+                 "accepted for etcdutl's sake"},
+                {"bump-revision", 0, FlagType::kUint, "0",
+                 "how much greater than the file's the new revision is"},
+                {"mark-compacted", 0, FlagType::kBool, "false",
+                 "mark everything up to the new revision as compacted (goes with --bump-revision)"},
+                kSourceWalDirFlag,
+                kScratchDirFlag},
       .run = RunRestore};
 }
 
 Command UtilityRestoreCommand() {
   std::vector<FlagSpec> flags = SnapshotRestoreCommand().flags;
   std::erase_if(flags, [](const FlagSpec& flag) {
-    return flag.name == "skip-hash-check" || flag.name == "initial-memory-map-size";
+    return flag.name == "skip-hash-check" || flag.name == "initial-memory-map-size" ||
+           flag.name == kSourceWalDirFlag.name || flag.name == kScratchDirFlag.name;
   });
   for (FlagSpec& flag : flags) {
     if (flag.name == "bump-revision") {
@@ -314,22 +343,6 @@ Command UtilityRestoreCommand() {
               "index.",
           .flags = WithMomentFlags(std::move(flags)),
           .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
-}
-
-Status SnapshotOfDataDir(const std::string& data_dir, const std::string& path) {
-  server::Options options;
-  options.data_dir = data_dir;
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> engine, OpenStore(dir.store));
-  MS_ASSIGN_OR_RETURN(const uint64_t upgrade_bytes, mvcc::UpgradeBytes(*engine));
-  if (upgrade_bytes > 0) {  // looking at a directory must not change its format
-    return FailedPrecondition(
-        "the store has an earlier format; a start or `mainstayutl defrag` upgrades it");
-  }
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<mvcc::Store> store, mvcc::Store::Open(*engine, {}));
-  MS_LOG(kInfo, "reading the member's store; after a crash its log may hold later revisions")
-      .Num("revision", store->revision());
-  return backup::WriteSnapshotFile(*engine, store->View(), path);
 }
 
 Command UtilityLogCommand() {

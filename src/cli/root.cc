@@ -5,6 +5,7 @@
 #include "cli/completion.h"
 #include "cli/session.h"
 #include "common/semver.h"
+#include "release/release.h"
 
 namespace mainstay::cli {
 namespace {
@@ -14,6 +15,10 @@ constexpr std::string_view kUtilityGroup = "Utility commands";
 int RunVersion(Invocation& in) {
   Out(fmt::format("{} version: {}\nAPI version: {}\n", in.program, kEtcdVersion,
                   ParseServerVersion(kEtcdVersion)->Short()));
+  // Under etcd's names the output stays exactly what scripts expect.
+  if (!in.program.starts_with("etcd")) {
+    Out(fmt::format("Mainstay version: {}\nGit SHA: {}\n", release::kVersion, release::kCommit));
+  }
   return kExitOk;
 }
 

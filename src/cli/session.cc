@@ -13,6 +13,7 @@
 
 #include "absl/strings/ascii.h"
 
+#include "cli/diagnosis.h"
 #include "common/go_text.h"
 #include "common/mutex.h"
 #include "common/status.h"
@@ -228,6 +229,7 @@ int Session::Open(Invocation& invocation) {
     gpr_set_log_function(ConnectionLog::OnGrpcLog);
   }
   options_.on_unreachable = ConnectionLog::OnUnreachable;
+  options_.on_no_response = NoteNoResponse;
   fail_if_missing_ = flags.Bool("fail-if-missing");
   options_.endpoints.clear();
   for (const std::string& endpoint : flags.Strings("endpoints")) {

@@ -23,7 +23,8 @@ namespace mainstay::cli {
 const std::vector<FlagSpec>& GlobalFlags();
 
 // An error as Go's client prints it: known server texts as they are, deadlines as "context deadline
-// exceeded", all else as "rpc error: code = … desc = …".
+// exceeded", all else as "rpc error: code = … desc = …". The error is also recorded for the hints
+// of ExplainFailure().
 std::string ErrorText(const absl::Status& status);
 
 // Prints an answer; returns its exit code.

@@ -12,6 +12,8 @@
 
 #include "fmt/format.h"
 
+#include "cli/local_snapshot.h"
+#include "cli/stopped_member.h"
 #include "cli/table.h"
 #include "common/coding.h"
 #include "common/go_text.h"
@@ -63,7 +65,7 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
        {"backup-credentials-file", 0, kString, "", "S3 credentials (default: the AWS_* variables)"},
        {"history", 0, kString, "", "the ID of the history to use, if the URL has several"},
        {"cluster-id", 0, kString, "", "use only histories with this cluster ID, in hex"},
-       {"scratch-dir", 0, kString, "", "where temporary files go (default: $TMPDIR or /var/tmp)"}});
+       kScratchDirFlag});
   return flags;
 }
 
@@ -174,14 +176,13 @@ void WarnIfRevisionGoesBack(const RebuiltState& rebuilt) {
 
 bool HoldsBackups(const std::string& source) {
   FileSystem& files = PosixFileSystem();
-  return IsUrl(source) || (files.Exists(source + "/") && !files.Exists(source + "/member"));
+  return IsUrl(source) || (files.Exists(source + "/") && !FindMemberDirectory(source));
 }
 
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& spare_path,
                                    const std::string& flag_prefix) {
-  FileSystem& files = PosixFileSystem();
   if (HoldsBackups(source)) {
     MS_RETURN_IF_ERROR(RebuildFrom(flags, source, spare_path, flag_prefix).status());
     return spare_path;
@@ -192,13 +193,11 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
         fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}history do not apply",
                     source, flag_prefix));
   }
-  if (!files.Exists(source + "/member")) {
+  if (!NeedsConversion(source)) {
     return source;
   }
-  if (const std::string of_etcd = source + "/member/snap/db"; files.Exists(of_etcd)) {
-    return of_etcd;
-  }
-  MS_RETURN_IF_ERROR(SnapshotOfDataDir(source, spare_path));
+  MS_RETURN_IF_ERROR(
+      ConvertToSnapshot(source, flags.String(flag_prefix + "source-wal-dir"), spare_path));
   return spare_path;
 }
 

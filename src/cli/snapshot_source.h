@@ -60,12 +60,11 @@ void WarnIfRevisionGoesBack(const RebuiltState& rebuilt);
 bool HoldsBackups(const std::string& source);
 
 // Returns a snapshot file for a URL, a directory of backups, a stopped member's data directory, or
-// a snapshot file. It writes `spare_path` if it has to make one.
+// a snapshot file, which may be compressed. It writes `spare_path` if it has to make one.
 StatusOr<std::string> FindSnapshot(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& spare_path,
                                    const std::string& flag_prefix = "");
-Status SnapshotOfDataDir(const std::string& data_dir, const std::string& path);
 
 // Prints the error, if there is one, and returns the exit code.
 int ExitWith(const Status& status);

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
+#include "cli/local_snapshot.h"
 #include "cli/printer.h"
 #include "cli/table.h"
 #include "common/go_text.h"
@@ -79,7 +80,11 @@ int RunSnapshotStatus(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "snapshot status requires exactly one argument");
   }
-  const auto status = snapshot::ReadImageStatus(PosixFileSystem(), in.args[0]);
+  const StatusOr<LocalSnapshot> file = OpenLocalSnapshot(in.flags, in.args[0]);
+  if (!file.ok()) {
+    return Fail(kExitError, Message(file.status()));
+  }
+  const auto status = snapshot::ReadImageStatus(PosixFileSystem(), file->path);
   if (!status.ok()) {
     return Fail(kExitError, FileError(in.args[0], status.status()));
   }
@@ -101,7 +106,11 @@ int RunOfflineHashKv(Invocation& in) {
     Err(UsageText(in.program, {in.root, in.command}) + "\n");
     return kExitError;
   }
-  const auto hash = snapshot::ReadImageHash(PosixFileSystem(), in.args[0], in.flags.Int("rev"));
+  const StatusOr<LocalSnapshot> file = OpenLocalSnapshot(in.flags, in.args[0]);
+  if (!file.ok()) {
+    return Fail(kExitError, Message(file.status()));
+  }
+  const auto hash = snapshot::ReadImageHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
   if (!hash.ok()) {
     return Fail(kExitError, FileError(in.args[0], hash.status()));
   }
@@ -138,7 +147,9 @@ Command SnapshotStatusCommand() {
           .summary = "Shows what a snapshot file holds",
           .description =
               "Shows hash, revision, number of keys, size and storage version of a snapshot file. "
-              "Every page is checked, and the digest at its end if there is one.",
+              "Every page is checked, and the digest at its end if there is one. The file may be "
+              "compressed with gzip or zip, or be the data directory of a stopped member.",
+          .flags = {kSourceWalDirFlag, kScratchDirFlag},
           .run = RunSnapshotStatus};
 }
 
@@ -147,7 +158,9 @@ Command UtilityRoot() {
                  .arguments = "<filename>",
                  .summary = "Prints the hash of a snapshot file's key-value history",
                  .flags = {{"rev", 0, FlagType::kInt, "0",
-                            "maximum revision to hash (default: latest revision)"}},
+                            "maximum revision to hash (default: latest revision)"},
+                           kSourceWalDirFlag,
+                           kScratchDirFlag},
                  .run = RunOfflineHashKv};
   Command snapshot{
       .name = "snapshot",

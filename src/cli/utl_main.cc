@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "cli/commands.h"
+#include "cli/diagnosis.h"
 #include "common/log.h"
 
 int main(int argc, char** argv) {
@@ -11,6 +12,6 @@ int main(int argc, char** argv) {
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
   mainstay::SetLogFormat(mainstay::LogFormat::kConsole);
-  return mainstay::cli::RunCommandLine(name == "etcdutl" ? "etcdutl" : "mainstayutl",
-                                       mainstay::cli::UtilityRoot(), args);
+  return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
+      name == "etcdutl" ? "etcdutl" : "mainstayutl", mainstay::cli::UtilityRoot(), args));
 }

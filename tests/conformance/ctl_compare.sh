@@ -2,7 +2,7 @@
 # ctl_compare.sh CTL_A CTL_B SERVER: runs one list of commands through two etcdctl-like programs, each against a fresh
 # SERVER on the same addresses (so that ids agree), and compares stdout, stderr and exit codes byte for byte.
 # With a fourth argument the second program talks to that server instead: etcdctl against etcd and against Mainstay.
-# Times, the server's file sizes, lease ids and the clients' own JSON log lines are normalised. Differences that are meant are listed in
+# Times, the server's file sizes, lease ids and the clients' own JSON log lines and hints are normalised. Differences that are meant are listed in
 # docs/cli.md and left out here. Exits 0 (equal), 1 (different), 77 (a program is missing).
 set -u
 ctl_a=${1:-} ctl_b=${2:-} server_a=${3:-} server_b=${4:-${3:-}}
@@ -36,7 +36,7 @@ t() {
     echo "exit $rc"
     norm <"$work/o"
     echo "-- stderr"
-    grep -v '^{"level":' "$work/e" | usage_cut | norm
+    grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | usage_cut | norm
   } >>"$out"
 }
 # Usage blocks are in words of our own; only what stands before them must agree.
@@ -322,7 +322,7 @@ w_run() {
   shift
   { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$ctl" "$@" >"$work/o" 2>"$work/e"
   { rc=$?; printf '$ %s\nexit %s\n' "$*" $rc; norm <"$work/o"; echo "-- stderr"
-    grep -v '^{"level":' "$work/e" | norm; } >>"$out"
+    grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | norm; } >>"$out"
 }
 
 auth() {

@@ -22,19 +22,20 @@ as_root=(--cacert middle.crt --cert root.crt --key root.key)
 
 check "M03: an intermediate is an anchor" "$("$bin/mainstayctl" --endpoints "$secure" "${as_root[@]}" put k v 2>&1)" OK
 
-unreachable() { # unreachable REASON ENDPOINT [FLAG...]
+unreachable() { # unreachable CAUSE ENDPOINT [FLAG...]
   local said
   said=$("$bin/mainstayctl" --command-timeout 3s --endpoints "${@:2}" get k 2>&1)
-  [[ $said =~ $1 && $(sed 1d <<<"$said") = 'Error: context deadline exceeded' ]] || echo "no '$1' in: $said"
+  [[ $said = *'Error: context deadline exceeded'* && $(tail -n 1 <<<"$said") =~ ^Hint:.*($1) ]] || echo "no '$1' in: $said"
 }
-check "M50: one line has the reason" "$(
-  unreachable 'Connection refused' 127.0.0.1:1 &
-  unreachable 'DNS resolution failed|name service' no-such-host.invalid:1 &
+check "M50: the last line has the cause" "$(
+  unreachable 'nothing listens there' 127.0.0.1:1 &
+  unreachable 'does not resolve' no-such-host.invalid:1 &
   unreachable 'valid for 127.0.0.1, not localhost' "https://localhost:$port" "${as_root[@]}" &
   unreachable 'unknown authority' "$secure" --cacert outsider.crt &
-  unreachable 'expect TLS' "http://127.0.0.1:$port" &
-  unreachable 'no TLS' "${plain/http/https}" "${as_root[@]}" &
-  unreachable 'client certificate' "$secure" --cacert middle.crt --cert outsider.crt --key outsider.key &
+  unreachable 'expects TLS' "http://127.0.0.1:$port" &
+  unreachable 'does not use TLS' "${plain/http/https}" "${as_root[@]}" &
+  unreachable 'give --cert and --key' "$secure" --cacert middle.crt &
+  unreachable 'client certificate outsider.crt' "$secure" --cacert middle.crt --cert outsider.crt --key outsider.key &
   wait
 )" ""
 check "M50: a key of another certificate" \

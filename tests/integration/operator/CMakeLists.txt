@@ -5,7 +5,7 @@ find_package(Python3 COMPONENTS Interpreter)
 if(NOT Python3_FOUND)
   return()
 endif()
-foreach(name requests startup tools)
+foreach(name connections requests snapshots startup tools)
   add_test(NAME operator_${name}
     COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py ${CMAKE_BINARY_DIR}/bin)
   mainstay_sanitized(operator_${name})

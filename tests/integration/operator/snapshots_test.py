@@ -1,0 +1,138 @@
+"""The commands that read a snapshot, given a compressed file or the data directory of a dead member."""
+import gzip
+import io
+import json
+import pathlib
+import shutil
+import struct
+import unittest
+import unittest.mock
+import zipfile
+
+from harness import OperatorTest, ctl, run
+from member_state import describe, files
+
+
+class SnapshotTest(OperatorTest):
+    def restored(self, source, *flags):
+        member, = self.cluster(1).members
+        member.cluster.run('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
+        member.start()
+        return member
+
+    def refusal(self, source, *flags):
+        target = self.cluster(1).work / 'never'
+        done = run('mainstayutl', 'snapshot', 'restore', source, '--data-dir', target, *flags)
+        self.assertEqual((done.returncode, target.exists()), (1, False), done.stderr)
+        return done.stderr.splitlines()[-1]
+
+
+class DeadMembers(SnapshotTest):
+    def test_every_acknowledged_write_is_restored_and_the_directory_stays_as_it_is(self):
+        dead = self.member()
+        written = dead.put({'flushed': '1'})
+        dead.stop()
+        dead.start()
+        written |= dead.put({f'only in the WAL {i}': '2' for i in range(5)})
+        self.assertIn('stop the member', self.refusal(dead.dir))
+        dead.kill()
+        for path in dead.dir.rglob('*'):
+            path.chmod(0o500)
+        before = files(dead.dir)
+        for source in ((dead.dir / 'member/snap/db', '--skip-hash-check'), (dead.dir,), (f'{dead.dir}/member/',)):
+            self.assertEqual(self.restored(*source).contents(), written)
+        utl = lambda *arguments: dead.cluster.run('mainstayutl', *arguments)
+        self.assertEqual(json.loads(utl('snapshot', 'status', dead.dir / 'member/snap/db', '-wjson'))['revision'], 7)
+        self.assertEqual(json.loads(utl('hashkv', dead.dir, '-wjson'))['hashRevision'], 7)
+        self.assertEqual(utl('snapshot', 'get', dead.dir, 'only in the WAL 4', '--print-value-only'), '2\n')
+        self.assertEqual(files(dead.dir), before)
+        for path in dead.dir.rglob('*'):
+            path.chmod(0o700)
+
+    def test_a_follower_restores_writes_that_it_does_not_know_to_be_committed(self):
+        leader, follower, third = self.cluster(3).start()
+        third.kill()
+        written = leader.put({'last': 'acknowledged'})
+        leader.kill()
+        follower.kill()
+        self.assertEqual(self.restored(follower.dir).contents(), written)
+
+    def test_a_wal_that_is_elsewhere_or_damaged_is_not_skipped(self):
+        dead, = self.cluster(1).members
+        dead.wal = dead.cluster.work / 'wal'
+        dead.start('--wal-dir', dead.wal)
+        written = dead.put({'k': 'only in the WAL', 'later': 'v'})
+        dead.kill()
+        self.assertIn('--source-wal-dir', self.refusal(dead.dir))
+        self.assertEqual(self.restored(dead.dir, '--source-wal-dir', dead.wal).contents(), written)
+        for segment in dead.segments():
+            segment.write_bytes(segment.read_bytes().replace(b'only in the WAL', b'only in the wal'))
+        self.assertIn('log repair', self.refusal(dead.dir, '--source-wal-dir', dead.wal))
+
+    def test_the_wal_of_an_etcd_is_replayed_too(self):
+        for version, inside in (('3.5', 'member/snap/db'), ('3.6', ''), ('3.7', 'member/snap/db')):
+            work = self.cluster(1).work
+            shutil.unpack_archive(pathlib.Path(__file__).parents[1] / f'disk/etcd-{version}.tar.gz', work)
+            for path in work.rglob('*'):
+                shutil.chown(path, work.stat().st_uid)
+            before, expected = files(work), json.loads((work / 'state.json').read_text())
+            found = describe(self.restored(work / 'm1' / inside, '--skip-hash-check'))
+            for part in ('contents', 'hashes', 'lease', 'auth', 'role'):
+                self.assertEqual(found[part], expected[part], version)
+            self.assertEqual(files(work), before)
+
+
+class Pipe(io.BytesIO):
+    """It cannot seek, so a zip file gets its sizes after the data, as Go writes them."""
+
+    def seek(self, *_):
+        raise OSError
+
+
+def zipped(contents, method=zipfile.ZIP_DEFLATED):
+    with zipfile.ZipFile(out := Pipe(), 'w', method) as archive:
+        for name, data in contents.items():
+            archive.writestr(name, data)
+    return out.getvalue()
+
+
+class CompressedFiles(SnapshotTest):
+    def setUp(self):
+        self.source = self.member()
+        self.written = self.source.put({f'key{i}': str(i) * 700000 for i in range(3)})
+        self.plain = self.source.cluster.work / 'plain'
+        ctl(self.source, 'snapshot', 'save', self.plain)
+        self.data = self.plain.read_bytes()
+
+    def file(self, data):
+        path = self.plain.with_name('packed')
+        path.write_bytes(data)
+        return path
+
+    def test_every_command_unpacks_zip_and_gzip(self):
+        def outputs(path):
+            commands = (['snapshot', 'status', path], ['hashkv', path], ['snapshot', 'ls', path], ['snapshot', 'get', path, 'key1'],
+                        ['snapshot', 'diff', self.plain, path])
+            return [self.source.cluster.run('mainstayutl', *command) for command in commands]
+        expected = outputs(self.plain)
+        with unittest.mock.patch('zipfile.ZIP64_LIMIT', 10):
+            zip64 = zipped({'notes': 'other files are ignored', 'snapshot': self.data})
+        for packed in (zipped({'snapshot': self.data}), gzip.compress(self.data)):
+            self.assertEqual(self.restored(self.file(packed)).contents(), self.written)
+        for packed in (zip64, zipped({'dir/': '', 'dir/snapshot': self.data}, zipfile.ZIP_STORED),
+                       gzip.compress(self.data[:5000]) + gzip.compress(self.data[5000:])):
+            self.assertEqual(outputs(self.file(packed)), expected)
+
+    def test_bad_archives_are_refused(self):
+        stored = zipped({'snapshot': self.data}, zipfile.ZIP_STORED)
+        huge = self.data[:56] + struct.pack('<Q', 1 << 40) + self.data[64:]
+        huge = huge[:24] + struct.pack('<I', 1 << 31) + huge[28:]
+        for packed, error in ((gzip.compress(self.data)[:-9], 'damaged or incomplete'), (stored[:-30], 'damaged or incomplete'),
+                              (stored.replace(b'11111', b'11211', 1), 'its CRC is wrong'), (gzip.compress(b'text'), 'holds no snapshot'),
+                              (zipped({'a': self.data, 'b': self.data}), 'several snapshots'),
+                              (zipped({'a': self.data}, zipfile.ZIP_BZIP2), 'other than deflate'), (gzip.compress(huge), '--scratch-dir'),
+                              (gzip.compress(self.data) + gzip.compress(bytes(1 << 20)) * 1000, 'holds far more')):
+            self.assertIn(error, self.refusal(self.file(packed), '--skip-hash-check'))
+
+
+unittest.main()
