@@ -136,7 +136,7 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
     return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
   }
   const StatusOr<transport::UrlAnswer> other = GetMembersPage(other_url, tls);
-  if (!secure && (other.ok() || Mentions(other.status(), "certificate") ||
+  if (!secure && (other.ok() || Mentions(other.status(), "remote error: tls") ||
                   Mentions(other.status(), "read: ") || Mentions(other.status(), "write: "))) {
     return "expects TLS; use https:// with --cacert, and --cert and --key if it requires them";
   }
