@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "common/check.h"
+#include "common/crc32c.h"
 #include "common/fault_injection.h"
 #include "common/log.h"
 #include "request/request_kinds.h"
@@ -149,6 +150,7 @@ void Applier::HandleEntry(ApplyItem&& item) {
     StartOfTerm(item.entry.term);
   } else {
     forget_hash = ApplyRequest(item);
+    batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (p_.shared.fatal.raised()) {
     return;  // not applied: a newer version resumes at this entry

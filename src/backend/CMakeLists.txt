@@ -6,6 +6,7 @@ if(MAINSTAY_SANITIZER)
   set(engine RocksDB::rocksdb-shared)
 endif()
 mainstay_library(backend
-  SRCS file_checksum.cc memory_backend.cc memtable.cc record_file.cc record_log.cc rocks_backend.cc write_batch.cc
+  SRCS engine_files.cc file_checksum.cc memory_backend.cc memtable.cc record_file.cc record_log.cc rocks_backend.cc
+       scrubber.cc write_batch.cc
   DEPS common env
   LIBS ${engine})

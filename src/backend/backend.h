@@ -12,8 +12,9 @@
 //             I5 a batch's records follow each other from records_end() on, without gaps.
 // Threads     Write(): "apply". Everything else: any.
 // Ownership   Snapshots and iterators must not outlive the backend.
-// Errors      A failed write or background error is final: the owner stops this member. DataLoss
-//             when a checksum fails.
+// Errors      A failed write or flush is final: the owner stops this member. A failed read is not.
+//             It returns DataLoss if a checksum did not match, but the store is damaged only if
+//             failure() says so.
 // Sources     docs/on-disk-format.md for the keys.
 #pragma once
 
@@ -42,6 +43,10 @@ inline constexpr size_t kRecordHeadBytes = 8;
 struct RecordRef {
   uint64_t address = 0;
   uint32_t bytes = 0;  // of the record, without its head
+  // The bits of the record's CRC-32C that the caller knows, and which bits these are. A read fails
+  // if they differ. That exposes an intact record that another copy of the store wrote here.
+  uint32_t crc = 0;
+  uint32_t crc_mask = 0;
   // The address of the next record.
   uint64_t end() const { return address + kRecordHeadBytes + bytes; }
 };
@@ -56,6 +61,13 @@ struct NewRecord {
 // Gets the position of a reference in the request, and its record, which is valid during the call.
 using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
+// Identifies the content of a Raft entry. Two copies of a data directory that have diverged can have
+// different entries with the same index and term.
+struct EntryChecksum {
+  Index index;
+  uint32_t crc = 0;  // CRC-32C of the entry's data
+};
+
 // Changes that take effect together, in order; a later change of a key wins.
 class WriteBatch {
  public:
@@ -64,6 +76,9 @@ class WriteBatch {
   void AddRecord(NewRecord record);
   // For a batch that was computed from something unreadable: Write() refuses it with `why`.
   void Invalidate(const Status& why) { status_.Update(why); }
+  // Names the newest entry with a request that this batch applies. See Backend::LastEntry().
+  void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
+  const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
   void Clear();
   size_t count() const { return changes_.size(); }  // of rows
   size_t bytes() const { return row_bytes() + record_bytes_; }
@@ -94,6 +109,7 @@ class WriteBatch {
   std::string data_;
   std::vector<NewRecord> records_;
   size_t record_bytes_ = 0;
+  std::optional<EntryChecksum> last_entry_;
   Status status_;
 };
 
@@ -143,6 +159,19 @@ struct ReclaimJob {
   std::atomic<bool>* canceled = nullptr;
 };
 
+// What Backend::CheckFiles() is to do.
+struct CheckJob {
+  // As in ReclaimJob. Only the records that these rows refer to are checked. The bounds must stay
+  // valid for as long as the backend exists.
+  std::string_view lower, upper;
+  std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
+  // Returns true while a compaction that was already requested may still remove rows. The verdict
+  // on a damaged record waits for that. It is called on any thread, until the backend is destroyed.
+  std::function<bool()> compaction_pending;
+  // True: the whole check finishes before CheckFiles() returns, however large the store is.
+  bool at_once = false;
+};
+
 class Backend {
  public:
   virtual ~Backend() = default;
@@ -155,15 +184,25 @@ class Backend {
   // Flushes and waits. At a clean shutdown.
   virtual Status Flush() = 0;
   virtual uint64_t unflushed_bytes() const = 0;
-  // The first error of a read or of background work that shows the engine's files to be damaged or
-  // lost; OK as long as there was none.
+  // Returns DataLoss once repeated reads have shown that a file is damaged. Otherwise returns the
+  // first error of a background write, or OK.
   virtual Status failure() const { return absl::OkStatus(); }
+  // Returns an error while a read that has failed keeps failing when the backend repeats it.
+  virtual Status read_error() const { return absl::OkStatus(); }
 
   // A random number that the store got when it was made; 0 for one that lives in memory only.
   virtual uint64_t id() const { return 0; }
-  // Reads all files and compares their checksums: DataLoss. A store too large to do that in a
-  // moment is read slowly in the background instead, and damage then shows in failure().
-  virtual Status CheckFiles() { return absl::OkStatus(); }
+  // Compares the table files and the records in use with their checksums. Returns DataLoss for a
+  // mismatch, or the error of a read. A large store is checked in the background instead, and
+  // problems then show in failure() and read_error().
+  virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
+  // Returns the last WriteBatch::last_entry() that was written, if the backend keeps it.
+  virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
+  // Writes a row that describes this member's files and is no part of the replicated state. Any
+  // thread. The row is durable after the next flush. REQUIRES: id() != 0.
+  virtual Status PutLocalRow(std::string_view /*key*/, std::string_view /*value*/) {
+    return FailedPrecondition("store: a store in memory has no local rows");
+  }
 
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
   // `snapshot` null: the newest content. False: no such key.

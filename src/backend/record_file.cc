@@ -64,6 +64,7 @@ uint32_t RecordFile::Salt(uint64_t address) const {
 }
 
 Status RecordFile::Damaged(std::string_view how) const {
+  dir_.files.Evict(path_);  // so that a second read gets the bytes from the disk
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 
@@ -142,7 +143,7 @@ Status RecordFile::Append(std::span<const NewRecord* const> records, std::string
   return file_->WriteAt(records.front()->address - begin(), *scratch);
 }
 
-// Records are copied with their heads and unchecked: damage stays as visible as it was.
+// Records are copied with their heads, so that Pack() can verify the copy.
 Status RecordFile::Copy(std::span<const std::shared_ptr<RecordFile>> sources,
                         std::span<const Extent> live,
                         File& to,
@@ -194,6 +195,8 @@ Status RecordFile::Pack(std::span<const std::shared_ptr<RecordFile>> sources,
     MS_RETURN_IF_ERROR(file_->Truncate(0));
     MS_RETURN_IF_ERROR(Copy(sources, live, *file_, pacer));
     MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
+    // The sources are deleted next, so a read that returned wrong bytes would become damage.
+    MS_RETURN_IF_ERROR(VerifyPacked(pacer));
     MS_RETURN_IF_ERROR(Sync());
     return dir_.files.Rename(unfinished, path_);
   }();
@@ -218,29 +221,34 @@ std::optional<uint64_t> RecordFile::OffsetOf(Extent extent) const {
 
 Status RecordFile::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
   if (const Status read = file_->ReadAt(offset, length, out); !read.ok()) {
-    return Damaged(fmt::format("cannot be read at offset {}: {}", offset, Message(read)));
+    return Internal(
+        fmt::format("store: {} cannot be read at offset {}: {}", path_, offset, Message(read)));
   }
   return out->size() == length ? absl::OkStatus()
                                : Damaged(fmt::format("ends before offset {}", offset + length));
 }
 
 Status RecordFile::Verify(RecordRef ref, const char* stored) const {
-  if (LoadLE<uint32_t>(stored) == ref.bytes &&
-      LoadLE<uint32_t>(stored + 4) ==
-          (Crc32c({stored + kRecordHeadBytes, ref.bytes}) ^ Salt(ref.address))) {
+  const uint32_t crc = Crc32c({stored + kRecordHeadBytes, ref.bytes});
+  const bool intact = LoadLE<uint32_t>(stored) == ref.bytes &&
+                      LoadLE<uint32_t>(stored + 4) == (crc ^ Salt(ref.address));
+  if (intact && (crc & ref.crc_mask) == ref.crc) [[likely]] {
     return absl::OkStatus();
   }
-  return Damaged(fmt::format("does not fit its checksum at offset {}",
-                             OffsetOf({ref.address, ref.address}).value_or(0)));
+  const uint64_t offset = OffsetOf({ref.address, ref.address}).value_or(0);
+  return Damaged(intact ? fmt::format("holds another value at offset {} than this store wrote; it "
+                                      "may be from a copy of the data directory",
+                                      offset)
+                        : fmt::format("does not fit its checksum at offset {}", offset));
 }
 
-Status RecordFile::VerifyUpTo(uint64_t end, const Pacer& pacer) const {
-  const uint64_t bytes = BytesUpTo(end);
+Status RecordFile::VerifyPacked(const Pacer& pacer) const {
+  const uint64_t bytes = offsets_.back();
   ReadWindow window(*this);
   size_t extent = 0;
   uint64_t paced = 0;
   for (uint64_t offset = 0, address = begin(); offset < bytes;) {
-    if (packed() && offset == offsets_[extent]) {
+    if (offset == offsets_[extent]) {
       address = addresses_[extent++];
     }
     MS_ASSIGN_OR_RETURN(std::string_view stored, window.Read(offset, kRecordHeadBytes));
@@ -253,7 +261,7 @@ Status RecordFile::VerifyUpTo(uint64_t end, const Pacer& pacer) const {
     offset += stored.size();
     address = ref.end();
     if (offset - paced >= kWindowBytes) {
-      MS_RETURN_IF_ERROR(pacer(offset - paced));
+      MS_RETURN_IF_ERROR(pacer(0));  // nothing was written
       paced = offset;
     }
   }

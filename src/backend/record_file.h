@@ -2,7 +2,7 @@
 // address less the file's first. A packed file holds some, and a table that says where.
 //
 // Threads  Append(), Sync(): one at a time. What is const: any, for records that were appended.
-// Errors   DataLoss for whatever keeps a record from being read as it was written.
+// Errors   DataLoss if a read returns other bytes than were written. Internal if it fails.
 // Limits   Less than 4 GiB. A packed file's table is in memory: 12 bytes for each extent.
 // Sources  docs/on-disk-format.md, "Record files".
 #pragma once
@@ -71,9 +71,10 @@ class RecordFile {
   Status ReadExactly(uint64_t offset, size_t length, std::string* out) const;
   // `stored`: the head and the record, as they were read.
   Status Verify(RecordRef ref, const char* stored) const;
-  Status VerifyUpTo(uint64_t end, const Pacer& pacer) const;
 
  private:
+  // Reads all records of this packed file, and returns DataLoss if one does not match its checksum.
+  Status VerifyPacked(const Pacer& pacer) const;
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);

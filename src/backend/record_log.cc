@@ -182,8 +182,10 @@ Status RecordLog::Open(uint64_t end, Index applied) {
     if (named.end > end) {
       return DataLoss("store: " + file->path() + " is newer than the rows");
     }
-    if (named.begin >= end || (named.begin < covered && files.back()->packed())) {
+    if (named.begin >= end) {
       leftovers.push_back(file->path());
+    } else if (named.begin < covered && files.back()->packed()) {
+      covered_paths_.push_back(file->path());
     } else if (named.begin < covered) {
       return DataLoss("store: " + files.back()->path() + " is too long");
     } else if (named.begin == covered) {
@@ -200,7 +202,6 @@ Status RecordLog::Open(uint64_t end, Index applied) {
     MS_RETURN_IF_ERROR(files.back()->CutAt(end));
   }
   if (!leftovers.empty()) {
-    MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));  // what replaces them must stay
     for (const std::string& path : leftovers) {
       MS_RETURN_IF_ERROR(dir_.files.Remove(path));
     }
@@ -213,6 +214,17 @@ Status RecordLog::Open(uint64_t end, Index applied) {
   files_ = std::make_shared<const Files>(std::move(files));
   written_ = end_ = end;
   file_bytes_max_ = FileBytesFor(BytesLocked(), file_bytes_min_);
+  return absl::OkStatus();
+}
+
+Status RecordLog::RemoveCoveredFiles() {
+  if (covered_paths_.empty()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));  // what replaces them must stay
+  for (; !covered_paths_.empty(); covered_paths_.pop_back()) {
+    MS_RETURN_IF_ERROR(dir_.files.Remove(covered_paths_.back()));
+  }
   return absl::OkStatus();
 }
 
@@ -361,22 +373,6 @@ uint64_t RecordLog::BytesLocked() const {
 uint64_t RecordLog::bytes() const {
   MutexLock lock(mu_);
   return BytesLocked();
-}
-
-// One file is held at a time, newest first, since those are the likeliest to be read.
-Status RecordLog::Verify(const Pacer& pacer) const {
-  for (uint64_t end = UINT64_MAX;;) {
-    std::shared_ptr<const RecordFile> file;
-    {
-      MutexLock lock(mu_);
-      end = std::min(end, written_);
-      if (end == 0) {
-        return absl::OkStatus();
-      }
-      file = *FileOf(*files_, end - 1);
-    }
-    MS_RETURN_IF_ERROR(file->VerifyUpTo(std::exchange(end, file->begin()), pacer));
-  }
 }
 
 // ---- giving space back

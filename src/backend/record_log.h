@@ -32,6 +32,10 @@ class RecordLog {
       : dir_(std::move(dir)), file_bytes_min_(file_bytes_min) {}
   // Finds the records before `end`, and removes what a crash left beyond them.
   Status Open(uint64_t end, Index applied);
+  // Removes the files that Open() found to be covered by a packed file. A crash during garbage
+  // collection leaves such files, but so does a packed file from another copy of the store. So call
+  // this only when the records have been verified, and not at the same time as Reclaim().
+  Status RemoveCoveredFiles();
 
   // Keeps the records in memory, and returns how many bytes now wait for WriteOut().
   uint64_t Append(std::span<const NewRecord> records);
@@ -46,7 +50,6 @@ class RecordLog {
   Status Read(const Files* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
   Buffer ReadCached(RecordRef ref) const;
   uint64_t bytes() const;
-  Status Verify(const Pacer& pacer) const;
 
   // Ends the newest file if it has more than `bytes_min`, so that Reclaim() may pack it.
   void Seal(uint64_t bytes_min = 0);
@@ -64,6 +67,7 @@ class RecordLog {
 
   const RecordDir dir_;
   const uint64_t file_bytes_min_;
+  std::vector<std::string> covered_paths_;  // for RemoveCoveredFiles()
 
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // held while the disk is waited for
   Status write_failure_ ABSL_GUARDED_BY(write_mu_);

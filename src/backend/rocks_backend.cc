@@ -24,14 +24,17 @@
 #include "fmt/format.h"
 
 #include "backend/backend.h"
+#include "backend/engine_files.h"
 #include "backend/file_checksum.h"
 #include "backend/memtable.h"
 #include "backend/record_log.h"
+#include "backend/scrubber.h"
 #include "common/check.h"
 #include "common/coding.h"
 #include "common/crc32c.h"
 #include "common/log.h"
 #include "common/mutex.h"
+#include "env/disk_errors.h"
 #include "env/file_system.h"
 #include "env/random.h"
 #include "env/this_thread.h"
@@ -41,6 +44,9 @@ namespace {
 
 // The applied mark's own key: in the state space, sorted before every bucket.
 constexpr std::string_view kMarkKey = "s";
+// Holds Backend::LastEntry(): the index and the checksum, 8 bytes each.
+constexpr std::string_view kLastEntryKey = "e";
+constexpr size_t kLastEntryBytes = 16;
 
 rocksdb::Slice ToSlice(std::string_view s) {
   return {s.data(), s.size()};
@@ -59,13 +65,34 @@ Status Convert(const rocksdb::Status& s, std::string_view what) {
                           : Internal(text);
 }
 
+// Converts the status of a write or a flush. A flush reads its new table back. If that fails, RocksDB
+// takes no more writes, but the table is not part of the store, so opening the store again helps.
+Status ConvertWrite(const rocksdb::Status& s, std::string_view what) {
+  const Status status = Convert(s, what);
+  return s.IsCorruption() || (!s.ok() && IsTransientDiskError(Message(status)))
+             ? RestartNeeded(Message(status))
+             : status;
+}
+
+// Repeats a read that has found a checksum mismatch, because a disk or a controller can return wrong
+// bytes for a moment. Returns the first other status, or DataLoss after about 1.5 seconds.
+Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
+  Status status = read();
+  for (const int pause_ms : {10, 100, 400, 1000}) {
+    if (absl::IsDataLoss(status)) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(pause_ms));
+      status = read();
+    }
+  }
+  return status;
+}
+
 // Engine compactions step back for requests. Not to the last place: writes wait for them in the
 // end.
 constexpr int kCompactionNice = 10;
-// What CheckFiles() reads of a file at a time.
+// What CheckFiles() reads of a table and of the value log at a time.
 constexpr size_t kCheckedBytes = 256 << 10;
-// How fast a large store is checked after its start: 50 GB take a quarter of an hour.
-constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
+constexpr size_t kCheckedValueBytes = 2 << 20;
 // Records in memory: at the first size "records" writes them, at the second the writer waits.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
 constexpr uint64_t kPendingBytesMax = 16 << 20;
@@ -110,7 +137,7 @@ StatusOr<StoredMark> DecodeMark(std::string_view found) {
 
 // Without its file CURRENT the engine would begin a new database and delete the tables of the old.
 Status CheckTablesAreListed(const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, PosixFileSystem().List(dir));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, DataFileSystem().List(dir));
   const auto is_table = [](const std::string& name) {
     return name.ends_with(".sst") || RecordFile::ParseName(name);
   };
@@ -133,7 +160,7 @@ std::string FlushedNote(Index index) {
 
 Status WriteFlushedNote(const std::string& dir, Index index) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                      PosixFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
+                      DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
   return file->WriteAt(0, FlushedNote(index));
 }
 
@@ -141,7 +168,11 @@ Status WriteFlushedNote(const std::string& dir, Index index) {
 // would delete the newer tables, and then their records.
 Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir) {
   const std::string path = dir + kFlushedFile;
-  std::string note = ReadWholeFile(PosixFileSystem(), path, 16).value_or("");
+  const StatusOr<std::string> content = ReadWholeFile(DataFileSystem(), path, 16);
+  if (IsTransientDiskError(Message(content.status()))) {
+    return content.status();
+  }
+  std::string note = content.value_or("");
   note.resize(16);
   const Index flushed(LoadBE64(note.data()));
   if (note != FlushedNote(flushed)) {
@@ -181,40 +212,6 @@ class WarningsOnly : public rocksdb::Logger {
   }
 };
 
-// The engine's files, with two rules of ours.
-class EngineFiles : public rocksdb::FileSystemWrapper {
- public:
-  explicit EngineFiles(std::function<Status()> sync_records)
-      : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_records_(std::move(sync_records)) {}
-  const char* Name() const override { return "EngineFiles"; }
-  // Rows become durable only in a table, which is begun after the last of them was written. So this
-  // is where their records are synced, and where a failure to do so can still stop the flush.
-  rocksdb::IOStatus NewWritableFile(const std::string& path,
-                                    const rocksdb::FileOptions& options,
-                                    std::unique_ptr<rocksdb::FSWritableFile>* out,
-                                    rocksdb::IODebugContext* debug) override {
-    if (const Status synced = path.ends_with(".sst") ? sync_records_() : Status(); !synced.ok()) {
-      const std::string why(synced.message());
-      return absl::IsResourceExhausted(synced) ? rocksdb::IOStatus::NoSpace(why)
-                                               : rocksdb::IOStatus::IOError(why);
-    }
-    return target()->NewWritableFile(path, options, out, debug);
-  }
-  // Files that the engine has rewritten go the way of all large files here: a few at a time.
-  rocksdb::IOStatus DeleteFile(const std::string& path,
-                               const rocksdb::IOOptions&,
-                               rocksdb::IODebugContext*) override {
-    const Status removed = PosixFileSystem().Remove(path);
-    return removed.ok() ? rocksdb::IOStatus::OK()
-           : absl::IsNotFound(removed)
-               ? rocksdb::IOStatus::PathNotFound(std::string(removed.message()))
-               : rocksdb::IOStatus::IOError(std::string(removed.message()));
-  }
-
- private:
-  const std::function<Status()> sync_records_;
-};
-
 class RocksSnapshot : public Snapshot {
  public:
   RocksSnapshot(rocksdb::DB* db, const RecordLog& records)
@@ -231,7 +228,7 @@ class RocksSnapshot : public Snapshot {
   const std::shared_ptr<const RecordLog::Files> records_;
 };
 
-// Who remembers what went wrong. Any thread.
+// Records the first final error: confirmed damage, or a failed write. Thread-safe.
 class Faults {
  public:
   explicit Faults(std::function<void(const Status&)> on_error) : on_error_(std::move(on_error)) {}
@@ -251,13 +248,6 @@ class Faults {
       on_error_(status);
     }
   }
-  // Of reads: other errors may pass.
-  Status Checked(Status status) {
-    if (absl::IsDataLoss(status)) {
-      Record(status);
-    }
-    return status;
-  }
   Status first() const {
     MutexLock lock(mu_);
     return first_;
@@ -271,12 +261,17 @@ class Faults {
 
 class RocksIterator : public Iterator {
  public:
-  RocksIterator(Faults& faults,
+  // status() calls `on_error` when it returns an error.
+  RocksIterator(std::function<void()> on_error,
                 rocksdb::DB* db,
                 const rocksdb::Snapshot* snapshot,
                 std::string_view lower,
                 std::string_view upper)
-      : faults_(faults), lower_(lower), upper_(upper), lower_slice_(lower_), upper_slice_(upper_) {
+      : on_error_(std::move(on_error)),
+        lower_(lower),
+        upper_(upper),
+        lower_slice_(lower_),
+        upper_slice_(upper_) {
     rocksdb::ReadOptions options;
     options.snapshot = snapshot;
     options.iterate_lower_bound = &lower_slice_;
@@ -291,10 +286,16 @@ class RocksIterator : public Iterator {
   void Next() override { it_->Next(); }
   std::string_view key() const override { return FromSlice(it_->key()); }
   std::string_view value() const override { return FromSlice(it_->value()); }
-  Status status() const override { return faults_.Checked(Convert(it_->status(), "scan")); }
+  Status status() const override {
+    const Status status = Convert(it_->status(), "scan");
+    if (!status.ok()) {
+      on_error_();
+    }
+    return status;
+  }
 
  private:
-  Faults& faults_;
+  const std::function<void()> on_error_;
   const std::string lower_, upper_;
   const rocksdb::Slice lower_slice_, upper_slice_;
   std::unique_ptr<rocksdb::Iterator> it_;
@@ -311,10 +312,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
       closing_ = true;
     }
     work_.notify_one();
-    for (std::thread* thread : {&writer_, &scrubber_}) {
-      if (thread->joinable()) {
-        thread->join();
-      }
+    scrubber_.Stop();
+    if (writer_.joinable()) {
+      writer_.join();
     }
     if (db_ != nullptr) {
       // Destruction without Flush() is how a crash is tested: nothing is written here.
@@ -388,9 +388,13 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return write_failure_;
   }
   Status WriteOnce(const WriteBatch& batch, AppliedMark mark) {
-    MS_RETURN_IF_ERROR(faults_.Checked(batch.status()));
+    if (absl::IsDataLoss(batch.status())) {
+      faults_.Record(batch.status());
+    }
+    MS_RETURN_IF_ERROR(batch.status());
     if (!std::exchange(compacts_, true)) {
-      MS_RETURN_IF_ERROR(Convert(db_->EnableAutoCompaction({db_->DefaultColumnFamily()}), "open"));
+      MS_RETURN_IF_ERROR(
+          ConvertWrite(db_->EnableAutoCompaction({db_->DefaultColumnFamily()}), "open"));
     }
     const uint64_t pending = records_->Append(batch.records());
     if (pending >= kPendingBytesMax || records_failed_) {
@@ -398,7 +402,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     const uint64_t end =
         batch.records().empty() ? records_end() : batch.records().back().ref().end();
-    rocksdb::WriteBatch out(batch.row_bytes() + batch.count() * 16 + 128);
+    rocksdb::WriteBatch out(batch.row_bytes() + batch.count() * 16 + 160);
     for (size_t i = 0; i < batch.count(); ++i) {
       const WriteBatch::Change change = batch.at(i);
       const rocksdb::Status s = change.is_delete
@@ -410,15 +414,20 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kMarkKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
     MS_CHECK_EQ(out.Count(), batch.count() + 1);  // I1
-    rocksdb::WriteOptions write;
-    write.disableWAL = true;
-    MS_RETURN_IF_ERROR(Convert(db_->Write(write, &out), "write"));
+    if (const std::optional<EntryChecksum>& entry = batch.last_entry()) {
+      char value[kLastEntryBytes];
+      StoreBE64(value, entry->index.value());
+      StoreBE64(value + 8, entry->crc);
+      MS_RETURN_IF_ERROR(
+          Convert(out.Put(ToSlice(kLastEntryKey), rocksdb::Slice(value, sizeof value)), "batch"));
+    }
+    MS_RETURN_IF_ERROR(WriteRows(&out));
     records_end_.store(end, std::memory_order_release);
     MutexLock lock(mu_);
     MS_CHECK_GE(mark.index, applied_.index);  // I4
     applied_ = mark;
     unflushed_ += batch.bytes();
-    // Only this thread writes, so the newest sequence number is that of this batch's end.
+    // The newest sequence number is that of this batch's end, or of a local row after it.
     marks_.push_back({db_->GetLatestSequenceNumber(), mark.index, unflushed_});
     if (pending >= kPendingWakeBytes && !std::exchange(records_wait_, true)) {
       work_.notify_one();
@@ -444,7 +453,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     flush.wait = false;
     flush.allow_write_stall = true;
     if (const rocksdb::Status s = db_->Flush(flush); !s.ok()) {
-      faults_.Record(Convert(s, "flush"));
+      faults_.Record(ConvertWrite(s, "flush"));
     }
   }
   Status Flush() override {
@@ -452,7 +461,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     rocksdb::FlushOptions flush;
     flush.wait = true;
     flush.allow_write_stall = true;
-    MS_RETURN_IF_ERROR(Convert(db_->Flush(flush), "flush"));
+    MS_RETURN_IF_ERROR(ConvertWrite(db_->Flush(flush), "flush"));
     MutexLock lock(mu_);
     if (flushed_ < wanted) {
       flushed_ = wanted;  // nothing was in memory, or the event is still on its way
@@ -461,14 +470,42 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
 
   uint64_t id() const override { return id_; }
-  Status CheckFiles() override {
-    if (FilesBytes() <= options_.check_at_once_bytes_max) {
-      return Verify([](size_t) { return absl::OkStatus(); });
+  Status CheckFiles(const CheckJob& job) override {
+    scrubber_.SetJob(job);
+    if (!job.at_once && FilesBytes() > options_.check_at_once_bytes_max) {
+      CheckInBackground();
+      return absl::OkStatus();
     }
-    if (!scrubber_.joinable()) {
-      scrubber_ = std::thread([this] { Scrub(); });
+    const Pacer unpaced = [](size_t) { return absl::OkStatus(); };
+    MS_RETURN_IF_ERROR(CheckTables(unpaced));
+    Status checked;
+    for (ValueScan scan{std::string(job.lower), records_end()}; checked.ok() && !scan.done;) {
+      checked = CheckValues(job, &scan, unpaced);
     }
-    return absl::OkStatus();
+    if (absl::IsDataLoss(checked) && !job.at_once && job.compaction_pending()) {
+      MS_LOG(kWarn, "a value is damaged; checking again after a compaction that may remove it")
+          .Error(Message(checked));
+      CheckInBackground();
+      return absl::OkStatus();
+    }
+    return checked;
+  }
+  StatusOr<std::optional<EntryChecksum>> LastEntry() const override {
+    std::string value;
+    MS_ASSIGN_OR_RETURN(const bool found, Get(nullptr, kLastEntryKey, &value));
+    if (!found) {
+      return std::nullopt;
+    }
+    if (value.size() != kLastEntryBytes) {
+      return DataLoss("store: the checksum of the last applied entry is malformed");
+    }
+    return EntryChecksum{Index(LoadBE64(value.data())),
+                         static_cast<uint32_t>(LoadBE64(value.data() + 8))};
+  }
+  Status PutLocalRow(std::string_view key, std::string_view value) override {
+    rocksdb::WriteBatch out;
+    MS_RETURN_IF_ERROR(Convert(out.Put(ToSlice(key), ToSlice(value)), "batch"));
+    return WriteRows(&out);
   }
 
   std::shared_ptr<const Snapshot> NewSnapshot() const override {
@@ -483,24 +520,43 @@ class Rocks : public Backend, public rocksdb::EventListener {
     if (s.IsNotFound()) {
       return false;
     }
-    MS_RETURN_IF_ERROR(faults_.Checked(Convert(s, "read")));
+    if (!s.ok()) {
+      CheckInBackground();
+      return Convert(s, "read");
+    }
     return true;
   }
   std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                         std::string_view lower,
                                         std::string_view upper) const override {
-    return std::make_unique<RocksIterator>(faults_, db_.get(), Unwrap(snapshot), lower, upper);
+    return std::make_unique<RocksIterator>([this] { CheckInBackground(); }, db_.get(),
+                                           Unwrap(snapshot), lower, upper);
   }
   uint64_t records_end() const override { return records_end_.load(std::memory_order_acquire); }
   Status ReadRecords(const Snapshot* snapshot,
                      std::span<const RecordRef> refs,
                      RecordVisitor visit) const override {
     const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
-    return faults_.Checked(
-        records_->Read(pinned != nullptr ? pinned->records() : nullptr, refs, visit));
+    size_t visited = 0;
+    const auto read_the_rest = [&] {
+      return records_->Read(pinned != nullptr ? pinned->records() : nullptr, refs.subspan(visited),
+                            [&](size_t, std::string_view record) { visit(visited++, record); });
+    };
+    Status status = read_the_rest();
+    if (absl::IsDataLoss(status) && !absl::IsDataLoss(faults_.first())) {
+      MS_LOG(kWarn, "a value does not match its checksum; reading it again").Error(Message(status));
+      status = RereadAfterMismatch(read_the_rest);
+    }
+    if (absl::IsDataLoss(status)) {
+      faults_.Record(status);
+    } else if (!status.ok() && !absl::IsNotFound(status)) {
+      scrubber_.CheckAgain(refs.subspan(visited));
+    }
+    return status;
   }
   Buffer ReadCachedRecord(RecordRef ref) const override { return records_->ReadCached(ref); }
   Status failure() const override { return faults_.first(); }
+  Status read_error() const override { return scrubber_.read_error(); }
   uint64_t FilesBytes() const override {
     uint64_t files = 0;
     uint64_t memory = 0;
@@ -510,9 +566,12 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   uint64_t RecordFilesBytes() const override { return records_->bytes(); }
   Status Reclaim(const ReclaimJob& job) override {
-    MS_RETURN_IF_ERROR(faults_.Checked(ReclaimRecords(job)));
-    if (!job.everything) {
-      return absl::OkStatus();
+    const Status reclaimed = ReclaimRecords(job);
+    if (absl::IsDataLoss(reclaimed) || absl::IsInternal(reclaimed)) {
+      CheckInBackground();
+    }
+    if (!reclaimed.ok() || !job.everything) {
+      return reclaimed;
     }
     rocksdb::CompactRangeOptions options;
     options.canceled = job.canceled;
@@ -531,11 +590,23 @@ class Rocks : public Backend, public rocksdb::EventListener {
       MS_LOG(kWarn, "failed to note the index of a flush").Error(Message(noted));
     }
   }
-  void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
-    faults_.Record(Convert(*error, "background work"));
+  void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
+    if (reason != rocksdb::BackgroundErrorReason::kCompaction || error->IsNoSpace()) {
+      return faults_.Record(ConvertWrite(*error, "background work"));
+    }
+    // A failed compaction has changed nothing. Without the error, RocksDB keeps taking writes and
+    // runs the compaction again a second later.
+    *error = rocksdb::Status::OK();
+    CheckInBackground();
   }
 
  private:
+  Status WriteRows(rocksdb::WriteBatch* rows) {
+    rocksdb::WriteOptions write;
+    write.disableWAL = true;
+    return ConvertWrite(db_->Write(write, rows), "write");
+  }
+  void CheckInBackground() const { scrubber_.CheckAll(records_end()); }
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
     MutexLock lock(mu_);
     uint64_t bytes = 0;
@@ -557,7 +628,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
       MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
     }
     id_ = mark.store_id != 0 ? mark.store_id : SystemRandom().Next64() | 1;
-    records_.emplace(RecordDir{PosixFileSystem(), dir, id_}, options_.record_file_bytes_min);
+    records_.emplace(RecordDir{DataFileSystem(), dir, id_}, options_.record_file_bytes_min);
     MS_RETURN_IF_ERROR(records_->Open(mark.records_end, mark.applied.index));
     records_end_ = mark.records_end;
     MutexLock lock(mu_);
@@ -616,28 +687,44 @@ class Rocks : public Backend, public rocksdb::EventListener {
         job, *rows, end, flushed_applied_index(), [&](size_t written) -> Status {
           pace.EndStep();
           if (written > 0) {
-            MS_RETURN_IF_ERROR(CheckRoom(PosixFileSystem(), db_->GetName()));
+            MS_RETURN_IF_ERROR(CheckRoom(DataFileSystem(), db_->GetName()));
           }
           return job.canceled != nullptr && *job.canceled ? absl::CancelledError("store: canceled")
                                                           : absl::OkStatus();
         });
   }
-  void Scrub() {
-    NameThisThread("scrub");
-    SetNice(kCompactionNice);
-    const Status checked = Verify([this](size_t bytes) {
-      std::this_thread::sleep_for(
-          std::chrono::microseconds(bytes * 1'000'000 / kScrubBytesPerSecond));
-      MutexLock lock(mu_);
-      return closing_ ? absl::CancelledError("store: closed") : absl::OkStatus();
-    });
-    if (checked.ok()) {
-      MS_LOG(kInfo, "all files of the store fit their checksums");
-    } else if (!absl::IsCancelled(checked)) {
-      MS_LOG(kError, "the check of the store's files failed").Error(Message(checked));
+  // Checks the next few records against the checksums in the rows that refer to them.
+  Status CheckValues(const CheckJob& job, ValueScan* scan, const Pacer& pacer) {
+    const RocksSnapshot snapshot(db_.get(), *records_);
+    RocksIterator rows([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
+    std::vector<RecordRef> refs;
+    size_t bytes = 0;
+    for (; rows.Valid() && bytes < kCheckedValueBytes; rows.Next()) {
+      const std::optional<RecordRef> ref = job.decode(rows.value());
+      if (!ref) {
+        return DataLoss("store: a row does not name its record");
+      }
+      refs.push_back(*ref);
+      bytes += ref->end() - ref->address;
     }
+    MS_RETURN_IF_ERROR(rows.status());
+    const Status read = records_->Read(snapshot.records(), refs, [](size_t, std::string_view) {});
+    if (absl::IsNotFound(read)) {
+      return DataLoss(fmt::format("{} in {}", Message(read), db_->GetName()));
+    }
+    MS_RETURN_IF_ERROR(read);
+    if (rows.Valid() && refs.back().end() < scan->end_address) {
+      scan->next_key = rows.key();
+      return pacer(bytes);
+    }
+    scan->done = true;
+    MutexLock no_garbage_collection(reclaim_mu_);
+    if (const Status removed = records_->RemoveCoveredFiles(); !removed.ok()) {
+      MS_LOG(kWarn, "failed to remove a value file that is no longer used").Error(Message(removed));
+    }
+    return absl::OkStatus();
   }
-  Status Verify(const Pacer& pacer) const {
+  Status CheckTables(const Pacer& pacer) const {
     MS_RETURN_IF_ERROR(Convert(db_->DisableFileDeletions(), "check"));
     std::vector<rocksdb::LiveFileMetaData> tables;
     db_->GetLiveFilesMetaData(&tables);
@@ -650,20 +737,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
 #else
     checked.Update(Convert(db_->EnableFileDeletions(/*force=*/false), "check"));
 #endif
-    return faults_.Checked(checked.ok() ? records_->Verify(pacer) : checked);
+    return checked;
   }
   Status VerifyTable(const rocksdb::LiveFileMetaData& file, const Pacer& pacer) const {
     if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
       return absl::OkStatus();  // from before there were any; each of its blocks has one
     }
     const std::string path = file.directory + "/" + file.relative_filename;
-    std::unique_ptr<rocksdb::SequentialFile> in;
-    MS_RETURN_IF_ERROR(
-        Convert(db_->GetEnv()->NewSequentialFile(path, &in, rocksdb::EnvOptions()), "check"));
+    const StatusOr<std::unique_ptr<File>> in = DataFileSystem().Open(path, OpenMode::kRead);
+    if (!in.ok()) {
+      return Internal(fmt::format("store: {}", Message(in.status())));
+    }
     const auto sum = NewFileChecksums()->CreateFileChecksumGenerator({});
-    std::string buffer(kCheckedBytes, '\0');
-    for (rocksdb::Slice piece;;) {
-      MS_RETURN_IF_ERROR(Convert(in->Read(buffer.size(), &piece, buffer.data()), "read " + path));
+    std::string piece;
+    for (uint64_t offset = 0;; offset += piece.size()) {
+      MS_RETURN_IF_ERROR((*in)->ReadAt(offset, kCheckedBytes, &piece));
       if (piece.empty()) {
         break;
       }
@@ -671,9 +759,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
       MS_RETURN_IF_ERROR(pacer(piece.size()));
     }
     sum->Finalize();
-    return sum->GetChecksum() == file.file_checksum
-               ? absl::OkStatus()
-               : DataLoss("store: " + path + " does not fit its checksum");
+    if (sum->GetChecksum() == file.file_checksum) {
+      return absl::OkStatus();
+    }
+    DataFileSystem().Evict(path);  // so that a second check gets the bytes from the disk
+    return DataLoss("store: " + path + " does not fit its checksum");
   }
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
     return snapshot != nullptr ? static_cast<const RocksSnapshot*>(snapshot)->get() : nullptr;
@@ -685,7 +775,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   };
   const RocksOptions options_;
   const std::unique_ptr<rocksdb::Env> env_ =
-      rocksdb::NewCompositeEnv(std::make_shared<EngineFiles>([this] { return SyncRecords(); }));
+      rocksdb::NewCompositeEnv(NewEngineFiles([this] { return SyncRecords(); }));
   std::unique_ptr<rocksdb::DB> db_;
   bool compacts_ = false;  // the writer's
   Status write_failure_;   // the writer's
@@ -693,9 +783,19 @@ class Rocks : public Backend, public rocksdb::EventListener {
   uint64_t id_ = 0;
   std::optional<RecordLog> records_;
   std::atomic<uint64_t> records_end_ = 0;  // of the batches whose rows are written too
-  std::thread writer_, scrubber_;
+  std::thread writer_;
   Mutex reclaim_mu_;
   mutable Faults faults_;
+  mutable Scrubber scrubber_{Scrubber::Params{
+      .check_tables = [this](const Pacer& pacer) { return CheckTables(pacer); },
+      .check_values = [this](const CheckJob& job,
+                             ValueScan* scan,
+                             const Pacer& pacer) { return CheckValues(job, scan, pacer); },
+      .read_values =
+          [this](std::span<const RecordRef> refs) {
+            return records_->Read(nullptr, refs, [](size_t, std::string_view) {});
+          },
+      .on_damage = [this](const Status& damage) { faults_.Record(damage); }}};
   mutable Mutex mu_;
   CondVar work_;
   bool records_wait_ ABSL_GUARDED_BY(mu_) = false;

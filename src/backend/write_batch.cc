@@ -22,6 +22,7 @@ void WriteBatch::AddRecord(NewRecord record) {
 void WriteBatch::Clear() {
   records_.clear();
   record_bytes_ = 0;
+  last_entry_.reset();
   status_ = absl::OkStatus();
   changes_.clear();
   data_.clear();

@@ -108,6 +108,8 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     }
     s.job_to = s.waiting_job->to;
     s.waiting_job.reset();
+  }
+  if (s.job == nullptr) {
     // Only this job changes these rows, so one iterator serves all steps.
     s.job = s.backend.NewIterator(nullptr, RevisionRowLower(s.finished < 0 ? 0 : s.finished),
                                   RevisionRowLower(s.job_to + 1));
@@ -131,7 +133,11 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   if (!removals.empty()) {
     s.AddRemovalRow(removals, batch);
   }
-  batch.Invalidate(scan.status());
+  if (!scan.status().ok()) {
+    // The backend finds out whether this is damage. Until then, each step starts the scan again.
+    s.job = nullptr;
+    return !removals.empty();
+  }
   if (scan.Valid() || !batch.status().ok()) {
     return true;
   }

@@ -29,8 +29,8 @@ KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::strin
                               static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease)};
   const int steps = older != nullptr ? (older->steps_to_jump() + 1) % VersionInfo::kJumpEvery : 0;
   const bool jumps = older != nullptr && steps == 0;
-  size_t tail_bytes =
-      (older != nullptr ? sizeof(void*) + 1 : 0) + (jumps ? sizeof(VersionInfo::Jump) : 0);
+  size_t tail_bytes = (older != nullptr ? sizeof(void*) + 1 : 0) +
+                      (jumps ? sizeof(VersionInfo::Jump) : 0) + sizeof v.short_crc;
   for (const uint64_t number : numbers) {
     tail_bytes += VarintSize(number);
   }
@@ -56,6 +56,8 @@ KeyRecord* PackVersion(const KeyVersion& v, const VersionInfo* older, std::strin
     std::memcpy(to, &jump, sizeof jump);
     to += sizeof jump;
   }
+  std::memcpy(to, &v.short_crc, sizeof v.short_crc);
+  to += sizeof v.short_crc;
   for (const uint64_t number : numbers) {
     to = PutVarint(to, number);
   }
@@ -73,6 +75,7 @@ KeyVersion VersionInfo::Unpack() const {
     return number;
   };
   KeyVersion out{.mod = mod, .address = address, .bytes = bytes, .tombstone = tombstone};
+  out.short_crc = short_crc();
   out.sub = static_cast<uint32_t>(next());
   out.create = static_cast<int64_t>(static_cast<uint64_t>(mod) - next());
   out.version = static_cast<int64_t>(next());

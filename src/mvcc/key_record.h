@@ -1,5 +1,5 @@
 // What the index knows of a key and its versions. Every key is in memory, so these are packed: 24
-// bytes, then what is seldom needed as varints (usually 4 bytes), then the key.
+// bytes, two bytes of checksum, what is seldom needed as varints (usually 4 bytes), then the key.
 //
 // Ownership  Each is one block of malloc(), immutable once made.
 #pragma once
@@ -25,13 +25,15 @@ struct KeyVersion {
   uint32_t sub = 0;
   uint32_t bytes = 0;  // of its record
   bool tombstone = false;
+  // The low half of the record's CRC-32C. Each read checks it. The row holds the whole checksum.
+  uint16_t short_crc = 0;
   Revision revision() const { return {mod, sub}; }
-  backend::RecordRef ref() const { return {address, bytes}; }
+  backend::RecordRef ref() const { return {address, bytes, short_crc, UINT16_MAX}; }
   friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
 };
 
-// A packed version. Its tail follows it in memory: links if there is an older version, then sub,
-// mod - create, version and lease. The links are a pointer to that version and the number of older
+// A packed version. Its tail follows it in memory: links if there is an older version, short_crc,
+// then sub, mod - create, version and lease. The links are a pointer to that version and the number of older
 // ones modulo kJumpEvery, in one byte. Where that is 0 a Jump follows, so that a search in a long
 // history takes logarithmic time.
 struct VersionInfo {
@@ -68,7 +70,13 @@ struct VersionInfo {
     return out;
   }
   const char* numbers() const {
-    return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0);
+    return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
+           sizeof(uint16_t);
+  }
+  uint16_t short_crc() const {
+    uint16_t out = 0;
+    std::memcpy(&out, numbers() - sizeof out, sizeof out);
+    return out;
   }
   const VersionInfo* older() const {
     const VersionInfo* out = nullptr;
@@ -81,7 +89,7 @@ struct VersionInfo {
     const auto first = static_cast<uint8_t>(*numbers());
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
-  backend::RecordRef ref() const { return {address, bytes}; }
+  backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
   // Only the varint of 0 ends with a zero byte.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   KeyVersion Unpack() const;

@@ -28,6 +28,47 @@ StatusOr<int64_t> ReadMark(const backend::Backend& backend, std::string_view nam
   return id->revision.main;
 }
 
+// Each checkpoint gets a random ID, which is stored in this row before the file is renamed. A
+// checkpoint that another copy of the store wrote has an ID that this store has never seen. The row
+// also keeps the previous ID, because a crash can prevent the rename.
+constexpr std::string_view kCheckpointIdsRow = "i";
+
+// Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
+StatusOr<std::string> ReadCheckpointIds(const backend::Backend& backend) {
+  std::string ids;
+  MS_RETURN_IF_ERROR(backend.Get(nullptr, kCheckpointIdsRow, &ids).status());
+  return ids;
+}
+
+Status AddCheckpointId(backend::Backend& backend, uint64_t id) {
+  MS_ASSIGN_OR_RETURN(const std::string before, ReadCheckpointIds(backend));
+  std::string ids;
+  AppendBE64(&ids, id);
+  return backend.PutLocalRow(kCheckpointIdsRow, ids + before.substr(0, sizeof id));
+}
+
+StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const IndexFile& file) {
+  MS_ASSIGN_OR_RETURN(const std::string ids, ReadCheckpointIds(backend));
+  StatusOr<LoadedIndex> loaded =
+      FailedPrecondition("this store did not write it, or an earlier version did");
+  for (size_t at = 0; at + 8 <= ids.size() && absl::IsFailedPrecondition(loaded.status());
+       at += 8) {
+    loaded = ReadIndex(*file.files, file.path, LoadBE64(ids.data() + at));
+  }
+  return loaded;
+}
+
+// Returns true until the compactions that were requested so far have removed their rows.
+bool CompactionPending(const backend::Backend& backend, Index last_compaction_entry) {
+  if (backend.applied().index < last_compaction_entry) {
+    return true;
+  }
+  // If the marks cannot be read, the check of the files goes on and finds out why.
+  const StatusOr<int64_t> scheduled = ReadMark(backend, "scheduledCompactRev");
+  const StatusOr<int64_t> finished = ReadMark(backend, "finishedCompactRev");
+  return scheduled.ok() && finished.ok() && *finished < *scheduled;
+}
+
 // The file takes the place of the last one only when the rows that it stands on are durable.
 Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   FileSystem& files = *shared.index_file.files;
@@ -35,13 +76,15 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   const std::string unfinished = path + ".tmp";
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       files.Open(unfinished, OpenMode::kCreateOrOpen));
+  const uint64_t id = SystemRandom().Next64();
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
-    MS_RETURN_IF_ERROR(WriteIndex(*file, shared.backend.id(), [&] {
+    MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
       const Status room = CheckRoom(files, unfinished);
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());
+    MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
     // If there is a last one, closing it frees its blocks gradually; the rename would do it at once.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
@@ -106,8 +149,7 @@ Status Store::SaveIndex(const std::function<bool()>& go_on) const {
 }
 
 Status Store::Impl::UseSavedIndex(IndexPlace* from) {
-  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadIndex(*options.saved_index.files,
-                                                          options.saved_index.path, backend.id()));
+  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.saved_index));
   const IndexPlace& place = loaded.place;
   if (place.records_end > totals.next_address || place.removals_from < first_removal ||
       place.removals_to > totals.next_removal) {
@@ -189,7 +231,9 @@ Status Store::Impl::LoadIndex() {
       MS_LOG(kWarn, "the saved key index is of no use; reading all rows instead")
           .Str("path", saved.path)
           .Error(Message(used));
-      MS_RETURN_IF_ERROR(saved.files->Remove(saved.path));  // later rows might seem to fit it
+      if (const Status removed = saved.files->Remove(saved.path); !removed.ok()) {
+        MS_LOG(kWarn, "failed to remove the saved key index").Error(Message(removed));
+      }
     }
   }
   MS_RETURN_IF_ERROR(ReplayRemovals(from.removals_from));
@@ -207,7 +251,13 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
   Status checked;
   std::thread checks;
   if (backend.id() != 0) {
-    checks = std::thread([&] { checked = backend.CheckFiles(); });
+    const auto pending = [&backend, entry = options.last_compaction_entry] {
+      return CompactionPending(backend, entry);
+    };
+    checks = std::thread([&, pending] {
+      checked = backend.CheckFiles({kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, pending,
+                                    options.check_files_at_once});
+    });
   }
   const Status loaded = impl->LoadIndex();
   if (checks.joinable()) {

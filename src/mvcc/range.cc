@@ -34,7 +34,7 @@ class RecordSource {
       LookUp(items.subspan(first, std::min(RecordCache::kBatchMax, items.size() - first)));
       for (size_t i = 0; i < cached_.size(); ++i) {
         if (cached_[i].empty()) {
-          missed_.emplace_back(items[first + i].version->ref().address, first + i);
+          missed_.emplace_back(uint64_t{items[first + i].version->address}, first + i);
         } else {
           take(first + i, cached_[i].view(), cached_[i]);
         }

@@ -44,6 +44,7 @@ bool DecodeRevisionValue(std::string_view value, RevisionRow* out) {
   }
   KeyVersion& v = out->version;
   v.bytes = static_cast<uint32_t>(bytes);
+  v.short_crc = static_cast<uint16_t>(out->record_crc);
   v.address = numbers[0];
   v.create = static_cast<int64_t>(static_cast<uint64_t>(v.mod) - numbers[1]);
   v.version = static_cast<int64_t>(numbers[2]);
@@ -107,13 +108,16 @@ StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_vi
 
 std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value) {
   RevisionRow row;
-  return DecodeRevisionValue(value, &row) ? std::optional(row.version.ref()) : std::nullopt;
+  if (!DecodeRevisionValue(value, &row)) {
+    return std::nullopt;
+  }
+  return backend::RecordRef{row.version.address, row.version.bytes, row.record_crc, UINT32_MAX};
 }
 
-void AddRecord(backend::WriteBatch& batch,
-               std::string_view user_key,
-               const KeyVersion& version,
-               Buffer record) {
+uint32_t AddRecord(backend::WriteBatch& batch,
+                   std::string_view user_key,
+                   const KeyVersion& version,
+                   Buffer record) {
   MS_CHECK_EQ(record.size(), size_t{version.bytes});
   const uint32_t crc = Crc32c(record.view());
   absl::FixedArray<char> value(user_key.size() + 6 * kVarintMax);
@@ -129,6 +133,7 @@ void AddRecord(backend::WriteBatch& batch,
   *end = static_cast<char>(end - own);
   batch.Put(RevisionRowKey(version.revision(), version.tombstone), {value.data(), end + 1});
   batch.AddRecord({version.address, crc, std::move(record)});
+  return crc;
 }
 
 void AddRecord(backend::WriteBatch& batch,

@@ -1,6 +1,7 @@
 // The store's rows in the backend (docs/on-disk-format.md):
 //   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes) -> RevisionRow, which names a record
 //   'x' + number -> what one step of a compaction removed, for the saved index
+//   'i' -> the IDs of the last two index checkpoints that this store wrote
 #pragma once
 
 #include <cstdint>
@@ -43,11 +44,12 @@ std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value);
 // The part of a row's value that is the same on all members: checksum, length and key.
 std::string_view CommonPartOfRevisionRow(std::string_view value);
 
-// Adds a record and its row. REQUIRES: `version` describes the record.
-void AddRecord(backend::WriteBatch& batch,
-               std::string_view user_key,
-               const KeyVersion& version,
-               Buffer record);
+// Adds a record and its row, and returns the record's CRC-32C.
+// REQUIRES: `version` describes the record. Its short_crc is not used.
+uint32_t AddRecord(backend::WriteBatch& batch,
+                   std::string_view user_key,
+                   const KeyVersion& version,
+                   Buffer record);
 // The same for one who fills a backend without a Store, in the order of revisions. `*address` begins
 // as the backend's records_end() and is moved on. `fields` are those of `record`.
 void AddRecord(backend::WriteBatch& batch,

@@ -17,7 +17,7 @@ namespace mainstay::mvcc {
 namespace {
 
 // The first byte of a block says what it holds.
-constexpr char kName = 'n';    // of the store
+constexpr char kName = 'n';    // of the checkpoint
 constexpr char kKeys = 'k';    // as many as fit, in order
 constexpr char kTotals = 't';  // the last block
 // Its length and checksum, 4 bytes each.
@@ -25,23 +25,23 @@ constexpr size_t kHeadBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
 
 // A version: these numbers in this order.
-constexpr size_t kNumbers = 7;
+constexpr size_t kNumbers = 8;
 
 void AppendVersion(const KeyVersion& v, bool has_older, std::string* out) {
   char numbers[kNumbers * kVarintMax];
   char* end =
       PutVarint(numbers, uint64_t{v.bytes} << 2 | (v.tombstone ? 2U : 0U) | (has_older ? 1U : 0U));
   const auto mod = static_cast<uint64_t>(v.mod);
-  for (const uint64_t number :
-       {mod, uint64_t{v.sub}, mod - static_cast<uint64_t>(v.create),
-        static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease), v.address}) {
+  for (const uint64_t number : {mod, uint64_t{v.sub}, mod - static_cast<uint64_t>(v.create),
+                                static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease),
+                                v.address, uint64_t{v.short_crc}}) {
     end = PutVarint(end, number);
   }
   out->append(numbers, static_cast<size_t>(end - numbers));
 }
 
-std::string StoreName(uint64_t store_id) {
-  return "store " + std::to_string(store_id);
+std::string CheckpointName(uint64_t checkpoint_id) {
+  return "checkpoint " + std::to_string(checkpoint_id);
 }
 
 size_t SharedBytes(std::string_view a, std::string_view b) {
@@ -110,7 +110,7 @@ class BlockReader {
   bool ReadVersion(bool* more) {
     uint64_t numbers[kNumbers];
     const char* at = at_;  // which can stay in a register
-#pragma GCC unroll 7
+#pragma GCC unroll 8
     for (uint64_t& number : numbers) {
       if (!ConsumeVarint(&at, end_, &number)) {
         return false;
@@ -127,6 +127,7 @@ class BlockReader {
     v.version = static_cast<int64_t>(numbers[4]);
     v.lease = static_cast<int64_t>(numbers[5]);
     v.address = numbers[6];
+    v.short_crc = static_cast<uint16_t>(numbers[7]);
     return true;
   }
   const char* at_;
@@ -205,8 +206,9 @@ class SavedIndexLoader {
     }
     status_ = Read(block);
     if (status_.ok() && offset_ == 0) {
-      status_ = *block == kName + content_ ? absl::OkStatus()
-                                           : FailedPrecondition("it belongs to another store");
+      status_ = *block == kName + content_
+                    ? absl::OkStatus()
+                    : FailedPrecondition("this store did not write it, or an earlier version did");
       offset_ += kHeadBytes + block->size();
       if (status_.ok()) {
         status_ = Read(block);
@@ -282,9 +284,9 @@ void Free(const LoadedIndex& index) {
   DestroyTree(tree.root());
 }
 
-Status WriteIndex(File& file, uint64_t store_id, const StateSource& newest) {
+Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest) {
   BlockWriter out(file);
-  MS_RETURN_IF_ERROR(out.Write(kName, StoreName(store_id)));
+  MS_RETURN_IF_ERROR(out.Write(kName, CheckpointName(checkpoint_id)));
   LoadedIndex sums;
   IndexPlace& place = sums.place;
   uint64_t keys = 0;
@@ -324,10 +326,12 @@ Status WriteIndex(File& file, uint64_t store_id, const StateSource& newest) {
   return out.Write(kTotals, block);
 }
 
-StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t store_id) {
+StatusOr<LoadedIndex> ReadIndex(FileSystem& files,
+                                const std::string& path,
+                                uint64_t checkpoint_id) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
-  SavedIndexLoader loader(*file, bytes, StoreName(store_id));
+  SavedIndexLoader loader(*file, bytes, CheckpointName(checkpoint_id));
   RunOnThreads(LoadingThreads(), [&] { loader.Run(); });
   return loader.Finish();
 }

@@ -39,8 +39,9 @@ void Free(const LoadedIndex& index);
 // Gives the newest state, or the error that ends the work. It is asked again for each block, because
 // a state that is held keeps all that is replaced after it in memory.
 using StateSource = std::function<StatusOr<std::shared_ptr<const PublishedState>>()>;
-// Into an empty file, which is not synced.
-Status WriteIndex(File& file, uint64_t store_id, const StateSource& newest);
-StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t store_id);
+// Writes a checkpoint with the given ID into an empty file. Does not sync it.
+Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest);
+// Loads the checkpoint at `path`. Returns FailedPrecondition if it has another ID.
+StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t checkpoint_id);
 
 }  // namespace mainstay::mvcc

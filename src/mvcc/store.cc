@@ -3,6 +3,7 @@
 
 #include "common/check.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -130,7 +131,11 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
     // Apply cannot go on without it: another member may have it, and then this one differs.
-    read_failure.Update(DataLoss(std::string(Message(record.status()))));
+    // The index already holds a part of the batch, so only a restart can repeat the entry.
+    const Status& why = record.status();
+    read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
+                            ? DataLoss(Message(why))
+                            : RestartNeeded(Message(why)));
     return {};
   }
   return *std::move(record);
@@ -144,7 +149,7 @@ void Store::Impl::Push(const Position& position,
   version.address = totals.next_address;
   version.bytes = static_cast<uint32_t>(record.size());
   totals.next_address = version.ref().end();
-  AddRecord(context.batch, key, version, record);
+  version.short_crc = static_cast<uint16_t>(AddRecord(context.batch, key, version, record));
   AddVersion(position, key, version);
   batch_records.Add(version.revision(), std::move(record));
 }

@@ -265,6 +265,10 @@ class Store {
     // How much the logical size may grow while a compaction waits for HeldViews.
     int64_t reader_growth_bytes_max = 256 << 20;
     IndexFile saved_index{};
+    // The index of the last compaction request that the WAL will replay; 0 if there is none.
+    Index last_compaction_entry{};
+    // True: Open() checks all files itself, also those of a large store.
+    bool check_files_at_once = false;
   };
   // Loads the index, from where SaveIndex() left it and the rows since then, or else from all rows.
   // Errors: DataLoss for rows that make no sense.
@@ -290,7 +294,8 @@ class Store {
   // True while superseded rows of compactions wait to be removed.
   bool compacting() const;
   // One step of the removal: puts deletes of at most Options::compaction_batch rows into the batch.
-  // False if nothing can be done now (nothing to do, or a reader still needs what would go).
+  // False if nothing can be done now (nothing to do, a reader still needs what would go, or the
+  // rows cannot be read).
   // Revokes the HeldViews that it waits for once Options::reader_growth_bytes_max is exceeded.
   bool CompactSome(backend::WriteBatch& batch);
   // Makes the batch visible to readers, once it is in the backend. Returns its events.

@@ -28,7 +28,9 @@ class ModelledLog {
   Status Open(uint64_t store_id = 7) {
     rows = durable;
     log.emplace(RecordDir{disk, "/store", store_id}, 2000);
-    return log->Open(rows.end, rows.index);
+    MS_RETURN_IF_ERROR(log->Open(rows.end, rows.index));
+    MS_RETURN_IF_ERROR(ReadAll());
+    return log->RemoveCoveredFiles();
   }
   void Append(size_t bytes) {
     std::string& record = rows.records[rows.end];
@@ -77,7 +79,7 @@ class ModelledLog {
   Status ReadAll() const {
     std::vector<RecordRef> refs;
     for (const auto& [address, record] : rows.records) {
-      refs.push_back({address, static_cast<uint32_t>(record.size())});
+      refs.push_back({address, static_cast<uint32_t>(record.size()), Crc32c(record), UINT32_MAX});
     }
     size_t visited = 0;
     MS_RETURN_IF_ERROR(log->Read(nullptr, refs, [&](size_t i, std::string_view record) {
@@ -109,7 +111,6 @@ TEST(RecordLogTest, SurvivesPowerCutsAndFailedCalls) {
         m.disk.FailAt(m.disk.steps() + 1 + m.random.Below(200), ResourceExhausted("full"));
         for (int i = 0; i < 40 && m.disk.powered(); ++i) {
           ASSERT_EQ(m.ReadAll(), absl::OkStatus());
-          ASSERT_EQ(m.log->Verify(Unpaced), absl::OkStatus());
           const uint64_t refusals = m.disk.refusals();
           const Status stepped = m.Step();
           ASSERT_TRUE(!stepped.ok() || m.disk.refusals() == refusals) << "an error was swallowed";
@@ -138,30 +139,40 @@ TEST(RecordLogTest, DamageIsFoundAndNamed) {
     }
     ASSERT_EQ(m.Flush(), absl::OkStatus());
     const std::vector<std::string> files = m.disk.FilesBelow("/store");
-    const std::string path = files[m.random.Below(files.size())], before = m.disk.Content(path);
+    const std::string path = files[m.random.Below(files.size())];
     m.disk.Damage(path, static_cast<sim::Harm>(seed % sim::kHarmCount), m.random);
-    Status found = m.Open();
-    if (found.ok()) {
-      found = m.log->Verify(Unpaced);
-      EXPECT_TRUE(m.ReadAll().ok() || !found.ok());
-    }
-    EXPECT_TRUE(found.ok() ? m.disk.Content(path) == before
-                           : Message(found).find("/store") != std::string::npos)
-        << found;
+    // Open() reads all live records and compares them with the model. Damage in others is harmless.
+    const Status found = m.Open();
+    EXPECT_TRUE(found.ok() || Message(found).find("/store") != std::string::npos) << found;
   }
 }
 
 TEST(RecordLogTest, FilesOfAnotherStoreOrALaterStateAreRefused) {
   ModelledLog m(1);
   m.Append(10);
-  ASSERT_TRUE(m.Flush().ok() && m.Open(8).ok());
-  EXPECT_TRUE(absl::IsDataLoss(m.ReadAll()));
+  ASSERT_TRUE(m.Flush().ok());
+  EXPECT_TRUE(absl::IsDataLoss(m.Open(8)));
   ASSERT_TRUE(m.Open().ok());
   const ModelledLog::Rows earlier = m.durable;
   m.rows.records.clear();
   ASSERT_TRUE(m.Reclaim(true).ok());
   m.durable = earlier;
   EXPECT_TRUE(absl::IsDataLoss(m.Open()));
+}
+
+TEST(RecordLogTest, APackedFileOfADivergedCopyIsRefusedAndCostsNoFile) {
+  ModelledLog own(1), copy(2);
+  for (ModelledLog* m : {&own, &copy}) {
+    m->Append(10);
+    m->Append(10);
+    m->rows.records.erase(0);
+  }
+  ASSERT_TRUE(own.Flush().ok() && copy.Reclaim(true).ok());
+  const std::string packed = copy.disk.FilesBelow("/store").front();
+  own.disk.SetContent(packed, copy.disk.Content(packed));
+  EXPECT_TRUE(absl::IsDataLoss(own.Open()));
+  ASSERT_TRUE(own.disk.Remove(packed).ok());
+  EXPECT_EQ(own.Open(), absl::OkStatus());
 }
 
 TEST(RecordLogTest, SpaceAndFilesStayInProportion) {

@@ -36,7 +36,8 @@ class SavedIndexTest : public testing::Test {
              .address = static_cast<uint64_t>(Number()) >> 8,
              .sub = static_cast<uint32_t>(Number()),
              .bytes = static_cast<uint32_t>(Number()) & 0x7FFFFFFF,
-             .tombstone = random_.Below(2) == 0};
+             .tombstone = random_.Below(2) == 0,
+             .short_crc = static_cast<uint16_t>(random_.Next64())};
       }
       tree_.Set(tree_.Find(key), KeyRecord::MakeWithHistory(key, versions), &garbage);
       keys_[key] = std::move(versions);
