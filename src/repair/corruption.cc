@@ -10,6 +10,7 @@
 #include "common/json.h"
 #include "common/log.h"
 #include "repair/ask_members.h"
+#include "storage/data_dir.h"
 
 namespace mainstay::server {
 namespace {
@@ -108,26 +109,60 @@ void CorruptionMonitor::AskPeers(int64_t revision,
       });
 }
 
-// ---- at start
-
-void CorruptionMonitor::CheckAtStart() {
-  MS_LOG(kInfo, "starting initial corruption check")
-      .Hex("local-member-id", p_.self.value())
-      .Duration("timeout", kAskTimeout);
-  p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& own) {
-    if (own.error != Error::kOk) {
-      start_running_.store(false);  // the next tick tries again
-      return;
+// At the revision of a compaction, a member that ran the compaction responds with the hash from
+// before it. So the peers are asked for their newest hash instead, which is never a stored one.
+void CorruptionMonitor::AskPeersAbout(const HashAnswer& own,
+                                      std::chrono::nanoseconds own_hash_took,
+                                      absl::AnyInvocable<void(Answers)> then) {
+  const int64_t revision = own.hash.hash_revision;
+  if (revision != own.hash.compact_revision) {
+    return AskPeers(revision, own_hash_took, std::move(then));
+  }
+  AskPeers(0, own_hash_took, [revision, then = std::move(then)](Answers peers) mutable {
+    for (PeerAnswer& peer : peers) {
+      HashAnswer& theirs = peer.answer;
+      if (theirs.error == Error::kOk && theirs.revision != revision) {
+        theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
+      }
     }
-    AskPeers(own.hash.hash_revision, p_.clock.Now() - began,
-             [this, own](const Answers& peers) { JudgeStart(own, peers); });
+    then(std::move(peers));
   });
 }
 
-void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) {
-  int mismatches = 0;
-  std::map<uint32_t, size_t> voters_by_hash;  // of others than this one
+// ---- at start
+
+// The store lacks what is only in the WAL, and what happened while this member was down. If that
+// includes a compaction, no peer has a hash to compare. So the barrier comes first.
+void CorruptionMonitor::CheckAtStart() {
+  p_.barrier([this](bool reached) {
+    if (!reached) {
+      start_running_.store(false);  // the next tick tries again
+      return;
+    }
+    MS_LOG(kInfo, "starting initial corruption check")
+        .Hex("local-member-id", p_.self.value())
+        .Duration("timeout", kAskTimeout);
+    p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& own) {
+      if (own.error != Error::kOk) {
+        start_running_.store(false);
+        return;
+      }
+      AskPeersAbout(own, p_.clock.Now() - began,
+                    [this, own](const Answers& peers) { JudgeStart(own, peers); });
+    });
+  });
+}
+
+CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const HashAnswer& own,
+                                                       const Answers& peers) const {
+  Tally out;
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  std::map<uint32_t, size_t> voters_by_hash;
+  const auto count = [&](MemberId id, uint32_t hash) {
+    const membership::Member* const member = cluster->Find(id);
+    voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
+  };
+  count(p_.self, own.hash.hash);
   for (const PeerAnswer& peer : peers) {
     const HashAnswer& theirs = peer.answer;
     if (theirs.error != Error::kOk) {
@@ -138,14 +173,15 @@ void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) 
           .Num("local-member-revision", own.hash.hash_revision);
       continue;
     }
-    if (theirs.hash.hash == own.hash.hash) {
-      continue;
+    const bool equal = theirs.hash.hash == own.hash.hash;
+    const bool comparable = equal || SameBase(theirs.hash, own.hash);
+    if (comparable) {
+      ++out.compared;
+      out.mismatches += equal ? 0 : 1;
+      count(peer.id, theirs.hash.hash);
     }
-    const bool comparable = SameBase(theirs.hash, own.hash);
-    mismatches += comparable ? 1 : 0;
-    const membership::Member* member = cluster->Find(peer.id);
-    if (comparable && member != nullptr && !member->is_learner) {
-      ++voters_by_hash[theirs.hash.hash];
+    if (equal) {
+      continue;
     }
     MS_LOG(kWarn, comparable ? "found different hash values from remote peer"
                              : "found different compact revision values from remote peer")
@@ -157,20 +193,40 @@ void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) 
         .Num("remote-peer-compact-revision", theirs.hash.compact_revision)
         .Unsigned("remote-peer-hash", theirs.hash.hash);
   }
-  const bool outvoted =
-      std::any_of(voters_by_hash.begin(), voters_by_hash.end(),
-                  [&](const auto& group) { return group.second > cluster->Voters().size() / 2; });
-  if (mismatches > 0 && !outvoted) {
+  for (const auto& [hash, voters] : voters_by_hash) {
+    if (voters > cluster->Voters().size() / 2) {
+      (hash == own.hash.hash ? out.confirmed : out.outvoted) = true;
+    }
+  }
+  return out;
+}
+
+void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) {
+  const Tally tally = TallyStart(own, peers);
+  const bool disputed = tally.mismatches > 0 && !tally.confirmed && !tally.outvoted;
+  const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
+  if ((disputed || compared_nothing) && tally.compared < peers.size() &&
+      ++start_rounds_ < kStartRoundsMax) {
+    start_running_.store(false);  // the other peers may be comparable at the next tick
+    return;
+  }
+  if (disputed) {
     p_.shared.fatal.Raise(DataLoss("checkInitialHashKV failed: " + p_.options.name +
                                    " found data inconsistency with peers"));
     return;
   }
-  if (outvoted) {
-    p_.diverged("another history than the majority's at revision " +
+  if (tally.outvoted) {
+    p_.diverged(std::string(kDivergedFaultPrefix) + "history than the majority's at revision " +
                 std::to_string(own.hash.hash_revision));
+  } else if (compared_nothing) {
+    MS_LOG(kWarn,
+           "the initial corruption check could not compare this member with any peer; compare "
+           "them with `mainstayctl endpoint hashkv --cluster`")
+        .Hex("local-member-id", p_.self.value());
   } else {
     MS_LOG(kInfo, "initial corruption checking passed; no corruption")
-        .Hex("local-member-id", p_.self.value());
+        .Hex("local-member-id", p_.self.value())
+        .Unsigned("number-of-peers-checked", tally.compared);
   }
   start_checked_.store(true, std::memory_order_release);
   p_.shared.timer.Wake();
@@ -185,7 +241,7 @@ void CorruptionMonitor::CheckPeriodically() {
       periodic_running_.store(false);
       return;
     }
-    AskPeers(before.hash.hash_revision, p_.clock.Now() - began, [this, before](Answers peers) {
+    AskPeersAbout(before, p_.clock.Now() - began, [this, before](Answers peers) {
       p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
         if (!reached) {
           periodic_running_.store(false);
@@ -221,10 +277,18 @@ void CorruptionMonitor::JudgePeriodic(const HashAnswer& before,
   int checked = 0;
   for (const PeerAnswer& peer : peers) {
     const HashAnswer& theirs = peer.answer;
+    if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
+      MS_LOG(kWarn, "skipped checking hash of a peer")
+          .Num("revision", before.hash.hash_revision)
+          .Num("leader-compact-revision", before.hash.compact_revision)
+          .Hex("follower-peer-id", peer.id.value())
+          .Num("follower-compact-revision", theirs.hash.compact_revision);
+    } else {
+      ++checked;
+    }
     if (theirs.error != Error::kOk) {
       continue;
     }
-    ++checked;
     if (theirs.revision > after.revision) {
       found(peer.id, "revision from follower must be less than or equal to leader's");
     } else if (theirs.hash.compact_revision > after.hash.compact_revision) {

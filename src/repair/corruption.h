@@ -1,8 +1,10 @@
 // server::CorruptionMonitor: does this member's history hash to what the others' do?
 //
-//   at start     gate InitialCorruptCheck: a member that was there before compares itself with its
-//                peers and is not ready until it has. If a quorum of them agrees on another
-//                history, it gets theirs (store_repair.h); any other mismatch ends it.
+//   at start     gate InitialCorruptCheck: a member that was there before catches up with the leader,
+//                compares itself with its peers, and is not ready until it has. If a quorum of them
+//                agrees on another history, it gets theirs (store_repair.h). If a quorum agrees with
+//                it, it passes. Any other mismatch ends it. A round that decides nothing is
+//                repeated, up to `kStartRoundsMax` times.
 //   periodic     --corrupt-check-time: the leader compares every peer with itself.
 //   compaction   gate CompactHashCheck: the leader compares what each member hashed to at the same
 //                compactions; the majority says who is wrong.
@@ -88,6 +90,7 @@ class CorruptionMonitor {
 
   static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(5);
   static constexpr int kPeerSlowness = 4;
+  static constexpr int kStartRoundsMax = 5;
 
  private:
   struct PeerAnswer {
@@ -99,8 +102,20 @@ class CorruptionMonitor {
   void AskPeers(int64_t revision,
                 std::chrono::nanoseconds own_hash_took,
                 absl::AnyInvocable<void(Answers)> then);
+  // Asks all other members for a hash that can be compared with `own`, this member's newest.
+  void AskPeersAbout(const HashAnswer& own,
+                     std::chrono::nanoseconds own_hash_took,
+                     absl::AnyInvocable<void(Answers)> then);
 
+  // How the peers' hashes compare with this member's.
+  struct Tally {
+    size_t compared = 0;
+    size_t mismatches = 0;
+    bool confirmed = false;  // a quorum of voters has this member's hash
+    bool outvoted = false;   // a quorum of voters agrees on another hash
+  };
   void CheckAtStart();
+  Tally TallyStart(const HashAnswer& own, const Answers& peers) const;
   void JudgeStart(const HashAnswer& own, const Answers& peers);
   void CheckPeriodically();
   void JudgePeriodic(const HashAnswer& before, const HashAnswer& after, const Answers& peers);
@@ -113,6 +128,7 @@ class CorruptionMonitor {
   Params p_;
   std::atomic<bool> start_checked_;
   std::atomic<bool> start_running_{false};
+  std::atomic<int> start_rounds_{0};
   std::atomic<bool> periodic_running_{false};
   std::atomic<bool> compaction_running_{false};
   std::atomic<int64_t> compaction_checked_{0};  // the newest compaction that all members agreed on

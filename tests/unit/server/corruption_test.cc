@@ -90,7 +90,7 @@ class CorruptionMonitorTest : public ::testing::Test {
                then(own_);
              },
          .compactions = [this] { return compactions_; },
-         .barrier = [](absl::AnyInvocable<void(bool)> then) { then(true); },
+         .barrier = [this](absl::AnyInvocable<void(bool)> then) { then(caught_up_); },
          .raise_alarm = [this](MemberId id) { alarms_.push_back(id); },
          .diverged = [this](const std::string& reason) { diverged_ = reason; }});
   }
@@ -109,6 +109,7 @@ class CorruptionMonitorTest : public ::testing::Test {
   std::vector<ReadView::KvHash> compactions_;
   std::vector<MemberId> alarms_;
   std::string diverged_;
+  bool caught_up_ = true;
 };
 
 TEST_F(CorruptionMonitorTest, PeriodicCheckNamesThePeerThatDiffers) {
@@ -210,7 +211,10 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
   peers_.peers[MemberId(3)].status = 0;  // one against one
   Status fatal;
   shared_.fatal.OnRaise([&](const Status& status) { fatal = status; });
-  monitor.Tick(clock_.Now());
+  for (int round = 0; round < CorruptionMonitor::kStartRoundsMax; ++round) {
+    EXPECT_EQ(fatal, Status()) << "the third member may still come";
+    monitor.Tick(clock_.Now());
+  }
   EXPECT_FALSE(monitor.start_checked());
   EXPECT_EQ(Message(fatal), "checkInitialHashKV failed: m1 found data inconsistency with peers");
   EXPECT_EQ(diverged_, "");
@@ -224,6 +228,49 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
   EXPECT_EQ(diverged_, "another history than the majority's at revision 20");
+}
+
+TEST_F(CorruptionMonitorTest, AStartIsCheckedOnlyWhenTheMemberHasCaughtUp) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  caught_up_ = false;
+  Later(monitor);
+  EXPECT_TRUE(peers_.asked.empty());
+  EXPECT_FALSE(monitor.start_checked());
+  caught_up_ = true;
+  Later(monitor);
+  EXPECT_TRUE(monitor.start_checked());
+}
+
+TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  own_.hash = {1, 3, 20};
+  Later(monitor);
+  EXPECT_FALSE(monitor.start_checked());
+  own_.hash = {1, 5, 20};
+  Later(monitor);
+  EXPECT_NE(diverged_, "");
+}
+
+TEST_F(CorruptionMonitorTest, AStartThatAMajorityConfirmsPassesBesideACorruptPeer) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  peers_.peers[MemberId(3)].hash.hash = 78;
+  Later(monitor);
+  EXPECT_TRUE(monitor.start_checked());
+  EXPECT_FALSE(shared_.fatal.raised());
+}
+
+TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreAskedForTheirNewestHash) {
+  options_.corrupt_check_time = seconds(60);
+  CorruptionMonitor monitor = Make();
+  own_.hash = {77, 20, 20};
+  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};  // it is behind
+  peers_.peers[MemberId(3)].hash = {78, 20, 20};
+  Later(monitor);
+  EXPECT_EQ(peers_.asked.front(), "{\"revision\":0}");
+  EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
 }
 
 TEST(ParseHashAnswerTest, OnlyWhatEtcdSaysCounts) {
