@@ -11,6 +11,7 @@
 #include "common/log.h"
 #include "common/status.h"
 #include "common/text.h"
+#include "env/disk_errors.h"
 #include "env/file_system.h"
 #include "env/name_service.h"
 #include "membership/member.h"
@@ -176,10 +177,13 @@ void PrintSalvage(const server::LogSalvage& plan) {
 }
 
 Status RepairLog(const server::Options& options, bool dry_run) {
-  FileSystem& files = PosixFileSystem();
+  FileSystem& files = DataFileSystem();
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
-  MS_ASSIGN_OR_RETURN(const server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
+  MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
+  if (!plan.damage.empty()) {  // one bad read must not cost entries
+    MS_ASSIGN_OR_RETURN(plan, server::PlanLogSalvage(files, dir, *store));
+  }
   if (plan.damage.empty()) {
     fmt::print("The log in {} is whole; there is nothing to repair.\n", dir.wal);
     return absl::OkStatus();

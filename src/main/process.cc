@@ -12,6 +12,7 @@
 #include <csignal>
 #include <future>
 #include <memory>
+#include <optional>
 #include <thread>
 #include <utility>
 
@@ -24,6 +25,7 @@
 #include "common/limits.h"
 #include "common/log.h"
 #include "common/metrics.h"
+#include "env/disk_errors.h"
 #include "env/executor.h"
 #include "env/file_system.h"
 #include "env/name_service.h"
@@ -75,6 +77,12 @@ constexpr int kUpkeepThreads = 4;
 constexpr int kUpkeepNice = 5;
 // A larger store is checked while it serves, so that the start need not wait for it.
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
+// How long startup is repeated while it fails with disk errors that may pass.
+constexpr std::chrono::minutes kStartupDiskErrorsMax(1);
+// A member restarts itself this many times in a row. A run of kStableRun starts the count again.
+constexpr int kRestartsMax = 30;
+constexpr std::chrono::minutes kStableRun(5);
+constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
 constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // gRPC gives up on a connection after 20 seconds, and then backs off.
@@ -357,7 +365,7 @@ class Process {
     }
     observers_.clear();
     const auto timeout = server_->options().request_timeout();
-    if (ready()) {
+    if (ready() && !failed()) {
       HandOver(timeout);
     }
     // Streams without an end of their own (watches) are cut after a moment; requests in flight are
@@ -398,7 +406,7 @@ class Process {
   // before the ports are bound, because an old process of this member holds those too.
   Status AwaitDataDir(const server::Options& options) {
     step_ = kOpenDataDir;
-    FileSystem& files = PosixFileSystem();
+    FileSystem& files = DataFileSystem();
     MS_RETURN_IF_ERROR(CheckDirectoryAccess("--data-dir", options.data_dir));
     if (!options.wal_dir.empty() && !server::HasMember(files, options)) {
       MS_RETURN_IF_ERROR(CheckDirectoryAccess("--wal-dir", options.wal_dir));
@@ -454,7 +462,7 @@ class Process {
   Status CheckTakeover(const server::Options& options) {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const server::DataDir dir,
-                        server::SurveyDataDir(PosixFileSystem(), options));
+                        server::SurveyDataDir(DataFileSystem(), options));
     if (!dir.made_by_etcd || dir.in_takeover) {
       return absl::OkStatus();
     }
@@ -528,7 +536,7 @@ class Process {
 
   // Finds out who this member is if it is new.
   Status SetBootstrapOptions(server::Options* options) {
-    if (!server::HasMember(PosixFileSystem(), *options)) {
+    if (!server::HasMember(DataFileSystem(), *options)) {
       const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
       step_ = discovers ? kDiscover : kBootstrap;
       const FirstBootTools tools{
@@ -563,7 +571,7 @@ class Process {
   }
 
   StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
-    FileSystem& files = PosixFileSystem();
+    FileSystem& files = DataFileSystem();
     backend::RocksOptions rocks;
     rocks.open_files_max = open_files_.store;
     rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
@@ -590,13 +598,27 @@ class Process {
   }
 
   // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
-  // Returns the first result of `attempt` that is not Unavailable.
+  // Returns the first result of `attempt` that is not Unavailable. A transient disk error is also
+  // retried, for kStartupDiskErrorsMax.
   template <class Attempt>
   std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);
     constexpr int kRetriesPerLine = 100;
+    MonoTime give_up_at = kNever;
     for (int i = 0;; ++i) {
       auto result = attempt();
+      if (const std::string_view why = Message(result.status()); IsTransientDiskError(why)) {
+        give_up_at = std::min(give_up_at, SystemClock().Now() + kStartupDiskErrorsMax);
+        if (SystemClock().Now() >= give_up_at) {
+          return Internal(fmt::format(
+              "reading {} has failed for a minute, although its data may be intact; check the disk "
+              "and the limits of the process first. The last error was: {}",
+              config_.data_dir, why));
+        }
+        MS_LOG(kWarn, "failed to read the data directory; trying again").Error(why);
+        std::this_thread::sleep_for(kRestartPause);
+        continue;
+      }
       if (!absl::IsUnavailable(result.status())) {
         return result;
       }
@@ -736,17 +758,11 @@ void EnableProfiles() {
   }
 }
 
-}  // namespace
-
-int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
-  g_event = ::eventfd(0, EFD_CLOEXEC);
-  LogStart(config);
-  if (config.front.profiles) {
-    EnableProfiles();
-  }
-  if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
-    return Fatal("failed to lock memory", locked);
-  }
+// Starts the member and runs it until it ends. Returns the exit code of the process, or nothing if
+// `may_restart` is set and the member is to be started again.
+std::optional<int> RunMember(const Config& config,
+                             const std::vector<std::string>& command_line,
+                             bool may_restart) {
   const StartCleanup cleanup(config);
   auto process = std::make_unique<Process>(config, command_line);
   if (const Status built = process->Build(); !built.ok()) {
@@ -773,6 +789,12 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
       process.reset();
       return Removed(status, served);
     }
+    if (may_restart && IsRestartNeeded(status) && g_signal.load() == 0) {
+      MS_LOG(kWarn, "restarting the member after a disk error").Error(Message(status));
+      std::signal(SIGTERM, SIG_DFL);
+      std::signal(SIGINT, SIG_DFL);
+      return std::nullopt;
+    }
     const int code = Fatal("the member cannot go on", status);
     // A disk that failed must not be written again: nothing is flushed on the way out.
     std::_Exit(code);
@@ -790,6 +812,27 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   std::signal(signal, SIG_DFL);
   std::raise(signal);
   return 0;
+}
+
+}  // namespace
+
+int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
+  g_event = ::eventfd(0, EFD_CLOEXEC);
+  LogStart(config);
+  if (config.front.profiles) {
+    EnableProfiles();
+  }
+  if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
+    return Fatal("failed to lock memory", locked);
+  }
+  for (int restarts = 0;;) {
+    const MonoTime began = SystemClock().Now();
+    if (const std::optional<int> code = RunMember(config, command_line, restarts < kRestartsMax)) {
+      return *code;
+    }
+    restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
+    std::this_thread::sleep_for(kRestartPause);
+  }
 }
 
 }  // namespace mainstay::main

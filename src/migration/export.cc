@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "membership/rows.h"
 #include "migration/etcd_dir.h"
 #include "migration/etcd_log.h"
@@ -230,9 +231,9 @@ Status PutOwnFilesAside(FileSystem& files,
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }
-  return files.Exists(wal_dir + kKeptLogDir)
-             ? MoveDurably(files, kKeptLogDir, wal_dir, wal_dir + kOwnLogDir)
-             : absl::OkStatus();
+  MS_ASSIGN_OR_RETURN(const bool log_is_kept, CheckExists(files, wal_dir + kKeptLogDir));
+  return log_is_kept ? MoveDurably(files, kKeptLogDir, wal_dir, wal_dir + kOwnLogDir)
+                     : absl::OkStatus();
 }
 
 }  // namespace
@@ -280,7 +281,8 @@ Status FinishExport(FileSystem& files, const server::Options& member) {
   MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
   MS_ASSIGN_OR_RETURN(const auto own, server::ReadMemberId(files, ready));
   MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
-  const bool is_swapped = !files.Exists(ready + server::kSnapDir);
+  MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + server::kSnapDir));
+  const bool is_swapped = !database_waits;
   if (own ? *own != found : !is_swapped) {
     return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
   }

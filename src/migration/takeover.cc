@@ -8,6 +8,7 @@
 #include "fmt/format.h"
 
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "migration/etcd_dir.h"
 #include "migration/swap.h"
 #include "request/alarms.h"
@@ -29,7 +30,10 @@ class Takeover {
   Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
-  bool IsCommitted() const { return files_.Exists(new_member_) && files_.Exists(kept_snap_); }
+  StatusOr<bool> IsCommitted() const {
+    MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
+    return converted ? CheckExists(files_, kept_snap_) : false;
+  }
 
   // Everything up to the commit.
   Status Convert(V2Data v2_data) {
@@ -61,12 +65,15 @@ class Takeover {
   // Everything after the commit. Each step sees from the names whether it is done.
   Status Finish() {
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
-    if (!IsCommitted()) {
+    MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
+    if (!committed) {
       return absl::OkStatus();  // another process was faster
     }
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(CheckLogFolder());
-    if (files_.Exists(new_member_ + server::kSnapDir)) {
+    MS_ASSIGN_OR_RETURN(const bool guard_waits,
+                        CheckExists(files_, new_member_ + server::kSnapDir));
+    if (guard_waits) {
       // An etcd that failed to start since the commit has left an empty database here.
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
@@ -116,7 +123,8 @@ class Takeover {
 
   Status CheckNothingIsKept() {
     MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, kept_log_));
-    if (!segments.empty() || files_.Exists(kept_snap_)) {
+    MS_ASSIGN_OR_RETURN(const bool database_is_kept, CheckExists(files_, kept_snap_));
+    if (!segments.empty() || database_is_kept) {
       return FailedPrecondition((segments.empty() ? kept_snap_ : kept_log_) +
                                 " is left from an earlier takeover; move it away");
     }
@@ -259,7 +267,8 @@ Status RefuseTakeover(const server::Options& options, std::string_view reason) {
 Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools, V2Data v2_data) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(tools.files, options));
   Takeover takeover(options, tools, dir);
-  if (!takeover.IsCommitted()) {
+  MS_ASSIGN_OR_RETURN(const bool committed, takeover.IsCommitted());
+  if (!committed) {
     if (!dir.made_by_etcd) {
       return absl::OkStatus();
     }

@@ -3,9 +3,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "fmt/format.h"
+
 #include "common/coding.h"
 #include "common/http_status.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "storage/data_dir.h"
 
 namespace mainstay::server {
@@ -50,6 +53,8 @@ StoreRepair::StoreRepair(Params params)
       faulty_(p_.metrics.AddGauge("mainstay_store_faulty",
                                   "1 while this member refuses clients because its store is faulty "
                                   "and being replaced.")),
+      unreadable_(p_.metrics.AddGauge("mainstay_store_unreadable",
+                                      "1 while reads of this member's store keep failing.")),
       replaced_(p_.metrics.AddCounter("mainstay_store_replaced_total",
                                       "Faulty stores that were replaced by another member's.")),
       comparisons_(p_.metrics.AddCounter("mainstay_state_hash_comparisons_total",
@@ -84,6 +89,7 @@ void StoreRepair::Tick(MonoTime now) {
   const bool faulty = !p_.shared.repair.store_ok();
   if (std::exchange(was_faulty_, faulty) && !faulty) {
     replaced_.Add();
+    give_up_at_ = kNever;
     next_ask_ = MonoTime{0};
     next_helper_.store(0);
     MS_LOG(kInfo, "the faulty store has been replaced; this member serves again")
@@ -98,7 +104,56 @@ void StoreRepair::Tick(MonoTime now) {
   if (const Status status = p_.stores.backend()->failure(); absl::IsDataLoss(status)) {
     return Fence(RepairEvent::kStoreUnreadable, std::string(Message(status)));
   }
-  Compare();
+  if (!WatchReadErrors(now)) {
+    Compare();
+  }
+}
+
+bool StoreRepair::WatchReadErrors(MonoTime now) {
+  const Status error = p_.stores.backend()->read_error();
+  unreadable_.Set(error.ok() ? 0 : 1);
+  if (error.ok()) {
+    if (std::exchange(give_up_at_, kNever) != kNever) {
+      MS_LOG(kInfo, "the store can be read again");
+    }
+    return false;
+  }
+  if (give_up_at_ == kNever) {
+    give_up_at_ = now + kUnreadableMax;
+    MS_LOG(kError, "the store cannot be read; requests that need it fail until the errors stop")
+        .Str("path", p_.stores.dir())
+        .Error(Message(error));
+  }
+  if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparing_.exchange(true)) {
+    give_up_at_ = now + kUnreadableMax;
+    // A member that cannot read its store does not respond to this request with 200.
+    AskMembers(*p_.peers, Others(), {.path = kStateHashPath}, kAskTimeout,
+               [this, error](const std::vector<MemberAnswer>& answers) {
+                 GiveUpUnreadableStore(answers, std::string(Message(error)));
+                 comparing_.store(false);
+               });
+  }
+  return true;
+}
+
+void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberAnswer>& answers,
+                                        const std::string& reason) {
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const auto can_help = [&](const MemberAnswer& one) {
+    const membership::Member* const member = cluster->Find(one.member);
+    return one.answer.ok() && one.answer->status == kHttpOk && member != nullptr &&
+           !member->is_learner;
+  };
+  if (std::none_of(answers.begin(), answers.end(), can_help) ||
+      p_.stores.backend()->read_error().ok()) {
+    return;
+  }
+  const MemberId leader = p_.shared.leadership.leader();
+  if (leader == p_.self) {
+    p_.hand_over([](bool) {});  // the next round shows whether it worked
+  } else if (leader != raft::kNoMember) {
+    Fence(RepairEvent::kStoreUnreadable, reason);
+  }
 }
 
 // An older copy must not replace a newer one, so copies are written one at a time, and not while a
@@ -165,13 +220,14 @@ void StoreRepair::Judge(const std::vector<MemberAnswer>& answers) {
   if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
     return;  // or not a member yet
   }
-  comparisons_.Add();
+  comparisons_.Add(reports.size() > 1 ? 1 : 0);
   const size_t quorum = cluster->Voters().size() / 2 + 1;
   if (const auto revision = OutvotedAtCompaction(
           reports.back().facts, std::span(reports).first(reports.size() - 1), quorum)) {
     differences_.Add();
     return Fence(RepairEvent::kStoreDiverged,
-                 "another history than the majority's at revision " + std::to_string(*revision));
+                 fmt::format("{}history than the majority's at revision {}", kDivergedFaultPrefix,
+                             *revision));
   }
   const HashVerdict verdict = JudgeHashes(reports, quorum);
   if (verdict.kind == HashVerdict::Kind::kSame) {
@@ -201,7 +257,8 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
           .Str("since", where);
     }
     if (std::find(verdict.wrong.begin(), verdict.wrong.end(), p_.self) != verdict.wrong.end()) {
-      Fence(RepairEvent::kStoreDiverged, "another state than the majority's since " + where);
+      Fence(RepairEvent::kStoreDiverged,
+            fmt::format("{}state than the majority's since {}", kDivergedFaultPrefix, where));
     }
     return;
   }
@@ -287,7 +344,12 @@ void StoreRepair::MarkOnDisk() {
 }
 
 void StoreRepair::MustEnd(const Status& status) {
-  if (p_.peers == nullptr || !absl::IsDataLoss(status) || Others().empty()) {
+  // Without the mark, a bad sector in a large store would stop each start at the same entry.
+  const bool store_is_suspect =
+      absl::IsDataLoss(status) || (IsRestartNeeded(status) && !IsResourceShortage(Message(status)));
+  // The mark of a diverged store must stay, because no check of the files could refute it.
+  if (p_.peers == nullptr || !store_is_suspect || Others().empty() ||
+      p_.shared.repair.store_diverged()) {
     return;
   }
   if (const Status marked =

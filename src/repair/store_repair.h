@@ -4,6 +4,9 @@
 //   compares   Once a second, if anything was applied, it compares the state hash (state_hash.h)
 //              and the hashes at the newest compactions with those of the others. A member that
 //              differs from a quorum of voters that agree is wrong, and finds that out by itself.
+//   waits      Read errors are no damage, and may hit all members at once. A store that stays
+//              unreadable is given up only by a follower, and only while another voter can read its
+//              own. A leader hands over first. So the last leader always keeps its store.
 //   fences     A faulty store serves neither reads nor writes. Its member hands over if it leads,
 //              and does not lead again. Its log is whole: it keeps taking entries and voting.
 //   replaces   It asks the leader, or else another member, for a store. That arrives as a snapshot
@@ -12,7 +15,8 @@
 // Role        Fed by the housekeeper's clock, by the engine's errors and by other members' answers.
 // Invariants  I1 no member is fenced without a quorum against it: instead the alarm CORRUPT is
 //                raised, which stops writes until the operator has decided.
-//             I2 a fault outlasts a restart: the store is marked on disk (data_dir.h).
+//             I2 the store is marked on disk (data_dir.h). A divergence outlasts a restart. For
+//                any other fault, the next start checks all files again.
 // Threads     Tick(): "timer". Diverged(), MustEnd(): any; the latter touches the disk.
 // Errors      A member that is alone cannot be helped and ends, saying what to do.
 // Limits      One comparison at a time. Stores that go bad again within an hour are replaced at
@@ -78,13 +82,16 @@ class StoreRepair {
   explicit StoreRepair(Params params);
 
   void Tick(MonoTime now);
-  // Another check found that a quorum holds a different state than this member. Any thread.
+  // Another check found that a quorum holds a different state than this member. `reason` begins
+  // with kDivergedFaultPrefix. Any thread.
   void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
   // The store cannot be written any more, and this member is about to end. If others can help, the
-  // next start gets another store from them.
+  // next start checks all files, and gets another store from them if one is bad.
   void MustEnd(const Status& status);
 
   static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(2);
+  // How long reads must keep failing, after DiskRetry has given up, before the store is replaced.
+  static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
   // Attempts of a diverged leader to hand over before it steps down without a successor.
   static constexpr int kHandOversMax = 5;
   // Comparisons in a row without a quorum for any side, before the alarm is raised: a member that
@@ -93,6 +100,9 @@ class StoreRepair {
 
  private:
   std::vector<MemberId> Others() const;
+  // Returns true while reads of the store fail.
+  bool WatchReadErrors(MonoTime now);
+  void GiveUpUnreadableStore(const std::vector<MemberAnswer>& answers, const std::string& reason);
   void Compare();
   void Judge(const std::vector<MemberAnswer>& answers);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
@@ -120,12 +130,14 @@ class StoreRepair {
   std::shared_ptr<const membership::View> copied_;
   MonoTime next_copy_{0};  // after a failure
   bool was_faulty_ = false;
+  MonoTime give_up_at_ = kNever;  // if reads still fail then; kNever while they succeed
   MonoTime fenced_at_ = kNever;  // the last time
   std::chrono::nanoseconds pause_{0};
   MonoTime next_ask_{0};
   MonoTime next_warning_{0};
   // ---- metrics
   Gauge& faulty_;
+  Gauge& unreadable_;
   Counter& replaced_;
   Counter& comparisons_;
   Counter& differences_;

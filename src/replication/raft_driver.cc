@@ -5,6 +5,7 @@
 
 #include "common/check.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 
 namespace mainstay::server {
 namespace {
@@ -284,7 +285,8 @@ void RaftDriver::OnLogRead(LogRead& read) {
     c_.core.LogRead(read.request, {});  // a snapshot has replaced the log meanwhile
   } else if (read.request.reader == c_.self) {
     // Committed, persisted and not there: this member cannot go on.
-    c_.shared.fatal.Raise(read.entries.status());
+    const Status& why = read.entries.status();
+    c_.shared.fatal.Raise(IsTransientDiskError(Message(why)) ? RestartNeeded(Message(why)) : why);
   } else {
     snapshots_.OnLogUnreadable(read.request.reader);
     c_.core.LogRead(read.request, {});  // the follower gets a snapshot instead

@@ -107,11 +107,10 @@ StatusOr<Buffer> SnapshotData(const PinnedState& state) {
 ArrivingStore::ArrivingStore(const PrepareParams& params, const raft::Snapshot& sent)
     : params_(params), v2_store_(sent.data), made_(std::make_unique<PreparedStore>()) {
   made_->meta = sent.meta;
-  made_->dir = NewStoreDir(params.files, params.member_dir, sent.meta.index);
 }
 
 ArrivingStore::~ArrivingStore() {
-  if (made_ == nullptr) {
+  if (made_ == nullptr || made_->dir.empty()) {
     return;
   }
   const std::string dir = made_->dir;
@@ -125,6 +124,8 @@ ArrivingStore::~ArrivingStore() {
 }
 
 Status ArrivingStore::Begin(transport::ImageForm form) {
+  MS_ASSIGN_OR_RETURN(made_->dir,
+                      NewStoreDir(params_.files, params_.member_dir, made_->meta.index));
   MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
   snapshot::ImportOptions options;
   // The message's term, which the log will know: images of before etcd 3.5 bear none. And its

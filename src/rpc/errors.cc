@@ -3,6 +3,7 @@
 #include <iterator>
 
 #include "common/check.h"
+#include "env/disk_errors.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -150,6 +151,14 @@ std::string_view ErrorText(Error error) {
 GrpcStatus ToStatus(Error error) {
   const Row& row = ErrorRow(error);
   return {row.code, std::string(row.text)};
+}
+
+GrpcStatus ReadFailureStatus(const absl::Status& cause) {
+  if (absl::IsDataLoss(cause) || IsTransientDiskError(Message(cause))) {
+    return {Code::kUnavailable,
+            "mainstay: this member cannot read its store; retry, or use another member"};
+  }
+  return ToStatus(Error::kInternal);
 }
 
 }  // namespace mainstay::rpc

@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "common/error.h"
+#include "common/status.h"
 #include "rpc/status.h"
 
 namespace mainstay::rpc {
@@ -18,5 +19,8 @@ Code ErrorCode(Error error);
 // Empty for kOk.
 std::string_view ErrorText(Error error);
 GrpcStatus ToStatus(Error error);
+// Returns what a client is told when reading the store has failed with `cause`. A disk error or a
+// checksum mismatch is Unavailable, which clients retry. Anything else is Error::kInternal.
+GrpcStatus ReadFailureStatus(const absl::Status& cause);
 
 }  // namespace mainstay::rpc

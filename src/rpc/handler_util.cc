@@ -44,7 +44,7 @@ void FinishBroken(const CallPtr& call, const Status& status) {
   MS_LOG(kError, "a request failed for an internal reason")
       .Str("method", call->method().path)
       .Error(Message(status));
-  FinishError(call, Error::kInternal);
+  call->Finish(ReadFailureStatus(status));
 }
 
 void FinishSlowReader(Call& call, Error error, std::string_view reason) {

@@ -84,7 +84,7 @@ class Sending {
     } else if (!status.ok()) {
       MS_LOG(kError, "failed to make a snapshot").Error(Message(status));
       step.done = true;
-      step.status = ToStatus(Error::kInternal);
+      step.status = ReadFailureStatus(status);
     } else if (sent_ == image_->size()) {
       step.parts.emplace_back(EncodeChunk(0, digest_.Finish(), version_).message);
       step.done = true;

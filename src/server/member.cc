@@ -6,6 +6,7 @@
 #include "common/coding.h"
 #include "common/limits.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "request/version.h"
 
 namespace mainstay::server {
@@ -13,6 +14,8 @@ namespace {
 
 // As for streams with `hasleader` metadata.
 constexpr int kLeaderlessTimeouts = 3;
+// A member that could not read its files at startup waits this long for a leader to replace them.
+constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
 // Rounds that Stop() gives the tasks to finish what is under way.
 constexpr int kDrainRoundsMax = 10000;
 
@@ -393,6 +396,7 @@ void Member::Maintain() {
   stores_.Reap(upkeep_pool_);
   repairs_.store.Tick(now);
   repairs_.log.Tick(now);
+  RestartIfDiskErrorsMayHavePassed(now);
   if (shared_.repair.store_diverged()) {
     snapshot_sender_.WithdrawImages();
   }
@@ -402,6 +406,19 @@ void Member::Maintain() {
   }
   upkeep_.Tick(now);
   repairs_.corruption.Tick(now);
+}
+
+// If the errors hit too many members, no leader will come. Nothing was changed on disk, so another
+// start succeeds once the errors have stopped.
+void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
+  if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
+    return;
+  }
+  for (const std::string* fault : {&boot_.store_fault, &boot_.log_fault}) {
+    if (IsTransientDiskError(*fault)) {
+      shared_.fatal.Raise(RestartNeeded(*fault));
+    }
+  }
 }
 
 void Member::RaiseCorruptAlarm(MemberId member) {

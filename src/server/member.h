@@ -57,6 +57,8 @@ class Member : public Server, private watch::HeaderSource {
   bool has_leader() const override { return shared_.leadership.has_leader(); }
   bool is_learner() const override { return applier_.is_learner(); }
   bool store_ok() const override { return shared_.repair.store_ok(); }
+  // Returns false while reads of the store keep failing. Any thread.
+  bool store_readable() const { return stores_.backend()->read_error().ok(); }
   uint64_t stores_installed() const override { return shared_.installs.load(); }
   const Options& options() const override { return options_; }
   void CheckInvariants() const override;
@@ -135,6 +137,7 @@ class Member : public Server, private watch::HeaderSource {
   int64_t DbSize() const;
   int64_t DbSizeInUse() const;
   transport::Members PeerMembers() const;
+  void RestartIfDiskErrorsMayHavePassed(MonoTime now);
   void RaiseCorruptAlarm(MemberId member);
   // Runs on "timer", once a second.
   void Maintain();

@@ -187,6 +187,9 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
   if (from_store && !member_.store_ok()) {
     return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
   }
+  if (from_store && !member_.store_readable()) {
+    return done(TextAnswer(kHttpUnavailable, "the store of this member cannot be read"));
+  }
   if (promote) {
     // A Mainstay has checked its client already, who may have no token but a certificate.
     if (const Error error = member_.Members()->Find(from) != nullptr

@@ -6,9 +6,12 @@
 #include "fmt/format.h"
 
 #include "common/coding.h"
+#include "common/crc32c.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 #include "membership/member.h"
 #include "request/removal.h"
+#include "request/request_kinds.h"
 #include "storage/conf_state_json.h"
 #include "storage/first_entries.h"
 #include "storage/format_upgrade.h"
@@ -73,6 +76,8 @@ struct BootContext {
   const Options& options;
   const Environment& env;
   const LogOpener& open_log;
+  // False in the first attempt, which only reports damage. See Boot().
+  bool acts_on_damage;
 };
 
 // A store that cannot be read is faulty, whatever the reason. A full disk is not the store's fault.
@@ -90,15 +95,53 @@ Status OpenBackend(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
+// Returns the index of the last compaction request among `entries`, or 0.
+Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
+  for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
+    for (WireReader r(entry->data.view()); !entry->is_conf_change() && r.Next();) {
+      if (r.field() == static_cast<uint32_t>(RequestKind::kCompaction)) {
+        return entry->index;
+      }
+    }
+  }
+  return Index(0);
+}
+
+// Two copies of a data directory that were both started reach the same indexes and terms with
+// different requests. So the store of one copy seems to fit the WAL of the other.
+Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
+  MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
+  if (!last || !out.log_fault.empty()) {
+    return absl::OkStatus();
+  }
+  // There is nothing to compare if recovery did not need the segment with that entry.
+  const auto entries = log.log->Read(last->index, last->index.Next(), 0);
+  if (!entries.ok() || Crc32c(entries->front().data.view()) == last->crc) {
+    return absl::OkStatus();
+  }
+  return DataLoss(fmt::format(
+      "the store in {} has applied another entry {} than the WAL in {} holds; one of the two is "
+      "from a copy of the data directory",
+      out.dir.store, last->index.value(), out.dir.wal));
+}
+
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
+  MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   MS_RETURN_IF_ERROR(UpgradeFormat(boot.env.files, out.dir, *out.backend));
+  const std::string saved_index = out.dir.store + kSavedIndexFile;
+  if (out.dir.fault_may_have_passed) {
+    // The check of the files does not cover the checkpoint, so the index is built from the rows.
+    MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(saved_index));
+  }
   MS_ASSIGN_OR_RETURN(
       out.store, mvcc::Store::Open(
                      *out.backend,
                      {.compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
                       .held_view_bytes_max = boot.options.held_view_bytes_max,
                       .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
-                      .saved_index = {&boot.env.files, out.dir.store + kSavedIndexFile}}));
+                      .saved_index = {&boot.env.files, saved_index},
+                      .last_compaction_entry = LastCompactionEntry(log.entries),
+                      .check_files_at_once = out.dir.fault_may_have_passed}));
   return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 
@@ -111,7 +154,9 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
     dir.log_incomplete = true;
   }
-  if (boot.env.files.Exists(dir.member + kHistoryFile)) {
+  MS_ASSIGN_OR_RETURN(const bool has_history,
+                      CheckExists(boot.env.files, dir.member + kHistoryFile));
+  if (has_history) {
     // The directory was emptied only in part.
     MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
   }
@@ -178,7 +223,8 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
   }
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
-  if (absl::IsDataLoss(log.status()) && out.store_fault.empty()) {
+  if (absl::IsDataLoss(log.status()) && out.store_fault.empty() && boot.acts_on_damage &&
+      !IsResourceShortage(Message(log.status()))) {
     return ReplaceLog(boot, log.status(), out);
   }
   return log;
@@ -255,6 +301,12 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   }
   out.self = log.identity.member;
   MS_RETURN_IF_ERROR(RecordStoreFault(LoadState(boot, log, out), out));
+  if (out.dir.fault_may_have_passed) {
+    MS_LOG(kInfo, "the store was marked as faulty, but all its files are intact; using it again")
+        .Str("path", out.dir.store)
+        .Str("marked-because", out.dir.fault);
+    MS_RETURN_IF_ERROR(UnmarkStoreFaulty(boot.env.files, out.dir.member));
+  }
   if (out.log_fault.empty()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
   }
@@ -338,10 +390,13 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
 // Nothing is noted on disk until a leader can give another store (repair/store_repair.cc), so a
 // mistake that hit all members can be mended.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
-  const auto& [options, env, open_log] = boot;
+  const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
+  if (IsTransientDiskError(Message(members))) {
+    return members;
+  }
   if (env.peers == nullptr || options.force_new_cluster || !members.ok() ||
       out.cluster->view()->members.size() < 2) {
     return DataLoss(fmt::format(
@@ -379,23 +434,24 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-}  // namespace
-
-StatusOr<BootResult> Boot(const Options& options,
-                          const Environment& env,
-                          const LogOpener& open_log) {
-  const BootContext boot{options, env, open_log};
+StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   BootResult out;
-  MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(env.files, options));
+  MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(boot.env.files, boot.options));
   out.was_initialised = !out.dir.is_new;
-  out.store_fault = out.dir.fault;
+  out.store_fault = out.dir.fault_may_have_passed ? "" : out.dir.fault;
   if (out.store_fault.empty()) {
     const Status status = BootFromStore(boot, out);
     if (out.store_fault.empty()) {
       MS_RETURN_IF_ERROR(status);
     }
   }
+  if (IsResourceShortage(out.store_fault)) {
+    return Internal(out.store_fault);
+  }
   if (!out.store_fault.empty()) {
+    if (!boot.acts_on_damage) {
+      return DataLoss(out.store_fault);
+    }
     BootResult again;
     again.dir = std::move(out.dir);
     again.was_initialised = out.was_initialised;
@@ -414,6 +470,21 @@ StatusOr<BootResult> Boot(const Options& options,
     MS_LOG(kInfo, "kvstore restored").Num("current-rev", out.store->revision());
   }
   return out;
+}
+
+}  // namespace
+
+// A read can return wrong bytes once. So damage counts only if a second attempt finds it too.
+StatusOr<BootResult> Boot(const Options& options,
+                          const Environment& env,
+                          const LogOpener& open_log) {
+  StatusOr<BootResult> first = AttemptBoot({options, env, open_log, /*acts_on_damage=*/false});
+  if (!absl::IsDataLoss(first.status())) {
+    return first;
+  }
+  MS_LOG(kWarn, "the data directory seems to be damaged; reading it again")
+      .Error(Message(first.status()));
+  return AttemptBoot({options, env, open_log, /*acts_on_damage=*/true});
 }
 
 }  // namespace mainstay::server

@@ -10,6 +10,7 @@
 #include "common/coding.h"
 #include "common/log.h"
 #include "common/text.h"
+#include "env/disk_errors.h"
 #include "membership/member.h"
 #include "storage/etcd_guard.h"
 #include "wal/wal.h"
@@ -104,6 +105,7 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
 struct FaultyStore {
   std::string name;  // empty: there is none
   std::string fault{};
+  Status disk_error{};  // not OK: it is not known whether there is one
 };
 // Without this note a fault is found again the way it was found the first time.
 FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
@@ -111,6 +113,9 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
   if (absl::IsNotFound(content.status())) {
     return {};
+  }
+  if (IsTransientDiskError(Message(content.status()))) {
+    return {.name = "", .disk_error = content.status()};
   }
   const size_t space = content.ok() ? content->find(' ') : std::string::npos;
   if (space == std::string::npos || !IsStoreName(content->substr(0, space))) {
@@ -123,12 +128,13 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
 // A store with an identity was once in use. It may be the right one until the one that
 // store.current names is `confirmed`.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
-  const std::string kept = ReadFaultyStore(files, dir.member).name;
+  const FaultyStore kept = ReadFaultyStore(files, dir.member);
+  MS_RETURN_IF_ERROR(kept.disk_error);
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
   for (const std::string& name : names) {
     const std::string path = dir.member + "/" + name;
-    if (IsStoreName(name) && path != dir.store && name != kept &&
-        (confirmed || !files.Exists(path + kMemberIdFile))) {
+    if (IsStoreName(name) && path != dir.store && name != kept.name &&
+        (confirmed || !CheckExists(files, path + kMemberIdFile).value_or(true))) {
       MS_LOG(kInfo, "removing a store that is not in use").Str("path", path);
       MS_RETURN_IF_ERROR(files.RemoveTree(path));
     }
@@ -159,7 +165,7 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
 
 // NFS cannot lock a folder. That must not keep a member from starting.
 Status LockLog(FileSystem& files, DataDir* dir) {
-  if (!files.Exists(dir->wal)) {
+  if (!CheckExists(files, dir->wal).value_or(true)) {
     return absl::OkStatus();
   }
   StatusOr<std::unique_ptr<FileLock>> lock = files.Lock(dir->wal);
@@ -223,9 +229,11 @@ Status FindStore(FileSystem& files, DataDir* dir) {
     // Without an identity the log may be that of another member, which may be running.
     return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
   }
-  if (const FaultyStore faulty = ReadFaultyStore(files, dir->member);
-      dir->store == dir->member + "/" + faulty.name) {
+  const FaultyStore faulty = ReadFaultyStore(files, dir->member);
+  MS_RETURN_IF_ERROR(faulty.disk_error);
+  if (dir->store == dir->member + "/" + faulty.name) {
     dir->fault = faulty.fault;
+    dir->fault_may_have_passed = !faulty.fault.starts_with(kDivergedFaultPrefix);
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
   if (owner) {
@@ -366,6 +374,11 @@ Status MarkStoreFaulty(FileSystem& files,
              : RemoveStore(files, member_dir + "/" + before.name);
 }
 
+Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
+  MS_RETURN_IF_ERROR(files.Remove(member_dir + kFaultyFile));
+  return files.SyncDir(member_dir);
+}
+
 // Truncation frees the space although the engine may still have the files open.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
@@ -417,9 +430,10 @@ std::string HowToMendStore(FileSystem& files, const DataDir& dir) {
                          dir.member, kCurrentFile);
     }
   }
-  return fmt::format(
-      "make {} whole and readable again{}", dir.store,
-      dir.store == dir.member + "/" + faulty ? " and remove " + dir.member + kFaultyFile : "");
+  // A start removes store.faulty by itself if the files turn out to be intact.
+  const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
+  return fmt::format("make {} whole and readable again{}", dir.store,
+                     diverged ? " and remove " + dir.member + kFaultyFile : "");
 }
 
 Status WriteMembersCopy(FileSystem& files,
@@ -455,11 +469,15 @@ Status LoadMembersCopy(FileSystem& files,
   return absl::OkStatus();
 }
 
-std::string NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
-  const std::string faulty = member_dir + "/" + ReadFaultyStore(files, member_dir).name;
+StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
+  const FaultyStore faulty = ReadFaultyStore(files, member_dir);
+  MS_RETURN_IF_ERROR(faulty.disk_error);
   for (unsigned n = 1;; ++n) {
-    std::string path = member_dir + "/" + StoreDirName(index.value(), n);
-    if (!files.Exists(path) && path != faulty) {
+    const std::string name = StoreDirName(index.value(), n);
+    std::string path = member_dir + "/" + name;
+    // The caller removes the directory if it fails, so this must never be the store in use.
+    MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
+    if (!exists && name != faulty.name) {
       return path;
     }
   }

@@ -56,6 +56,9 @@ struct DataDir {
   // it yet.
   std::optional<raft::EntryId> installed;
   std::string fault;  // why the store must not be opened; empty if it may
+  // True if `fault` only repeats what store.faulty says about damaged or unreadable files. A complete
+  // check of the files can prove that wrong. It cannot clear a store that has diverged.
+  bool fault_may_have_passed = false;
   std::unique_ptr<FileLock> lock;
   std::unique_ptr<FileLock> log_lock;   // on the log's folder, which another directory may name too
   std::optional<LogIdentity> identity;  // nothing in format 1, or before the first start is through
@@ -92,6 +95,11 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& store_dir,
                        std::string_view fault);
 
+// Removes the mark of MarkStoreFaulty(); durable when it returns.
+Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
+// The `fault` of a store that differs from the majority begins with this, in all versions.
+inline constexpr char kDivergedFaultPrefix[] = "another ";
+
 struct ShrinkGoal {
   uint64_t room_bytes = 0;               // on the disk, as for CheckRoom()
   uint64_t kept_bytes_max = UINT64_MAX;  // of the store's records
@@ -120,7 +128,7 @@ Status LoadMembersCopy(FileSystem& files,
                        membership::Cluster* cluster);
 
 // A name beside the store in use, for one that is made from a snapshot at `index`. Not there yet.
-std::string NewStoreDir(FileSystem& files, const std::string& member_dir, Index index);
+StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index);
 // From now on `store_dir`, durable and standing at `at`, is the store in use: atomically, and after
 // a crash too.
 Status SetCurrentStore(FileSystem& files,

@@ -32,7 +32,12 @@ class WalLog : public DurableLog {
   }
   Status Release(Index index) override { return writer_->Release(index); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
-    return writer_->Read(from, to, bytes_max);
+    StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
+    // A read can return wrong bytes once. Zeros look like the end of the WAL.
+    if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
+      return writer_->Read(from, to, bytes_max);
+    }
+    return entries;
   }
   Status Close() override {
     pool_.Close();

@@ -213,8 +213,11 @@ class Recovery {
   // Fails if the folder cannot be listed or is another member's. All other flaws go to `damage_`.
   Status Scan() {
     MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
-    mark_ = ReadSyncMark(fs_, options_.marks_dir);
+    Status mark_error;
+    mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
     RecordDamage(ReadSegments());
+    // Without the mark, a hole in synced records would be cut off as a torn write.
+    RecordDamage(mark_error);
     if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
       return FailedPrecondition(fmt::format(
           "wal: {} holds a foreign log: it belongs to {}, but {} to {}; check --wal-dir and "
@@ -229,6 +232,7 @@ class Recovery {
       return;
     }
     damage_ = Message(status);
+    fs_.Evict(path_);  // so that a second attempt gets the bytes from the disk
     const Index intact = std::max(replay_.last(), after_);
     if (mark_ && mark_->last > intact) {
       damage_ += fmt::format("; acknowledged entries {} to {} may be lost", intact.value() + 1,
@@ -342,11 +346,23 @@ class Recovery {
     return DataLoss("wal: " + Where{path_, end_}.Text() + ": " + what);
   }
 
+  // Reads the place where the records ended once more. A read that returned zeros by mistake must not
+  // cost the records that follow.
+  Status ConfirmEnd(const File& file) const {
+    fs_.Evict(path_);
+    uint32_t crc = crc_;
+    FrameView frame;
+    MS_ASSIGN_OR_RETURN(const FrameResult again, FrameReader(file, end_, &crc).Next(&frame));
+    return again == FrameResult::kFrame ? Flaw("two reads returned different bytes")
+                                        : absl::OkStatus();
+  }
+
   // Zeroes what stands behind `end_`, since old bytes behind new records would look like damage.
   // That takes no space, so it works on a full disk.
   Status CutTail(File& file) {
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
     if (data_end > end_) {
+      MS_RETURN_IF_ERROR(ConfirmEnd(file));
       std::string bytes;
       MS_RETURN_IF_ERROR(file.ReadAt(end_, data_end - end_, &bytes));
       const Status kept = WriteFileAtomically(fs_, path_ + ".broken", bytes);

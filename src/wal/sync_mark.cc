@@ -7,6 +7,7 @@
 #include "common/coding.h"
 #include "common/crc32c.h"
 #include "common/log.h"
+#include "env/disk_errors.h"
 
 namespace mainstay::wal {
 namespace {
@@ -49,7 +50,7 @@ std::string EncodeSyncMark(const SyncMark& mark) {
   return out;
 }
 
-std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir) {
+std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir, Status* error) {
   std::optional<SyncMark> out;
   if (dir.empty()) {
     return out;
@@ -57,7 +58,9 @@ std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir) {
   for (const char* name : {kNewestMarkFile, kSyncedMarkFile}) {
     const StatusOr<SyncMark> mark = ReadMarkFile(fs, dir + name);
     if (!mark.ok()) {
-      if (!absl::IsNotFound(mark.status())) {
+      if (error != nullptr && IsTransientDiskError(Message(mark.status()))) {
+        *error = mark.status();
+      } else if (!absl::IsNotFound(mark.status())) {
         MS_LOG(kWarn, "ignoring a damaged sync mark of the log").Error(Message(mark.status()));
       }
     } else if (!out ||

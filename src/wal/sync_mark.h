@@ -47,6 +47,9 @@ struct SyncMark {
 // Always the same length, less than a sector.
 std::string EncodeSyncMark(const SyncMark& mark);
 // The further one of the two marks in `dir`; nothing if `dir` is empty or holds none.
-std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir);
+// A mark that fails with a transient disk error is skipped too, and `*error` gets that error.
+std::optional<SyncMark> ReadSyncMark(FileSystem& fs,
+                                     const std::string& dir,
+                                     Status* error = nullptr);
 
 }  // namespace mainstay::wal

@@ -17,6 +17,7 @@ constexpr size_t kPlainMatchMax = 8;
 // Streams with more unsynced watchers get their bookmark when all are synced.
 constexpr size_t kBookmarkScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
+constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
 constexpr auto kRetryPressed = std::chrono::milliseconds(100);
 
 }  // namespace
@@ -186,6 +187,11 @@ void Shard::HandleHistoryError(const message::History& message) {
     while (!catch_up_.empty() && catch_up_.furthest_behind().cursor < compacted) {
       MarkCompacted(catch_up_.furthest_behind(), compacted);
     }
+    return;
+  }
+  if (message.error == Error::kInternal) {
+    // The disk may recover. If the store is given up instead, that ends all streams.
+    retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }
   MS_LOG(kError, "failed to read history for watchers; ending their streams")

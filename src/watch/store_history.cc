@@ -17,6 +17,9 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
   const auto revisions_max = static_cast<size_t>(to - request.from + 1);
   StatusOr<ErrorOr<History>> read =
       view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
+  if (absl::IsDataLoss(read.status())) {  // a read can return wrong bytes once
+    read = view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
+  }
   if (!read.ok()) {
     MS_LOG(kError, "failed to read history of the store")
         .Num("from-revision", request.from)

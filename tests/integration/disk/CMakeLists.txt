@@ -7,6 +7,14 @@ add_test(NAME disk_faults COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/faults_t
 add_test(NAME disk_drill COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/drill ${CMAKE_BINARY_DIR}/bin --rounds 25)
 add_test(NAME disk_takeover COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/takeover_test.py ${CMAKE_BINARY_DIR}/bin)
 add_test(NAME live_migration COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/migrate_test.py ${CMAKE_BINARY_DIR}/bin)
+# A sanitizer's runtime must be the first library of a process, so nothing can be preloaded there.
+if(NOT MAINSTAY_SANITIZER)
+  add_library(read_faults MODULE read_faults.cc)
+  target_link_libraries(read_faults PRIVATE mainstay_flags)
+  add_test(NAME disk_read_errors
+    COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/read_errors_test.py ${CMAKE_BINARY_DIR}/bin $<TARGET_FILE:read_faults>)
+  set_tests_properties(disk_read_errors PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
 set(timeout 600)
 if(MAINSTAY_SANITIZER)
   set(timeout 1800)

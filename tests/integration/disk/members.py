@@ -34,6 +34,7 @@ class Member:
     def __init__(self, cluster, name):
         self.cluster, self.name, self.process = cluster, name, None
         self.program, self.headers = cluster.bin / 'mainstay', {}
+        self.environment = {}
         self.own_flags = ['--socket-reuse-address']
         self.dir = cluster.work / name
         self.wal = self.dir / 'member' / 'wal'
@@ -50,7 +51,7 @@ class Member:
             self.process = subprocess.Popen(
                 [*AS_USER, self.program, *self.identity_flags(), '--listen-peer-urls', self.peer_url,
                  '--listen-client-urls', url, '--advertise-client-urls', url, *self.own_flags,
-                 *self.cluster.flags, *flags], stdout=log, stderr=log)
+                 *self.cluster.flags, *flags], stdout=log, stderr=log, env=os.environ | self.environment)
 
     def log(self):
         return self.log_path.read_text(errors='replace')

@@ -78,10 +78,10 @@ TEST_F(DataDirTest, TheStoreOfASnapshotTakesOverAndTheOthersGo) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store/CURRENT");
   Touch(member + "/spool/in-1.snap.db");
-  const std::string installed = NewStoreDir(files_, member, Index(0x50));
+  const std::string installed = NewStoreDir(files_, member, Index(0x50)).value();
   EXPECT_EQ(installed, member + "/store-0000000000000050-1");
   Touch(installed + "/CURRENT");
-  const std::string unwanted = NewStoreDir(files_, member, Index(0x50));
+  const std::string unwanted = NewStoreDir(files_, member, Index(0x50)).value();
   EXPECT_EQ(unwanted, member + "/store-0000000000000050-2");
   Touch(unwanted + "/CURRENT");
   ASSERT_TRUE(SetCurrentStore(files_, member, installed, {Term(3), Index(0x50)}).ok());

@@ -696,6 +696,20 @@ TEST_F(HubDeliveryTest, AStoreThatIsBehindIsAskedAgain) {
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2", "PUT k@3"));
 }
 
+TEST_F(HubDeliveryTest, AWatcherContinuesWhenHistoryCanBeReadAgain) {
+  Start({.log_bytes_max = 0});
+  Put("k");
+  Put("k");
+  store_.fail = Error::kInternal;
+  TestStream& s = Open();
+  CreateOk(s, {.key = "k", .start_revision = 2});
+  EXPECT_TRUE(Quiet(s));
+  store_.fail = Error::kOk;
+  Advance(std::chrono::seconds(1));
+  Run();
+  EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2", "PUT k@3"));
+}
+
 TEST_F(HubDeliveryTest, UnreadableHistoryEndsTheStream) {
   Start({.log_bytes_max = 0});
   Put("k");
