@@ -12,23 +12,41 @@
 
 namespace mainstay::sim {
 
+// An iterator whose first read has failed.
+class FailedIterator : public backend::Iterator {
+ public:
+  explicit FailedIterator(Status status) : status_(std::move(status)) {}
+  bool Valid() const override { return false; }
+  void Seek(std::string_view) override {}
+  void Next() override {}
+  std::string_view key() const override { return {}; }
+  std::string_view value() const override { return {}; }
+  Status status() const override { return status_; }
+
+ private:
+  const Status status_;
+};
+
 class CheckedStore : public backend::Backend {
  public:
   // `powered`: nothing counts that a machine does after its power has gone.
+  // `read_disk` stands for the disk access that each read of a real store may need.
   CheckedStore(std::unique_ptr<backend::Backend> inner,
                History& history,
                History::Reader reader,
-               std::function<bool()> powered)
+               std::function<bool()> powered,
+               std::function<Status()> read_disk)
       : inner_(std::move(inner)),
         history_(history),
         reader_(std::move(reader)),
-        powered_(std::move(powered)) {
+        powered_(std::move(powered)),
+        read_disk_(std::move(read_disk)) {
     history_.Know(reader_);
   }
   ~CheckedStore() override { history_.Forget(reader_); }
 
   Status Write(const backend::WriteBatch& batch, backend::AppliedMark mark) override {
-    if (powered_()) {
+    if (powered_() && batch.status().ok()) {
       history_.OnWrite(batch, mark, &reader_);
     }
     return inner_->Write(batch, mark);
@@ -44,11 +62,15 @@ class CheckedStore : public backend::Backend {
   StatusOr<bool> Get(const backend::Snapshot* snapshot,
                      std::string_view key,
                      std::string* value) const override {
+    MS_RETURN_IF_ERROR(ReadDisk());
     return inner_->Get(snapshot, key, value);
   }
   std::unique_ptr<backend::Iterator> NewIterator(const backend::Snapshot* snapshot,
                                                  std::string_view lower,
                                                  std::string_view upper) const override {
+    if (Status read = ReadDisk(); !read.ok()) {
+      return std::make_unique<FailedIterator>(std::move(read));
+    }
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
@@ -57,14 +79,24 @@ class CheckedStore : public backend::Backend {
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,
                      backend::RecordVisitor visit) const override {
+    MS_RETURN_IF_ERROR(ReadDisk());
     return inner_->ReadRecords(snapshot, refs, visit);
   }
+  Status read_error() const override { return read_failed_ ? ReadDisk() : Status(); }
 
  private:
+  Status ReadDisk() const {
+    const Status read = read_disk_();
+    read_failed_ = !read.ok();
+    return read;
+  }
+
   const std::unique_ptr<backend::Backend> inner_;
   History& history_;
   History::Reader reader_;
   const std::function<bool()> powered_;
+  const std::function<Status()> read_disk_;
+  mutable bool read_failed_ = false;
 };
 
 }  // namespace mainstay::sim

@@ -1,6 +1,7 @@
 #include "tests/sim/disk.h"
 
 #include <algorithm>
+#include <cerrno>
 #include <set>
 #include <utility>
 
@@ -162,6 +163,7 @@ class SimFile : public File {
   Status ReadAt(uint64_t offset, size_t length, std::string* out) const override {
     MutexLock lock(disk_.mu_);
     MS_RETURN_IF_ERROR(disk_.Alive(epoch_));
+    MS_RETURN_IF_ERROR(disk_.Readable(path_));
     out->clear();
     if (offset < inode_->current.size()) {
       *out = inode_->current.substr(offset, length);
@@ -237,6 +239,24 @@ Status Disk::Alive(uint64_t epoch) const {
   return off_ || epoch != epoch_ ? PowerIsOff() : absl::OkStatus();
 }
 
+Status Disk::Readable(const std::string& path) {
+  if (!read_fails_ || !read_fails_(path)) {
+    return absl::OkStatus();
+  }
+  ++refusals_;
+  return ErrnoStatus("read " + path, EIO);
+}
+
+void Disk::FailReadsWhile(std::function<bool(const std::string&)> fails) {
+  MutexLock lock(mu_);
+  read_fails_ = std::move(fails);
+}
+
+Status Disk::TryRead(const std::string& path) {
+  MutexLock lock(mu_);
+  return Readable(path);
+}
+
 Status Disk::Step() {
   ++steps_;
   if (steps_ == power_off_at_) {
@@ -270,6 +290,7 @@ StatusOr<std::unique_ptr<File>> Disk::Open(const std::string& path, OpenMode mod
   MS_RETURN_IF_ERROR(Alive(epoch_));
   const auto it = names_.find(path);
   if (it != names_.end()) {
+    MS_RETURN_IF_ERROR(Readable(path));
     if (it->second->unreadable) {
       return Internal("open " + path + ": input/output error");
     }
@@ -355,6 +376,7 @@ Status Disk::MakeDirs(const std::string& path) {
 StatusOr<std::vector<std::string>> Disk::List(const std::string& dir) {
   MutexLock lock(mu_);
   MS_RETURN_IF_ERROR(Alive(epoch_));
+  MS_RETURN_IF_ERROR(Readable(dir));
   std::set<std::string> found;
   const auto add = [&](const std::string& path) {
     if (path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/') {
@@ -376,7 +398,7 @@ StatusOr<std::vector<std::string>> Disk::List(const std::string& dir) {
 
 bool Disk::Exists(const std::string& path) {
   MutexLock lock(mu_);
-  return !off_ && (names_.contains(path) || dirs_.contains(path));
+  return !off_ && Readable(path).ok() && (names_.contains(path) || dirs_.contains(path));
 }
 
 Status Disk::SyncDir(const std::string& dir) {

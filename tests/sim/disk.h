@@ -14,6 +14,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -73,6 +74,11 @@ class Disk : public FileSystem {
   void PowerOn(Survival survival, Random& random);
   // Step `step` alone returns `status` and does nothing.
   void FailAt(uint64_t step, Status status);
+  // While `fails(path)` returns true, reading, opening and listing that path fail with EIO, and
+  // Exists() returns false. No byte changes.
+  void FailReadsWhile(std::function<bool(const std::string& path)> fails);
+  // Returns the error that a read of `path` would get from FailReadsWhile() now, or OK.
+  Status TryRead(const std::string& path);
   // Operations so far that the disk refused, for one of these reasons.
   uint64_t refusals() const;
   // Bytes that all files together may hold; a write beyond it is ResourceExhausted "no space left
@@ -96,6 +102,7 @@ class Disk : public FileSystem {
   class Held;
 
   Status Step() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  Status Readable(const std::string& path) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status Alive(uint64_t epoch) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Change(std::string dir, std::string from, std::string to, std::shared_ptr<Inode> inode)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -114,6 +121,7 @@ class Disk : public FileSystem {
   bool off_ ABSL_GUARDED_BY(mu_) = false;
   uint64_t capacity_ ABSL_GUARDED_BY(mu_) = ~uint64_t{0};
   std::map<uint64_t, Status> failures_ ABSL_GUARDED_BY(mu_);
+  std::function<bool(const std::string&)> read_fails_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::sim

@@ -22,6 +22,29 @@ void Faults::FailDisk(Span length) {
   StartLater(node, length);
 }
 
+// Reads fail for a while, on one member or on all at once, and some of these members restart
+// meanwhile. Errors that outlast DiskRetry can cost a member its store or its WAL.
+void Faults::FailReads(Span length) {
+  if (DataIsMissing()) {
+    return;
+  }
+  unreadable_ = true;
+  static constexpr const char* kParts[] = {"", "/store", "/wal"};
+  const char* const part = kParts[world_.random().Below(std::size(kParts))];
+  const Span span = world_.Chance(50) ? length : 3 * length + DiskRetry::kPatience;
+  const Node* const only = world_.Chance(50) ? &Any() : nullptr;
+  for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+    if (only != nullptr && node.get() != only) {
+      continue;
+    }
+    node->FailReads(span, part);
+    if (node->running() && world_.Chance(30)) {
+      node->Kill();
+      StartLater(*node, world_.Between(Span(0), length));
+    }
+  }
+}
+
 void Faults::FillDisk(Span length) {
   Node& node = Any();
   if (!node.running()) {
@@ -39,7 +62,13 @@ bool Faults::DataIsMissing() {
       !damaged_->server().GetHealth().log_incomplete) {
     damaged_ = nullptr;
   }
-  return replaced_ != nullptr || damaged_ != nullptr ||
+  const auto has_recovered = [](const std::unique_ptr<Node>& node) {
+    return !node->reads_fail() && node->ready() && !node->server().GetHealth().store_faulty &&
+           !node->server().GetHealth().log_incomplete;
+  };
+  unreadable_ =
+      unreadable_ && !std::all_of(cluster_.nodes.begin(), cluster_.nodes.end(), has_recovered);
+  return replaced_ != nullptr || damaged_ != nullptr || unreadable_ ||
          (!old_members_.empty() && old_members_.back()->running());
 }
 

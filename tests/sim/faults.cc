@@ -28,6 +28,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"clock", &Faults::StepClock},
       {"transfer", &Faults::MoveLeader},
       {"eio", &Faults::FailDisk},
+      {"unreadable", &Faults::FailReads},
       {"full", &Faults::FillDisk},
       {"damage", &Faults::DamageLog},
       {"rot", &Faults::DamageStore},
@@ -92,6 +93,7 @@ void Faults::End() {
       node->LosePower(AnySurvival());
     }
     node->disk().PowerOffAt(0);
+    node->FailReads(Span(0));
     node->disk().SetCapacity(~uint64_t{0});
     // A failure that waits for its operation (FailDisk) is one of the next few.
     for (uint64_t step = 1; step <= 20; ++step) {
@@ -111,7 +113,8 @@ Survival Faults::AnySurvival() {
 
 // Its disk is still full, or failed once more; or the power went again.
 bool Faults::DiskFailed(Node& node, const Status& status) {
-  return absl::IsResourceExhausted(status) || absl::IsInternal(status) || !node.disk().powered();
+  return absl::IsResourceExhausted(status) || absl::IsInternal(status) ||
+         IsTransientDiskError(Message(status)) || !node.disk().powered();
 }
 
 void Faults::StartNow(Node& node) {

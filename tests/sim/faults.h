@@ -59,6 +59,7 @@ class Faults {
   void StepClock(Span length);
   void MoveLeader(Span length);
   void FailDisk(Span length);
+  void FailReads(Span length);
   void FillDisk(Span length);
   void DamageLog(Span length);
   void EmptyDirectory(Span length);
@@ -110,6 +111,7 @@ class Faults {
   uint64_t count_ = 0;
   Node* replaced_ = nullptr;  // its place is being given to another
   Node* damaged_ = nullptr;   // it has lost data
+  bool unreadable_ = false;   // some member may still give up files because of read errors
   bool as_learner_ = false;   // who has to be promoted
   std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
   std::optional<Trap> trap_;

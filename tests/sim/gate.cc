@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/check.h"
+#include "env/disk_errors.h"
 
 namespace mainstay::sim {
 
@@ -153,6 +154,9 @@ void Gate::Serve(uint64_t call) {
   mvcc::RangeRequest range;
   MS_CHECK(mvcc::DecodeRange(found->second.request, &range));
   StatusOr<ErrorOr<mvcc::RangeResult>> result = server->View().Range(range);
+  if (IsTransientDiskError(Message(result.status()))) {
+    return Respond(call, {.error = Error::kStoreFault});  // Unavailable, as for a real client
+  }
   if (!result.ok()) {
     return world_.Violation("a range met a broken store: " + std::string(Message(result.status())));
   }

@@ -18,13 +18,14 @@ Node::~Node() {
 StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& dir) {
   store_dir_ = dir;
   MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> files,
-                      testing::FileBackend::Open(disk_, dir));
+                      testing::FileBackend::Open(*files_, dir));
   if (p_.history == nullptr) {
     return files;
   }
   History::Reader reader = p_.history->OnOpen(p_.number, *files, !dir.ends_with("/store"));
-  return std::make_unique<CheckedStore>(std::move(files), *p_.history, std::move(reader),
-                                        [this] { return disk_.powered(); });
+  return std::make_unique<CheckedStore>(
+      std::move(files), *p_.history, std::move(reader), [this] { return disk_.powered(); },
+      [this, path = dir + "/rows"] { return retry_.Run([&] { return disk_.TryRead(path); }); });
 }
 
 Status Node::Start() {
@@ -38,9 +39,9 @@ Status Node::Start() {
   life_->peers =
       p_.network.NewPeers(p_.number, life_->process, clock_, [this] { return disk_.powered(); });
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options,
-      {clock_, disk_, life_->random, life_->process, life_->process, life_->process, life_->metrics,
-       [this](const std::string& dir) { return OpenStore(dir); }, life_->peers.get()});
+      p_.options, {clock_, *files_, life_->random, life_->process, life_->process, life_->process,
+                   life_->metrics, [this](const std::string& dir) { return OpenStore(dir); },
+                   life_->peers.get()});
   if (!opened.ok()) {
     life_.reset();
     return opened.status();
@@ -65,10 +66,29 @@ void Node::OnFatal(const Status& status) {
         fmt::format("member {} gave up: {}", p_.number, std::string(Message(status))));
     return;
   }
-  p_.world.After(Span(0), [this, life = lives_] {
+  p_.world.After(Span(0), [this, life = lives_, status] {
     if (running() && life == lives_) {
       Kill();
+      if (IsTransientDiskError(Message(status))) {
+        RestartAfterDiskError();
+      }
     }
+  });
+}
+
+// Does what main, or else the supervisor, does. If no start succeeds, the member is down in the end.
+void Node::RestartAfterDiskError() {
+  p_.world.After(std::chrono::seconds(1), [this] {
+    if (!running() && !absent && !Start().ok()) {
+      RestartAfterDiskError();
+    }
+  });
+}
+
+void Node::FailReads(Span span, std::string part) {
+  reads_fail_until_ = p_.world.now() + span;
+  disk_.FailReadsWhile([this, part = std::move(part)](const std::string& path) {
+    return reads_fail() && path.find(part) != std::string::npos;
   });
 }
 

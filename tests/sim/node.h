@@ -7,6 +7,7 @@
 #include <string>
 
 #include "common/metrics.h"
+#include "env/disk_errors.h"
 #include "server/server.h"
 #include "tests/sim/checked_store.h"
 #include "tests/sim/disk.h"
@@ -40,6 +41,9 @@ class Node {
   // What was not synced is lost as `survival` says.
   void LosePower(Survival survival);
   void Pause(Span span);
+  // For `span`, reads fail on all paths that contain `part`. It replaces an earlier such fault.
+  void FailReads(Span span, std::string part = "");
+  bool reads_fail() const { return p_.world.now() < reads_fail_until_; }
   // Removes the data directory durably. REQUIRES: !running().
   void EraseDataDir();
   // What is on the disk goes; the next start joins `cluster` as a new member. REQUIRES: !running().
@@ -82,11 +86,16 @@ class Node {
   };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
   void OnFatal(const Status& status);
+  void RestartAfterDiskError();
   void End(bool crash, bool reset);
 
   Params p_;
   MachineClock clock_;
   Disk disk_;
+  MonoTime reads_fail_until_{0};
+  // No time passes during a call, so a pause between two attempts shortens the fault instead.
+  DiskRetry retry_{clock_, [this](Span pause) { reads_fail_until_ -= pause; }};
+  const std::unique_ptr<FileSystem> files_ = NewRetryingFileSystem(disk_, retry_);
   Survival survival_ = Survival::kEverything;
   std::unique_ptr<Life> life_;
   uint64_t lives_ = 0;

@@ -219,6 +219,107 @@ TEST(RecoveryTest, M32AMistakeOnAllMembersCanBeTakenBack) {
   }
 }
 
+// Returns the files that show that a member has given up its store or its WAL.
+std::vector<std::string> FilesGivenUp(Rig& rig) {
+  std::vector<std::string> out;
+  for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
+    for (const std::string& path : node->disk().FilesBelow(node->member_dir())) {
+      if (path.ends_with("/store.faulty") || path.ends_with(".damaged") ||
+          path.find("/store-") != std::string::npos) {
+        out.push_back(path);
+      }
+    }
+  }
+  return out;
+}
+
+// Makes a member read its store, as a client's request does.
+bool CanHash(Node& node) {
+  return node.server().View().HashKv(0).ok();
+}
+
+TEST(RecoveryTest, ShortReadErrorsAtStartupCostNoFile) {
+  for (const char* part : {"", "/store", "/wal", "/log.", "/member.id"}) {
+    SCOPED_TRACE(part);
+    Rig rig(1, 3);
+    ASSERT_TRUE(rig.AllServeEverything());
+    rig.Write(10);
+    rig.Kill(0);
+    rig.node(0).FailReads(seconds(5), part);
+    ASSERT_TRUE(rig.AllServeEverything());
+    EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+  }
+}
+
+TEST(RecoveryTest, LongReadErrorsOnAllMembersCostNoFile) {
+  Rig rig(1, 3);
+  ASSERT_TRUE(rig.AllServeEverything());
+  rig.Write(10);
+  for (uint64_t i = 0; i < 3; ++i) {
+    rig.node(i).FailReads(seconds(120), "/store");
+    ASSERT_FALSE(CanHash(rig.node(i)));
+  }
+  rig.Run(seconds(120));
+  ASSERT_TRUE(rig.AllServeEverything());
+  EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+}
+
+TEST(RecoveryTest, MembersThatAllStartDuringLongReadErrorsServeWhenTheErrorsStop) {
+  for (const char* part : {"/rows", ".wal"}) {
+    SCOPED_TRACE(part);
+    Rig rig(1, 3);
+    ASSERT_TRUE(rig.AllServeEverything());
+    rig.Write(10);
+    for (uint64_t i = 0; i < 3; ++i) {
+      rig.node(i).Stop();
+      rig.node(i).FailReads(seconds(60), part);
+    }
+    rig.cluster.StartAll();
+    rig.Run(seconds(30));
+    EXPECT_EQ(rig.cluster.Leader(), -1);
+    rig.Run(seconds(45));
+    ASSERT_TRUE(rig.AllServeEverything());
+    EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+  }
+}
+
+TEST(RecoveryTest, AStoreThatStaysUnreadableIsReplacedOnAnyMember) {
+  for (uint64_t i = 0; i < 3; ++i) {
+    Rig rig(1, 3);
+    ASSERT_TRUE(rig.AllServeEverything());
+    rig.Write(10);
+    rig.node(i).FailReads(std::chrono::hours(1), "/store/rows");
+    ASSERT_FALSE(CanHash(rig.node(i)));
+    rig.Run(seconds(30));
+    ASSERT_TRUE(rig.AllServeEverything());
+    EXPECT_TRUE(CanHash(rig.node(i)));
+  }
+}
+
+TEST(RecoveryTest, AStoreThatIsMarkedAsDivergedIsNotUsedAgain) {
+  Rig rig(1, 3);
+  ASSERT_TRUE(rig.AllServeEverything());
+  rig.Run(seconds(5));
+  rig.Kill(0).SetContent("/m0/member/store.faulty",
+                         "store another state than the majority's since entries behind index 4");
+  ASSERT_TRUE(rig.AllServeEverything());
+  EXPECT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
+}
+
+TEST(RecoveryTest, AFailedLookupNeitherReusesNorRemovesAStoreDirectory) {
+  Disk disk;
+  const std::string installed = "/d/member/store-0000000000000007-1";
+  for (const std::string& path : {installed + "/member.id", std::string("/d/member/store/rows")}) {
+    disk.SetContent(path, "x");
+  }
+  disk.FailReadsWhile([&](const std::string& path) { return path.starts_with(installed); });
+  EXPECT_NE(server::NewStoreDir(disk, "/d/member", Index(7)).value(), installed);
+  server::Options options;
+  options.data_dir = "/d";
+  ASSERT_EQ(server::OpenDataDir(disk, options).status(), Status());
+  EXPECT_THAT(disk.FilesBelow(installed), ::testing::SizeIs(1));
+}
+
 TEST(RecoveryTest, M34AFirstStartMayLosePowerAtEveryStep) {
   for (uint64_t seed = 0; seed < 8 * 80; seed += std::min<uint64_t>(kSeedStep, 7)) {
     SCOPED_TRACE(seed);
