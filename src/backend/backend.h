@@ -35,6 +35,10 @@
 #include "common/status.h"
 #include "common/types.h"
 
+namespace mainstay {
+class FileSystem;
+}
+
 namespace mainstay::backend {
 
 // The length and checksum in front of a stored record.
@@ -251,6 +255,9 @@ struct RocksOptions {
 };
 // Opens or creates the store in `dir`, whose parent exists.
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options);
+// Returns an index up to which the store in `dir` is known to be flushed, without opening it. The
+// store may be further. Returns 0 if nothing is known.
+Index KnownFlushedIndex(FileSystem& files, const std::string& dir);
 
 // In memory, for tests and the simulator; models what a crash leaves.
 class MemoryBackend : public Backend {

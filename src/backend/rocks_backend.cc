@@ -158,6 +158,13 @@ std::string FlushedNote(Index index) {
   return out;
 }
 
+// Returns 0 if the note is missing or damaged.
+Index ParseFlushedNote(std::string note) {
+  note.resize(16);
+  const Index flushed(LoadBE64(note.data()));
+  return note == FlushedNote(flushed) ? flushed : Index(0);
+}
+
 Status WriteFlushedNote(const std::string& dir, Index index) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
@@ -172,10 +179,8 @@ Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& di
   if (IsTransientDiskError(Message(content.status()))) {
     return content.status();
   }
-  std::string note = content.value_or("");
-  note.resize(16);
-  const Index flushed(LoadBE64(note.data()));
-  if (note != FlushedNote(flushed)) {
+  const Index flushed = ParseFlushedNote(content.value_or(""));
+  if (flushed == Index(0)) {
     return absl::OkStatus();
   }
   rocksdb::DB* opened = nullptr;
@@ -807,6 +812,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
 };
 
 }  // namespace
+
+Index KnownFlushedIndex(FileSystem& files, const std::string& dir) {
+  return ParseFlushedNote(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
+}
 
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options) {
   auto rocks = std::make_unique<Rocks>(std::move(options));

@@ -151,9 +151,13 @@ void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
     const FollowerNeed& need = *hold.need;
     const auto patience = need.on_way.load() ? p_.limits.stalled_max : p_.limits.after_sent;
+    const uint64_t image_bytes = need.image_bytes.load();  // 0 until it has been measured
+    uint64_t bytes_max = std::max(p_.limits.log_bytes_max, image_bytes);
+    if (image_bytes > 0) {
+      bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * image_bytes);
+    }
     return p_.clock.Now() - need.moved_at.load() >= patience ||
-           p_.log_bytes() - hold.log_bytes >=
-               std::max(p_.limits.log_bytes_max, need.image_bytes.load());
+           p_.log_bytes() - hold.log_bytes >= bytes_max;
   });
 }
 

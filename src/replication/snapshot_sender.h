@@ -37,7 +37,9 @@ class SnapshotSender {
     // Without any progress: while the image is on its way, and afterwards.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // Written to the log since the pinning; or the image's size, if that is more.
+    // The WAL is retained until it has grown by `log_bytes_min` and four times the snapshot's size,
+    // but by no more than `log_bytes_max` or the snapshot's size, whichever is larger.
+    uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;
     std::chrono::nanoseconds retry_min = std::chrono::seconds(1);
     std::chrono::nanoseconds retry_max = std::chrono::minutes(1);

@@ -56,6 +56,7 @@ bool WalTask::RunOnce() {
   }
   uint64_t seq = 0;
   uint64_t bytes = 0;
+  Index last = last_index();
   bool must_sync = false;
   Status status;
   for (const WalItem& item : popped_) {
@@ -66,6 +67,7 @@ bool WalTask::RunOnce() {
     seq = std::max(seq, item.seq);
     for (const raft::Entry& entry : item.entries) {
       bytes += entry.cost_bytes();
+      last = entry.index;
     }
   }
   if (status.ok()) {
@@ -78,6 +80,11 @@ bool WalTask::RunOnce() {
     return false;
   }
   log_bytes_.fetch_add(bytes, std::memory_order_relaxed);
+  last_index_.store(last.value(), std::memory_order_release);
+  if (unreported_bytes_ += bytes; unreported_bytes_ >= p_.growth_bytes) {
+    unreported_bytes_ = 0;
+    p_.on_growth();
+  }
   if (seq != 0) {
     p_.shared.persisted_seq.store(seq, std::memory_order_release);
     p_.shared.raft.Wake();

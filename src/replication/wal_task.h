@@ -12,6 +12,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -33,6 +34,9 @@ class WalTask : public Task {
     DurableLog& log;
     FileSystem& files;
     std::string member_dir;
+    // Called on thread "wal" each time the WAL has grown by `growth_bytes`. Must not block.
+    std::function<void()> on_growth;
+    uint64_t growth_bytes = 0;
   };
   explicit WalTask(Params params) : p_(std::move(params)) {}
   bool RunOnce() override;
@@ -40,6 +44,8 @@ class WalTask : public Task {
   Cost cost() const override;
   // Bytes of entries written since the start. Any thread.
   uint64_t log_bytes() const { return log_bytes_.load(); }
+  // The index of the entry that was written last; 0 if none was since the start. Any thread.
+  Index last_index() const { return Index(last_index_.load()); }
 
  private:
   Status Write(const WalItem& item, bool* must_sync);
@@ -48,6 +54,8 @@ class WalTask : public Task {
   Params p_;
   std::vector<WalItem> popped_;
   std::atomic<uint64_t> log_bytes_{0};
+  std::atomic<uint64_t> last_index_{0};
+  uint64_t unreported_bytes_ = 0;  // written since the last call of `on_growth`
 };
 
 }  // namespace mainstay::server

@@ -152,6 +152,11 @@ void Housekeeper::OnRemoved() {
   }
 }
 
+void Housekeeper::OnLogGrowth() {
+  log_grew_.store(true);
+  p_.shared.timer.Wake();
+}
+
 void Housekeeper::Maintain() {
   p_.maintain();
   const HealthInfo health = p_.health();
@@ -214,6 +219,10 @@ bool Housekeeper::RunOnce() {
   }
   if (Due(&next_maintenance_, kMaintenance, now)) {
     Maintain();
+    any = true;
+  }
+  if (log_grew_.exchange(false)) {
+    p_.free_space();
     any = true;
   }
   return any;

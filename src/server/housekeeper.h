@@ -47,6 +47,7 @@ class Housekeeper : public Task {
     MemberId self;
     std::function<HealthInfo()> health;
     std::function<void()> maintain;     // flush and log release; called about once a second
+    std::function<void()> free_space;   // called after OnLogGrowth()
     std::function<bool()> may_publish;  // false: something still has to be looked at first
   };
   explicit Housekeeper(Params params);
@@ -61,6 +62,9 @@ class Housekeeper : public Task {
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
   // This member was removed from the cluster. It ends a moment later.
   void OnRemoved();
+  // Schedules a call of Params::free_space. Large requests can write hundreds of megabytes between
+  // two rounds of maintenance. Any thread.
+  void OnLogGrowth();
 
  private:
   enum class Duty : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
@@ -97,6 +101,7 @@ class Housekeeper : public Task {
   Params p_;
   BoundedQueue<Answer> answers_;
   std::atomic<bool> ready_{false};
+  std::atomic<bool> log_grew_{false};
   std::atomic<MonoTime> ends_at_{kNever};
   Mutex mu_;
   std::vector<absl::AnyInvocable<void()>> on_ready_ ABSL_GUARDED_BY(mu_);

@@ -84,7 +84,9 @@ Member::Member(Options options, Environment env, BootResult boot)
       wal_task_({.shared = shared_,
                  .log = *boot_.log,
                  .files = env_.files,
-                 .member_dir = boot_.dir.member}),
+                 .member_dir = boot_.dir.member,
+                 .on_growth = [this] { housekeeper_.OnLogGrowth(); },
+                 .growth_bytes = options_.wal_segment_bytes / 4}),
       applier_(ApplierParams()),
       housekeeper_(HousekeeperParams()),
       jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, upkeep_pool_}),
@@ -146,6 +148,7 @@ Housekeeper::Params Member::HousekeeperParams() {
           .self = boot_.self,
           .health = [this] { return GetHealth(); },
           .maintain = [this] { Maintain(); },
+          .free_space = [this] { FreeSpace(); },
           .may_publish =
               [this] { return repairs_.corruption.start_checked() && !repairs_.log.looks_new(); }};
 }
@@ -215,7 +218,9 @@ StoreUpkeep::Params Member::UpkeepParams() {
           .meta_at = [this](Index index) { return applier_.MetaAt(index); },
           .hold_from = [this] { return snapshot_sender_.HoldFrom(); },
           .compact_log = [this](Index index) { driver_.CompactLog(index); },
-          .log_bytes = [this] { return wal_task_.log_bytes(); }};
+          .log_bytes = [this] { return wal_task_.log_bytes(); },
+          .last_index = [this] { return wal_task_.last_index(); },
+          .release_at_start = boot_.release_log_at_start};
 }
 
 CorruptionMonitor::Params Member::CorruptionParams() {
@@ -400,12 +405,19 @@ void Member::Maintain() {
   if (shared_.repair.store_diverged()) {
     snapshot_sender_.WithdrawImages();
   }
-  jobs_.Tick(now);
-  if (!store_ok()) {
-    return;  // the log must reach back to the store that is to come
+  FreeSpace();
+  if (store_ok()) {
+    repairs_.corruption.Tick(now);
   }
-  upkeep_.Tick(now);
-  repairs_.corruption.Tick(now);
+}
+
+void Member::FreeSpace() {
+  const MonoTime now = env_.clock.Now();
+  jobs_.Tick(now);
+  // While the store is faulty, the WAL must reach back to the store that will replace it.
+  if (store_ok()) {
+    upkeep_.Tick(now);
+  }
 }
 
 // If the errors hit too many members, no leader will come. Nothing was changed on disk, so another

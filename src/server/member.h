@@ -141,6 +141,8 @@ class Member : public Server, private watch::HeaderSource {
   void RaiseCorruptAlarm(MemberId member);
   // Runs on "timer", once a second.
   void Maintain();
+  // Starts the flush, WAL release and garbage collection that are due. Runs on "timer".
+  void FreeSpace();
 
   struct Repairs {
     LogRepair log;

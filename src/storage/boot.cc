@@ -215,12 +215,30 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   return log;
 }
 
+// Opening the store writes files, and so does replay. On a nearly full disk the space for that comes
+// from the WAL. If this fails, the following steps report what is wrong with the WAL or the disk.
+void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
+  FileSystem& files = boot.env.files;
+  const Status room = CheckRoom(files, out.dir.wal);
+  if (room.ok()) {
+    return;
+  }
+  MS_LOG(kWarn, "the disk is nearly full; freeing the parts of the WAL that are no longer needed")
+      .Error(Message(room));
+  const Index flushed = backend::KnownFlushedIndex(files, out.dir.store);
+  if (const Status shrunk = ShrinkWal(files, boot.options, out.dir.wal, flushed); !shrunk.ok()) {
+    MS_LOG(kWarn, "failed to free space in the WAL").Error(Message(shrunk));
+  }
+  out.release_log_at_start = flushed != Index(0);
+}
+
 StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out) {
   if (out.dir.is_new) {  // the log comes first (data_dir.h, I1)
     MS_ASSIGN_OR_RETURN(RecoveredLog log, CreateLog(boot, out.dir));
     MS_RETURN_IF_ERROR(OpenBackend(boot, out));
     return log;
   }
+  ShrinkLogIfDiskIsFull(boot, out);
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
   if (absl::IsDataLoss(log.status()) && out.store_fault.empty() && boot.acts_on_damage &&
@@ -239,6 +257,7 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.entries = std::move(log.entries);
   out.initial.applied = out.applied.index;
   out.forced_out = ForcedOut(out.initial.entries, log.hard_state.commit);
+  out.release_log_at_start = out.release_log_at_start || log.has_surplus_segments;
   out.log = std::move(log.log);
 }
 
@@ -441,6 +460,11 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   out.store_fault = out.dir.fault_may_have_passed ? "" : out.dir.fault;
   if (out.store_fault.empty()) {
     const Status status = BootFromStore(boot, out);
+    if (absl::IsResourceExhausted(status) && !CheckRoom(boot.env.files, out.dir.member).ok()) {
+      return ResourceExhausted(fmt::format(
+          "{}; the disk is full: free some space outside {} or enlarge the disk, then start again",
+          Message(status), out.dir.member));
+    }
     if (out.store_fault.empty()) {
       MS_RETURN_IF_ERROR(status);
     }

@@ -44,6 +44,9 @@ struct BootResult {
   // Members that the store may not know of yet, and members that it may not know to be forced out.
   std::vector<JoinedCluster::Peer> expected_peers;
   std::vector<MemberId> forced_out;
+  // The WAL is to get a snapshot record and be released at once. Otherwise a member that restarts
+  // often might never write enough in one run to reach a release.
+  bool release_log_at_start = false;
   raft::InitialState initial;
 };
 

@@ -102,13 +102,18 @@ class LazyLog : public DurableLog {
   std::unique_ptr<DurableLog> log_;
 };
 
-wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
-  const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
+wal::LogOptions WalOptions(const Options& options) {
   wal::LogOptions out;
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
   out.segments_kept = options.max_wals;
   out.marks_dir = options.data_dir + "/member";
+  return out;
+}
+
+wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
+  const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
+  wal::LogOptions out = WalOptions(options);
   out.sync_seconds =
       &metrics.AddHistogram("etcd_disk_wal_fsync_duration_seconds",
                             "The latency distributions of fsync called by WAL.", bounds);
@@ -142,9 +147,15 @@ LogOpener WalOpener(const Options& options, const Environment& env) {
     out.hard_state = found.hard_state;
     out.compacted = found.before;
     out.entries = std::move(found.entries);
+    out.has_surplus_segments =
+        wal_options.segments_kept != 0 && found.writer->segment_count() > wal_options.segments_kept;
     out.log = std::make_unique<WalLog>(std::move(found.writer), files, pool);
     return out;
   };
+}
+
+Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed) {
+  return wal::Shrink(files, dir, flushed, WalOptions(options));
 }
 
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open) {

@@ -46,6 +46,7 @@ struct RecoveredLog {
   raft::HardState hard_state;
   raft::EntryId compacted;           // the entry before the first of `entries`
   std::vector<raft::Entry> entries;  // contiguous
+  bool has_surplus_segments = false;  // more than --max-wals
 };
 
 // Opens the log in `dir`, or makes it there, with that identity, when there is none. `applied` is
@@ -55,6 +56,10 @@ using LogOpener = std::function<StatusOr<RecoveredLog>(
 
 // The log of production, over wal. Borrows the environment's files and pool.
 LogOpener WalOpener(const Options& options, const Environment& env);
+
+// Frees what the WAL in `dir` does not need, given a store that is flushed up to `flushed`. See
+// wal::Shrink().
+Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed);
 
 // A log without entries that calls `open` at its first write, and from then on is what that returns.
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);

@@ -157,6 +157,10 @@ void AppendFrame(
   out->append(padding, '\0');
 }
 
+Status PreallocateIfRoom(FileSystem& fs, File& file, uint64_t size) {
+  return CheckRoom(fs, file.path(), size).ok() ? file.Preallocate(size) : absl::OkStatus();
+}
+
 Status Zero(File& file, uint64_t from, uint64_t to) {
   const std::string zeros(kZeroChunk, '\0');
   for (uint64_t at = from; at < to; at += kZeroChunk) {

@@ -43,6 +43,10 @@ void AppendFrame(
 // their first sync.
 Status Zero(File& file, uint64_t from, uint64_t to);
 
+// Preallocates a segment to `size` bytes. Does nothing on a nearly full disk, where the store needs
+// the space more: the file then grows as it is written.
+Status PreallocateIfRoom(FileSystem& fs, File& file, uint64_t size);
+
 std::string EncodeMetadata(const Metadata& metadata);
 std::optional<Metadata> DecodeMetadata(std::string_view bytes);
 std::string EncodeSnapshot(const raft::SnapshotMeta& meta);

@@ -135,7 +135,8 @@ class Replay {
       return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
                                   entry.index.value(), last_.value()));
     }
-    if (first_ == Index(0)) {
+    // A new leader's entry may replace entries of a segment that has been released since.
+    if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
       first_ = entry.index;
       before_ = {Term(0), entry.index.Prev()};
       for (const raft::SnapshotMeta& meta : snapshots_) {
@@ -209,7 +210,36 @@ class Recovery {
     return Salvaged{replay_.Finish(), damage_, mark_};
   }
 
+  Status Shrink() {
+    MS_RETURN_IF_ERROR(Scan());
+    if (!damage_.empty() || !mark_ || replay_.last() < after_) {
+      return absl::OkStatus();
+    }
+    const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
+    for (const Segment& segment : std::span(segments_).first(unneeded)) {
+      const std::string path = dir_ + "/" + segment.name;
+      // Remove() frees the blocks of a large file in the background. Truncate() does it at once.
+      MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
+      MS_RETURN_IF_ERROR(fs_.Remove(path));
+      MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+      MS_RETURN_IF_ERROR(file->Truncate(0));
+      MS_LOG(kInfo, "purged").Str("path", path);
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> newest, fs_.Open(path_, OpenMode::kReadWrite));
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(*newest, end_));
+    MS_RETURN_IF_ERROR(newest->Truncate(data_end));
+    return newest->DataSync();
+  }
+
  private:
+  size_t FirstNeededSegment() const {
+    size_t first = segments_.size() - 1;
+    while (first > 0 && segments_[first].first > after_) {
+      --first;
+    }
+    return first;
+  }
+
   // Fails if the folder cannot be listed or is another member's. All other flaws go to `damage_`.
   Status Scan() {
     MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
@@ -244,10 +274,7 @@ class Recovery {
     if (segments_.empty()) {
       return DataLoss("the data directory holds data, but there is no log in " + dir_);
     }
-    size_t begin = segments_.size() - 1;
-    while (begin > 0 && segments_[begin].first > after_) {
-      --begin;
-    }
+    const size_t begin = FirstNeededSegment();
     for (size_t i = begin; i < segments_.size(); ++i) {
       if (i > begin && segments_[i].sequence != segments_[i - 1].sequence + 1) {
         return DataLoss(fmt::format("wal: {}: the segment between {} and {} is missing", dir_,
@@ -373,7 +400,7 @@ class Recovery {
       MS_RETURN_IF_ERROR(Zero(file, end_, data_end));
     }
     MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
-    return size < options_.segment_bytes ? file.Preallocate(options_.segment_bytes)
+    return size < options_.segment_bytes ? PreallocateIfRoom(fs_, file, options_.segment_bytes)
                                          : absl::OkStatus();
   }
 
@@ -414,6 +441,10 @@ StatusOr<Recovered> Recover(FileSystem& fs,
                             Index after,
                             LogOptions options) {
   return Recovery(fs, dir, after, std::move(options)).Recover();
+}
+
+Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options) {
+  return Recovery(fs, dir, after, std::move(options)).Shrink();
 }
 
 StatusOr<Salvaged> Salvage(FileSystem& fs,

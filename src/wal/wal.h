@@ -46,7 +46,8 @@ inline constexpr uint64_t kRecordBytesMax = 512 << 20;
 struct LogOptions {
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
-  // The newest so many segments stay although they are released; 0: all stay.
+  // The newest so many segments stay although they are released, unless the disk is nearly full.
+  // 0: all stay in any case.
   uint64_t segments_kept = 1;
   // Where the sync marks lie; empty for a log without them, such as one of etcd.
   std::string marks_dir{};
@@ -85,7 +86,7 @@ class Writer {
                         LogOptions options);
   ~Writer();
 
-  // May write a part of them already.
+  // May write a part of them already, and sync that part if the segment is full.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
   // Says that the store holds everything up to `meta`.
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
@@ -114,6 +115,7 @@ class Writer {
   // in the log (any more). The cost is linear in the bytes returned. REQUIRES: they were synced.
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const;
   const std::string& dir() const { return dir_; }
+  size_t segment_count() const { return segments_.size(); }
 
  private:
   friend class Recovery;
@@ -123,7 +125,8 @@ class Writer {
   void FrameState();
   SyncMark Mark() const;
   Status OpenMarks();
-  Status RemoveOldest(size_t count);
+  uint64_t SegmentsKept() const;
+  Status RemoveOldest(size_t count, uint64_t kept);
   Status Start(uint64_t sequence, Index first);
   Status Cut();
   bool BetterFileWaits() const;
@@ -178,8 +181,14 @@ StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
                             LogOptions options);
-// Reads the same entries as far as they are intact, and changes nothing. Damage among the entries
-// up to `after` is reported and skipped.
+// Frees disk space without writing anything, so that a member on a full disk can open its store.
+// Removes the segments that Recover() does not read for `after`, unless `segments_kept` is 0, and
+// the unused end of the newest segment. Changes nothing if the rest of the WAL is damaged, does not
+// reach `after`, or has no sync marks to prove whose it is. Returns the errors of the file system.
+// REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
+Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
+// Reads the same entries as Recover(), as far as they are intact, and changes nothing. Damage among
+// the entries up to `after` is reported and skipped.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

@@ -133,7 +133,7 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
   const std::string temp = TempName(dir_, sequence);
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(temp, OpenMode::kCreateOrOpen));
   MS_RETURN_IF_ERROR(file->Truncate(0));
-  MS_RETURN_IF_ERROR(file->Preallocate(options_.segment_bytes));
+  MS_RETURN_IF_ERROR(PreallocateIfRoom(fs_, *file, options_.segment_bytes));
   return file;
 }
 
@@ -174,6 +174,10 @@ Status Writer::Append(std::span<const raft::Entry> entries,
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
     MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // I2
+    // A batch can be several times as large as a segment, and segments are retained by count.
+    if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
+      MS_RETURN_IF_ERROR(Sync());
+    }
     places_->Record(entry.index, offset_ + pending_.size(), crc_);
     scratch_.resize(raft::EntrySize(entry));
     raft::PutEntry(scratch_.data(), entry);
@@ -213,7 +217,7 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
-  const Status removed = RemoveOldest(segments_.size() - 1);
+  const Status removed = RemoveOldest(segments_.size() - 1, SegmentsKept());
   return removed.ok() ? removed : Fail(removed);
 }
 
@@ -324,6 +328,7 @@ void Writer::PrepareNext() {
   const auto prepare = [&]() -> StatusOr<std::unique_ptr<File>> {
     MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(path, OpenMode::kCreateOrOpen));
     MS_RETURN_IF_ERROR(file->Truncate(0));
+    MS_RETURN_IF_ERROR(CheckRoom(fs_, dir_, options_.segment_bytes));
     MS_RETURN_IF_ERROR(Zero(*file, 0, options_.segment_bytes));
     MS_RETURN_IF_ERROR(file->DataSync());
     return file;
@@ -353,14 +358,19 @@ Status Writer::Release(Index index) {
   }
   // The segments that stay can still be read, so that a backup that lags needs to hold nothing.
   constexpr uint64_t kReadableMax = 1024;
-  const uint64_t kept = options_.segments_kept == 0 ? kReadableMax : options_.segments_kept;
-  const size_t readable = std::min<uint64_t>({kept, kReadableMax, segments_.size()});
+  const uint64_t kept = SegmentsKept();
+  const size_t readable =
+      std::min<uint64_t>({kept == 0 ? kReadableMax : kept, kReadableMax, segments_.size()});
   places_->Release(segments_[std::min(count, segments_.size() - readable)].sequence);
-  return RemoveOldest(count);
+  return RemoveOldest(count, kept);
 }
 
-Status Writer::RemoveOldest(size_t count) {
-  const uint64_t kept = options_.segments_kept;
+uint64_t Writer::SegmentsKept() const {
+  const bool has_room = CheckRoom(fs_, dir_, options_.segment_bytes).ok();
+  return has_room ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
+}
+
+Status Writer::RemoveOldest(size_t count, uint64_t kept) {
   if (count == 0 || kept == 0 || segments_.size() <= kept) {
     return absl::OkStatus();
   }

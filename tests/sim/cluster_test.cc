@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
 #include "common/coding.h"
 
 namespace mainstay::sim {
@@ -56,6 +58,77 @@ TEST(Cluster, ThreeMembersElectALeaderAndServeThroughEachOfThem) {
     EXPECT_EQ(read.revision, 4);
     EXPECT_EQ(read.range.kvs.size(), 1U);
   }
+}
+
+// Entries of a quarter of a segment, far fewer than --snapshot-count. The WAL must stay within
+// --max-wals segments and the one that is being filled.
+class WalSizeTest : public ::testing::Test {
+ protected:
+  WalSizeTest() {
+    cluster_.StartAll();
+    cluster_.world.RunFor(seconds(10));
+  }
+  // Returns the most segments that the leader had. The time is too short for a periodic flush.
+  size_t Write(int count, server::RequestKind kind, const std::string& request) {
+    const int leader = cluster_.Leader();
+    size_t most = 0;
+    for (int i = 0; i < count; ++i) {
+      cluster_.gate.Write(leader, kind, request, seconds(5),
+                          [](const Answer& answer) { EXPECT_TRUE(answer.ok()); });
+      cluster_.world.RunFor(std::chrono::milliseconds(50));
+      most = std::max(most, Segments(NodeAt(leader)));
+    }
+    return most;
+  }
+  size_t Put(int count) { return Write(count, server::RequestKind::kPut, PutRequest("k", large_)); }
+  Node& NodeAt(int number) { return *cluster_.nodes.at(static_cast<size_t>(number)); }
+  Node& Follower() { return NodeAt((cluster_.Leader() + 1) % 3); }
+  static size_t Segments(Node& node) {
+    const std::vector<std::string> names = node.disk().List(node.member_dir() + "/wal").value();
+    return static_cast<size_t>(std::ranges::count_if(
+        names, [](const std::string& name) { return name.ends_with(".wal"); }));
+  }
+  void TearDown() override { EXPECT_EQ(cluster_.world.violations(), std::vector<std::string>()); }
+
+  const std::string large_ = std::string(64 << 10, 'x');
+  Cluster cluster_{1, {}};
+};
+
+TEST_F(WalSizeTest, LargeValuesDoNotGrowItWhileAFollowerIsDown) {
+  Node& follower = Follower();
+  follower.Stop();
+  EXPECT_LE(Put(100), 6U);
+  cluster_.StartAll();
+  cluster_.world.RunFor(seconds(10));
+  EXPECT_EQ(follower.server().GetStatus().revision, cluster_.history.revision());
+}
+
+TEST_F(WalSizeTest, LargeRequestsWithoutEffectDoNotGrowIt) {
+  EXPECT_LE(Write(100, server::RequestKind::kDeleteRange, RangeRequest(large_)), 6U);
+}
+
+TEST_F(WalSizeTest, FrequentRestartsDoNotGrowIt) {
+  Node& follower = Follower();
+  for (int i = 0; i < 40; ++i) {
+    Put(1);
+    follower.Stop();
+    cluster_.StartAll();
+    cluster_.world.RunFor(seconds(1));
+  }
+  EXPECT_LE(Segments(follower), 6U);
+}
+
+TEST_F(WalSizeTest, MemberStartsOnADiskWithoutAFreeByte) {
+  Node& follower = Follower();
+  follower.Stop();
+  // A leftover spare segment would make room by itself.
+  ASSERT_TRUE(follower.disk().RemoveTree(follower.member_dir() + "/wal/next.tmp").ok());
+  constexpr uint64_t kLarge = uint64_t{1} << 40;
+  follower.disk().SetCapacity(kLarge);
+  follower.disk().SetCapacity(kLarge - *follower.disk().FreeBytes("/"));
+  cluster_.StartAll();
+  cluster_.world.RunFor(seconds(10));
+  EXPECT_TRUE(follower.ready());
 }
 
 uint64_t TraceOf(uint64_t seed) {

@@ -157,6 +157,8 @@ TEST(RecoveryTest, M30AfterALeadersSnapshotEachSegmentMayBeLost) {
       }
       ASSERT_TRUE(rig.AllServeEverything());
       ASSERT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
+      // So many writes would otherwise cause a flush.
+      rig.node(0).process().Stall("timer", rig.cluster.world.now() + seconds(10));
       rig.Write(40);
       const std::vector<std::string> segments = rig.Kill(0).FilesBelow("/m0/member/wal");
       count = segments.size();

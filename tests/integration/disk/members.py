@@ -13,6 +13,7 @@ import tempfile
 import time
 
 TIMEOUT_S = 60
+HTTP2_PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 # Without these two capabilities root obeys the permissions of its own files, as any user does.
 AS_USER = ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] if os.geteuid() == 0 else []
 
@@ -28,6 +29,17 @@ def until(condition, what):
 
 def encode(text):
     return base64.b64encode(text.encode()).decode()
+
+
+def frame(kind, flags, stream, payload):
+    return len(payload).to_bytes(3, 'big') + bytes([kind, flags]) + stream.to_bytes(4, 'big') + payload
+
+
+def grpc_head(method):
+    """The payload of the HEADERS frame that begins a call of the KV service."""
+    head = {':method': 'POST', ':scheme': 'http', ':path': f'/etcdserverpb.KV/{method}', ':authority': 'localhost',
+            'content-type': 'application/grpc', 'te': 'trailers'}
+    return ''.join(f'\0{chr(len(name))}{name}{chr(len(value))}{value}' for name, value in head.items()).encode()
 
 
 class Member:
@@ -108,14 +120,9 @@ class Member:
 
     def stall_range(self):
         """Asks for all keys by gRPC, and grants no more than HTTP/2's first 65,535 bytes."""
-        def frame(kind, flags, stream, payload):
-            return len(payload).to_bytes(3, 'big') + bytes([kind, flags, 0, 0, 0, stream]) + payload
-        head = {':method': 'POST', ':scheme': 'http', ':path': '/etcdserverpb.KV/Range', ':authority': 'localhost',
-                'content-type': 'application/grpc', 'te': 'trailers'}
-        fields = ''.join(f'\0{chr(len(name))}{name}{chr(len(value))}{value}' for name, value in head.items()).encode()
         connection = socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S)
         self.cluster.sockets.append(connection)
-        connection.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + frame(4, 0, 0, b'') + frame(1, 4, 1, fields) +
+        connection.sendall(HTTP2_PREFACE + frame(4, 0, 0, b'') + frame(1, 4, 1, grpc_head('Range')) +
                            frame(0, 1, 1, bytes([0, 0, 0, 0, 6, 0x0a, 1, 0, 0x12, 1, 0])))
         with connection.makefile('rb') as answer:
             assert len(answer.read(32768)) == 32768

@@ -357,7 +357,7 @@ TEST(WalFaultTest, AfterAFailedSyncEachCallReturnsThatError) {
 
 TEST(WalFaultTest, AFullDiskIsNamed) {
   Disk disk;
-  disk.SetCapacity(40 << 10);
+  disk.SetCapacity(10 << 10);
   History history(3);
   const Status status = history.Run(disk, 10'000);
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status.ToString();

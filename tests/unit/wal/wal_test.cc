@@ -72,6 +72,39 @@ TEST(WalFrameTest, HeadOfTheFirstSegmentIsEtcds) {
   EXPECT_EQ(Hex(EncodeSnapshot({})), "08001000");
 }
 
+TEST_F(WalTest, ALargeBatchDoesNotMakeALargeSegment) {
+  const std::unique_ptr<Writer> writer = Make();
+  std::vector<raft::Entry> batch;
+  for (uint64_t index = 1; index <= 40; ++index) {
+    batch.push_back(MakeEntry(1, index, std::string(16 << 10, 'x')));
+  }
+  ASSERT_TRUE(writer->Append(batch, raft::HardState{Term(1), MemberId(1), Index(0)}).ok());
+  ASSERT_TRUE(writer->Sync().ok());
+  EXPECT_EQ(writer->segment_count(), 11u);
+  EXPECT_EQ(Again()->entries.size(), 40u);
+}
+
+TEST_F(WalTest, ShrinkFreesOnlyWhatTheStoreCoversAndOnlyInASoundLog) {
+  std::unique_ptr<Writer> writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
+  for (int i = 0; i < 21; ++i) {
+    WriteOne(*writer, 16 << 10);
+  }
+  writer = nullptr;
+  const auto segments_after = [&](Index flushed, const LogOptions& options) {
+    EXPECT_TRUE(Shrink(fs_, dir_, flushed, options).ok());
+    return ListSegments(fs_, dir_)->size();
+  };
+  LogOptions keeps_all = options_, without_marks = options_;
+  keeps_all.segments_kept = 0;
+  without_marks.marks_dir.clear();
+  EXPECT_EQ(segments_after(Index(22), options_), 6u) << "the store is not that of this log";
+  EXPECT_EQ(segments_after(Index(14), without_marks), 6u);
+  EXPECT_EQ(segments_after(Index(14), keeps_all), 6u);
+  EXPECT_EQ(segments_after(Index(14), options_), 3u);
+  EXPECT_LT(std::filesystem::file_size(dir_ + "/" + ListSegments(fs_, dir_)->back().name), 17000u);
+  EXPECT_EQ(Again(Index(14))->entries.size(), 7u);
+}
+
 TEST_F(WalTest, ALargeBatchIsWrittenInPiecesAndReadsAsOne) {
   MetricRegistry metrics;
   Gauge& written = metrics.AddGauge("written", "");
@@ -247,7 +280,7 @@ TEST_F(WalTest, ReadingBackCostsWhatIsReadAndSeesTheLastVersion) {
   const auto text = [](uint64_t term, uint64_t index) {
     return std::string(900, static_cast<char>('a' + term)) + std::to_string(index);
   };
-  auto writer = Make();
+  auto writer = Make({.segment_bytes = 2 << 20});
   for (uint64_t i = 1; i <= 1000; ++i) {
     const raft::Entry entry = MakeEntry(1, i, text(1, i));
     ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
