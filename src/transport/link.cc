@@ -149,11 +149,8 @@ void Link::OnStreamUp(const char* what) {
       .Hex("local-member-id", context_.identity.self.value())
       .Hex("remote-peer-id", id_.value());
   refused_ = 0;
-  if (++streams_up_ == 1) {
-    MS_LOG(kInfo, "peer became active").Hex("peer-id", id_.value());
-    context_.active.Set(id_, context_.loop.clock().Now());
-    metrics_->active.Set(1);
-  }
+  ++streams_up_;
+  UpdateActive("");
   reported_connected_ = true;
   context_.host.OnConnected(id_);
 }
@@ -164,14 +161,27 @@ void Link::OnStreamDown(const char* what, const std::string& reason) {
       .Hex("local-member-id", context_.identity.self.value())
       .Hex("remote-peer-id", id_.value())
       .Error(reason);
-  if (--streams_up_ == 0) {
-    MS_LOG(kWarn, "peer became inactive (message send to peer failed)")
-        .Hex("peer-id", id_.value())
-        .Error(reason);
-    context_.active.Set(id_, kNever);
-    metrics_->active.Set(0);
-    metrics_->disconnected.Add();
+  --streams_up_;
+  UpdateActive(reason);
+}
+
+// Only the streams that we read show that the member is alive, because they end when it falls
+// silent. The kernel of a frozen process keeps the streams that we write open for hours.
+void Link::UpdateActive(const std::string& reason) {
+  const bool active = message_reader_->up() || app_reader_->up();
+  if (std::exchange(active_, active) == active) {
+    return;
   }
+  context_.active.Set(id_, active ? context_.loop.clock().Now() : kNever);
+  metrics_->active.Set(active ? 1 : 0);
+  if (active) {
+    MS_LOG(kInfo, "peer became active").Hex("peer-id", id_.value());
+    return;
+  }
+  MS_LOG(kWarn, "peer became inactive (message send to peer failed)")
+      .Hex("peer-id", id_.value())
+      .Error(reason);
+  metrics_->disconnected.Add();
 }
 
 void Link::OnSent(size_t bytes) {

@@ -52,6 +52,7 @@ class Link : private StreamEvents, private ReaderEvents {
   void OnDropped(size_t count) override;
   void OnMessages(std::vector<raft::Message> messages, size_t bytes) override;
   void OnRefused(const net::Url& url) override;
+  void UpdateActive(const std::string& reason);
 
   const LinkContext& context_;
   const MemberId id_;
@@ -60,6 +61,7 @@ class Link : private StreamEvents, private ReaderEvents {
   UrlPicker picker_;
   const std::unique_ptr<Metrics> metrics_;
   int streams_up_ = 0;
+  bool active_ = false;                // as Peers::ActiveSince() reports it
   size_t refused_ = 0;                 // consecutive URLs that refused the connection
   bool reported_connected_ = false;    // the host believes that the member lives
   bool reported_unreachable_ = false;  // since the last Flush()

@@ -145,7 +145,8 @@ class Peers {
   virtual void SendSnapshot(raft::Message message, OutgoingImage image) = 0;
   // An exchange with a member. `done` comes later, never from inside this call.
   virtual void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
-  // Since when a link to `peer` has been up without a break; kNever: it is not. Self: kNever.
+  // Returns since when `peer` has been heard from without a break, or kNever if it is silent or is
+  // this member. Silence is noticed within an election timeout, and for an etcd peer within 5 s.
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
 };
 

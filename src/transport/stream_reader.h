@@ -40,6 +40,8 @@ class StreamReader : public net::ResponseSink {
   void Dial();
   // Ends the pause between two dials, if there is one.
   void ResetBackoff();
+  // True while the stream is open and the member has sent something within its time limit.
+  bool up() const { return decoder_ != nullptr; }
 
   void OnHead(int status, const net::Headers& headers) override;
   void OnBody(std::string_view bytes) override;

@@ -367,6 +367,8 @@ TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
       "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n";
   ASSERT_EQ(::send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
+  // A frozen process looks the same: its connection stays open, and nothing comes from it.
+  EXPECT_EQ(a.network->ActiveSince(b.id), kNever);
 
   const Buffer payload = Buffer::Copy(std::string(10000, 'x'));
   constexpr uint64_t kCount = 3000;
