@@ -8,6 +8,7 @@
 #include "common/check.h"
 #include "common/go_text.h"
 #include "common/log.h"
+#include "common/semver.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 #include "request/quota.h"
 #include "request/request_kinds.h"
@@ -17,16 +18,8 @@
 namespace mainstay::server {
 namespace {
 
-// "3.7" of "3.7.0".
-std::string_view MajorMinor(std::string_view version) {
-  const size_t second = version.find('.', version.find('.') + 1);
-  return version.substr(0, second);
-}
-
 bool AtLeast36(std::string_view version) {
-  // "3.6.0" and up; before 3.6 the minor is one digit below 6.
-  return version.starts_with("3.") && version.size() >= 3 &&
-         (version[2] >= '6' || (version.size() > 3 && version[3] != '.'));
+  return ParseServerVersion(version) >= Version{3, 6};
 }
 
 std::optional<auth::Permission> GrantedPermission(
@@ -280,12 +273,12 @@ class Execution : private mvcc::LeaseLookup {
   // The storage version follows in the same batch, so that all members agree on both.
   Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
     const std::string before = s_.cluster.view()->cluster_version;
+    const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
     MS_LOG(kInfo, before.empty() ? "set initial cluster version" : "updated cluster version")
         .Hex("cluster-id", s_.cluster.view()->cluster_id.value())
         .Hex("local-member-id", s_.self.value())
-        .Str("cluster-version", MajorMinor(request.ver()));
-    MS_LOG(kInfo, "enabled capabilities for version")
-        .Str("cluster-version", MajorMinor(request.ver()));
+        .Str("cluster-version", next);
+    MS_LOG(kInfo, "enabled capabilities for version").Str("cluster-version", next);
     if (AtLeast36(request.ver())) {
       backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, request.ver());
     } else if (AtLeast36(s_.cluster.view()->cluster_version)) {

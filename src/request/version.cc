@@ -1,5 +1,9 @@
 #include "request/version.h"
 
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+
 namespace mainstay::server {
 namespace {
 
@@ -7,15 +11,28 @@ bool IsOneMinorBelow(const Version& target, const Version& from) {
   return target.major == from.major && target.minor == from.minor - 1;
 }
 
+// Removes the pre-release or build part that follows `mark`. Returns false if it is malformed.
+bool StripIdentifiers(std::string_view* version, char mark) {
+  const size_t at = std::min(version->find(mark), version->size());
+  const std::string_view part = version->substr(std::min(at + 1, version->size()));
+  *version = version->substr(0, at);
+  const auto allowed = [](char c) {
+    return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-' || c == '.';
+  };
+  return std::all_of(part.begin(), part.end(), allowed) && !part.starts_with('.') &&
+         !part.ends_with('.') && part.find("..") == part.npos;
+}
+
+std::optional<Version> ParseSemanticVersion(std::string_view text) {
+  return StripIdentifiers(&text, '+') && StripIdentifiers(&text, '-') ? ParseServerVersion(text)
+                                                                      : std::nullopt;
+}
+
 }  // namespace
 
 std::optional<Version> ParseDowngradeTarget(std::string_view text) {
-  if (text.find_first_of("-+") != text.npos) {
-    return std::nullopt;
-  }
-  const std::optional<Version> full =
-      text.ends_with(".0") ? ParseServerVersion(text) : std::nullopt;
-  return full ? full : ParseServerVersion(std::string(text) + ".0");
+  const std::optional<Version> full = ParseSemanticVersion(text);
+  return full ? full : ParseSemanticVersion(std::string(text) + ".0");
 }
 
 std::optional<Version> DecideClusterVersion(std::optional<Version> current,

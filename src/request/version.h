@@ -13,7 +13,8 @@ inline constexpr const auto& kServerVersion = kEtcdVersion;
 // The oldest that a cluster can run, and what it runs while some member's version is unknown.
 inline constexpr char kClusterVersionMin[] = "3.0.0";
 
-// "3.6" or "3.6.0", as clients name the target of a downgrade.
+// Parses the target of a downgrade as etcd does: "3.6" or any semantic version, such as "3.6.14" or
+// "3.6.0-rc.1". Returns nullopt if it is neither.
 std::optional<Version> ParseDowngradeTarget(std::string_view text);
 
 // The version that a cluster should run now, if another than `current` (nullopt: none is decided).

@@ -1,7 +1,6 @@
 #include "snapshot/import.h"
 
 #include <algorithm>
-#include <charconv>
 #include <limits>
 #include <memory>
 #include <utility>
@@ -10,6 +9,7 @@
 
 #include "common/coding.h"
 #include "common/crc32c.h"
+#include "common/semver.h"
 #include "env/spooled_file.h"
 #include "mvcc/request.h"
 #include "mvcc/rows.h"
@@ -25,21 +25,9 @@ constexpr std::string_view kFinished = "finishedCompactRev";
 // Revisions and versions must leave room to count on. A bump leaves room below that, too.
 constexpr int64_t kCounterMax = int64_t{3} << 61;
 constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
-// The newest schema that is understood.
-constexpr int kMajor = 3;
-constexpr int kMinor = 7;
-
-// "3.7.0": whether this version may read it. What does not parse is left to the boot.
+// True if this version cannot read the storage version. What does not parse is left to the boot.
 bool IsNewer(std::string_view version) {
-  int major = 0;
-  int minor = 0;
-  const char* end = version.data() + version.size();
-  const auto [dot, error] = std::from_chars(version.data(), end, major);
-  if (error != std::errc() || dot == end || *dot != '.' ||
-      std::from_chars(dot + 1, end, minor).ec != std::errc()) {
-    return false;
-  }
-  return major > kMajor || (major == kMajor && minor > kMinor);
+  return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
 }
 
 StatusOr<uint64_t> Number(std::string_view key, std::string_view value) {

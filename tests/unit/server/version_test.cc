@@ -19,9 +19,17 @@ TEST(VersionTest, ReadsWhatServersSay) {
   for (const char* bad : {"", "3", "3.7", "3.7.", "v3.7.1", "3.7.1.2", "3.-7.1", "not_decided"}) {
     EXPECT_EQ(ParseServerVersion(bad), kNone) << bad;
   }
-  EXPECT_EQ(ParseDowngradeTarget("3.6"), Minor(6));
-  EXPECT_EQ(ParseDowngradeTarget("3.6.0"), Minor(6));
-  EXPECT_EQ(ParseDowngradeTarget("3.6.1"), kNone);
+}
+
+TEST(VersionTest, DowngradeTargetIsAnySemanticVersion) {
+  for (const char* good : {"3.6", "3.6.0", "3.6.14", "3.6.0-rc.1", "3.6.1-a-b+c.d", "3.6.0-"}) {
+    EXPECT_EQ(ParseDowngradeTarget(good), Minor(6)) << good;
+  }
+  EXPECT_EQ(ParseDowngradeTarget("3.5.9"), Minor(5));
+  for (const char* bad :
+       {"", "3", "3.6.", "v3.6.0", "3.6-rc", "3.6.0.1", "3.6.0-a_b", "3.6.0-a."}) {
+    EXPECT_EQ(ParseDowngradeTarget(bad), kNone) << bad;
+  }
 }
 
 TEST(VersionTest, ClusterRunsWhatItsOldestMemberCan) {
