@@ -91,8 +91,15 @@ enum class Error : uint8_t {
   kOverloaded,   // ResourceExhausted: a memory or queue budget is used up
   kUnknownEnum,  // InvalidArgument: an enum value that no version defines
   kStoreFault,   // Unavailable: this member is fetching a new store from the leader
+  kLastVoter,    // FailedPrecondition: the change would leave the cluster without a voter
+  kNameTooLong,  // InvalidArgument: etcd could not store a user or role of that name
   kCount,
 };
+
+// Clients compare etcd's error texts exactly, so an explanation cannot be appended to them. It
+// travels in this gRPC trailer. The client library puts it into the absl::Status as a payload under
+// the same name.
+inline constexpr char kErrorDetailKey[] = "mainstay-error-detail-bin";
 
 // A value or the Error that kept it from being made.
 template <class T>

@@ -52,6 +52,8 @@ struct View {
   const Member* Find(MemberId id) const;
   std::vector<MemberId> Voters() const;
   std::vector<MemberId> Learners() const;
+  // True if `id` is the only voter. Removing it would make an etcd member panic.
+  bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
   // The part of --strict-reconfig-check that needs no connections: are enough
   // members started for the quorum after the change?
   bool ReadyToAddVoter() const;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -423,11 +424,38 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
   return Error::kOk;
 }
 
-}  // namespace
-
-Error CheckTxnOperations(const TxnRequest& request) {
-  return CheckOps(request, SIZE_MAX);
+// True if a put may reuse the value or lease of a key that an open-ended delete has removed.
+// `*deleted_from` is the lowest key at which such a delete may have begun so far; it is updated.
+bool ReusesDeletedKey(const TxnRequest& txn, std::optional<std::string_view>* deleted_from) {
+  const auto lower = [](std::optional<std::string_view>* bound, std::string_view key) {
+    *bound = std::min(bound->value_or(key), key);
+  };
+  const std::optional<std::string_view> before = *deleted_from;
+  for (const std::vector<Op>* branch : {&txn.success, &txn.failure}) {
+    std::optional<std::string_view> from = before;
+    for (const Op& op : *branch) {
+      if (const auto* remove = std::get_if<DeleteRangeRequest>(&op.request)) {
+        if (remove->range_end == std::string_view("\0", 1)) {
+          lower(&from, remove->key);
+        }
+      } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
+        if ((put->ignore_value || put->ignore_lease) && from && put->key >= *from) {
+          return true;
+        }
+      } else if (const auto* nested = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
+        if (ReusesDeletedKey(**nested, &from)) {
+          return true;
+        }
+      }
+    }
+    if (from) {
+      lower(deleted_from, *from);
+    }
+  }
+  return false;
 }
+
+}  // namespace
 
 Error CheckTxn(const TxnRequest& request, size_t ops_max) {
   if (const Error error = CheckOps(request, ops_max); error != Error::kOk) {
@@ -439,7 +467,8 @@ Error CheckTxn(const TxnRequest& request, size_t ops_max) {
       return error;
     }
   }
-  return Error::kOk;
+  std::optional<std::string_view> deleted_from;
+  return ReusesDeletedKey(request, &deleted_from) ? Error::kDuplicateKey : Error::kOk;
 }
 
 bool IsReadOnly(const TxnRequest& request) {

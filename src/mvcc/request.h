@@ -94,10 +94,9 @@ Error CheckRange(const RangeRequest& request);
 Error CheckPut(const PutRequest& request);
 Error CheckDeleteRange(const DeleteRangeRequest& request);
 // Operation limit and depth, every operation, then duplicates and overlaps; etcd's open-ended
-// deletes do not collide with puts.
+// deletes do not collide with puts. The exception is a put with ignore_value or ignore_lease after
+// such a delete of its key: etcd panics when it applies that, so it is refused as kDuplicateKey.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
-// Checks each operation alone, without the limits that depend on a member's flags.
-Error CheckTxnOperations(const TxnRequest& request);
 
 // True if the txn writes nothing whatever happens: every operation of both lists is a range.
 bool IsReadOnly(const TxnRequest& request);

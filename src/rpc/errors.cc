@@ -119,6 +119,10 @@ constexpr Row kRows[] = {
      "mainstay: an enum field holds a number that is not defined"},
     {Error::kStoreFault, Code::kUnavailable,
      "mainstay: this member's store is faulty and being replaced; ask another member"},
+    {Error::kLastVoter, Code::kFailedPrecondition,
+     "mainstay: the only voting member cannot be removed; add another one first"},
+    {Error::kNameTooLong, Code::kInvalidArgument,
+     "mainstay: a user or role name must not be longer than 32768 bytes"},
 };
 static_assert(std::size(kRows) == static_cast<size_t>(Error::kCount));
 

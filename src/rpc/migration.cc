@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "proto/migrationpb/migration.pb.h"
+#include "request/etcd_limits.h"
 #include "request/quota.h"
 #include "rpc/grpc_handler.h"
 #include "rpc/protobuf.h"
@@ -31,6 +32,11 @@ void ServeMigrationStep(const CallPtr& call, Buffer request) {
   // A cluster that serves may have etcd members, so no step may even reach its log.
   if (!ServerOf(*call).Members()->migrating) {
     return AnswerMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
+  }
+  for (const migrationpb::AuthRow& row : step.auth_rows()) {
+    if (row.name().size() > server::kAuthNameBytesMax) {
+      return FinishError(call, Error::kNameTooLong);
+    }
   }
   if (step.changes_size() + step.leases_size() > 0) {
     const server::MemberStatus status = ServerOf(*call).GetStatus();

@@ -7,8 +7,10 @@
 #include "membership/member.h"
 #include "mvcc/request.h"
 #include "proto/membershippb/membership.pb.h"
+#include "proto/migrationpb/migration.pb.h"
 #include "raft/codec.h"
 #include "request/entry_codec.h"
+#include "request/etcd_limits.h"
 #include "request/request_kinds.h"
 #include "request/version.h"
 #include "storage/etcd_v2.h"
@@ -33,7 +35,7 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
     }
     case RequestKind::kTxn: {
       mvcc::TxnRequest txn;
-      return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxnOperations(txn) == Error::kOk;
+      return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
     }
     case RequestKind::kClusterVersionSet: {
       membershippb::ClusterVersionSetRequest request;
@@ -49,14 +51,20 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       return wire::Parse(entry.request, &request) && request.has_member_attributes() &&
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
+    case RequestKind::kMigrate: {
+      // etcd panics at this kind of request. Only a cluster that is still empty may take it.
+      migrationpb::StepRequest step;
+      return cluster.migrating() || (wire::Parse(entry.request, &step) &&
+                                     step.action() == migrationpb::StepRequest::AWAIT);
+    }
     default:
-      return true;
+      return CheckEtcdLimits(static_cast<RequestKind>(entry.kind), entry.request) == Error::kOk;
   }
 }
 
-Status AdmitConfChange(raft::Entry* entry) {
+Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
   // A ConfChangeV2 would change the voters without the membership. Neither server proposes one.
-  const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry->data);
+  StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry->data);
   if (entry->type != raft::EntryType::kConfChange || !change.ok()) {
     return InvalidArgument("the entry is not a ConfChange");
   }
@@ -66,6 +74,14 @@ Status AdmitConfChange(raft::Entry* entry) {
         (change->node_id == MemberId(0) && change->type != raft::ConfChangeType::kUpdateNode)) {
       return InvalidArgument("the ConfChange does not describe its member");
     }
+    // An etcd member proposes an update without checking its URLs, and all etcd members panic at it.
+    if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
+      MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
+    }
+    // Go reads JSON with duplicate or differently capitalized keys in another way than we do.
+    change->context = Buffer::Copy(membership::ChangeContextToJson(*context));
+  } else if (cluster.view()->IsOnlyVoter(change->node_id)) {
+    return InvalidArgument("the ConfChange removes the only voter");
   }
   entry->data = raft::EncodeConfChange(*change);
   return absl::OkStatus();
@@ -102,7 +118,7 @@ Status CheckPeerMessage(const raft::Message& message) {
 
 Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry) {
   if (entry->is_conf_change()) {
-    return AdmitConfChange(entry);
+    return AdmitConfChange(cluster, entry);
   }
   // A v2 request stays as it is: the 3.5 member that waits for it cannot use another kind's answer.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;

@@ -34,6 +34,17 @@ TEST(CheckUrlTest, Table) {
       {"127.0.0.1:2380", "URL scheme must be http, https, unix, or unixs: "},
       {"", "URL scheme must be http, https, unix, or unixs: "},
       {"http://a b:1", "parse "},
+      {"http://[fe80::1%25eth0]:2380", nullptr},
+      {"http://us%41er:p@h%C3%A9:1?%zz", nullptr},
+      {"http://a{b}:1", "parse "},
+      {"http://a%zz:1", "parse "},
+      {"http://a%41:1", "parse "},
+      {"http://[host]:1", "parse "},
+      {"http://[10.0.0.1]:1", "parse "},
+      {"http://u^ser@host:1", "parse "},
+      {"http://host:1#%", "parse "},
+      {"unix://host:port", "parse "},
+      {"unix:///100%", "parse "},
   };
   for (const auto& c : kCases) {
     const Status status = CheckUrl(c.url);

@@ -31,6 +31,35 @@ Op TxnOf(TxnRequest txn) {
   return op;
 }
 
+// etcd accepts such a txn, and all its members panic when they apply it.
+TEST(CheckTxnTest, PutMustNotReuseAKeyThatAnOpenEndedDeleteHasRemoved) {
+  const auto reuse = [](std::string_view key, bool PutRequest::*flag) {
+    Op op = PutOf(key);
+    std::get<PutRequest>(op.request).*flag = true;
+    return op;
+  };
+  const auto remove = [] { return DeleteOf("b", std::string_view("\0", 1)); };
+  const auto nested = [](Op op) {
+    TxnRequest txn;
+    txn.failure.push_back(std::move(op));
+    return TxnOf(std::move(txn));
+  };
+  const auto check = [](Op first, Op second, bool same_branch = true) {
+    TxnRequest txn;
+    txn.success.push_back(std::move(first));
+    (same_branch ? txn.success : txn.failure).push_back(std::move(second));
+    return CheckTxn(txn, 128);
+  };
+  for (const auto flag : {&PutRequest::ignore_value, &PutRequest::ignore_lease}) {
+    EXPECT_EQ(check(remove(), reuse("b", flag)), Error::kDuplicateKey);
+    EXPECT_EQ(check(nested(remove()), nested(reuse("c", flag))), Error::kDuplicateKey);
+    EXPECT_EQ(check(remove(), reuse("a", flag)), Error::kOk);
+    EXPECT_EQ(check(reuse("b", flag), remove()), Error::kOk);
+    EXPECT_EQ(check(remove(), reuse("b", flag), /*same_branch=*/false), Error::kOk);
+  }
+  EXPECT_EQ(check(remove(), PutOf("b")), Error::kOk);
+}
+
 // The rule, key by key: every put against every other put and every delete.
 struct Twin {
   std::set<std::string_view> puts;

@@ -1,6 +1,7 @@
 // Goal: no malformed message from a peer stops a member or gets into the log (M46).
 // Method: three members on one clock, and messages that none of them sent.
 #include "common/coding.h"
+#include "raft/codec.h"
 #include "tests/unit/server/cluster_harness.h"
 
 namespace mainstay::server {
@@ -64,6 +65,39 @@ TEST_F(ClusterWireTest, M46ForwardedProposalsAreMadeCanonicalOrDropped) {
     EXPECT_EQ(LastEntry(i).data, Request(RequestKind::kPut, "0a016b120176").data);
     EXPECT_EQ(Get(i, "k"), "v");
   }
+}
+
+TEST_F(ClusterWireTest, NamesThatEtcdCannotStoreStayOutOfTheLog) {
+  for (const RequestKind kind : {RequestKind::kAuthUserAdd, RequestKind::kAuthRoleAdd}) {
+    std::string longest, too_long;
+    AppendBytesField(&longest, 1, std::string(32768, 'n'));
+    AppendBytesField(&too_long, 1, std::string(32769, 'n'));
+    EXPECT_EQ(Await(Propose(Follower(), kind, longest)).error, Error::kOk);
+    const Index before = LastEntry(Leader()).index;
+    EXPECT_EQ(Await(Propose(Leader(), kind, too_long)).error, Error::kNameTooLong);
+    Forward({Request(kind, Hex(too_long))});
+    EXPECT_EQ(LastEntry(Leader()).index, before);
+  }
+}
+
+TEST_F(ClusterWireTest, ForwardedEntriesAtWhichEtcdPanicsAreDropped) {
+  const auto update = [&](const std::string& fields) {
+    raft::ConfChange change;
+    change.type = raft::ConfChangeType::kUpdateNode;
+    change.node_id = IdOf(1);
+    change.context = Buffer::Copy("{\"id\":" + std::to_string(IdOf(1).value()) + fields + "}");
+    return raft::Entry{.type = raft::EntryType::kConfChange,
+                       .data = raft::EncodeConfChange(change)};
+  };
+  const Index before = LastEntry(1).index;
+  Forward({update(""), update(R"(,"peerURLs":["no url"])"),
+           update(R"(,"peerURLs":["http://a%zz:1"])"),
+           // Deletes all keys from "a" on, then puts "b" with ignore_value.
+           Request(RequestKind::kTxn, "12081a060a0161120100120712050a01622801"),
+           Request(RequestKind::kMigrate, "")});
+  EXPECT_EQ(LastEntry(1).index, before);
+  Forward({update(R"(,"peerURLs":["http://a:1"])")});
+  EXPECT_EQ(LastEntry(1).index, before.Next());
 }
 
 TEST_F(ClusterWireTest, M46CommittedEntriesDoWhatTheyDoInEtcd) {
