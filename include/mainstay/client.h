@@ -8,6 +8,7 @@
 //             outlive the Client.
 // Errors      absl::Status with the gRPC code and the server's text, for example OutOfRange
 //             "etcdserver: mvcc: required revision has been compacted". Throws nothing.
+//             A Mainstay server may explain the error in the payload "mainstay-error-detail-bin".
 //             A call is tried up to 100 times, as by etcd's Go client. Any call is retried if it was
 //             refused for an old token or auth revision, by a learner, or by a member that
 //             is not ready. Reads, lease grants and revokes,

@@ -59,7 +59,9 @@ bool Applier::FinishConf() {
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    reply.error = state.ok() ? wait.refusal : Error::kInternal;
+    // Raft refuses a valid removal only if it would leave no voter.
+    const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
+    reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
       reply.error = Error::kTimeout;  // another member used the id of one of our requests
     }

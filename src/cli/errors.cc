@@ -6,6 +6,7 @@
 
 #include "cli/diagnosis.h"
 #include "cli/session.h"
+#include "common/error.h"
 #include "common/status.h"
 
 namespace mainstay::cli {
@@ -72,13 +73,19 @@ constexpr auto kKnownTexts = std::to_array<std::string_view>({
     "etcdserver: wrong downgrade target version format",
 });
 
+// Returns ": " and the server's explanation of the error, or nothing if it sent none.
+std::string DetailOf(const absl::Status& status) {
+  const auto detail = status.GetPayload(kErrorDetailKey);
+  return detail ? ": " + std::string(*detail) : "";
+}
+
 }  // namespace
 
 std::string ErrorText(const absl::Status& status) {
   NoteShownError(status);
   const std::string text(Message(status));
   if (std::binary_search(kKnownTexts.begin(), kKnownTexts.end(), std::string_view(text))) {
-    return text;
+    return text + DetailOf(status);
   }
   if (text.starts_with("etcdclient: ")) {
     return text;  // our own side refused; there is no server's code
@@ -89,7 +96,8 @@ std::string ErrorText(const absl::Status& status) {
   if (status.code() == absl::StatusCode::kCancelled) {
     return "context canceled";
   }
-  return fmt::format("rpc error: code = {} desc = {}", CodeName(status.code()), text);
+  return fmt::format("rpc error: code = {} desc = {}{}", CodeName(status.code()), text,
+                     DetailOf(status));
 }
 
 }  // namespace mainstay::cli

@@ -16,9 +16,11 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/cord.h"
 
 #include "client/http_proxy.h"
 #include "client/probe.h"
+#include "common/error.h"
 #include "common/go_text.h"
 #include "common/semver.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
@@ -237,6 +239,19 @@ void PrepareAnonymous(grpc::ClientContext& context, Transport::TimePoint deadlin
   context.AddMetadata("client-api-version", kEtcdVersion);
 }
 
+// Adds the explanation that a Mainstay server sent with its error, if there is one.
+absl::Status WithDetail(absl::Status status, const grpc::ClientContext& context) {
+  if (status.ok()) {
+    return status;
+  }
+  const auto& trailers = context.GetServerTrailingMetadata();
+  if (const auto detail = trailers.find(kErrorDetailKey); detail != trailers.end()) {
+    status.SetPayload(kErrorDetailKey,
+                      absl::Cord(absl::string_view(detail->second.data(), detail->second.size())));
+  }
+  return status;
+}
+
 }  // namespace
 
 absl::Status FromGrpc(const grpc::Status& status) {
@@ -435,7 +450,7 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     }
     grpc::ClientContext context;
     how.with_token ? Prepare(context, how.deadline) : PrepareAnonymous(context, how.deadline);
-    const absl::Status status = FromGrpc(send(channel, context));
+    const absl::Status status = WithDetail(FromGrpc(send(channel, context)), context);
     const std::string_view text = Message(status);
     refused_as_not_ready_.store(text == kMemberNotReady, std::memory_order_relaxed);
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {

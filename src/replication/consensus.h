@@ -32,8 +32,6 @@ class Consensus {
   virtual void TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) = 0;
-  // See RaftDriver::CheckLearner().
-  virtual void CheckLearner(MemberId learner, Responder responder) = 0;
 };
 
 }  // namespace mainstay::server

@@ -11,6 +11,7 @@
 #include "raft/codec.h"
 #include "request/alarms.h"
 #include "request/entry_codec.h"
+#include "request/etcd_limits.h"
 #include "request/quota.h"
 #include "wire/parse.h"
 
@@ -72,6 +73,10 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   // No user has such a name, and an etcd member would stop at the entry.
   if (!ValidUtf8(proposal.info.username)) {
     return Error::kPermissionDenied;
+  }
+  if (const Error error = CheckEtcdLimits(proposal.kind, proposal.request.view());
+      error != Error::kOk) {
+    return error;
   }
   if (proposal.kind == RequestKind::kLeaseGrant) {
     etcdserverpb::LeaseGrantRequest grant;
@@ -163,10 +168,6 @@ void Proposer::TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) {
   p_.driver.transfers().Submit(to, timeout, std::move(responder));
-}
-
-void Proposer::CheckLearner(MemberId learner, Responder responder) {
-  p_.driver.CheckLearner(learner, std::move(responder));
 }
 
 }  // namespace mainstay::server

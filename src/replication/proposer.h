@@ -43,7 +43,6 @@ class Proposer final : public Consensus {
   void TransferLeadership(MemberId to,
                           std::chrono::nanoseconds timeout,
                           Responder responder) override;
-  void CheckLearner(MemberId learner, Responder responder) override;
 
  private:
   // kOk while clients are served.

@@ -61,13 +61,6 @@ RaftDriver::RaftDriver(Params params)
 
 // ---- other threads
 
-void RaftDriver::CheckLearner(MemberId learner, Responder responder) {
-  LearnerCheck check{learner, std::move(responder)};
-  if (!learner_checks_.TryPost(std::move(check))) {
-    check.responder.Send(Error::kTooManyRequests);
-  }
-}
-
 void RaftDriver::Configure(ConfRequest request) {
   MS_CHECK(conf_requests_.TryPost(std::move(request)));
 }
@@ -130,7 +123,6 @@ bool RaftDriver::RunOnce() {
     proposals_.Retry();
     any = true;
   }
-  any |= AnswerLearnerChecks();
   any |= proposals_.Run();
   any |= reads_.Run();
   any |= HandleAllOutput();
@@ -293,35 +285,6 @@ void RaftDriver::OnLogRead(LogRead& read) {
   }
 }
 
-bool RaftDriver::AnswerLearnerChecks() {
-  return learner_checks_.Drain([this](LearnerCheck& check) {
-    c_.replies.Add(check.responder, LearnerReadiness(check.learner));
-  });
-}
-
-// etcd's rule: it holds nine tenths of what the leader holds.
-Error RaftDriver::LearnerReadiness(MemberId learner) const {
-  if (c_.core.role() != raft::Role::kLeader) {
-    return Error::kNotLeader;
-  }
-  const raft::CoreStatus status = c_.core.GetStatus();
-  const auto peer = std::find_if(status.peers.begin(), status.peers.end(),
-                                 [&](const raft::PeerStatus& p) { return p.id == learner; });
-  if (peer == status.peers.end()) {
-    return Error::kMemberNotFound;
-  }
-  const uint64_t has = peer->match.value();
-  const uint64_t needs = status.persisted.value();
-  if (has * 10 >= needs * 9) {
-    return Error::kOk;
-  }
-  MS_LOG(kError, "rejecting promote learner: learner is not ready")
-      .Hex("learner-id", learner.value())
-      .Unsigned("learner-match", has)
-      .Unsigned("leader-match", needs);
-  return Error::kLearnerNotReady;
-}
-
 // ---- output of the core
 
 bool RaftDriver::HandleAllOutput() {
@@ -465,8 +428,6 @@ void RaftDriver::FlushToApply() {
 
 void RaftDriver::FailAll(Error error) {
   proposals_.FailAll(error);
-  learner_checks_.Close();
-  AnswerLearnerChecks();
   transfers_.FailAll(error);
   reads_.FailAll(error);
   c_.replies.Flush();

@@ -68,8 +68,6 @@ class RaftDriver : public Task {
   LeaderTransfers& transfers() { return transfers_; }
   SnapshotTraffic& snapshots() { return snapshots_; }
 
-  // Answers kOk if the learner has caught up, or kNotLeader, kMemberNotFound, kLearnerNotReady.
-  void CheckLearner(MemberId learner, Responder responder);
   // "apply" has reached a configuration change. It is woken when the core has it, and
   // ConsumeConfigured() then returns true once.
   void Configure(ConfRequest request);
@@ -88,10 +86,6 @@ class RaftDriver : public Task {
  private:
   static constexpr size_t kMessagesPendingMax = 4096;
   static constexpr size_t kMessageBytesPendingMax = 256 << 20;
-  struct LearnerCheck {
-    MemberId learner;
-    Responder responder;
-  };
   struct LogRead {
     raft::LogRequest request;
     StatusOr<std::vector<raft::Entry>> entries;
@@ -108,7 +102,6 @@ class RaftDriver : public Task {
   bool Tick(MonoTime now);
   bool PollPersisted();
   bool PollApplied();
-  bool AnswerLearnerChecks();
   void OnMessage(raft::Message& message);
   void OnReport(const PeerReport& report);
   void OnLogRead(LogRead& read);
@@ -124,7 +117,6 @@ class RaftDriver : public Task {
   void ReadLog(const raft::LogRequest& request);
   void FlushToApply();
 
-  Error LearnerReadiness(MemberId learner) const;
   bool SoleVoter() const;
 
   // ---- constant
@@ -145,7 +137,6 @@ class RaftDriver : public Task {
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
   std::atomic<size_t> message_bytes_{0};  // of the entries in `messages_`
   Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
-  Inbox<LearnerCheck> learner_checks_{c_, 64};
   Inbox<LogRead> log_reads_{c_};  // one for each member at most
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};

@@ -71,6 +71,11 @@ struct MembersResult {
   std::shared_ptr<const membership::View> members;  // after it
 };
 
+// Explains Reply::error to an operator, for example which member is down.
+struct ErrorDetail {
+  std::string text;
+};
+
 using ReplyBody =
     std::variant<std::monostate,  // compact, lease revoke, defragment, read barrier, ...
                  mvcc::PutResult,
@@ -85,7 +90,8 @@ using ReplyBody =
                  LoginResult,
                  DowngradeResult,
                  MigrateResult,
-                 MembersResult>;
+                 MembersResult,
+                 ErrorDetail>;
 
 // When a write passed each stage, for the log of slow requests. Other replies have no `apply_began`.
 struct WriteTimes {

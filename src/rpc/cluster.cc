@@ -83,9 +83,8 @@ void MemberUpdate(const CallPtr& call, Buffer request) {
 void MemberPromote(const CallPtr& call, Buffer request) {
   etcdserverpb::MemberPromoteRequest promote;
   if (ParseRequest(call, request, &promote)) {
-    server::MemberChange change{.kind = Kind::kPromote, .id = MemberId(promote.id())};
-    change.token = TokenOf(*call).value_or("");
-    Change<etcdserverpb::MemberPromoteResponse>(call, std::move(change));
+    Change<etcdserverpb::MemberPromoteResponse>(
+        call, {.kind = Kind::kPromote, .id = MemberId(promote.id())});
   }
 }
 

@@ -3,6 +3,8 @@
 #include <memory>
 #include <utility>
 
+#include "common/error.h"
+#include "common/go_text.h"
 #include "net/block_cache.h"
 
 namespace mainstay::rpc {
@@ -60,6 +62,9 @@ class WireCall : public Call {
   void DoSendPart(BufferChain part) override { wire_->SendPart(std::move(part)); }
   void DoFinish(const GrpcStatus& status) override {
     net::GrpcCall* const wire = std::exchange(wire_, nullptr);
+    if (!status.detail.empty()) {
+      wire->AddTrailer(kErrorDetailKey, ToBase64(status.detail));
+    }
     wire->Finish(status.code, status.message);
   }
   void DoFinishUnread(const GrpcStatus& status) override {

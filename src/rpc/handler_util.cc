@@ -33,6 +33,14 @@ void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
   trace.uncharged.busy += times.apply_took;
 }
 
+void FinishError(const CallPtr& call, const server::Reply& reply) {
+  GrpcStatus status = ToStatus(reply.error);
+  if (const auto* detail = std::get_if<server::ErrorDetail>(&reply.body)) {
+    status.detail = detail->text;
+  }
+  call->Finish(std::move(status));
+}
+
 void FinishMalformed(const CallPtr& call) {
   FinishBroken(call, Internal("a request in canonical form does not decode"));
 }

@@ -33,6 +33,8 @@ Header MakeCurrentHeader(const Call& call);
 inline void FinishError(const CallPtr& call, Error error) {
   call->Finish(ToStatus(error));
 }
+// Ends the call with the reply's error, and with its ErrorDetail if it has one.
+void FinishError(const CallPtr& call, const server::Reply& reply);
 // Ends a call whose request does not decode. That is our bug: Call::Incoming() has checked it.
 void FinishMalformed(const CallPtr& call);
 // The store or a file failed in a way that no client caused; the log says what. Only a used-up
@@ -76,7 +78,7 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
     TraceWrite(call->trace(), reply.times);
     const Call::Work work(*call);
     if (reply.error != Error::kOk) {
-      FinishError(call, reply.error);
+      FinishError(call, reply);
     } else if (!call->ended()) {
       then(call, std::move(reply));
     }

@@ -15,6 +15,7 @@ inline constexpr int kCodeCount = 17;
 struct GrpcStatus {
   Code code = Code::kOk;
   std::string message;
+  std::string detail = {};  // if not empty, it is sent in the trailer kErrorDetailKey
 
   bool ok() const { return code == Code::kOk; }
   static GrpcStatus Ok() { return {}; }

@@ -1,5 +1,5 @@
 // server::LeaderCalls: questions that only the leader can answer, asked of it over the links when
-// they reach another member: keep-alives, times to live, promotions.
+// they reach another member: keep-alives and times to live.
 //
 // Role        A question goes to the leader at once, to its successor as soon as
 //             that is known, and again after a moment where no answer came; the first usable answer

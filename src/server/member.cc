@@ -93,7 +93,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       upkeep_(UpkeepParams(), boot_.initial, env_.clock.Now()),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
-                   leader_calls_, env_.peers, boot_.self}),
+                   env_.peers, boot_.self}),
       snapshot_sender_(SenderParams()),
       snapshot_receiver_(ReceiverParams()),
       repairs_{LogRepair(LogRepairParams()), CorruptionMonitor(CorruptionParams()),

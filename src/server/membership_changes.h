@@ -1,19 +1,27 @@
 // server::MembershipChanges: decides which changes of the members and of the leader are let into
 // Raft, and leads each through its steps.
 //
+// Role     An open connection does not show that a member works. So before the set of voters
+//          changes, each future voter is asked to make a linearizable read. A member that succeeds
+//          is running, follows the leader and has applied the log (docs/decisions.md, D103).
 // Threads  Any; see sequence.h.
 // Errors   As Server::ChangeMembers(), Server::MoveLeader() and Server::HandOver().
 // Sources  etcd: server/etcdserver/server.go, for the rules of --strict-reconfig-check.
 #pragma once
 
+#include <optional>
+#include <string_view>
+#include <vector>
+
 #include "absl/functional/any_invocable.h"
 
 #include "common/metrics.h"
 #include "membership/cluster.h"
+#include "repair/ask_members.h"
 #include "replication/consensus.h"
-#include "server/leader_calls.h"
 #include "server/sequence.h"
 #include "server/server.h"
+#include "transport/peers.h"
 
 namespace mainstay::server {
 
@@ -26,7 +34,6 @@ class MembershipChanges {
     const SharedState& shared;
     const membership::Cluster& cluster;
     Consensus& consensus;
-    LeaderCalls& leader_calls;
     transport::Peers* peers;  // null: this member is alone
     MemberId self;
   };
@@ -37,14 +44,23 @@ class MembershipChanges {
   Sequence HandOver(absl::AnyInvocable<void(bool handed_over)> done);
 
  private:
-  void Add(MemberChange change, Responder responder);
+  // The members' responses to the probe; nullopt if they have not been asked yet.
+  using Probes = std::optional<std::vector<MemberAnswer>>;
+
+  Sequence Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
   Sequence Remove(MemberChange change, Responder responder);
   Sequence Promote(MemberChange change, Responder responder);
-  Sequence PromoteAsLeader(MemberChange change, Responder responder);
-  size_t HealthyVoters(const membership::View& cluster) const;
-  Error MayAdd(const MemberChange& change) const;
-  Error MayRemove(MemberId id) const;
+  // Responds with kOk if the change may be proposed, and logs a refusal.
+  Sequence Check(MemberChange change, Responder responder);
+  // Returns the refusal, or kOk.
+  Reply Judge(const MemberChange& change, const Probes& probes) const;
+  Reply JudgeQuorum(const membership::View& cluster,
+                    const MemberChange& change,
+                    const Probes& probes) const;
+  // Returns the end of a sentence that says why the member does not count. Empty if it does count.
+  std::string_view Ailment(MemberId id, const Probes& probes) const;
+  MonoTime ActiveSince(MemberId id) const;
   void CountPromotion(Error outcome);
 
   const Params p_;

@@ -1,6 +1,5 @@
 #include "server/peer_calls.h"
 
-#include <charconv>
 #include <iterator>
 #include <memory>
 #include <string>
@@ -9,6 +8,7 @@
 #include "common/http_status.h"
 #include "common/json.h"
 #include "common/log.h"
+#include "common/text.h"
 #include "membership/member.h"
 #include "proto/leasepb/lease.pb.h"
 #include "server/member.h"
@@ -132,7 +132,7 @@ constexpr Path kPaths[] = {
     {transport::kHashKvPath, "GET"},
     {"/leases", "POST"},
     {"/leases/internal", "POST"},
-    {"/downgrade/enabled", "GET"},
+    {kDowngradeEnabledPath, "GET"},
     {"/version", "GET"},
     {kStateHashPath, "GET"},
     {kStorePath, "POST"},
@@ -148,20 +148,6 @@ std::string_view PromoteErrorText(Error error) {
     }
   }
   return error == Error::kOk ? "" : "etcdserver: request timed out";
-}
-
-std::optional<Reply> ReadPromoteAnswer(const CallAnswer& answer) {
-  if (answer.status == kHttpOk) {
-    return Reply{};
-  }
-  for (const ErrorAnswer& row : kPromoteErrors) {
-    if (answer.status == row.status && answer.body.find(row.text) != std::string::npos) {
-      Reply reply;
-      reply.error = row.error;
-      return reply;
-    }
-  }
-  return std::nullopt;
 }
 
 void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
@@ -191,22 +177,14 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
     return done(TextAnswer(kHttpUnavailable, "the store of this member cannot be read"));
   }
   if (promote) {
-    // A Mainstay has checked its client already, who may have no token but a certificate.
-    if (const Error error = member_.Members()->Find(from) != nullptr
-                                ? Error::kOk
-                                : CheckIsAdmin(call.authorization);
-        error != Error::kOk) {
-      MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
-      return done(PromoteError(error));
-    }
-    Promote(path.substr(std::size(kPromotePath) - 1), std::move(done));
+    Promote(call.path.substr(std::size(kPromotePath) - 1), call.authorization, std::move(done));
   } else if (path == "/members") {
     done({kHttpOk, kJson, MembersToJson(*member_.Members())});
   } else if (path == transport::kHashKvPath) {
     HashKv(call.body, std::move(done));
   } else if (path == "/version") {
     done({kHttpOk, kJson, VersionJson()});
-  } else if (path == "/downgrade/enabled") {
+  } else if (path == kDowngradeEnabledPath) {
     DowngradeEnabled(std::move(done));
   } else if (path == transport::kHistoryPath) {
     done({kHttpOk, kJson, member_.history_guard().Respond(from)});
@@ -245,11 +223,20 @@ Error PeerCalls::CheckIsAdmin(std::string_view token) {
              : member_.authorizer().Check({who.username, who.auth_revision}, {&admin, 1});
 }
 
-void PeerCalls::Promote(std::string_view text, Done done) {
-  uint64_t id = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), id);
-  if (error != std::errc() || end != text.data() + text.size()) {
-    return done(TextAnswer(kHttpNotFound, "member " + std::string(text) + " not found in cluster"));
+Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
+  const std::optional<uint64_t> id = ToInteger<uint64_t>(id_text);
+  if (!id) {
+    co_return done(TextAnswer(kHttpNotFound, "member " + id_text + " not found in cluster"));
+  }
+  // A member that is behind, or whose store is faulty, may not know that authentication is on.
+  Step step;
+  member_.ReadBarrier(step.responder());
+  if (const Error error = (co_await step).error; error != Error::kOk) {
+    co_return done(PromoteError(error));
+  }
+  if (const Error error = CheckIsAdmin(token); error != Error::kOk) {
+    MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
+    co_return done(PromoteError(error));
   }
   const auto write = [](const Reply& reply) -> CallAnswer {
     if (reply.error != Error::kOk) {
@@ -257,7 +244,7 @@ void PeerCalls::Promote(std::string_view text, Done done) {
     }
     return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
   };
-  member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(id)},
+  member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
                         AnswerWith(std::move(done), write));
 }
 

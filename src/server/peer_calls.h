@@ -3,7 +3,7 @@
 // other.
 //
 //   GET  /members                 the membership, as JSON
-//   POST /members/promote/<id>    a learner gets its vote; for the leader
+//   POST /members/promote/<id>    a learner gets its vote; needs a token of the role root
 //   GET  /members/hashkv          the hash of the store at a revision
 //   POST /leases                  a keep-alive; for the leader
 //   POST /leases/internal         a lease's time to live; for the leader
@@ -20,12 +20,13 @@
 // Sources  docs/peer-protocol.md; the bodies were taken from a running etcd 3.7.1.
 #pragma once
 
-#include <optional>
+#include <string>
 #include <string_view>
 
 #include "absl/functional/any_invocable.h"
 
 #include "request/reply.h"
+#include "server/sequence.h"
 #include "transport/peers.h"
 
 namespace mainstay::server {
@@ -33,17 +34,20 @@ namespace mainstay::server {
 class Member;
 
 inline constexpr char kPromotePath[] = "/members/promote/";
+// etcd and Mainstay both make a linearizable read before they answer this with 200.
+inline constexpr char kDowngradeEnabledPath[] = "/downgrade/enabled";
 
 class PeerCalls {
  public:
   using Done = absl::AnyInvocable<void(transport::CallAnswer)>;
   explicit PeerCalls(Member& member) : member_(member) {}
-  // `from`: kNoMember if the caller has not named itself, which etcd never does here.
+  // `from` is the member that the caller claims to be, or kNoMember. Anyone can send that header, so
+  // it grants no permission.
   void Answer(MemberId from, const transport::Call& call, Done done);
 
  private:
   Error CheckIsAdmin(std::string_view token);
-  void Promote(std::string_view id, Done done);
+  Sequence Promote(std::string id_text, std::string token, Done done);
   void HashKv(std::string_view body, Done done);
   void Renew(std::string_view body, Done done);
   void TimeToLive(std::string_view body, Done done);
@@ -56,7 +60,5 @@ class PeerCalls {
 
 // What a promotion fails with, in etcd's words; empty for kOk.
 std::string_view PromoteErrorText(Error error);
-// The other side of POST /members/promote/: what a leader's answer means; nullopt: ask again.
-std::optional<Reply> ReadPromoteAnswer(const transport::CallAnswer& answer);
 
 }  // namespace mainstay::server

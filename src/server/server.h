@@ -62,7 +62,6 @@ struct MemberChange {
   MemberId id = {};                         // of an existing member; kAdd: chosen by the server
   std::vector<std::string> peer_urls = {};  // kAdd, kUpdate
   bool is_learner = false;                  // kAdd
-  std::string token = {};                   // kPromote: the client's, for a leader that is an etcd
 };
 
 // What every response header needs beside the revision.
@@ -203,9 +202,10 @@ class Server {
   // and does not change afterwards (repair/history_guard.h). Any thread.
   virtual History history() const = 0;
   // Body MembersResult, once the change is applied here. Errors: kMemberBadUrls, kMemberNotFound,
-  // kMemberExist, kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady; with
-  // Options::strict_reconfig_check also kMemberNotEnoughStarted and kUnhealthy; and those of a
-  // write. A leader that is to go hands over first. Waits for at most kMemberChangeTimeMax.
+  // kMemberExist, kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady, kLastVoter;
+  // with Options::strict_reconfig_check also kMemberNotEnoughStarted and kUnhealthy, whose body is
+  // an ErrorDetail that names the members; and those of a write. A leader that is to go hands over
+  // first. The proposal waits for at most kMemberChangeTimeMax.
   virtual void ChangeMembers(MemberChange change, Responder responder) = 0;
 
   // ---- maintenance (long work runs on Environment::upkeep_pool)
@@ -222,11 +222,13 @@ class Server {
                                                      Index to,
                                                      size_t bytes_max) const = 0;
   // kOk at once if `target` is this member and it leads; otherwise once `target` leads. kNotLeader,
-  // kBadLeaderTransferee, kLeaderTransferTimeout (it did not take over within an election timeout).
+  // kBadLeaderTransferee, kLeaderTransferTimeout (it is not responding, or did not take over within
+  // an election timeout).
   virtual void MoveLeader(MemberId target, Responder responder) = 0;
   // Before an orderly stop, while clients are still served: if this member leads others, the
-  // fittest voter takes over. `done` once, from inside this call or on thread "raft", within two
-  // election timeouts; must not block. True: this member does not lead others now.
+  // fittest voter takes over. `done` once, from inside this call or on a thread of this member; must
+  // not block. A successor that does not take over costs an election timeout, and then one other
+  // is tried. True: this member does not lead others now.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
   virtual void Downgrade(DowngradeAction action, std::string_view version, Responder responder) = 0;

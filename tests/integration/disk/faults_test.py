@@ -256,10 +256,25 @@ class DiskFaultTest(unittest.TestCase):
         member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
         member.call('auth/enable', {})
         log_in(member)
-        for headers, status in ({}, 500), ({'Authorization': 'forged.1'}, 500), (member.headers, 404):
+        named = {'X-Server-From': f"{int(member.call('maintenance/status', {})['leader']):x}"}
+        for headers, status in ({}, 500), ({'Authorization': 'forged.1'}, 500), (named, 500), (member.headers, 404):
             with contextlib.closing(http.client.HTTPConnection(member.peer_url.removeprefix('http://'))) as peer:
                 peer.request('POST', '/members/promote/1', headers=headers)
                 self.assertEqual(peer.getresponse().status, status)
+
+    def test_a_frozen_member_is_inactive_and_a_refused_removal_names_it(self):
+        leader, frozen, follower = self.cluster(3).start()
+        ids = {m['name']: f"{int(m['ID']):x}" for m in leader.call('cluster/member/list', {'linearizable': True})['members']}
+        gauge = f'etcd_network_active_peers{{Local="{ids[leader.name]}",Remote="{ids[frozen.name]}"}}'
+        until(lambda: f'{gauge} 1' in leader.metrics(), leader.log)
+        frozen.process.send_signal(signal.SIGSTOP)
+        until(lambda: f'{gauge} 0' in leader.metrics(), leader.log)
+        removal = subprocess.run([f'{BIN_DIR}/mainstayctl', f'--endpoints=127.0.0.1:{leader.port}', '--command-timeout=60s',
+                                  'member', 'remove', ids[follower.name]], capture_output=True, text=True)
+        cause = f'member {frozen.name} ({ids[frozen.name]}) is not responding'
+        self.assertIn('Error: etcdserver: unhealthy cluster: ', removal.stderr)
+        self.assertIn(cause, removal.stderr)
+        self.assertTrue(leader.says(cause))
 
     def test_M33_a_folder_that_cannot_be_listed_is_not_empty(self):
         member, written = self.killed_member()

@@ -1,5 +1,9 @@
 // Goal: members come, vote, move and go as etcd lets them, and refusals have etcd's names (grpc-api
 // 5.1, operations 2.9; cases C40, C43, C44). Method: whole members on one clock, links in memory.
+#include <gmock/gmock.h>
+
+#include "fmt/format.h"
+
 #include "membership/member.h"
 #include "tests/unit/server/cluster_harness.h"
 
@@ -32,6 +36,19 @@ class ClusterMembersTest : public ClusterTest {
     return std::get<MembersResult>(reply.body).changed;
   }
   std::vector<MemberId> Voters(int i) { return At(i).Members()->Voters(); }
+  void ExpectRefusalNames(const Reply& reply, Error error, int down) {
+    ASSERT_EQ(reply.error, error);
+    EXPECT_THAT(std::get<ErrorDetail>(reply.body).text,
+                ::testing::HasSubstr(
+                    fmt::format("member m{} ({:x}) is not responding", down, IdOf(down).value())));
+  }
+  // Adds member 4 as a learner, and waits until it serves.
+  MemberId StartLearner() {
+    const MemberId id = ChangedBy(Add(1, 4, /*is_learner=*/true));
+    Join(4, id);
+    EXPECT_TRUE(PassUntil(seconds(5), [&] { return At(4).ready(); }));
+    return id;
+  }
 };
 
 TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
@@ -174,6 +191,68 @@ TEST_F(ClusterMembersTest, RemovalIsRefusedWhereItEndangersTheQuorum) {
   // Two of three are up: one of them must stay, so that the quorum of two is there.
   EXPECT_EQ(Remove(Leader(), IdOf(other)).error, Error::kUnhealthy);
   EXPECT_EQ(Remove(Leader(), IdOf(3)).error, Error::kOk);
+}
+
+// The connections of a frozen member stay open in this network.
+TEST_F(ClusterMembersTest, FrozenMemberDoesNotCountTowardsTheQuorumOfAChange) {
+  Begin3();
+  const int leader = Leader();
+  const int frozen = Follower();
+  Freeze(frozen);
+  const int follower = Follower();
+  for (const int asked : {leader, follower}) {
+    ExpectRefusalNames(Remove(asked, IdOf(follower)), Error::kUnhealthy, frozen);
+    ExpectRefusalNames(Remove(asked, IdOf(leader)), Error::kUnhealthy, frozen);
+    ExpectRefusalNames(Add(asked, 4), Error::kUnhealthy, frozen);
+  }
+  EXPECT_EQ(Remove(follower, IdOf(frozen)).error, Error::kOk);
+  EXPECT_EQ(Put(leader, "k", "v").error, Error::kOk);
+}
+
+TEST_F(ClusterMembersTest, FrozenLeaderCanBeRemovedAtOnce) {
+  Begin3();
+  const int frozen = Leader();
+  Freeze(frozen);
+  EXPECT_EQ(Remove(Follower(), IdOf(frozen)).error, Error::kOk);
+}
+
+TEST_F(ClusterMembersTest, FrozenLearnerIsNotPromoted) {
+  Begin3();
+  const MemberId id = StartLearner();
+  Freeze(4);
+  for (int asked = 1; asked <= 3; ++asked) {
+    ExpectRefusalNames(Promote(asked, id), Error::kLearnerNotReady, 4);
+  }
+  Thaw(4);
+  Freeze(Follower());
+  EXPECT_EQ(Promote(Leader(), id).error, Error::kOk) << "three of four are a quorum";
+}
+
+TEST_F(ClusterMembersTest, LeadershipIsNotOfferedToAMemberThatIsDown) {
+  Begin3();
+  const int down = Follower();
+  Stop(down);
+  const uint64_t move =
+      Begin([&](Responder to) { At(Leader()).MoveLeader(IdOf(down), std::move(to)); });
+  EXPECT_EQ(Await(StartPut(Leader(), "k", "v"), milliseconds(100)).error, Error::kOk);
+  ExpectRefusalNames(Await(move), Error::kLeaderTransferTimeout, down);
+}
+
+TEST_F(ClusterMembersTest, HandOverPassesOverASuccessorThatHasJustFrozen) {
+  for (const int offset : {0, 1}) {  // either follower may be the first choice
+    SetUp();
+    Begin3();
+    const int old = Leader();
+    const int frozen = (old + offset) % 3 + 1;
+    Freeze(frozen);
+    std::optional<bool> handed_over;
+    At(old).HandOver([&](bool done) { handed_over = done; });
+    ASSERT_TRUE(PassUntil(seconds(3), [&] { return handed_over.has_value(); }));
+    EXPECT_TRUE(*handed_over) << offset;
+    Thaw(frozen);
+    TearDown();
+    nodes_.clear();
+  }
 }
 
 // With etcd the second one waits until its client gives up.

@@ -194,6 +194,9 @@ TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
   Pass(seconds(5));
   ASSERT_EQ(net_.snapshots(), 1);
   const size_t leader = *Leader();
+  for (const MemberId voter : At(leader).Members()->Voters()) {
+    net_.answering.insert(voter);  // the addition probes them
+  }
   MemberChange add;
   add.kind = MemberChange::Kind::kAdd;
   add.peer_urls = {"http://127.0.0.1:9999"};

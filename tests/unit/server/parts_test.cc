@@ -9,6 +9,7 @@
 #include "apply/state_machine.h"
 #include "env/random.h"
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "proto/membershippb/membership.pb.h"
 #include "server/downgrade.h"
 #include "server/lease_router.h"
 #include "server/membership_changes.h"
@@ -35,7 +36,6 @@ class ScriptedConsensus : public Consensus {
   void TransferLeadership(MemberId, std::chrono::nanoseconds, Responder r) override {
     open_.emplace_back("transfer", std::move(r));
   }
-  void CheckLearner(MemberId, Responder r) override { open_.emplace_back("check", std::move(r)); }
 
   // Answers the oldest question and returns what it was.
   std::string Answer(Error outcome = Error::kOk) {
@@ -117,7 +117,7 @@ class PartsTest : public ::testing::Test {
   LeaderCalls calls_{{options_, clock_, shared_, &peers_, kThis}};
   LeaseRouter leases_{{clock_, shared_, lessor_, raft_, calls_}};
   MembershipChanges changes_{
-      {options_, clock_, metrics_, shared_, cluster_, raft_, calls_, &peers_, kThis}};
+      {options_, clock_, metrics_, shared_, cluster_, raft_, &peers_, kThis}};
   std::optional<Reply> reply_;
 };
 
@@ -165,18 +165,13 @@ TEST_F(PartsTest, LeaderIsRemovedAfterATransferEvenIfThatFails) {
   EXPECT_EQ(Outcome(), Error::kOk);
 }
 
-TEST_F(PartsTest, PromotionStartsOverWhenLeadershipGoesAndComesBack) {
-  changes_.Change({.kind = MemberChange::Kind::kPromote, .id = kOther}, Client());
-  EXPECT_EQ(raft_.Answer(), "barrier");
-  SetLeader(kOther);
-  EXPECT_EQ(raft_.Answer(Error::kNotLeader), "check");
-  EXPECT_EQ(raft_.Answer(), "nothing");
-  SetLeader(kThis);
-  calls_.Run(clock_.Now());
-  EXPECT_EQ(raft_.Answer(), "barrier");
-  EXPECT_EQ(raft_.Answer(), "check");
-  EXPECT_EQ(raft_.Answer(), "change");
-  EXPECT_EQ(Outcome(), Error::kOk);
+TEST_F(PartsTest, OnlyVoterIsNotRemovedEvenWithoutTheStrictCheck) {
+  membership::View view = *cluster_.view();
+  view.members[kOther].is_learner = true;
+  cluster_.Adopt(view);
+  changes_.Change({.kind = MemberChange::Kind::kRemove, .id = kThis}, Client());
+  EXPECT_EQ(raft_.Answer(), "nothing") << "an etcd learner would panic at the entry";
+  EXPECT_EQ(Outcome(), Error::kLastVoter);
 }
 
 TEST_F(PartsTest, DowngradeIsProposedOnlyToTheVersionBefore) {
@@ -241,10 +236,8 @@ TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
   std::optional<Index> held = Index(50);
   StoreUpkeep upkeep(
       {options_, shared_, stores_,
-       [](Index index) {
-         return raft::SnapshotMeta{{}, index, Term(2)};
-       },
-       [&] { return held; }, [&](Index index) { released = index; }, [] { return uint64_t{0}; }},
+       [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; }, [&] { return held; },
+       [&](Index index) { released = index; }, [] { return uint64_t{0}; }, [] { return Index(0); }},
       {}, clock_.Now());
   for (const auto& [applied, expected] : {std::pair{200u, 50u}, {400u, 390u}}) {
     ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
@@ -264,11 +257,9 @@ TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   Index released;
   uint64_t applied = 0;
   StoreUpkeep upkeep({options_, shared_, stores_,
-                      [](Index index) {
-                        return raft::SnapshotMeta{{}, index, Term(2)};
-                      },
+                      [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
                       [] { return std::nullopt; }, [&](Index index) { released = index; },
-                      [&] { return applied * kEntryBytes; }},
+                      [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
                      {}, clock_.Now());
   const auto kept_after = [&](uint64_t entries) {
     for (const uint64_t end = applied + entries; applied < end;) {
@@ -312,6 +303,27 @@ TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   hash_at(4);
   pool_.Run();
   EXPECT_TRUE(jobs.compaction_hashes().Find(4));
+}
+
+TEST_F(PartsTest, ClusterVersionsAreComparedAsNumbers) {
+  Alarms alarms(metrics_);
+  auth::Store users;
+  SeededRandom random(1);
+  Logins logins(options_, users, clock_, random);
+  const Authorizer authorizer(users, lessor_);
+  const StateMachine state{*store_, lessor_,    cluster_, alarms, users,
+                           logins,  authorizer, kThis,    -1};
+  for (const std::string version : {"3.5.0", "3.6.0", "3.10.0", "4.0.0"}) {
+    membershippb::ClusterVersionSetRequest request;
+    request.set_ver(version);
+    const std::string bytes = request.SerializeAsString();
+    ApplyEffects effects;
+    batch_.Clear();
+    state.Apply({{}, static_cast<uint32_t>(RequestKind::kClusterVersionSet), bytes}, Index(1), {},
+                batch_, &effects);
+    EXPECT_EQ(batch_.at(0).key, backend::StateKey("meta", "storageVersion"));
+    EXPECT_EQ(batch_.at(0).is_delete, version == "3.5.0") << version;
+  }
 }
 
 TEST_F(PartsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {

@@ -282,9 +282,6 @@ TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
   Run();
   EXPECT_TRUE(driver_->ConsumeConfigured());
   EXPECT_FALSE(driver_->ConsumeConfigured());
-  driver_->CheckLearner(MemberId(8), {&answers_, 10});
-  Run();
-  EXPECT_EQ(answers_.by_call.at(10), Error::kLearnerNotReady) << "the core knows the new member";
   EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
 }
 
@@ -352,8 +349,7 @@ TEST_F(RaftDriverTest, RequestsThatRaceWithTheStopAreAnsweredToo) {
   Propose(1);
   Read(2);
   driver_->transfers().Submit(kDriven, seconds(1), {&answers_, 3});
-  driver_->CheckLearner(kDriven, {&answers_, 4});
-  EXPECT_EQ(answers_.by_call.size(), 4u);
+  EXPECT_EQ(answers_.by_call.size(), 3u);
 }
 
 TEST_F(RaftDriverTest, TransfersThatCannotBeginSayWhy) {
