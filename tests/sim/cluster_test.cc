@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/coding.h"
+#include "tests/sim/faults.h"
 
 namespace mainstay::sim {
 namespace {
@@ -129,6 +130,31 @@ TEST_F(WalSizeTest, MemberStartsOnADiskWithoutAFreeByte) {
   cluster_.StartAll();
   cluster_.world.RunFor(seconds(10));
   EXPECT_TRUE(follower.ready());
+}
+
+// Returns the first violation of a few runs in which members freeze during membership changes.
+std::string FirstViolationWithFrozenMembers(bool strict_reconfig_check) {
+  for (uint64_t seed = 1; seed <= 4; ++seed) {
+    ClusterOptions options;
+    options.server.strict_reconfig_check = strict_reconfig_check;
+    Cluster cluster(seed, options);
+    cluster.StartAll();
+    cluster.world.RunFor(seconds(10));
+    Tide tide(cluster.world);
+    Faults faults(cluster, tide, {.pause_max = seconds(1), .only = {"freeze"}});
+    faults.Start();
+    cluster.world.RunFor(seconds(90));
+    if (cluster.world.failed()) {
+      return cluster.world.violations().front();
+    }
+  }
+  return "";
+}
+
+TEST(Cluster, OnlyTheStrictCheckKeepsChangesFromDestroyingTheQuorum) {
+  EXPECT_EQ(FirstViolationWithFrozenMembers(true), "");
+  const std::string found = FirstViolationWithFrozenMembers(false);
+  EXPECT_NE(found.find("an accepted membership change leaves"), std::string::npos) << found;
 }
 
 uint64_t TraceOf(uint64_t seed) {

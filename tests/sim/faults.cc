@@ -35,6 +35,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"empty", &Faults::EmptyDirectory},
       {"old", &Faults::StartOldMember},
       {"replace", &Faults::Replace},
+      {"freeze", &Faults::ReplaceWhileFreezing},
       {"siege", &Faults::Siege},
   };
   return kinds;

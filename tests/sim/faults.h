@@ -71,6 +71,11 @@ class Faults {
   // other only, which must keep its own.
   bool DataIsMissing();
   void Replace(Span length);
+  // As Replace(), but before each step another member may freeze.
+  void ReplaceWhileFreezing(Span length);
+  void FreezeThen(absl::AnyInvocable<void()> step);
+  // Asks a member for the change, and checks that an accepted one leaves a quorum.
+  void ChangeMembers(int asked, server::MemberChange change, Gate::Done done);
   // Steps of Replace(): each goes on to the next when it has succeeded, and else tries again.
   void RemoveMember(MemberId id);
   void AddMember();
@@ -114,6 +119,7 @@ class Faults {
   bool unreadable_ = false;   // some member may still give up files because of read errors
   bool as_learner_ = false;   // who has to be promoted
   std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
+  Span freeze_length_{0};     // during this replacement; 0: nobody freezes
   std::optional<Trap> trap_;
   MonoTime siege_until_{0};
   bool coups_ = false;  // this siege is about leaders

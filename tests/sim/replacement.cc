@@ -1,5 +1,7 @@
 // What operators do to the membership: leadership moves, and a member's place is given to a new
 // one. The steps go on after the last fault, since the cluster is not whole without them.
+#include <algorithm>
+#include <map>
 #include <utility>
 
 #include "fmt/format.h"
@@ -32,30 +34,75 @@ void Faults::MoveLeader(Span) {
 
 // The member may run, and then hears of its end; or it is gone already.
 void Faults::Replace(Span) {
+  ReplaceWhileFreezing(Span(0));
+}
+
+void Faults::ReplaceWhileFreezing(Span length) {
   Node& node = Any();
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3) {
     return;
   }
   replaced_ = &node;
+  freeze_length_ = length;
   as_learner_ = world_.Chance(50);
   node.absent = true;
   const MemberId id = node.id();
   if (world_.Chance(50)) {
     node.Kill();
   }
-  RemoveMember(id);
+  FreezeThen([this, id] { RemoveMember(id); });
+}
+
+// The links of a paused process stay up, so only its silence can give it away.
+void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
+  Node& node = *cluster_.nodes[static_cast<size_t>(Other(replaced_->number()))];
+  if (freeze_length_ == Span(0) || ended_ || !node.running() || world_.Chance(25)) {
+    return step();
+  }
+  node.Pause(freeze_length_);
+  world_.After(world_.Between(Span(0), freeze_length_ / 2), std::move(step));
+}
+
+void Faults::ChangeMembers(int asked, server::MemberChange change, Gate::Done done) {
+  std::map<MemberId, MonoTime> frozen_until;
+  for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+    if (node->running() && node->process().paused_until() > world_.now()) {
+      frozen_until[node->id()] = node->process().paused_until();
+    }
+  }
+  const bool adds = change.kind == server::MemberChange::Kind::kAdd;
+  auto check = [this, adds, frozen_until, done = std::move(done)](Answer answer) mutable {
+    if (answer.ok()) {
+      // A voter is down if it is new, or was frozen from the request until now.
+      const auto& result = std::get<server::MembersResult>(answer.body);
+      const std::vector<MemberId> voters = result.members->Voters();
+      size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
+      for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+        const auto frozen = frozen_until.find(node->id());
+        down += frozen != frozen_until.end() && frozen->second > world_.now() && node->running() &&
+                node->process().paused_until() >= frozen->second &&
+                std::count(voters.begin(), voters.end(), node->id()) > 0;
+      }
+      if (voters.size() - down <= voters.size() / 2) {
+        world_.Violation(fmt::format("an accepted membership change leaves {} of {} voters down",
+                                     down, voters.size()));
+      }
+    }
+    done(std::move(answer));
+  };
+  cluster_.gate.ChangeMembers(asked, std::move(change), kPatience, std::move(check));
 }
 
 void Faults::RemoveMember(MemberId id) {
-  cluster_.gate.ChangeMembers(
+  ChangeMembers(
       Other(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
-      kPatience, [this, id](const Answer& answer) {
+      [this, id](const Answer& answer) {
         if (answer.ok() ||
             (answer.fate == Answer::Fate::kAnswered && answer.error == Error::kMemberNotFound)) {
           if (replaced_->running()) {
             replaced_->Kill();
           }
-          return AddMember();
+          return FreezeThen([this] { AddMember(); });
         }
         world_.After(kRetry, [this, id] { RemoveMember(id); });
       });
@@ -64,10 +111,10 @@ void Faults::RemoveMember(MemberId id) {
 void Faults::AddMember() {
   const std::string url = fmt::format("http://10.0.0.{}:2380", replaced_->number() + 1);
   const int asked = Other(replaced_->number());
-  cluster_.gate.ChangeMembers(
+  ChangeMembers(
       asked,
       {.kind = server::MemberChange::Kind::kAdd, .peer_urls = {url}, .is_learner = as_learner_},
-      kPatience, [this, url, asked](const Answer& answer) {
+      [this, url, asked](const Answer& answer) {
         if (answer.ok()) {
           return Join(std::get<server::MembersResult>(answer.body));
         }
@@ -100,7 +147,7 @@ void Faults::Join(const server::MembersResult& members) {
     world_.Violation(
         fmt::format("member {} does not join: {}", node.number(), std::string(Message(status))));
   }
-  Promote(members.changed);
+  FreezeThen([this, id = members.changed] { Promote(id); });
 }
 
 // A learner becomes a voter when it has caught up. The next member may go when the new one serves:
@@ -114,12 +161,12 @@ void Faults::Promote(MemberId id) {
     }
     return;
   }
-  cluster_.gate.ChangeMembers(
-      Other(replaced_->number()), {.kind = server::MemberChange::Kind::kPromote, .id = id},
-      kPatience, [this, id](const Answer& answer) {
-        as_learner_ = !answer.ok() && answer.error != Error::kMemberNotLearner;
-        world_.After(kRetry, [this, id] { Promote(id); });
-      });
+  ChangeMembers(Other(replaced_->number()),
+                {.kind = server::MemberChange::Kind::kPromote, .id = id},
+                [this, id](const Answer& answer) {
+                  as_learner_ = !answer.ok() && answer.error != Error::kMemberNotLearner;
+                  world_.After(kRetry, [this, id] { Promote(id); });
+                });
 }
 
 }  // namespace mainstay::sim
