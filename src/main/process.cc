@@ -825,11 +825,14 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
     return Fatal("failed to lock memory", locked);
   }
+  Config next = config;
   for (int restarts = 0;;) {
     const MonoTime began = SystemClock().Now();
-    if (const std::optional<int> code = RunMember(config, command_line, restarts < kRestartsMax)) {
+    if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
+    // The operator gave these for one start. Forcing again would remove the members added since.
+    next.force_new_cluster = next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);
   }

@@ -90,11 +90,14 @@ class ReadErrorTest(Fixture):
 
     def test_a_member_restarts_itself_when_it_cannot_apply_an_entry_for_long(self):
         member, = self.members_with_values_on_disk(1)
+        member.stop()
+        member.start('--force-new-cluster')
         fail_reads(member, 'eio', '.rec')
         member.begin('kv/put', {'key': encode('b'), 'value': encode('third'), 'prev_kv': True})
         self.assertTrue(member.says('failed to read the data directory; trying again'), member.log())
         control_file(member).unlink()
         until(lambda: member.log().count('ready to serve client requests') == 2, member.log)
+        self.assertEqual(member.log().count('forcing restart member'), 1)
         self.written['b'] = 'third'
         self.assert_nothing_was_given_up(member)
 
