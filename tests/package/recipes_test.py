@@ -18,7 +18,11 @@ with contextlib.closing(Cluster(sys.argv[1], 1)) as cluster, socket.socket(socke
     systemd.settimeout(TIMEOUT_S)
     os.environ['NOTIFY_SOCKET'] = '@' + systemd.getsockname()[1:].decode()
     member = cluster.members[0]
-    member.launch()
+    # The TLS metrics exist only if a listener has a certificate.
+    cert, key = cluster.work / 'cert.pem', cluster.work / 'key.pem'
+    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=member', '-out', cert, '-keyout', key],
+                   check=True, capture_output=True)
+    member.launch('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', cert, '--key-file', key)
     assert systemd.recv(100) == b'READY=1'
 
     connection = http.client.HTTPConnection('127.0.0.1', member.port, timeout=TIMEOUT_S)

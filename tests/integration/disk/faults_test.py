@@ -10,7 +10,7 @@ import sys
 import tarfile
 import unittest
 
-from member_state import log_in
+from member_state import files, log_in
 from members import Cluster, encode, until
 
 BIN_DIR = sys.argv.pop(1)
@@ -381,8 +381,10 @@ class DiskFaultTest(unittest.TestCase):
             member, = self.cluster(1).members
             with tarfile.open(pathlib.Path(__file__).with_name(f'format{number}.tar.gz')) as archive:
                 archive.extractall(member.dir)
-            look = subprocess.run([member.cluster.bin / 'mainstayutl', 'snapshot', 'ls', member.dir], capture_output=True, text=True)
-            self.assertEqual('earlier format' in look.stderr, number < 3, look.stderr)
+            before = files(member.dir)
+            look = subprocess.run([member.cluster.bin / 'mainstayutl', 'snapshot', 'get', member.dir, 'logged2'], capture_output=True, text=True)
+            self.assertEqual(look.stdout.split(), ['logged2', 'v' * 100], look.stderr)
+            self.assertEqual(files(member.dir), before)
             for _ in range(2):
                 member.start()
                 self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
