@@ -8,6 +8,8 @@
 
 #include "fmt/format.h"
 
+#include "env/disk_errors.h"
+
 namespace mainstay::sim {
 namespace {
 
@@ -114,8 +116,9 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   bool delays_compaction() const {
     return node_.server().View().compact_revision() > cursor_->read_revision();
   }
+  // Returns false if the read has ended. Only an injected read error may end it in this way.
   bool Check(const Status& status) {
-    if (!status.ok()) {
+    if (!status.ok() && !IsTransientDiskError(Message(status))) {
       Fail("met an error: " + std::string(Message(status)));
     }
     return status.ok();
