@@ -274,7 +274,8 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
     return absl::OkStatus();
   }
   if (!stored.ok()) {
-    if (view->members.size() < 2) {
+    MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
+    if (known->members.size() < 2) {
       // No peer can supply the ID, and a new one would be permanent.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
