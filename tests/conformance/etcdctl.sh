@@ -49,7 +49,7 @@ check "compaction" "$(e compaction "$now")" "compacted revision $now"
 e compaction "$now" >/dev/null; check "compaction again fails" $? 1
 like "and says why" "$(cat "$work/err")" 'required revision has been compacted'
 like "endpoint health" "$(e endpoint health 2>&1; cat "$work/err")" "$endpoint is healthy"
-like "endpoint status" "$(e endpoint status)" "^$endpoint, [0-9a-f]+, 3\.7\.1, "
+like "endpoint status" "$(e endpoint status)" "^$endpoint, [0-9a-f]+, 3\.7\.[0-9]+, "
 like "endpoint hashkv" "$(e endpoint hashkv)" "^$endpoint, [0-9]+"
 like "member list" "$(e member list)" '^[0-9a-f]+, started, [^,]+, http'
 check "alarm list" "$(e alarm list)" ""

@@ -69,7 +69,7 @@ func (m *member) isMainstay() bool {
 	if err != nil {
 		m.t.Fatalf("--version: %v %s", err, out)
 	}
-	return strings.Contains(string(out), "Git SHA: mainstay")
+	return strings.Contains(string(out), "Mainstay Version:")
 }
 
 func freeAddress(t *testing.T) string {
