@@ -1,5 +1,14 @@
-# Levels as in docs/architecture.md; each folder declares what it uses, and nothing else links.
-foreach(folder common profile wire env x509 net raft wal backend mvcc lease auth membership transport snapshot watch
-               request storage migration replication apply repair backup server rpc http client cli proxy release main)
-  add_subdirectory(${folder})
+# One library for each directory, from the lowest layer to the highest. docs/internals/source-layout.md
+# describes the layers.
+foreach(directory
+    base/common base/profile base/wire base/env base/x509 base/release
+    net
+    raft
+    store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
+    member/transport member/request member/state member/datadir member/takeover member/replication member/apply
+    member/repair member/backup member/server
+    api/rpc api/http
+    client
+    cmd/cli cmd/session cmd/utl cmd/ctl cmd/proxy cmd/main)
+  add_subdirectory(${directory})
 endforeach()

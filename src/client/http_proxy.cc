@@ -9,7 +9,7 @@
 
 #include "absl/strings/ascii.h"
 
-#include "common/text.h"
+#include "base/common/text.h"
 
 namespace mainstay::client {
 namespace {

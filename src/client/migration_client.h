@@ -7,7 +7,7 @@
 #include <memory>
 #include <utility>
 
-#include "common/status.h"
+#include "base/common/status.h"
 #include "mainstay/client.h"
 #include "proto/migrationpb/migration.pb.h"
 

@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "common/status.h"
+#include "base/common/status.h"
 #include "mainstay/client.h"
 
 namespace mainstay::client {

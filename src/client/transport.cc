@@ -18,14 +18,14 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/cord.h"
 
+#include "base/common/error.h"
+#include "base/common/go_text.h"
+#include "base/common/semver.h"
+#include "base/x509/names.h"
+#include "base/x509/verify.h"
 #include "client/http_proxy.h"
 #include "client/probe.h"
-#include "common/error.h"
-#include "common/go_text.h"
-#include "common/semver.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
-#include "x509/names.h"
-#include "x509/verify.h"
 
 namespace mainstay::client {
 namespace {

@@ -19,7 +19,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 
-#include "common/mutex.h"
+#include "base/common/mutex.h"
 #include "mainstay/client.h"
 
 namespace mainstay::client {

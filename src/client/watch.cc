@@ -3,7 +3,7 @@
 #include <thread>
 #include <utility>
 
-#include "client/answer_queue.h"
+#include "client/response_queue.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 

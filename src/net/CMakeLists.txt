@@ -3,10 +3,10 @@ find_package(OpenSSL REQUIRED)
 find_package(Boost 1.81 REQUIRED CONFIG)
 find_package(ZLIB REQUIRED)
 mainstay_library(net
-  SRCS address_check.cc backoff.cc block_cache.cc client.cc connection.cc connection_limit.cc detached.cc grpc.cc http.cc
-       http1_parser.cc http1_session.cc http2_session.cc http_text.cc loop.cc memory_budget.cc
-       resolver.cc server.cc socket_io.cc tls.cc tls_common.cc tls_dialler.cc tls_monitor.cc url.cc
+  SRCS io/address_check.cc io/backoff.cc io/block_cache.cc client/client.cc server/connection.cc io/connection_limit.cc io/detached_thread.cc grpc/grpc.cc http/http.cc
+       http/http1_parser.cc server/http1_session.cc server/http2_session.cc http/http_text.cc io/loop.cc io/memory_budget.cc
+       io/resolver.cc server/server.cc io/socket_io.cc tls/tls.cc tls/tls_common.cc tls/tls_dialer.cc tls/tls_monitor.cc http/url.cc
   DEPS common env x509
   LIBS Boost::headers absl::flat_hash_map absl::strings PkgConfig::LIBNGHTTP2 OpenSSL::SSL ZLIB::ZLIB)
 # Beast's headers and macros stay out of the other files.
-set_source_files_properties(http1_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(http/http1_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

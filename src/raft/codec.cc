@@ -4,9 +4,9 @@
 #include <limits>
 #include <utility>
 
-#include "common/coding.h"
-#include "common/field_numbers.h"
-#include "common/limits.h"
+#include "base/common/coding.h"
+#include "base/common/field_numbers.h"
+#include "base/common/limits.h"
 
 namespace mainstay::raft {
 namespace {

@@ -14,8 +14,8 @@
 
 #include <string>
 
-#include "common/buffer.h"
-#include "common/status.h"
+#include "base/common/buffer.h"
+#include "base/common/status.h"
 #include "raft/types.h"
 
 namespace mainstay::raft {

@@ -11,7 +11,7 @@
 
 #include <optional>
 
-#include "common/status.h"
+#include "base/common/status.h"
 #include "raft/quorum.h"
 #include "raft/types.h"
 

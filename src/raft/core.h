@@ -28,7 +28,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/status.h"
+#include "base/common/status.h"
 #include "raft/conf_change.h"
 #include "raft/log.h"
 #include "raft/output.h"

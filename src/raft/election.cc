@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/check.h"
-#include "common/fault_injection.h"
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
 #include "raft/core.h"
 
 namespace mainstay::raft {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/check.h"
+#include "base/common/check.h"
 
 namespace mainstay::raft {
 

@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/fault_injection.h"
+#include "base/common/fault_injection.h"
 #include "raft/core.h"
 
 namespace mainstay::raft {

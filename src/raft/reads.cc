@@ -2,9 +2,9 @@
 
 #include <utility>
 
-#include "common/check.h"
-#include "common/coding.h"
-#include "common/fault_injection.h"
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/fault_injection.h"
 
 namespace mainstay::raft {
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/check.h"
-#include "common/fault_injection.h"
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
 #include "raft/codec.h"
 #include "raft/core.h"
 

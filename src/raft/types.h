@@ -12,8 +12,8 @@
 #include <string_view>
 #include <vector>
 
-#include "common/buffer.h"
-#include "common/types.h"
+#include "base/common/buffer.h"
+#include "base/common/types.h"
 
 namespace mainstay::raft {
 

@@ -6,7 +6,7 @@ add_executable(load
   load/watchers.cc grpc_client.cc)
 target_include_directories(load PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(load PRIVATE ms_common ms_env PkgConfig::NGHTTP2 OpenSSL::SSL)
-# What it spends, the server beside it lacks.
+# The load generator shares the CPUs with the server, so it should use as little CPU time as possible.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
   target_link_libraries(load PRIVATE PkgConfig::JEMALLOC)
@@ -22,7 +22,7 @@ if(Python3_FOUND)
   set_tests_properties(bench_tools PROPERTIES TIMEOUT 180)
 endif()
 
-# cmake -DMAINSTAY_BENCH=ON; needs Debian's libbenchmark-dev (docs/performance.md, "Micro-benchmarks").
+# The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
 if(MAINSTAY_BENCH)
   find_package(benchmark REQUIRED)
   pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)

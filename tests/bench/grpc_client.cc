@@ -14,7 +14,7 @@
 #include <cstring>
 #include <utility>
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 
 namespace mainstay::bench {
 namespace {

@@ -38,7 +38,8 @@ class LatencyHistogram {
       return static_cast<size_t>(v);
     }
     const auto octave = static_cast<unsigned>(std::bit_width(v)) - kSubBits - 1;
-    const size_t index = (static_cast<size_t>(octave + 1) << kSubBits) + ((v >> octave) & ((1U << kSubBits) - 1));
+    const size_t index =
+        (static_cast<size_t>(octave + 1) << kSubBits) + ((v >> octave) & ((1U << kSubBits) - 1));
     return index < kBuckets ? index : kBuckets - 1;
   }
   static uint64_t UpperEdge(size_t index) {

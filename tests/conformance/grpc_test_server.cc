@@ -7,10 +7,10 @@
 #include <cstdlib>
 #include <string>
 
-#include "common/coding.h"
-#include "net/grpc.h"
-#include "net/loop.h"
-#include "net/server.h"
+#include "base/common/coding.h"
+#include "net/grpc/grpc.h"
+#include "net/io/loop.h"
+#include "net/server/server.h"
 
 namespace mainstay::net {
 namespace {

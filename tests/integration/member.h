@@ -13,20 +13,20 @@
 #include <utility>
 #include <vector>
 
-#include "backend/backend.h"
-#include "common/check.h"
-#include "common/limits.h"
-#include "common/metrics.h"
-#include "env/clock.h"
-#include "env/executor.h"
-#include "env/file_system.h"
-#include "env/random.h"
-#include "http/front.h"
-#include "net/grpc.h"
-#include "net/server.h"
-#include "rpc/grpc_handler.h"
-#include "rpc/services.h"
-#include "server/server.h"
+#include "api/http/front.h"
+#include "api/rpc/grpc_handler.h"
+#include "api/rpc/services.h"
+#include "base/common/check.h"
+#include "base/common/limits.h"
+#include "base/common/metrics.h"
+#include "base/env/clock.h"
+#include "base/env/executor.h"
+#include "base/env/file_system.h"
+#include "base/env/random.h"
+#include "member/server/server.h"
+#include "net/grpc/grpc.h"
+#include "net/server/server.h"
+#include "store/backend/backend.h"
 
 namespace mainstay::testing {
 

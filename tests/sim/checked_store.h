@@ -7,7 +7,7 @@
 #include <string>
 #include <utility>
 
-#include "backend/backend.h"
+#include "store/backend/backend.h"
 #include "tests/sim/history.h"
 
 namespace mainstay::sim {

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "env/random.h"
+#include "base/env/random.h"
 
 namespace mainstay::sim {
 namespace {

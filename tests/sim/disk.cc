@@ -5,7 +5,7 @@
 #include <set>
 #include <utility>
 
-#include "common/check.h"
+#include "base/common/check.h"
 
 namespace mainstay::sim {
 namespace {

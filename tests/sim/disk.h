@@ -22,9 +22,9 @@
 #include <string_view>
 #include <vector>
 
-#include "common/mutex.h"
-#include "env/file_system.h"
-#include "env/random.h"
+#include "base/common/mutex.h"
+#include "base/env/file_system.h"
+#include "base/env/random.h"
 
 namespace mainstay::sim {
 

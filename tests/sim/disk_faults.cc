@@ -4,8 +4,8 @@
 #include <utility>
 #include <vector>
 
-#include "common/check.h"
-#include "storage/data_dir.h"
+#include "base/common/check.h"
+#include "member/datadir/data_dir.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {

@@ -4,7 +4,7 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "tests/sim/stalled_reader.h"
 
 namespace mainstay::sim {

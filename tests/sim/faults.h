@@ -119,7 +119,7 @@ class Faults {
   bool unreadable_ = false;   // some member may still give up files because of read errors
   bool as_learner_ = false;   // who has to be promoted
   std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
-  Span freeze_length_{0};     // during this replacement; 0: nobody freezes
+  Span freeze_length_{0};  // during this replacement; 0: nobody freezes
   std::optional<Trap> trap_;
   MonoTime siege_until_{0};
   bool coups_ = false;  // this siege is about leaders

@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "common/check.h"
-#include "env/disk_errors.h"
+#include "base/common/check.h"
+#include "base/env/disk_errors.h"
 
 namespace mainstay::sim {
 

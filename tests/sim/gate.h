@@ -12,9 +12,9 @@
 #include <string>
 #include <vector>
 
-#include "mvcc/request.h"
-#include "request/proposal.h"
-#include "request/reply.h"
+#include "member/request/proposal.h"
+#include "member/request/reply.h"
+#include "store/mvcc/request.h"
 #include "tests/sim/node.h"
 #include "tests/sim/world.h"
 

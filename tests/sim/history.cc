@@ -5,9 +5,9 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
-#include "mvcc/request.h"
-#include "mvcc/rows.h"
+#include "base/common/check.h"
+#include "store/mvcc/request.h"
+#include "store/mvcc/rows.h"
 
 namespace mainstay::sim {
 namespace {

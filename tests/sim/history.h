@@ -15,8 +15,8 @@
 #include <unordered_map>
 #include <vector>
 
-#include "backend/backend.h"
-#include "common/types.h"
+#include "base/common/types.h"
+#include "store/backend/backend.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {

@@ -5,11 +5,11 @@
 
 #include <set>
 
-#include "common/coding.h"
-#include "common/log.h"
-#include "replication/snapshot_image.h"
-#include "storage/history_file.h"
-#include "storage/restore.h"
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "member/datadir/history_file.h"
+#include "member/datadir/restore.h"
+#include "member/replication/snapshot_file.h"
 #include "tests/sim/cluster.h"
 #include "tests/support/file_backend.h"
 

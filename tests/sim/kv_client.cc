@@ -5,7 +5,7 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "tests/sim/client.h"
 #include "tests/sim/requests.h"
 

@@ -5,8 +5,8 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
-#include "mvcc/request.h"
+#include "base/common/check.h"
+#include "store/mvcc/request.h"
 
 namespace mainstay::sim {
 

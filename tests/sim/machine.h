@@ -12,8 +12,8 @@
 #include <string>
 #include <vector>
 
-#include "env/clock.h"
-#include "env/executor.h"
+#include "base/env/clock.h"
+#include "base/env/executor.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {

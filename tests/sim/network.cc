@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "common/check.h"
+#include "base/common/check.h"
 
 namespace mainstay::sim {
 namespace {

@@ -1,5 +1,5 @@
 // sim::Network: the links between members, on a World's time. Stands where rafthttp stands in
-// production (transport/peers.h).
+// production (member/transport/peers.h).
 //
 // Model   A direction between two members can be cut, silently: messages vanish, and the links
 //         notice after kNoticeMax. A process that ends resets its connections at once; a machine
@@ -16,10 +16,10 @@
 #include <optional>
 #include <vector>
 
+#include "member/transport/peers.h"
 #include "raft/types.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/world.h"
-#include "transport/peers.h"
 
 namespace mainstay::sim {
 

@@ -4,7 +4,7 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "tests/support/file_backend.h"
 
 namespace mainstay::sim {

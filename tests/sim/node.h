@@ -6,9 +6,9 @@
 #include <memory>
 #include <string>
 
-#include "common/metrics.h"
-#include "env/disk_errors.h"
-#include "server/server.h"
+#include "base/common/metrics.h"
+#include "base/env/disk_errors.h"
+#include "member/server/server.h"
 #include "tests/sim/checked_store.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/history.h"

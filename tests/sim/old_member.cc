@@ -7,8 +7,8 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
-#include "common/coding.h"
+#include "base/common/check.h"
+#include "base/common/coding.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {

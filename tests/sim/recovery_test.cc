@@ -4,9 +4,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "common/coding.h"
-#include "common/log.h"
-#include "storage/log_salvage.h"
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "member/datadir/log_salvage.h"
 #include "tests/sim/cluster.h"
 #include "tests/support/file_backend.h"
 

@@ -6,7 +6,7 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {
@@ -94,18 +94,17 @@ void Faults::ChangeMembers(int asked, server::MemberChange change, Gate::Done do
 }
 
 void Faults::RemoveMember(MemberId id) {
-  ChangeMembers(
-      Other(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
-      [this, id](const Answer& answer) {
-        if (answer.ok() ||
-            (answer.fate == Answer::Fate::kAnswered && answer.error == Error::kMemberNotFound)) {
-          if (replaced_->running()) {
-            replaced_->Kill();
-          }
-          return FreezeThen([this] { AddMember(); });
-        }
-        world_.After(kRetry, [this, id] { RemoveMember(id); });
-      });
+  ChangeMembers(Other(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
+                [this, id](const Answer& answer) {
+                  if (answer.ok() || (answer.fate == Answer::Fate::kAnswered &&
+                                      answer.error == Error::kMemberNotFound)) {
+                    if (replaced_->running()) {
+                      replaced_->Kill();
+                    }
+                    return FreezeThen([this] { AddMember(); });
+                  }
+                  world_.After(kRetry, [this, id] { RemoveMember(id); });
+                });
 }
 
 void Faults::AddMember() {

@@ -9,9 +9,9 @@
 
 #include "fmt/format.h"
 
-#include "common/fault_injection.h"
-#include "common/log.h"
-#include "common/metrics.h"
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+#include "base/common/metrics.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/run.h"
 

@@ -8,7 +8,7 @@
 
 #include "fmt/format.h"
 
-#include "env/disk_errors.h"
+#include "base/env/disk_errors.h"
 
 namespace mainstay::sim {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "common/check.h"
+#include "base/common/check.h"
 
 namespace mainstay::sim {
 namespace {

@@ -6,8 +6,8 @@
 #include <memory>
 
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "store/watch/hub.h"
 #include "tests/sim/gate.h"
-#include "watch/hub.h"
 
 namespace mainstay::sim {
 

@@ -13,8 +13,8 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "env/clock.h"
-#include "env/random.h"
+#include "base/env/clock.h"
+#include "base/env/random.h"
 
 namespace mainstay::sim {
 

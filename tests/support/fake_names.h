@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "env/name_service.h"
+#include "base/env/name_service.h"
 
 namespace mainstay::testing {
 

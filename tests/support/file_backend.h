@@ -8,11 +8,11 @@
 #include <string>
 #include <utility>
 
-#include "backend/backend.h"
-#include "common/coding.h"
-#include "common/crc32c.h"
-#include "common/mutex.h"
-#include "env/file_system.h"
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/mutex.h"
+#include "base/env/file_system.h"
+#include "store/backend/backend.h"
 
 namespace mainstay::testing {
 

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <utility>
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 
 namespace mainstay::testing {
 

@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
-#include "common/check.h"
-#include "env/clock.h"
-#include "env/executor.h"
+#include "base/common/check.h"
+#include "base/env/clock.h"
+#include "base/env/executor.h"
 
 namespace mainstay::testing {
 

@@ -10,10 +10,10 @@
 #include <utility>
 #include <vector>
 
-#include "common/check.h"
-#include "env/clock.h"
+#include "base/common/check.h"
+#include "base/env/clock.h"
+#include "member/transport/peers.h"
 #include "raft/types.h"
-#include "transport/peers.h"
 
 namespace mainstay::testing {
 

@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "transport/peers.h"
+#include "member/transport/peers.h"
 
 namespace mainstay::testing {
 

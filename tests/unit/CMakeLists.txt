@@ -1,5 +1,13 @@
-file(GLOB folders RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/*/CMakeLists.txt)
-foreach(folder ${folders})
-  get_filename_component(folder ${folder} DIRECTORY)
-  add_subdirectory(${folder})
+# tests/unit mirrors src. The tests of member/ and of the command-line tools share a few binaries, which
+# are defined one level up, because each test binary takes about half a minute to compile.
+foreach(directory
+    base/common base/env
+    net
+    raft
+    store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
+    member member/transport
+    api/rpc api/http
+    client
+    cmd cmd/main)
+  add_subdirectory(${directory})
 endforeach()

@@ -67,7 +67,7 @@ function(mainstay_library name)
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
   # Tests spend little time in these, and instrumented code takes twice as long to compile when it is optimised.
-  if(MAINSTAY_SANITIZER AND name MATCHES "^(backup|cli|client|http|main|migration|proxy|repair|server|storage)$")
+  if(MAINSTAY_SANITIZER AND name MATCHES "^(backup|cli|client|ctl|datadir|http|main|proxy|repair|server|session|takeover|utl)$")
     target_compile_options(${target} PRIVATE -O0)
   endif()
 

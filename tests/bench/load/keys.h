@@ -4,7 +4,7 @@
 #include <cmath>
 #include <string>
 
-#include "env/random.h"
+#include "base/env/random.h"
 
 namespace mainstay::bench {
 

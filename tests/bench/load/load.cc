@@ -13,7 +13,7 @@
 #include <cstdio>
 #include <set>
 
-#include "env/this_thread.h"
+#include "base/env/this_thread.h"
 #include "tests/bench/load/caller.h"
 #include "tests/bench/load/options.h"
 #include "tests/bench/load/report.h"

@@ -8,7 +8,7 @@
 
 #include "fmt/format.h"
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 
 namespace mainstay::bench {
 namespace {

@@ -4,7 +4,7 @@
 #include <deque>
 #include <utility>
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 #include "tests/bench/load/caller.h"
 #include "tests/bench/load/requests.h"
 

@@ -6,7 +6,7 @@
 
 #include "fmt/format.h"
 
-#include "common/coding.h"
+#include "base/common/coding.h"
 #include "tests/bench/load/requests.h"
 
 namespace mainstay::bench {

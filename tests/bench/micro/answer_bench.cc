@@ -4,12 +4,12 @@
 #include <algorithm>
 #include <vector>
 
-#include "common/check.h"
-#include "mvcc/request.h"
-#include "rpc/encode.h"
+#include "api/rpc/encode.h"
+#include "base/common/check.h"
+#include "store/mvcc/request.h"
+#include "store/watch/key_index.h"
+#include "store/watch/response.h"
 #include "tests/bench/micro/keys.h"
-#include "watch/key_index.h"
-#include "watch/response.h"
 
 namespace mainstay {
 namespace {

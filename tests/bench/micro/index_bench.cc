@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "mvcc/tree.h"
+#include "store/mvcc/tree.h"
 #include "tests/bench/micro/keys.h"
 
 namespace mainstay::mvcc {

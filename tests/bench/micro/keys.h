@@ -6,7 +6,7 @@
 
 #include "fmt/format.h"
 
-#include "env/random.h"
+#include "base/env/random.h"
 
 namespace mainstay::bench {
 

@@ -4,9 +4,9 @@
 
 #include <filesystem>
 
-#include "common/check.h"
+#include "base/common/check.h"
+#include "store/wal/wal.h"
 #include "tests/bench/micro/keys.h"
-#include "wal/wal.h"
 
 namespace mainstay::wal {
 namespace {

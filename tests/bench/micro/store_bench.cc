@@ -5,9 +5,9 @@
 #include <filesystem>
 #include <memory>
 
-#include "common/check.h"
-#include "mvcc/rows.h"
-#include "mvcc/store.h"
+#include "base/common/check.h"
+#include "store/mvcc/rows.h"
+#include "store/mvcc/store.h"
 #include "tests/bench/micro/keys.h"
 
 namespace mainstay::mvcc {

@@ -2,10 +2,10 @@
 // CPU of the whole process: the client's half is about as much as the server's.
 #include <benchmark/benchmark.h>
 
-#include "common/check.h"
-#include "env/clock.h"
-#include "net/grpc.h"
-#include "net/server.h"
+#include "base/common/check.h"
+#include "base/env/clock.h"
+#include "net/grpc/grpc.h"
+#include "net/server/server.h"
 #include "tests/bench/grpc_client.h"
 #include "tests/bench/micro/keys.h"
 

@@ -10,9 +10,9 @@
 
 #include "google/protobuf/stubs/logging.h"
 
-#include "http/json.h"
-#include "http/json_scan.h"
-#include "http/query.h"
+#include "api/http/json.h"
+#include "api/http/json_scan.h"
+#include "api/http/query.h"
 
 namespace mainstay::http {
 namespace {

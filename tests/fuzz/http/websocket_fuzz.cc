@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "http/websocket.h"
+#include "api/http/websocket.h"
 
 namespace mainstay::http {
 namespace {

@@ -6,11 +6,11 @@
 #include <utility>
 #include <vector>
 
-#include "common/check.h"
-#include "common/log.h"
-#include "net/grpc.h"
-#include "net/loop.h"
-#include "net/session.h"
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "net/grpc/grpc.h"
+#include "net/io/loop.h"
+#include "net/server/session.h"
 #include "tests/support/manual_executor.h"
 
 namespace mainstay::net::fuzzing {

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <string>
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "raft/codec.h"
 
 namespace mainstay::raft {

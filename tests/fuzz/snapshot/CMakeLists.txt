@@ -1,12 +1,12 @@
 find_package(OpenSSL REQUIRED)
 mainstay_fuzzer(bolt_fuzz
   SRCS bolt_fuzz.cc ${CMAKE_SOURCE_DIR}/tests/sim/disk.cc
-       ${CMAKE_SOURCE_DIR}/src/snapshot/bolt_reader.cc ${CMAKE_SOURCE_DIR}/src/snapshot/digest.cc
-       ${CMAKE_SOURCE_DIR}/src/snapshot/image_status.cc
-       ${CMAKE_SOURCE_DIR}/src/mvcc/request.cc
+       ${CMAKE_SOURCE_DIR}/src/store/snapshot/bolt_reader.cc ${CMAKE_SOURCE_DIR}/src/store/snapshot/digest.cc
+       ${CMAKE_SOURCE_DIR}/src/store/snapshot/snapshot_status.cc
+       ${CMAKE_SOURCE_DIR}/src/store/mvcc/request.cc
   DEPS common env
   LIBS OpenSSL::Crypto)
 
 mainstay_fuzzer(rows_fuzz
-  SRCS rows_fuzz.cc ${CMAKE_SOURCE_DIR}/src/snapshot/row_stream.cc
+  SRCS rows_fuzz.cc ${CMAKE_SOURCE_DIR}/src/store/snapshot/row_stream.cc
   DEPS common)

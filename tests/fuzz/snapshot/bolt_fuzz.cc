@@ -6,9 +6,9 @@
 #include <cstring>
 #include <string>
 
-#include "common/check.h"
-#include "snapshot/bolt_format.h"
-#include "snapshot/image_status.h"
+#include "base/common/check.h"
+#include "store/snapshot/bolt_format.h"
+#include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
 
 namespace mainstay::snapshot {

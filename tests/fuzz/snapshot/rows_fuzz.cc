@@ -8,10 +8,10 @@
 #include <tuple>
 #include <vector>
 
-#include "common/check.h"
-#include "common/coding.h"
-#include "common/crc32c.h"
-#include "snapshot/row_stream.h"
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "store/snapshot/row_stream.h"
 
 namespace mainstay::snapshot {
 namespace {

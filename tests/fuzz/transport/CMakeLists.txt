@@ -1,7 +1,7 @@
 mainstay_fuzzer(transport_stream_fuzz
-  SRCS stream_fuzz.cc ${CMAKE_SOURCE_DIR}/src/transport/stream_codec.cc ${CMAKE_SOURCE_DIR}/src/raft/codec.cc
-    ${CMAKE_SOURCE_DIR}/src/raft/types.cc ${CMAKE_SOURCE_DIR}/src/net/http1_parser.cc
-    ${CMAKE_SOURCE_DIR}/src/net/http.cc
-    ${CMAKE_SOURCE_DIR}/src/net/block_cache.cc
+  SRCS stream_fuzz.cc ${CMAKE_SOURCE_DIR}/src/member/transport/stream_codec.cc ${CMAKE_SOURCE_DIR}/src/raft/codec.cc
+    ${CMAKE_SOURCE_DIR}/src/raft/types.cc ${CMAKE_SOURCE_DIR}/src/net/http/http1_parser.cc
+    ${CMAKE_SOURCE_DIR}/src/net/http/http.cc
+    ${CMAKE_SOURCE_DIR}/src/net/io/block_cache.cc
   DEPS common
   LIBS absl::strings fmt::fmt)

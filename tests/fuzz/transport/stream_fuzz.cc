@@ -7,9 +7,9 @@
 #include <string_view>
 #include <vector>
 
-#include "common/check.h"
-#include "net/http1_parser.h"
-#include "transport/stream_codec.h"
+#include "base/common/check.h"
+#include "member/transport/stream_codec.h"
+#include "net/http/http1_parser.h"
 
 namespace mainstay::transport {
 namespace {

@@ -6,11 +6,11 @@
 #include <cstdint>
 #include <string>
 
-#include "common/check.h"
-#include "common/crc32c.h"
+#include "base/common/check.h"
+#include "base/common/crc32c.h"
+#include "store/wal/record.h"
+#include "store/wal/wal.h"
 #include "tests/sim/disk.h"
-#include "wal/record.h"
-#include "wal/wal.h"
 
 namespace mainstay::wal {
 namespace {

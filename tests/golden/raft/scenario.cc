@@ -6,7 +6,7 @@
 
 #include "fmt/format.h"
 
-#include "common/check.h"
+#include "base/common/check.h"
 #include "raft/codec.h"
 
 namespace mainstay::raft {

@@ -1,6 +1,6 @@
 // Goal: requests over real sockets come back answered, or say precisely what became of them.
 // Method: net::Client against net::Server, and against sockets that do not serve.
-#include "net/client.h"
+#include "net/client/client.h"
 
 #include <gtest/gtest.h>
 

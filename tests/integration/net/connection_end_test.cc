@@ -9,8 +9,8 @@
 
 #include "fmt/format.h"
 
-#include "net/loop_timer.h"
-#include "net/socket_io.h"
+#include "net/io/loop_timer.h"
+#include "net/io/socket_io.h"
 #include "tests/integration/net/fixture.h"
 #include "tests/support/http2_frames.h"
 

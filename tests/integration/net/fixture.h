@@ -14,10 +14,10 @@
 #include <string>
 #include <string_view>
 
-#include "common/mutex.h"
-#include "net/grpc.h"
-#include "net/loop.h"
-#include "net/server.h"
+#include "base/common/mutex.h"
+#include "net/grpc/grpc.h"
+#include "net/io/loop.h"
+#include "net/server/server.h"
 
 namespace mainstay::net {
 

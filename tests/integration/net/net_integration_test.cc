@@ -10,7 +10,7 @@
 #include <filesystem>
 #include <thread>
 
-#include "common/log.h"
+#include "base/common/log.h"
 #include "tests/integration/net/fixture.h"
 
 namespace mainstay::net {

@@ -12,13 +12,13 @@
 #include <filesystem>
 #include <fstream>
 
-#include "common/log.h"
-#include "common/mutex.h"
-#include "net/tls_monitor.h"
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "base/x509/files.h"
+#include "base/x509/names.h"
+#include "net/tls/tls_monitor.h"
 #include "tests/integration/net/fixture.h"
 #include "tests/support/authority.h"
-#include "x509/files.h"
-#include "x509/names.h"
 
 namespace mainstay::net {
 namespace {

@@ -1,5 +1,5 @@
 add_executable(damage_store damage_store.cc)
-target_link_libraries(damage_store PRIVATE ms_storage)
+target_link_libraries(damage_store PRIVATE ms_datadir)
 
 find_package(Python3 COMPONENTS Interpreter)
 if(NOT Python3_FOUND)

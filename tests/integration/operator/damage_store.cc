@@ -8,11 +8,11 @@
 #include <string>
 #include <vector>
 
-#include "backend/backend.h"
-#include "common/go_text.h"
-#include "mvcc/request.h"
-#include "mvcc/rows.h"
-#include "storage/data_dir.h"
+#include "base/common/go_text.h"
+#include "member/datadir/data_dir.h"
+#include "store/backend/backend.h"
+#include "store/mvcc/request.h"
+#include "store/mvcc/rows.h"
 
 namespace mainstay {
 namespace {

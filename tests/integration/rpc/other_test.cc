@@ -8,10 +8,10 @@
 #include <latch>
 #include <thread>
 
-#include "common/coding.h"
+#include "api/rpc/errors.h"
+#include "base/common/coding.h"
 #include "proto/grpc/health/v1/health.grpc.pb.h"
 #include "proto/grpc/reflection/v1/reflection.pb.h"
-#include "rpc/errors.h"
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {

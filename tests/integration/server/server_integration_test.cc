@@ -10,9 +10,9 @@
 #include <set>
 #include <thread>
 
-#include "backend/backend.h"
+#include "member/server/server.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "server/server.h"
+#include "store/backend/backend.h"
 
 namespace mainstay::server {
 namespace {

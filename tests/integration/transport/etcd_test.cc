@@ -18,12 +18,12 @@
 
 #include "fmt/format.h"
 
-#include "env/address.h"
-#include "env/executor.h"
-#include "membership/member.h"
+#include "base/env/address.h"
+#include "base/env/executor.h"
+#include "member/transport/network.h"
+#include "store/membership/member.h"
 #include "tests/support/authority.h"
-#include "tests/unit/transport/recording_host.h"
-#include "transport/network.h"
+#include "tests/unit/member/transport/recording_host.h"
 
 extern char** environ;
 

@@ -8,8 +8,8 @@
 #include <atomic>
 #include <thread>
 
-#include "env/random.h"
-#include "mvcc/store.h"
+#include "base/env/random.h"
+#include "store/mvcc/store.h"
 
 namespace mainstay::mvcc {
 namespace {

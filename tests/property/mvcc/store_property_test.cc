@@ -11,9 +11,9 @@
 #include <filesystem>
 #include <variant>
 
-#include "common/crc32c.h"
-#include "env/random.h"
-#include "mvcc/store.h"
+#include "base/common/crc32c.h"
+#include "base/env/random.h"
+#include "store/mvcc/store.h"
 #include "tests/property/mvcc/twin.h"
 
 namespace mainstay::mvcc {

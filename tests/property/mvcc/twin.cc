@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "common/crc32c.h"
+#include "base/common/crc32c.h"
 
 namespace mainstay::mvcc {
 namespace {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "mvcc/request.h"
+#include "store/mvcc/request.h"
 
 namespace mainstay::mvcc {
 

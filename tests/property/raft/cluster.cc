@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "common/check.h"
-#include "common/coding.h"
+#include "base/common/check.h"
+#include "base/common/coding.h"
 #include "raft/codec.h"
 
 namespace mainstay::raft {

@@ -5,8 +5,8 @@
 #include <string>
 #include <utility>
 
-#include "common/check.h"
-#include "common/coding.h"
+#include "base/common/check.h"
+#include "base/common/coding.h"
 #include "raft/codec.h"
 #include "raft/conf_change.h"
 

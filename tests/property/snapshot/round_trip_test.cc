@@ -9,14 +9,14 @@
 #include <cstdlib>
 #include <memory>
 
-#include "backend/backend.h"
-#include "env/random.h"
-#include "mvcc/rows.h"
-#include "mvcc/store.h"
-#include "snapshot/bolt_writer.h"
-#include "snapshot/export.h"
-#include "snapshot/image_status.h"
-#include "snapshot/import.h"
+#include "base/env/random.h"
+#include "store/backend/backend.h"
+#include "store/mvcc/rows.h"
+#include "store/mvcc/store.h"
+#include "store/snapshot/bolt_writer.h"
+#include "store/snapshot/export.h"
+#include "store/snapshot/import.h"
+#include "store/snapshot/snapshot_status.h"
 #include "tests/property/mvcc/twin.h"
 #include "tests/sim/disk.h"
 

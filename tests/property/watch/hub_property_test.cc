@@ -7,8 +7,8 @@
 #include <cstdlib>
 #include <set>
 
-#include "tests/unit/watch/harness.h"
-#include "watch/key_index.h"
+#include "store/watch/key_index.h"
+#include "tests/unit/store/watch/harness.h"
 
 namespace mainstay::watch {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "google/protobuf/descriptor.h"
 
-#include "env/random.h"
+#include "base/env/random.h"
 
 namespace mainstay::wire {
 

@@ -12,15 +12,15 @@
 
 #include "google/protobuf/util/message_differencer.h"
 
-#include "common/coding.h"
-#include "mvcc/request.h"
+#include "base/common/coding.h"
+#include "base/wire/parse.h"
+#include "member/request/entry_codec.h"
+#include "member/request/request_kinds.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 #include "proto/raftpb/raft.pb.h"
 #include "raft/codec.h"
-#include "request/entry_codec.h"
-#include "request/request_kinds.h"
+#include "store/mvcc/request.h"
 #include "tests/property/wire/inputs.h"
-#include "wire/parse.h"
 
 namespace mainstay::wire {
 namespace {

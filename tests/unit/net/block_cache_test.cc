@@ -1,6 +1,6 @@
 // Goal: cached blocks are large enough and never shared, and a thread keeps only so many.
 // Method: a test that counts runs on a new thread, whose cache is empty.
-#include "net/block_cache.h"
+#include "net/io/block_cache.h"
 
 #include <cstdint>
 #include <cstring>
@@ -11,7 +11,7 @@
 
 #include "gtest/gtest.h"
 
-#include "net/http2_memory.h"
+#include "net/server/http2_memory.h"
 
 namespace mainstay::net {
 namespace {

@@ -1,6 +1,6 @@
 // Goal: the gRPC layer frames, refuses and ends calls as grpc-go does.
 // Method: a Stream without a connection; request bytes cut at every place.
-#include "net/grpc.h"
+#include "net/grpc/grpc.h"
 
 #include <gtest/gtest.h>
 #include <zlib.h>
@@ -8,9 +8,9 @@
 #include <map>
 #include <thread>
 
-#include "common/coding.h"
-#include "net/in_queue.h"
-#include "net/loop.h"
+#include "base/common/coding.h"
+#include "net/io/in_queue.h"
+#include "net/io/loop.h"
 #include "tests/support/manual_executor.h"
 
 namespace mainstay::net {

@@ -1,9 +1,9 @@
 // Goal: responses are understood wherever they are cut, and what is none is refused.
-#include "net/http1_parser.h"
+#include "net/http/http1_parser.h"
 
 #include <gtest/gtest.h>
 
-#include "net/url.h"
+#include "net/http/url.h"
 
 namespace mainstay::net {
 namespace {

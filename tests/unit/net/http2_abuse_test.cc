@@ -5,8 +5,8 @@
 #include <malloc.h>
 #include <nghttp2/nghttp2.h>
 
-#include "net/loop.h"
-#include "net/session.h"
+#include "net/io/loop.h"
+#include "net/server/session.h"
 #include "tests/support/http2_frames.h"
 #include "tests/support/manual_executor.h"
 

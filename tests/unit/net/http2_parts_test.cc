@@ -5,9 +5,9 @@
 
 #include "gtest/gtest.h"
 
-#include "net/http2_pings.h"
-#include "net/http2_stream_ids.h"
-#include "net/out_queue.h"
+#include "net/io/out_queue.h"
+#include "net/server/http2_pings.h"
+#include "net/server/http2_stream_ids.h"
 
 namespace mainstay::net {
 namespace {

@@ -1,5 +1,5 @@
 // Goal: a loop is served at all times, whichever of its threads is lent to whom.
-#include "net/loop.h"
+#include "net/io/loop.h"
 
 #include <gtest/gtest.h>
 
@@ -12,9 +12,9 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "env/clock.h"
-#include "env/inline_policy.h"
-#include "env/inline_runner.h"
+#include "base/env/clock.h"
+#include "base/env/inline_policy.h"
+#include "base/env/inline_runner.h"
 
 namespace mainstay::net {
 namespace {

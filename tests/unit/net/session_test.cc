@@ -1,7 +1,7 @@
 // Goal: HTTP/1.1 and HTTP/2 sessions take what peers send, whole or dripped, and refuse what is
 // dangerous.
 // Method: sessions without a socket; time is an argument.
-#include "net/session.h"
+#include "net/server/session.h"
 
 #include <gtest/gtest.h>
 #include <nghttp2/nghttp2.h>
@@ -10,9 +10,9 @@
 
 #include "fmt/format.h"
 
-#include "net/http_text.h"
-#include "net/in_queue.h"
-#include "net/loop.h"
+#include "net/http/http_text.h"
+#include "net/io/in_queue.h"
+#include "net/io/loop.h"
 #include "tests/support/manual_executor.h"
 
 namespace mainstay::net {

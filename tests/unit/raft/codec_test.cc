@@ -5,8 +5,8 @@
 
 #include <gtest/gtest.h>
 
-#include "common/coding.h"
-#include "common/limits.h"
+#include "base/common/coding.h"
+#include "base/common/limits.h"
 
 namespace mainstay::raft {
 namespace {

@@ -1,0 +1,273 @@
+#include "api/http/front.h"
+
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "api/http/gateway.h"
+#include "api/http/gateway_socket.h"
+#include "api/http/profiles.h"
+#include "api/http/websocket.h"
+#include "api/rpc/grpc_handler.h"
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "net/http/http_text.h"
+
+namespace mainstay::http {
+namespace {
+
+constexpr std::string_view kGatewayPrefix = "/v3/";
+constexpr std::string_view kOldPrefix = "/v3beta/";
+// Scrapes share the pool with reads, so they must not fill its queue.
+constexpr double kScrapesMax = 128;
+
+bool Contains(const std::vector<std::string>& list, std::string_view value) {
+  return std::find(list.begin(), list.end(), value) != list.end();
+}
+
+bool StartsWith(std::string_view text, std::string_view prefix) {
+  return text.substr(0, prefix.size()) == prefix;
+}
+
+// The host of "host:port", "[::1]:port", "host".
+std::string_view HostOf(std::string_view authority) {
+  if (!authority.empty() && authority[0] == '[') {
+    const size_t end = authority.find(']');
+    return end == std::string_view::npos ? authority : authority.substr(1, end - 1);
+  }
+  return authority.substr(0, authority.find(':'));
+}
+
+// A request that is answered without its body, now or later.
+class EndpointSink : public net::StreamSink {
+ public:
+  explicit EndpointSink(ExchangePtr exchange) : exchange_(std::move(exchange)) {}
+  void OnBody(Buffer) override {}
+  void OnEnd() override {}
+  void OnClosed() override { exchange_->Detach(); }
+
+ protected:
+  const ExchangePtr exchange_;
+};
+
+// Answers once the request is whole: what breaks the protocol behind its head is then answered as
+// that.
+class NotFoundSink : public EndpointSink {
+ public:
+  using EndpointSink::EndpointSink;
+  void OnEnd() override { exchange_->Text(kHttpNotFound, "404 page not found"); }
+};
+
+void AppendField(std::string* json, std::string_view name, std::string_view raw) {
+  if (json->size() > 1) {
+    *json += ',';
+  }
+  AppendJsonString(json, name);
+  *json += ':';
+  *json += raw;
+}
+
+std::string RefusedHostText(std::string_view host) {
+  return "mainstay does not know the host \"" + std::string(host) +
+         "\" of this request.\n\n"
+         "Either use TLS, where every host is allowed, or add the name to --host-whitelist, for "
+         "example --host-whitelist=" +
+         std::string(host) +
+         ".\n\n"
+         "The check keeps web pages from reaching this server by DNS rebinding (CVE-2018-5702).";
+}
+
+}  // namespace
+
+HttpFront::HttpFront(rpc::Services& services, FrontOptions options)
+    : services_(services),
+      options_(std::move(options)),
+      health_metrics_(services.metric_registry()),
+      scrapes_(services.metric_registry()) {}
+
+namespace {
+
+Counter& ScrapesWith(MetricRegistry& registry, std::string code) {
+  return registry.AddCounter("promhttp_metric_handler_requests_total",
+                             "Total number of scrapes by HTTP status code.",
+                             {{"code", std::move(code)}});
+}
+
+}  // namespace
+
+HttpFront::Scrapes::Scrapes(MetricRegistry& r)
+    : in_flight(r.AddGauge("promhttp_metric_handler_requests_in_flight",
+                           "Current number of scrapes being served.")),
+      ok(ScrapesWith(r, "200")),
+      unavailable(ScrapesWith(r, "503")) {
+  ScrapesWith(r, "500");
+}
+
+bool HttpFront::HostAllowed(const net::Stream& stream) const {
+  if (stream.peer().tls || options_.host_whitelist.empty() ||
+      Contains(options_.host_whitelist, "*")) {
+    return true;
+  }
+  return Contains(options_.host_whitelist, HostOf(stream.head().authority));
+}
+
+// A client whose certificate has a name may take it for its login, which over the gateway it is
+// not.
+bool HttpFront::NameWouldMislead(const net::Stream& stream) const {
+  const std::string& path = stream.head().path;
+  return services_.options().client_certificates && options_.gateway &&
+         !stream.peer().common_name.empty() && services_.server().authorizer().enabled() &&
+         (StartsWith(path, kGatewayPrefix) || StartsWith(path, kOldPrefix));
+}
+
+// True if the request was a preflight, which is answered now.
+bool HttpFront::AddCors(Exchange& exchange) const {
+  const std::string_view origin = exchange.head().headers.Get("origin");
+  const bool any = options_.cors.empty() || Contains(options_.cors, "*");
+  if (any || Contains(options_.cors, origin)) {
+    exchange.AddField("access-control-allow-methods", "POST, GET, OPTIONS, PUT, DELETE");
+    exchange.AddField("access-control-allow-origin", any ? "*" : std::string(origin));
+    exchange.AddField("access-control-allow-headers", "accept, content-type, authorization");
+  }
+  if (exchange.head().method == "OPTIONS") {
+    exchange.Respond(kHttpOk, {}, "");
+    return true;
+  }
+  return false;
+}
+
+std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
+  auto exchange = std::make_shared<Exchange>(stream);
+  rpc::Loop& loop = rpc::NetLoop::Of(stream.loop());
+  if (!options_.metrics_only) {
+    if (!HostAllowed(stream)) {
+      exchange->Text(kHttpMisdirected, RefusedHostText(HostOf(stream.head().authority)));
+      return std::make_unique<EndpointSink>(exchange);
+    }
+    if (NameWouldMislead(stream)) {
+      exchange->Text(kHttpBadRequest,
+                     "CommonName of client sending a request against gateway will be ignored and "
+                     "not used as expected");
+      return std::make_unique<EndpointSink>(exchange);
+    }
+    if (AddCors(*exchange)) {
+      return std::make_unique<EndpointSink>(exchange);
+    }
+    std::string path = stream.head().path;
+    if (options_.profiles && StartsWith(path, kProfilesPath)) {
+      return ServeProfile(loop, exchange);
+    }
+    if (StartsWith(path, kOldPrefix)) {
+      path = std::string(kGatewayPrefix) + path.substr(kOldPrefix.size());
+    }
+    if (options_.gateway && StartsWith(path, kGatewayPrefix)) {
+      if (WantsWebSocket(stream.head())) {
+        return StartGatewaySocket(services_, loop, stream, path);
+      }
+      return StartGateway(services_, loop, exchange, path);
+    }
+  }
+  if (!ServeEndpoint(loop, exchange)) {
+    return std::make_unique<NotFoundSink>(exchange);
+  }
+  return std::make_unique<EndpointSink>(exchange);
+}
+
+bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
+  const std::string& path = exchange->head().path;
+  if (path == "/metrics") {
+    ServeMetrics(loop, exchange);
+    return true;
+  }
+  if (ServeHealth(loop, health_metrics_, options_.certificate_check, exchange)) {
+    return true;
+  }
+  if (options_.metrics_only) {
+    return false;
+  }
+  if (path == "/version") {
+    if (exchange->RequireGet()) {
+      exchange->Respond(kHttpOk, {{"content-type", kJson}}, VersionJson());
+    }
+    return true;
+  }
+  if (path == "/debug/vars") {
+    if (exchange->RequireGet()) {
+      exchange->Respond(kHttpOk, {{"content-type", "application/json; charset=utf-8"}},
+                        DebugVarsJson());
+    }
+    return true;
+  }
+  return false;
+}
+
+void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
+  // Some hundred kilobytes of text: not the loop's work.
+  auto text = std::make_shared<std::string>();
+  scrapes_.in_flight.Add(1);
+  const bool gzip = net::AcceptsGzip(exchange->head().headers.Get("accept-encoding"));
+  const auto render = [text, gzip, &registry = services_.metric_registry()] {
+    *text = gzip ? net::GzipCompress(registry.RenderText()) : registry.RenderText();
+  };
+  const auto respond = [this, text, gzip, exchange] {
+    scrapes_.in_flight.Add(-1);
+    scrapes_.ok.Add();
+    if (gzip) {
+      exchange->AddField("content-encoding", "gzip");
+    }
+    exchange->Respond(kHttpOk, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
+                      *text);
+  };
+  const bool taken = scrapes_.in_flight.value() <= kScrapesMax && loop.RunInPool(render, respond);
+  if (!taken) {
+    scrapes_.in_flight.Add(-1);
+    scrapes_.unavailable.Add();
+    exchange->Text(kHttpUnavailable, "overloaded");
+  }
+}
+
+std::string HttpFront::VersionJson() const {
+  const server::MemberStatus status = services_.server().GetStatus();
+  std::string json = "{";
+  AppendField(&json, "etcdserver", JsonString(status.version));
+  AppendField(&json, "etcdcluster",
+              JsonString(status.cluster_version.empty() ? "not_decided" : status.cluster_version));
+  AppendField(&json, "storage",
+              JsonString(status.storage_version.empty() ? "unknown" : status.storage_version));
+  AppendField(&json, "mainstay", JsonString(options_.mainstay_version));
+  AppendField(&json, "commit", JsonString(options_.commit));
+  return json + "}";
+}
+
+std::string HttpFront::DebugVarsJson() const {
+  const server::MemberStatus status = services_.server().GetStatus();
+  const server::HealthInfo health = services_.server().GetHealth();
+  const server::HeaderInfo header = services_.server().Header();
+  rlimit files{};
+  getrlimit(RLIMIT_NOFILE, &files);
+  std::string raft = "{";
+  AppendField(&raft, "id", JsonString(HexId(header.member_id.value())));
+  AppendField(&raft, "term", std::to_string(status.raft_term));
+  AppendField(&raft, "commit", std::to_string(status.raft_index));
+  AppendField(&raft, "lead", JsonString(HexId(status.leader.value())));
+  AppendField(&raft, "raftState", JsonString(health.is_leader ? "StateLeader" : "StateFollower"));
+  AppendField(&raft, "applied", std::to_string(status.raft_applied_index));
+  raft += '}';
+  std::string command_line = "[";
+  for (const std::string& argument : options_.command_line) {
+    command_line += command_line.size() > 1 ? "," : "";
+    AppendJsonString(&command_line, argument);
+  }
+  command_line += ']';
+  std::string json = "{";
+  AppendField(&json, "cmdline", command_line);
+  AppendField(&json, "file_descriptor_limit", std::to_string(files.rlim_cur));
+  AppendField(&json, "memstats", "{}");
+  AppendField(&json, "raft.status", raft);
+  return json + "}";
+}
+
+}  // namespace mainstay::http

@@ -1,0 +1,256 @@
+#include "api/http/health.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+
+#include "api/http/query.h"
+#include "api/rpc/errors.h"
+#include "base/common/go_text.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+
+namespace mainstay::http {
+namespace {
+
+using Done = absl::AnyInvocable<void(std::string_view error)>;
+
+constexpr std::string_view kAwaitsHandOver = "the cluster waits for mainstayctl migrate";
+
+std::string_view HealthAlarmName(server::AlarmType type) {
+  switch (type) {
+    case server::AlarmType::kNoSpace:
+      return "NOSPACE";
+    case server::AlarmType::kCorrupt:
+      return "CORRUPT";
+    case server::AlarmType::kNone:
+      break;
+  }
+  return "UNKNOWN";
+}
+
+// Empty text: a linearizable read would be served now. Else why not.
+void CheckLinearizableRead(rpc::Loop& loop, Done done) {
+  server::Server& server = loop.services().server();
+  if (loop.services().starting()) {
+    return done(rpc::kStartingText);
+  }
+  if (server.ReadBarrierInline()) {
+    return done("");
+  }
+  server.ReadBarrier(loop.Await([done = std::move(done)](server::Reply&& reply) mutable {
+    done(reply.error == Error::kOk ? std::string_view() : rpc::ErrorText(reply.error));
+  }));
+}
+
+// A reason that is known before asking; empty if there is none.
+std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
+  return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
+         : health.migrating    ? kAwaitsHandOver
+         : health.disk_stalled ? "the disk of the log does not answer"
+         : !health.serving     ? rpc::ErrorText(Error::kNoLeader)
+                               : std::string_view();
+}
+
+std::string_view SerializableRead(const server::HealthInfo& health) {
+  return health.fatal ? rpc::ErrorText(Error::kStopped) : std::string_view();
+}
+
+// ---- /health
+void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view reason) {
+  const bool ok = reason.empty();
+  (ok ? metrics.success : metrics.failures).Add();
+  std::string body = std::string("{\"health\":\"") + (ok ? "true" : "false") + "\",\"reason\":";
+  AppendJsonString(&body, reason);
+  body += '}';
+  if (!ok) {
+    return exchange.Text(kHttpUnavailable, body);
+  }
+  exchange.Respond(kHttpOk, {{"content-type", "text/plain; charset=utf-8"}}, body);
+}
+
+void ServeHealthEndpoint(rpc::Loop& loop,
+                         HealthMetrics& metrics,
+                         const CertificateCheck& certificate,
+                         const ExchangePtr& exchange) {
+  const Query query(exchange->head().query);
+  const std::vector<std::string> excluded = query.All("exclude");
+  const server::HealthInfo health = loop.services().server().GetHealth();
+  for (const server::AlarmMember& alarm : health.alarms) {
+    const std::string name(HealthAlarmName(alarm.type));
+    if (std::find(excluded.begin(), excluded.end(), name) == excluded.end()) {
+      return RespondHealth(metrics, *exchange, "ALARM " + name);
+    }
+  }
+  if (query.First("serializable") == "true") {
+    const std::string_view error = SerializableRead(health);
+    return RespondHealth(metrics, *exchange,
+                         error.empty() ? "" : "RANGE ERROR:" + std::string(error));
+  }
+  if (const std::string problem = certificate ? certificate() : ""; !problem.empty()) {
+    return RespondHealth(metrics, *exchange, "TLS CERTIFICATE:" + problem);
+  }
+  if (health.migrating) {
+    return RespondHealth(metrics, *exchange, kAwaitsHandOver);
+  }
+  if (!health.has_leader) {
+    return RespondHealth(metrics, *exchange, "RAFT NO LEADER");
+  }
+  CheckLinearizableRead(loop, [&metrics, exchange](std::string_view error) {
+    RespondHealth(metrics, *exchange, error.empty() ? "" : "RANGE ERROR:" + std::string(error));
+  });
+}
+
+// ---- /livez, /readyz
+constexpr std::string_view kLinearizable = "linearizable_read";
+constexpr std::string_view kCertificate = "tls_certificate";
+
+struct Check {
+  std::string_view name;
+  std::string error;  // empty: ok
+};
+
+std::string SyncCheck(std::string_view name, const server::HealthInfo& health) {
+  if (name == "data_corruption") {
+    for (const server::AlarmMember& alarm : health.alarms) {
+      if (alarm.type == server::AlarmType::kCorrupt) {
+        return "alarm activated: CORRUPT";
+      }
+    }
+  } else if (name == kLinearizable) {
+    return std::string(WhyNotLinearizable(health));
+  } else if (name == "serializable_read") {
+    return std::string(SerializableRead(health));
+  } else if (name == "non_learner" && health.is_learner) {
+    return "not supported for learner";
+  }
+  return {};
+}
+
+void RespondChecks(HealthMetrics& metrics,
+                   Exchange& exchange,
+                   std::string_view type,
+                   const std::vector<Check>& checks) {
+  std::string lines;
+  bool ok = true;
+  for (const Check& check : checks) {
+    const bool passed = check.error.empty();
+    metrics.Count(type, check.name, passed);
+    ok = ok && passed;
+    lines += passed ? "[+]" : "[-]";
+    lines += check.name;
+    lines += passed ? " ok\n" : " failed: " + check.error + "\n";
+  }
+  if (!ok) {
+    return exchange.Text(kHttpUnavailable, lines);
+  }
+  const bool verbose = exchange.alive() && Query(exchange.head().query).Has("verbose");
+  exchange.Text(kHttpOk, verbose ? lines + "ok" : "ok");
+}
+
+void RunChecks(rpc::Loop& loop,
+               HealthMetrics& metrics,
+               const CertificateCheck& certificate,
+               const ExchangePtr& exchange,
+               std::string_view type,
+               const std::vector<std::string_view>& names) {
+  const std::vector<std::string> excluded = Query(exchange->head().query).All("exclude");
+  const server::HealthInfo health = loop.services().server().GetHealth();
+  std::vector<Check> checks;
+  bool linearizable = false;
+  for (std::string_view name : names) {
+    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end() ||
+        (name == kCertificate && !certificate)) {
+      continue;
+    }
+    checks.push_back({name, name == kCertificate ? certificate() : SyncCheck(name, health)});
+    linearizable = linearizable || (name == kLinearizable && checks.back().error.empty());
+  }
+  if (!linearizable) {
+    return RespondChecks(metrics, *exchange, type, checks);
+  }
+  CheckLinearizableRead(
+      loop, [&metrics, exchange, type, checks = std::move(checks)](std::string_view error) mutable {
+        for (Check& check : checks) {
+          if (check.name == kLinearizable) {
+            check.error = error;
+          }
+        }
+        RespondChecks(metrics, *exchange, type, checks);
+      });
+}
+
+// "/readyz" or "/readyz/<check>": the checks to run; empty if there are none such.
+std::vector<std::string_view> ChecksOf(std::string_view path,
+                                       std::string_view root,
+                                       const std::vector<std::string_view>& all) {
+  if (path == root) {
+    return all;
+  }
+  for (std::string_view name : all) {
+    if (path.size() == root.size() + 1 + name.size() && path.substr(root.size() + 1) == name) {
+      return {name};
+    }
+  }
+  return {};
+}
+
+}  // namespace
+
+HealthMetrics::HealthMetrics(MetricRegistry& r)
+    : registry(r),
+      success(r.AddCounter("etcd_server_health_success",
+                           "The total number of successful health checks")),
+      failures(r.AddCounter("etcd_server_health_failures",
+                            "The total number of failed health checks")) {}
+
+void HealthMetrics::Count(std::string_view type, std::string_view name, bool ok) {
+  registry
+      .AddGauge("etcd_server_healthcheck", "The result of each kind of healthcheck.",
+                {{"type", std::string(type)}, {"name", std::string(name)}})
+      .Set(ok ? 1 : 0);
+  registry
+      .AddCounter("etcd_server_healthchecks_total", "The total number of each kind of healthcheck.",
+                  {{"type", std::string(type)},
+                   {"name", std::string(name)},
+                   {"status", ok ? "success" : "error"}})
+      .Add();
+}
+
+bool ServeHealth(rpc::Loop& loop,
+                 HealthMetrics& metrics,
+                 const CertificateCheck& certificate,
+                 const ExchangePtr& exchange) {
+  static const std::vector<std::string_view> kLive = {"serializable_read"};
+  static const std::vector<std::string_view> kReady = {"data_corruption", "serializable_read",
+                                                       kLinearizable, "non_learner", kCertificate};
+  const std::string path = exchange->head().path;
+  if (path == "/health") {
+    if (exchange->RequireGet()) {
+      ServeHealthEndpoint(loop, metrics, certificate, exchange);
+    }
+    return true;
+  }
+  for (const auto& [root, type, all] :
+       {std::tuple("/livez", "livez", &kLive), std::tuple("/readyz", "readyz", &kReady)}) {
+    const std::string_view prefix(root);
+    if (path.compare(0, prefix.size(), prefix) != 0) {
+      continue;
+    }
+    const std::vector<std::string_view> names = ChecksOf(path, prefix, *all);
+    if (names.empty()) {
+      continue;
+    }
+    if (exchange->RequireGet()) {
+      RunChecks(loop, metrics, certificate, exchange, type, names);
+    }
+    return true;
+  }
+  return false;
+}
+
+}  // namespace mainstay::http

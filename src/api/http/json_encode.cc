@@ -1,0 +1,123 @@
+#include <vector>
+
+#include "fmt/format.h"
+#include "google/protobuf/descriptor.h"
+
+#include "api/http/json_message.h"
+#include "base/common/check.h"
+#include "base/common/go_text.h"
+#include "base/common/utf8.h"
+
+namespace mainstay::http {
+namespace {
+
+namespace pb = google::protobuf;
+using pb::FieldDescriptor;
+
+class Encoder {
+ public:
+  void Message(const pb::Message& message);
+  bool ok() const { return ok_; }
+  std::string TakeText() { return std::move(out_); }
+
+ private:
+  // The value, or the one at `index` of a repeated field.
+  void Value(const pb::Message& message, const FieldDescriptor& field, int index);
+  void Text(const std::string& text);
+
+  std::string out_;
+  bool ok_ = true;
+};
+
+void Encoder::Message(const pb::Message& message) {
+  std::vector<const FieldDescriptor*> fields;
+  message.GetReflection()->ListFields(message, &fields);
+  out_.push_back('{');
+  for (size_t i = 0; i < fields.size(); ++i) {
+    const FieldDescriptor& field = *fields[i];
+    out_ += i == 0 ? "\"" : ",\"";
+    out_ += field.name();
+    out_ += "\":";
+    if (!field.is_repeated()) {
+      Value(message, field, 0);
+      continue;
+    }
+    const int count = message.GetReflection()->FieldSize(message, &field);
+    for (int k = 0; k < count; ++k) {
+      out_.push_back(k == 0 ? '[' : ',');
+      Value(message, field, k);
+    }
+    out_.push_back(']');
+  }
+  out_.push_back('}');
+}
+
+void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, int index) {
+  const pb::Reflection& r = *message.GetReflection();
+  const bool many = field.is_repeated();
+  switch (field.cpp_type()) {
+    case FieldDescriptor::CPPTYPE_MESSAGE:
+      return Message(many ? r.GetRepeatedMessage(message, &field, index)
+                          : r.GetMessage(message, &field));
+    case FieldDescriptor::CPPTYPE_STRING: {
+      std::string held;
+      const std::string& text = many ? r.GetRepeatedStringReference(message, &field, index, &held)
+                                     : r.GetStringReference(message, &field, &held);
+      if (field.type() == FieldDescriptor::TYPE_STRING) {
+        return Text(text);
+      }
+      out_.push_back('"');
+      out_ += ToBase64(text);
+      out_.push_back('"');
+      return;
+    }
+    case FieldDescriptor::CPPTYPE_BOOL:
+      out_ += (many ? r.GetRepeatedBool(message, &field, index) : r.GetBool(message, &field))
+                  ? "true"
+                  : "false";
+      return;
+    case FieldDescriptor::CPPTYPE_INT32:
+      out_ += fmt::to_string(many ? r.GetRepeatedInt32(message, &field, index)
+                                  : r.GetInt32(message, &field));
+      return;
+    case FieldDescriptor::CPPTYPE_UINT32:
+      out_ += fmt::to_string(many ? r.GetRepeatedUInt32(message, &field, index)
+                                  : r.GetUInt32(message, &field));
+      return;
+    case FieldDescriptor::CPPTYPE_INT64:
+      out_ += fmt::format("\"{}\"", many ? r.GetRepeatedInt64(message, &field, index)
+                                         : r.GetInt64(message, &field));
+      return;
+    case FieldDescriptor::CPPTYPE_UINT64:
+      out_ += fmt::format("\"{}\"", many ? r.GetRepeatedUInt64(message, &field, index)
+                                         : r.GetUInt64(message, &field));
+      return;
+    case FieldDescriptor::CPPTYPE_ENUM: {
+      const int number =
+          many ? r.GetRepeatedEnumValue(message, &field, index) : r.GetEnumValue(message, &field);
+      const pb::EnumValueDescriptor* const value = field.enum_type()->FindValueByNumber(number);
+      out_ += value == nullptr ? fmt::to_string(number) : fmt::format("\"{}\"", value->name());
+      return;
+    }
+    default:
+      MS_CHECK_MSG(false, field.full_name());  // no message of the API has a float
+  }
+}
+
+void Encoder::Text(const std::string& text) {
+  ok_ = ok_ && ValidUtf8(text);
+  AppendJsonString(&out_, text);
+}
+
+}  // namespace
+
+StatusOr<std::string> EncodeJson(const pb::Message& message) {
+  Encoder encoder;
+  encoder.Message(message);
+  if (!encoder.ok()) {
+    return Internal("a string of the answer is no UTF-8");
+  }
+  return encoder.TakeText();
+}
+
+}  // namespace mainstay::http

@@ -1,0 +1,329 @@
+#include "api/rpc/auth.h"
+
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "api/rpc/protobuf.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
+#include "store/auth/view.h"
+
+namespace mainstay::rpc::auth_service {
+namespace {
+
+using server::Access;
+using server::RequestKind;
+
+// The answer to each of these requests is only a header.
+template <class Request>
+void ProposeChange(const CallPtr& call, RequestKind kind, Request request) {
+  ProposeFor(call, kind, wire::Serialize(request), [](const CallPtr& c, server::Reply&& r) {
+    c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
+  });
+}
+
+template <class Request>
+void Change(const CallPtr& call, const Buffer& bytes, RequestKind kind) {
+  Request request;
+  if (ParseRequest(call, bytes, &request)) {
+    ProposeChange(call, kind, std::move(request));
+  }
+}
+
+// Puts bcrypt's text in the place of the password, so that the log never sees it.
+template <class Request>
+void HashAndPropose(const CallPtr& call, RequestKind kind, Request request) {
+  // The work is for those who may ask for it.
+  if (!Permitted(call, Access::kAdmin)) {
+    return;
+  }
+  auto shared = std::make_shared<Request>(std::move(request));
+  auto error = std::make_shared<Error>(Error::kOk);
+  call->loop().services().passwords().RunInPool(
+      call,
+      [shared, error, &logins = ServerOf(*call).logins()] {
+        ErrorOr<std::string> hash = logins.HashPassword(shared->password());
+        *error = hash.error();
+        if (hash.ok()) {
+          shared->set_hashedpassword(*std::move(hash));
+        }
+        shared->clear_password();
+      },
+      [call, kind, shared, error] {
+        if (*error != Error::kOk) {
+          return FinishError(call, *error);
+        }
+        ProposeChange(call, kind, std::move(*shared));
+      });
+}
+
+// Serves a read after a barrier, to root or to a user that `own` accepts.
+template <class Request, class Own, class Fill>
+void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
+  auto request = std::make_shared<Request>();
+  if (!ParseRequest(call, bytes, request.get())) {
+    return;
+  }
+  AfterBarrier(call, [call, request, own, fill] {
+    const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();
+    if (view->enabled) {
+      const ErrorOr<server::RequestInfo> who = WhoAsks(*call);
+      const Error error = who.ok() ? view->MayManage(who->username) : who.error();
+      if (error != Error::kOk && !(who.ok() && own(*view, who->username, *request))) {
+        return FinishError(call, error);
+      }
+    }
+    fill(call, *view, *request);
+  });
+}
+
+constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&) { return false; };
+
+// One login from the start; again if users or roles change meanwhile.
+void LogIn(const CallPtr& call,
+           const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
+
+void AnswerLogin(const CallPtr& call,
+                 const server::Logins::Login& login,
+                 const server::LoginResult& result,
+                 const Header& header) {
+  auto token = std::make_shared<ErrorOr<std::string>>(Error::kInternal);
+  // Signing takes a while, too.
+  InPool(
+      call,
+      [token, login, result, &logins = ServerOf(*call).logins()] {
+        *token = logins.TokenFor(login, result);
+      },
+      [call, token, header] {
+        if (!token->ok()) {
+          return FinishError(call, token->error());
+        }
+        etcdserverpb::AuthenticateResponse response;
+        FillHeader(response.mutable_header(), header);
+        response.set_token(**token);
+        ReplyWith(call, response);
+      });
+}
+
+void ProposeLogin(const CallPtr& call,
+                  const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request,
+                  const std::shared_ptr<const server::Logins::Login>& login) {
+  etcdserverpb::InternalAuthenticateRequest entry;  // without the password
+  entry.set_name(login->user);
+  entry.set_simple_token(login->letters);
+  server::Proposal proposal;
+  proposal.kind = RequestKind::kAuthenticate;
+  proposal.request = wire::Serialize(entry);
+  proposal.info.client_address = std::string(call->client_address());
+  call->loop().Propose(std::move(proposal), [call, request, login](server::Reply&& reply) {
+    if (reply.error != Error::kOk) {
+      return FinishError(call, reply.error);
+    }
+    if (call->ended()) {
+      return;
+    }
+    const auto& result = std::get<server::LoginResult>(reply.body);
+    // A migration replaces all users, and the auth revision may be the same afterwards.
+    const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
+    const auth::Account* const account = users->Find(login->user);
+    if (result.auth_revision != login->auth_revision || account == nullptr ||
+        account->user.password != login->password_hash) {
+      return LogIn(call, request);  // the password may have changed since it was looked at
+    }
+    AnswerLogin(call, *login, result, MakeHeader(*call, reply));
+  });
+}
+
+void LogIn(const CallPtr& call,
+           const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request) {
+  ErrorOr<server::Logins::Login> prepared = ServerOf(*call).logins().Prepare(request->name());
+  if (!prepared.ok()) {
+    return FinishError(call, prepared.error());
+  }
+  prepared->provisional = ServerOf(*call).Members()->migrating;
+  const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
+  const auto right = std::make_shared<bool>(false);
+  call->loop().services().passwords().RunInPool(
+      call,
+      [request, login, right] { *right = server::Logins::IsPassword(request->password(), *login); },
+      [call, request, login, right] {
+        if (!*right) {
+          MS_LOG(kInfo, "invalid password").Str("user-name", login->user);
+          return FinishError(call, Error::kAuthFailed);
+        }
+        ProposeLogin(call, request, login);
+      });
+}
+
+etcdserverpb::AuthRoleGetResponse PermissionsOf(const auth::Role& role) {
+  etcdserverpb::AuthRoleGetResponse response;
+  if (role.name == auth::kRoot) {
+    authpb::Permission* all = response.add_perm();
+    all->set_permtype(authpb::Permission::READWRITE);
+    all->set_range_end(std::string(1, '\0'));
+    return response;
+  }
+  for (const auth::Permission& permission : role.permissions) {
+    authpb::Permission* to = response.add_perm();
+    to->set_permtype(static_cast<authpb::Permission::Type>(permission.type));
+    to->set_key(permission.key);
+    to->set_range_end(permission.range_end);
+  }
+  return response;
+}
+
+}  // namespace
+
+void Enable(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthEnableRequest>(call, request, RequestKind::kAuthEnable);
+}
+
+void Disable(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthDisableRequest>(call, request, RequestKind::kAuthDisable);
+}
+
+void Status(const CallPtr& call, Buffer /*request*/) {
+  AfterBarrier(call, [call] {
+    // Open to everybody, but for those with a wrong token.
+    if (const ErrorOr<server::RequestInfo> who = WhoAsks(*call); !who.ok()) {
+      return FinishError(call, who.error());
+    }
+    const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();
+    etcdserverpb::AuthStatusResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*call));
+    response.set_enabled(view->enabled);
+    response.set_authrevision(view->revision);
+    ReplyWith(call, response);
+  });
+}
+
+void Authenticate(const CallPtr& call, Buffer request) {
+  auto login = std::make_shared<etcdserverpb::AuthenticateRequest>();
+  if (ParseRequest(call, request, login.get())) {
+    AfterBarrier(call, [call, login] { LogIn(call, login); });
+  }
+}
+
+void UserAdd(const CallPtr& call, Buffer request) {
+  etcdserverpb::AuthUserAddRequest add;
+  if (!ParseRequest(call, request, &add)) {
+    return;
+  }
+  if (!add.options().no_password()) {
+    return HashAndPropose(call, RequestKind::kAuthUserAdd, std::move(add));
+  }
+  add.clear_password();
+  ProposeChange(call, RequestKind::kAuthUserAdd, std::move(add));
+}
+
+void UserChangePassword(const CallPtr& call, Buffer request) {
+  etcdserverpb::AuthUserChangePasswordRequest change;
+  if (!ParseRequest(call, request, &change)) {
+    return;
+  }
+  // Without a password, one that the client has hashed counts: as in etcd.
+  if (!change.password().empty()) {
+    return HashAndPropose(call, RequestKind::kAuthUserChangePassword, std::move(change));
+  }
+  ProposeChange(call, RequestKind::kAuthUserChangePassword, std::move(change));
+}
+
+void UserGet(const CallPtr& call, Buffer request) {
+  using Request = etcdserverpb::AuthUserGetRequest;
+  Read<Request>(
+      call, request,
+      [](const auth::View&, const std::string& user, const Request& get) {
+        return user == get.name();
+      },
+      [](const CallPtr& c, const auth::View& view, const Request& get) {
+        const auth::Account* const account = view.Find(get.name());
+        if (account == nullptr) {
+          return FinishError(c, Error::kUserNotFound);
+        }
+        etcdserverpb::AuthUserGetResponse response;
+        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+        for (const std::string& role : account->user.roles) {
+          response.add_roles(role);
+        }
+        ReplyWith(c, response);
+      });
+}
+
+void UserList(const CallPtr& call, Buffer request) {
+  using Request = etcdserverpb::AuthUserListRequest;
+  Read<Request>(call, request, kRootOnly,
+                [](const CallPtr& c, const auth::View& view, const Request&) {
+                  etcdserverpb::AuthUserListResponse response;
+                  FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+                  for (const auto& [name, account] : view.users) {
+                    response.add_users(name);
+                  }
+                  ReplyWith(c, response);
+                });
+}
+
+void UserDelete(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthUserDeleteRequest>(call, request, RequestKind::kAuthUserDelete);
+}
+
+void UserGrantRole(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthUserGrantRoleRequest>(call, request, RequestKind::kAuthUserGrantRole);
+}
+
+void UserRevokeRole(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthUserRevokeRoleRequest>(call, request, RequestKind::kAuthUserRevokeRole);
+}
+
+void RoleAdd(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthRoleAddRequest>(call, request, RequestKind::kAuthRoleAdd);
+}
+
+void RoleGet(const CallPtr& call, Buffer request) {
+  using Request = etcdserverpb::AuthRoleGetRequest;
+  Read<Request>(
+      call, request,
+      [](const auth::View& view, const std::string& user, const Request& get) {
+        const auth::Account* const account = view.Find(user);
+        return account != nullptr &&
+               std::count(account->user.roles.begin(), account->user.roles.end(), get.role()) > 0;
+      },
+      [](const CallPtr& c, const auth::View& view, const Request& get) {
+        const auto role = view.roles.find(get.role());
+        if (role == view.roles.end()) {
+          return FinishError(c, Error::kRoleNotFound);
+        }
+        etcdserverpb::AuthRoleGetResponse response = PermissionsOf(role->second);
+        FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+        ReplyWith(c, response);
+      });
+}
+
+void RoleList(const CallPtr& call, Buffer request) {
+  using Request = etcdserverpb::AuthRoleListRequest;
+  Read<Request>(call, request, kRootOnly,
+                [](const CallPtr& c, const auth::View& view, const Request&) {
+                  etcdserverpb::AuthRoleListResponse response;
+                  FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+                  for (const auto& [name, role] : view.roles) {
+                    response.add_roles(name);
+                  }
+                  ReplyWith(c, response);
+                });
+}
+
+void RoleDelete(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthRoleDeleteRequest>(call, request, RequestKind::kAuthRoleDelete);
+}
+
+void RoleGrantPermission(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthRoleGrantPermissionRequest>(call, request,
+                                                       RequestKind::kAuthRoleGrantPermission);
+}
+
+void RoleRevokePermission(const CallPtr& call, Buffer request) {
+  Change<etcdserverpb::AuthRoleRevokePermissionRequest>(call, request,
+                                                        RequestKind::kAuthRoleRevokePermission);
+}
+
+}  // namespace mainstay::rpc::auth_service

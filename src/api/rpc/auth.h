@@ -1,0 +1,31 @@
+// etcdserverpb.Auth: users, roles, permissions and logins.
+//
+// Role        Changes go through the log, as in etcd, and are checked when they are applied; what
+//             only reads waits for a read barrier, which promises the same.
+// Sources     etcd: server/etcdserver/api/v3rpc/auth.go.
+#pragma once
+
+#include "api/rpc/call.h"
+#include "base/common/buffer.h"
+
+namespace mainstay::rpc::auth_service {
+
+void Enable(const CallPtr& call, Buffer request);
+void Disable(const CallPtr& call, Buffer request);
+void Status(const CallPtr& call, Buffer request);
+void Authenticate(const CallPtr& call, Buffer request);
+void UserAdd(const CallPtr& call, Buffer request);
+void UserGet(const CallPtr& call, Buffer request);
+void UserList(const CallPtr& call, Buffer request);
+void UserDelete(const CallPtr& call, Buffer request);
+void UserChangePassword(const CallPtr& call, Buffer request);
+void UserGrantRole(const CallPtr& call, Buffer request);
+void UserRevokeRole(const CallPtr& call, Buffer request);
+void RoleAdd(const CallPtr& call, Buffer request);
+void RoleGet(const CallPtr& call, Buffer request);
+void RoleList(const CallPtr& call, Buffer request);
+void RoleDelete(const CallPtr& call, Buffer request);
+void RoleGrantPermission(const CallPtr& call, Buffer request);
+void RoleRevokePermission(const CallPtr& call, Buffer request);
+
+}  // namespace mainstay::rpc::auth_service

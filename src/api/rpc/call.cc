@@ -1,0 +1,290 @@
+#include "api/rpc/call.h"
+
+#include <string>
+#include <utility>
+
+#include "api/rpc/errors.h"
+#include "api/rpc/loop.h"
+#include "api/rpc/method.h"
+#include "api/rpc/services.h"
+#include "base/wire/describe.h"
+#include "base/wire/parse.h"
+
+namespace mainstay::rpc {
+namespace {
+
+// Smaller requests are limited well enough by the lengths of the queues.
+constexpr size_t kUncountedRequestBytesMax = 1 << 10;
+
+void Count(Counter* counter, double n = 1) {
+  if (counter != nullptr) {
+    counter->Add(n);
+  }
+}
+
+// What etcd answers to a request that is not wire::Readable().
+// A txn may have so many compares and operations in each branch, each of up to 16 fields.
+size_t RequestFieldsMax(size_t txn_ops_max) {
+  return std::max(wire::kRequestFieldsMax, 3 * 16 * std::min<size_t>(txn_ops_max, UINT32_MAX));
+}
+
+GrpcStatus UnreadableStatus(wire::Form form, MethodType type) {
+  if (form == wire::Form::kTooComplex) {
+    return ToStatus(Error::kTooManyOps);  // only a txn has a use for that
+  }
+  const std::string prefix = type == MethodType::kUnary
+                                 ? "grpc: error unmarshalling request: "
+                                 : "grpc: failed to unmarshal the received message: ";
+  switch (form) {
+    case wire::Form::kInvalidUtf8:
+      return {Code::kInternal, prefix + "string field contains invalid UTF-8"};
+    case wire::Form::kRecursionLimit:
+      return {Code::kInternal, prefix + "proto: exceeded maximum recursion depth"};
+    default:
+      return {Code::kInternal, prefix + "proto: cannot parse invalid wire-format data"};
+  }
+}
+
+}  // namespace
+
+Call::Work::Work(Call& call) : call_(call) {
+  if (!std::exchange(call.working_, true)) {
+    began_ = call.loop_.services().clock().Now();
+    call.trace_.Lap(std::exchange(call.trace_.waits_for, CallPhase::kOther), began_);
+  }
+}
+
+Call::Work::~Work() {
+  if (began_ == kNever) {
+    return;
+  }
+  call_.working_ = false;
+  Services& services = call_.loop_.services();
+  CallTrace& trace = call_.trace_;
+  const MonoTime now = services.clock().Now();
+  trace.Lap(trace.works_on, now);
+  trace.uncharged.busy += now - began_;
+  // A stream may go on for days, so it is charged as it goes.
+  if (call_.ended_ || call_.handler_ != nullptr) {
+    call_.loop_.Charge(call_);
+  }
+  if (call_.ended_ && !std::exchange(call_.logged_, true)) {
+    services.request_log().OnCallEnded(call_.method_, trace);
+    trace.request = {};
+  }
+}
+
+Call::Call(Loop& loop, const Method& method, std::string_view address, std::string_view common_name)
+    : loop_(loop), method_(method), trace_(loop.host().woke_at()) {
+  trace_.subject.address.Set(address);
+  trace_.subject.user.Set(common_name);
+}
+
+Call::~Call() {
+  if (abandoned_total_ != nullptr) {
+    *abandoned_total_ -= trace_.request_bytes;
+  }
+}
+
+void Call::Release() {
+  if (trace_.request_bytes > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
+      weak_from_this().use_count() > 1) {
+    abandoned_total_ = loop_.services().abandoned_bytes();
+    *abandoned_total_ += trace_.request_bytes;
+  }
+}
+
+void Call::set_handler(std::unique_ptr<StreamHandler> handler) {
+  if (!ended_) {
+    handler_ = std::move(handler);
+  }
+}
+
+net::AnswerMemory& Call::memory() {
+  static net::AnswerMemory unlimited;
+  return unlimited;
+}
+
+void Call::SetTimeout(std::chrono::nanoseconds timeout) {
+  deadline_timer_ = loop_.host().After(timeout, [self = shared_from_this()] {
+    self->Finish(ToStatus(Error::kContextDeadlineExceeded));
+  });
+}
+
+void Call::After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
+  if (!ended_) {
+    loop_.host().Cancel(handler_timer_);
+    handler_timer_ = loop_.host().After(delay, std::move(work));
+  }
+}
+
+bool Call::RefusedAsTooLarge(uint64_t bytes) {
+  const uint64_t bytes_max = loop_.services().options().response_bytes_max;
+  if (bytes <= bytes_max) {
+    return false;
+  }
+  Finish({Code::kResourceExhausted, "grpc: trying to send message larger than max (" +
+                                        std::to_string(bytes) + " vs. " +
+                                        std::to_string(bytes_max) + ")"});
+  return true;
+}
+
+void Call::CountSent(uint64_t bytes) {
+  Count(method_.metrics.sent);
+  Count(loop_.services().metrics().sent_bytes, static_cast<double>(bytes));
+  ++trace_.uncharged.responses;
+  trace_.response_bytes += bytes;
+}
+
+// A call that may last long must not hold on to its connection's input.
+void Call::ReleaseRequest() {
+  trace_.description =
+      wire::Describe(*method_.request_schema, std::exchange(trace_.request, {}).view());
+}
+
+void Call::Send(BufferChain message) {
+  if (ended_ || RefusedAsTooLarge(message.size())) {
+    return;
+  }
+  CountSent(message.size());
+  trace_.uncharged.sent_bytes += message.size();
+  DoSend(std::move(message));
+}
+
+void Call::SendBegin(uint64_t length) {
+  if (ended_ || RefusedAsTooLarge(length)) {
+    return;
+  }
+  CountSent(length);
+  ReleaseRequest();
+  DoSendBegin(length);
+}
+
+void Call::SendPart(BufferChain part) {
+  if (!ended_) {
+    trace_.uncharged.sent_bytes += part.size();
+    DoSendPart(std::move(part));
+  }
+}
+
+void Call::Reply(BufferChain message) {
+  Send(std::move(message));
+  Finish(GrpcStatus::Ok());
+}
+
+void Call::Finish(GrpcStatus status) {
+  if (ended_) {
+    return;
+  }
+  // The transport may drop its share of this call while it writes the status.
+  const CallPtr self = shared_from_this();
+  const Work work(*this);
+  End(status.code);
+  DoFinish(status);
+}
+
+void Call::FinishUnread(GrpcStatus status) {
+  if (ended_) {
+    return;
+  }
+  const CallPtr self = shared_from_this();
+  const Work work(*this);
+  End(status.code);
+  DoFinishUnread(status);
+}
+
+void Call::Incoming(Buffer message) {
+  if (ended_) {
+    return;
+  }
+  Count(method_.metrics.received);
+  Count(loop_.services().metrics().received_bytes, static_cast<double>(message.size()));
+  const CallPtr self = shared_from_this();
+  if (method_.type != MethodType::kBidiStream && std::exchange(started_request_, true)) {
+    return;
+  }
+  const Work work(*this);
+  ++trace_.uncharged.requests;
+  trace_.uncharged.received_bytes += message.size();
+  trace_.request_bytes += message.size();
+  if (message.size() > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
+      *loop_.services().abandoned_bytes() > loop_.services().options().abandoned_bytes_max) {
+    return Finish(ToStatus(Error::kTooManyRequests));
+  }
+  const wire::Form form = method_.request_schema->Inspect(
+      message.view(), RequestFieldsMax(loop_.services().options().txn_ops_max));
+  if (!wire::Readable(form)) {
+    GrpcStatus status = UnreadableStatus(form, method_.type);
+    if (handler_ != nullptr) {
+      handler_->OnMalformed(status);
+    }
+    return Finish(std::move(status));
+  }
+  if (form == wire::Form::kIrregular) {
+    message = wire::Canonicalize(*method_.request_schema, message.view());
+  }
+  if (method_.type != MethodType::kBidiStream) {
+    trace_.request = message;
+  }
+  if (method_.type == MethodType::kServerStream || method_.waits_for_others) {
+    ReleaseRequest();
+  }
+  if (method_.type == MethodType::kUnary) {
+    method_.unary(self, std::move(message));
+  } else if (handler_ != nullptr) {
+    handler_->OnMessage(std::move(message));
+  }
+}
+
+void Call::HalfClosed() {
+  if (ended_) {
+    return;
+  }
+  const CallPtr self = shared_from_this();
+  if (method_.type != MethodType::kBidiStream && !started_request_) {
+    Finish({Code::kInternal, "the call ended before its request message"});
+    return;
+  }
+  if (handler_ != nullptr) {
+    handler_->OnHalfClose();
+  }
+}
+
+void Call::Written(size_t bytes) {
+  if (!ended_ && handler_ != nullptr) {
+    const CallPtr self = shared_from_this();
+    handler_->OnWritten(bytes);
+  }
+}
+
+void Call::Gone(Code code) {
+  if (!ended_) {
+    const CallPtr self = shared_from_this();
+    const Work work(*this);
+    End(code);
+  }
+}
+
+void Call::End(Code code) {
+  ended_ = true;
+  trace_.code = code;
+  for (const uint64_t timer : {deadline_timer_, handler_timer_}) {
+    if (timer != 0) {
+      loop_.host().Cancel(timer);
+    }
+  }
+  Count(method_.metrics.handled[static_cast<size_t>(code)]);
+  if (method_.metrics.seconds != nullptr) {
+    const std::chrono::duration<double> took = loop_.services().clock().Now() - started();
+    method_.metrics.seconds->Observe(took.count());
+  }
+  // A handler often ends its own call: it must outlive the method of it that runs, and the call the
+  // handler, which refers to it and may be asked for it until then.
+  if (handler_ != nullptr) {
+    handler_->OnEnd();
+    loop_.Post(
+        [self = shared_from_this(), handler = std::move(handler_)]() mutable { handler.reset(); });
+  }
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,109 @@
+#include "api/rpc/cluster.h"
+
+#include <utility>
+
+#include "api/rpc/protobuf.h"
+
+namespace mainstay::rpc::cluster {
+namespace {
+
+using Kind = server::MemberChange::Kind;
+
+void Fill(etcdserverpb::Member* to, const membership::Member& from) {
+  to->set_id(from.id.value());
+  to->set_name(from.name);
+  to->set_islearner(from.is_learner);
+  for (const std::string& url : from.peer_urls) {
+    to->add_peerurls(url);
+  }
+  for (const std::string& url : from.client_urls) {
+    to->add_clienturls(url);
+  }
+}
+
+// What all answers of this service have: a header without a revision, and the members by id.
+template <class Response>
+Response WithMembers(const CallPtr& call, const membership::View& view) {
+  Response response;
+  FillHeader(response.mutable_header(), MakeHeader(*call, 0));
+  for (const auto& [id, member] : view.members) {
+    Fill(response.add_members(), member);
+  }
+  return response;
+}
+
+template <class Response>
+void Change(const CallPtr& call, server::MemberChange change) {
+  if (!Permitted(call, server::Access::kAdmin)) {
+    return;
+  }
+  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+    const auto& result = std::get<server::MembersResult>(r.body);
+    auto response = WithMembers<Response>(c, *result.members);
+    if constexpr (std::is_same_v<Response, etcdserverpb::MemberAddResponse>) {
+      Fill(response.mutable_member(), *result.members->Find(result.changed));
+    }
+    ReplyWith(c, response);
+  };
+  ServerOf(*call).ChangeMembers(std::move(change), RespondTo(call, answer));
+}
+
+std::vector<std::string> ToList(const google::protobuf::RepeatedPtrField<std::string>& urls) {
+  return {urls.begin(), urls.end()};
+}
+
+}  // namespace
+
+void MemberAdd(const CallPtr& call, Buffer request) {
+  etcdserverpb::MemberAddRequest add;
+  if (ParseRequest(call, request, &add)) {
+    Change<etcdserverpb::MemberAddResponse>(
+        call,
+        {.kind = Kind::kAdd, .peer_urls = ToList(add.peerurls()), .is_learner = add.islearner()});
+  }
+}
+
+void MemberRemove(const CallPtr& call, Buffer request) {
+  etcdserverpb::MemberRemoveRequest remove;
+  if (ParseRequest(call, request, &remove)) {
+    Change<etcdserverpb::MemberRemoveResponse>(
+        call, {.kind = Kind::kRemove, .id = MemberId(remove.id())});
+  }
+}
+
+void MemberUpdate(const CallPtr& call, Buffer request) {
+  etcdserverpb::MemberUpdateRequest update;
+  if (ParseRequest(call, request, &update)) {
+    Change<etcdserverpb::MemberUpdateResponse>(call, {.kind = Kind::kUpdate,
+                                                      .id = MemberId(update.id()),
+                                                      .peer_urls = ToList(update.peerurls())});
+  }
+}
+
+void MemberPromote(const CallPtr& call, Buffer request) {
+  etcdserverpb::MemberPromoteRequest promote;
+  if (ParseRequest(call, request, &promote)) {
+    Change<etcdserverpb::MemberPromoteResponse>(
+        call, {.kind = Kind::kPromote, .id = MemberId(promote.id())});
+  }
+}
+
+void MemberList(const CallPtr& call, Buffer request) {
+  etcdserverpb::MemberListRequest list;
+  if (!ParseRequest(call, request, &list) || !Permitted(call, server::Access::kAuthenticated)) {
+    return;
+  }
+  const auto answer = [call] {
+    ReplyWith(call,
+              WithMembers<etcdserverpb::MemberListResponse>(call, *ServerOf(*call).Members()));
+  };
+  if (list.linearizable() && call->loop().services().starting()) {
+    Services::FinishAsNotReady(*call);
+  } else if (list.linearizable()) {
+    AfterBarrier(call, answer);
+  } else {
+    answer();
+  }
+}
+
+}  // namespace mainstay::rpc::cluster

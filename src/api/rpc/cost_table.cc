@@ -1,0 +1,156 @@
+#include "api/rpc/cost_table.h"
+
+#include <algorithm>
+#include <unordered_map>
+#include <utility>
+
+#include "absl/hash/hash.h"
+
+#include "base/common/status.h"
+
+namespace mainstay::rpc {
+namespace {
+
+// These are round figures for plaintext gRPC.
+constexpr uint64_t kSocketNsPerMessage = 3000;
+constexpr uint64_t kSocketNsPerByte = 1;
+constexpr int kMinorFolderDivisor = 4;
+constexpr uint64_t kUsedRowBit = uint64_t{1} << 63;
+
+// Returns the first two parts of a path, or as many as it has.
+std::string_view FolderOf(std::string_view key) {
+  const size_t first = key.find('/', 1);
+  if (first == std::string_view::npos) {
+    return {};
+  }
+  const size_t second = key.find('/', first + 1);
+  return key.substr(0, (second == std::string_view::npos ? first : second) + 1);
+}
+
+uint64_t CostRowId(std::string_view method, const CallSubject& subject, std::string_view folder) {
+  const std::string_view address = subject.address.view();
+  return kUsedRowBit | absl::HashOf(reinterpret_cast<uintptr_t>(method.data()), subject.ranges,
+                                    ToAbsl(address.substr(0, address.rfind(':'))),
+                                    ToAbsl(subject.user.view()), ToAbsl(folder));
+}
+
+std::vector<ClientCost> JoinAndSort(const std::vector<ClientCost>& rows) {
+  std::vector<ClientCost> out;
+  std::unordered_map<uint64_t, size_t> places;
+  for (const ClientCost& row : rows) {
+    const auto [place, is_new] = places.try_emplace(row.id, out.size());
+    if (is_new) {
+      out.push_back(row);
+      continue;
+    }
+    ClientCost& sum = out[place->second];
+    sum.Add(row.subject, row.usage, row.address_lead);
+    sum.several_connections = sum.several_connections || row.several_connections;
+    sum.inherited += row.inherited;
+  }
+  std::sort(out.begin(), out.end(), [](const ClientCost& a, const ClientCost& b) {
+    return ProcessorTime(a.usage) > ProcessorTime(b.usage);
+  });
+  return out;
+}
+
+}  // namespace
+
+std::chrono::nanoseconds ProcessorTime(const CallUsage& usage) {
+  return usage.busy +
+         std::chrono::nanoseconds((usage.requests + usage.responses) * kSocketNsPerMessage +
+                                  (usage.received_bytes + usage.sent_bytes) * kSocketNsPerByte);
+}
+
+void ClientCost::Add(const CallSubject& other,
+                     const CallUsage& used,
+                     std::chrono::nanoseconds votes) {
+  usage.requests += used.requests;
+  usage.responses += used.responses;
+  usage.received_bytes += used.received_bytes;
+  usage.sent_bytes += used.sent_bytes;
+  usage.busy += used.busy;
+  if (other.has_keys) {
+    subject.AddKeys(other.prefix.view(), {});
+  }
+  if (subject.address.view() == other.address.view()) {
+    address_lead += votes;
+    return;
+  }
+  several_connections = true;
+  if (votes > address_lead) {
+    subject.address = other.address;
+  }
+  address_lead = std::chrono::abs(address_lead - votes);
+}
+
+void CostTable::Charge(std::string_view method,
+                       const CallSubject& subject,
+                       const CallUsage& usage) {
+  uint64_t id = CostRowId(method, subject, FolderOf(subject.prefix.view()));
+  ClientCost* row = Find(id);
+  if (row == nullptr && made_ >= rows_.size() / 2) {
+    id = CostRowId(method, subject, {});
+    row = Find(id);
+  }
+  if (row == nullptr) {
+    row = &MakeRow(id);
+    row->method = method;
+    row->subject = subject;
+  }
+  row->Add(subject, usage, ProcessorTime(usage));
+}
+
+ClientCost* CostTable::Find(uint64_t id) {
+  const size_t first = id % kSets * kWays;
+  for (size_t i = first; i < first + kWays; ++i) {
+    if (ids_[i] == id) {
+      return &rows_[i];
+    }
+  }
+  return nullptr;
+}
+
+ClientCost& CostTable::MakeRow(uint64_t id) {
+  const auto weight = [this](size_t i) {
+    return rows_[i].inherited + ProcessorTime(rows_[i].usage);
+  };
+  const size_t first = id % kSets * kWays;
+  size_t lightest = first;
+  for (size_t i = first + 1; i < first + kWays; ++i) {
+    if (weight(i) < weight(lightest)) {
+      lightest = i;
+    }
+  }
+  ++made_;
+  ids_[lightest] = id;
+  return rows_[lightest] = {.id = id, .inherited = weight(lightest)};
+}
+
+std::vector<ClientCost> CostTable::Drain() {
+  std::vector<ClientCost> out;
+  for (size_t i = 0; i < rows_.size(); ++i) {
+    if (std::exchange(ids_[i], 0) != 0) {
+      out.push_back(std::exchange(rows_[i], {}));
+    }
+  }
+  made_ = 0;
+  return out;
+}
+
+std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& rows) {
+  std::vector<ClientCost> folders = JoinAndSort(rows);
+  // A connection that reads many folders in turn is one client. Its minor folders stay apart, so that
+  // they do not shorten the prefix.
+  std::unordered_map<uint64_t, const ClientCost*> heaviest;
+  for (ClientCost& row : folders) {
+    const uint64_t connection = CostRowId(row.method, row.subject, row.subject.address.view());
+    const ClientCost& first = *heaviest.try_emplace(connection, &row).first->second;
+    if (kMinorFolderDivisor * ProcessorTime(row.usage) >= ProcessorTime(first.usage)) {
+      row.id = first.id;
+    }
+  }
+  return JoinAndSort(folders);
+}
+
+}  // namespace mainstay::rpc

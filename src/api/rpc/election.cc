@@ -1,0 +1,252 @@
+#include "api/rpc/election.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "api/rpc/hub_stream.h"
+#include "api/rpc/internal_client.h"
+#include "api/rpc/lock_queue.h"
+#include "api/rpc/protobuf.h"
+#include "proto/v3electionpb/v3election.pb.h"
+
+namespace mainstay::rpc::election {
+namespace {
+
+// Answers with a header. A txn that did not find the leader's key is `lost`; kOk: all the same.
+template <class Response>
+void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
+  const std::optional<server::RequestInfo> who = InnerClient(call);
+  if (!who.has_value()) {
+    return;
+  }
+  ProposeTxn(call->loop(), *who, txn, [call, lost](server::Reply&& reply) {
+    if (reply.error != Error::kOk) {
+      return FinishInner(call, reply.error);
+    }
+    if (lost != Error::kOk && !std::get<mvcc::TxnResult>(reply.body).succeeded) {
+      return FinishInner(call, lost);
+    }
+    Response response;
+    FillHeader(response.mutable_header(), MakeHeader(*call, reply));
+    ReplyWith(call, response);
+  });
+}
+
+struct LeaderLook {
+  mvcc::HeldView held;
+  int64_t revision = 0;
+  Status status;
+  Buffer record;  // empty if there is no leader
+
+  void Run(const std::string& prefix) {
+    const StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
+    StatusOr<Buffer> found = view.ok() ? FindByCreation(*view, prefix) : view.status();
+    status = found.status();
+    if (found.ok()) {
+      record = *std::move(found);
+    }
+  }
+};
+
+// `then` gets a LeaderLook of a state that shows `revision`.
+template <class Then>
+void LookForLeader(const CallPtr& call, const std::string& prefix, int64_t revision, Then then) {
+  WithFreshView(call, revision, [call, prefix, then](mvcc::ReadView view) {
+    if (const Error error = ForbidsQueue(*call, prefix); error != Error::kOk) {
+      return FinishInner(call, error);
+    }
+    auto look = std::make_shared<LeaderLook>();
+    look->revision = view.revision();
+    look->held = view.Hold(view.revision());
+    InPoolInner(
+        call, [look, prefix] { look->Run(prefix); },
+        [call, look, then] {
+          if (!look->status.ok()) {
+            return FinishFailedRead(call, look->status, Error::kTimeout);
+          }
+          then(*look);
+        });
+  });
+}
+
+class ObserveHandler : public StreamHandler, public HubListener {
+ public:
+  explicit ObserveHandler(Call& call) : call_(call) {}
+
+  void OnMessage(Buffer message) override {
+    v3electionpb::LeaderRequest request;
+    if (ParseRequest(call_.shared_from_this(), message, &request)) {
+      prefix_ = request.name() + "/";
+      Look(0);
+    }
+  }
+  void OnWritten(size_t bytes) override {
+    unwritten_ -= std::min(bytes, unwritten_);
+    GiveBack();
+  }
+  void OnEnd() override { stream_.reset(); }
+
+ private:
+  void Look(int64_t revision) {
+    stream_.reset();
+    LookForLeader(call_.shared_from_this(), prefix_, revision,
+                  [this](const LeaderLook& look) { Follow(look); });
+  }
+
+  // Reports the leader and every change of its key. Without a leader, waits for a key.
+  void Follow(const LeaderLook& look) {
+    watch::CreateRequest create;
+    create.start_revision = look.revision + 1;
+    leads_ = !look.record.empty();
+    if (leads_) {
+      mvccpb::KeyValue kv;
+      MS_CHECK(kv.ParseFromArray(look.record.data(), static_cast<int>(look.record.size())));
+      create.key = kv.key();
+      SendLeader(MakeHeader(call_, look.revision), kv);
+    } else {
+      create.key = prefix_;
+      create.range_end = prefix_;
+      ++create.range_end.back();
+      create.no_delete = true;
+    }
+    if (call_.ended()) {
+      return;
+    }
+    stream_.emplace(call_, *this);
+    if (!stream_->open() || !stream_->Create(std::move(create))) {
+      FinishInner(call_.shared_from_this(), Error::kTooManyRequests);
+    }
+  }
+
+  // Once, even if it is looked at again.
+  void SendLeader(const Header& header, const mvccpb::KeyValue& kv) {
+    if (std::exchange(last_sent_, kv.mod_revision()) == kv.mod_revision()) {
+      return;
+    }
+    v3electionpb::LeaderResponse response;
+    FillHeader(response.mutable_header(), header);
+    *response.mutable_kv() = kv;
+    BufferChain message(Buffer::Copy(response.SerializeAsString()));
+    unwritten_ += message.size();
+    call_.Send(std::move(message));
+  }
+
+  void OnHubMessage(BufferChain body) override {
+    const Buffer bytes = body.Flatten();
+    etcdserverpb::WatchResponse response;
+    MS_CHECK(response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
+    for (const mvccpb::Event& event : response.events()) {
+      if (!leads_ || event.type() == mvccpb::Event::DELETE) {
+        return Look(event.kv().mod_revision());
+      }
+      SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
+    }
+    if (response.canceled()) {  // compacted: the state now says more
+      return Look(0);
+    }
+    GiveBack();
+  }
+  void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
+
+  // The hub sends no more than the client takes.
+  void GiveBack() {
+    if (unwritten_ == 0 && stream_.has_value()) {
+      stream_->DrainedAll();
+    }
+  }
+
+  Call& call_;
+  std::string prefix_;
+  std::optional<HubStream> stream_;
+  bool leads_ = false;     // true: watches the leader's key; false: the whole queue
+  int64_t last_sent_ = 0;  // mod revision of the last message: no two keys of a queue share one
+  size_t unwritten_ = 0;
+};
+
+}  // namespace
+
+void Campaign(const CallPtr& call, Buffer request) {
+  v3electionpb::CampaignRequest campaign;
+  if (!ParseRequest(call, request, &campaign)) {
+    return;
+  }
+  WithLease(call, LeaseId(campaign.lease()), [call, campaign](LeaseId lease) {
+    AcquireInOrder(
+        call,
+        {.queue = campaign.name(),
+         .lease = lease,
+         .value = campaign.value(),
+         .renew_value = true,
+         // etcd does not look, and lets a candidate win whose lease has ended.
+         .lost = Error::kElectionNotLeader},
+        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& place, const Header&) {
+          v3electionpb::CampaignResponse response;
+          FillHeader(response.mutable_header(), place.entered);
+          v3electionpb::LeaderKey* leader = response.mutable_leader();
+          leader->set_name(name);
+          leader->set_key(place.key);
+          leader->set_rev(place.created);
+          leader->set_lease(lease.value());
+          ReplyWith(c, response);
+        });
+  });
+}
+
+void Proclaim(const CallPtr& call, Buffer request) {
+  v3electionpb::ProclaimRequest proclaim;
+  if (!ParseRequest(call, request, &proclaim)) {
+    return;
+  }
+  if (!proclaim.has_leader()) {
+    return FinishInner(call, Error::kLeaderNotProvided);
+  }
+  WithLease(call, LeaseId(proclaim.leader().lease()), [call, proclaim](LeaseId lease) {
+    const v3electionpb::LeaderKey& leader = proclaim.leader();
+    etcdserverpb::TxnRequest txn;
+    RequireCreatedAt(leader.key(), leader.rev(), &txn);
+    etcdserverpb::PutRequest* put = txn.add_success()->mutable_request_put();
+    put->set_key(leader.key());
+    put->set_value(proclaim.value());
+    put->set_lease(lease.value());
+    RunAsLeader<v3electionpb::ProclaimResponse>(call, txn, Error::kElectionNotLeader);
+  });
+}
+
+void Resign(const CallPtr& call, Buffer request) {
+  v3electionpb::ResignRequest resign;
+  if (!ParseRequest(call, request, &resign)) {
+    return;
+  }
+  if (!resign.has_leader()) {
+    return FinishInner(call, Error::kLeaderNotProvided);
+  }
+  etcdserverpb::TxnRequest txn;
+  RequireCreatedAt(resign.leader().key(), resign.leader().rev(), &txn);
+  txn.add_success()->mutable_request_delete_range()->set_key(resign.leader().key());
+  RunAsLeader<v3electionpb::ResignResponse>(call, txn, Error::kOk);
+}
+
+void Leader(const CallPtr& call, Buffer request) {
+  v3electionpb::LeaderRequest ask;
+  if (!ParseRequest(call, request, &ask)) {
+    return;
+  }
+  LookForLeader(call, ask.name() + "/", 0, [call](const LeaderLook& look) {
+    if (look.record.empty()) {
+      return FinishInner(call, Error::kElectionNoLeader);
+    }
+    v3electionpb::LeaderResponse response;
+    FillHeader(response.mutable_header(), MakeHeader(*call, look.revision));
+    MS_CHECK(response.mutable_kv()->ParseFromArray(look.record.data(),
+                                                   static_cast<int>(look.record.size())));
+    ReplyWith(call, response);
+  });
+}
+
+std::unique_ptr<StreamHandler> Observe(const CallPtr& call) {
+  return std::make_unique<ObserveHandler>(*call);
+}
+
+}  // namespace mainstay::rpc::election

@@ -1,0 +1,151 @@
+#include "api/rpc/grpc_handler.h"
+
+#include <memory>
+#include <utility>
+
+#include "base/common/error.h"
+#include "base/common/go_text.h"
+#include "net/io/block_cache.h"
+
+namespace mainstay::rpc {
+namespace {
+
+// A net::GrpcCall as services see it. `wire_` is gone once the call ended.
+class WireCall : public Call {
+ public:
+  WireCall(Loop& loop, const Method& method, net::GrpcCall& wire)
+      : Call(loop, method, wire.peer().address, wire.peer().common_name), wire_(&wire) {}
+
+  std::optional<std::string_view> Metadata(std::string_view key) const override {
+    if (wire_ == nullptr) {
+      return std::nullopt;
+    }
+    const std::string_view value = wire_->Metadata(key);
+    return value.data() == nullptr ? std::nullopt : std::optional(value);
+  }
+  std::string_view client_address() const override {
+    return wire_ == nullptr ? std::string_view() : wire_->peer().address;
+  }
+  std::optional<std::string_view> certificate_name() const override {
+    // A TLS listener that asks for certificates refuses clients without one.
+    if (wire_ == nullptr || !wire_->peer().tls) {
+      return std::nullopt;
+    }
+    return wire_->peer().common_name;
+  }
+  void SetInputPaused(bool paused) override {
+    if (wire_ != nullptr) {
+      wire_->SetInputPaused(paused);
+    }
+  }
+  net::AnswerMemory& memory() override {
+    return wire_ != nullptr ? wire_->memory() : Call::memory();
+  }
+  void Detach() { wire_ = nullptr; }
+  // Handlers count messages without their prefixes. If those were reported too, a stream that never
+  // catches up would hold five bytes more with each message.
+  void WrittenWithPrefixes(size_t bytes) {
+    const size_t prefixes = std::min(bytes, prefix_bytes_);
+    prefix_bytes_ -= prefixes;
+    Written(bytes - prefixes);
+  }
+
+ protected:
+  void DoSend(BufferChain message) override {
+    prefix_bytes_ += kMessagePrefixBytes;
+    wire_->Send(std::move(message));
+  }
+  void DoSendBegin(uint64_t length) override {
+    prefix_bytes_ += kMessagePrefixBytes;
+    wire_->SendBegin(length);
+  }
+  void DoSendPart(BufferChain part) override { wire_->SendPart(std::move(part)); }
+  void DoFinish(const GrpcStatus& status) override {
+    net::GrpcCall* const wire = std::exchange(wire_, nullptr);
+    if (!status.detail.empty()) {
+      wire->AddTrailer(kErrorDetailKey, ToBase64(status.detail));
+    }
+    wire->Finish(status.code, status.message);
+  }
+  void DoFinishUnread(const GrpcStatus& status) override {
+    net::GrpcCall* const wire = std::exchange(wire_, nullptr);
+    wire->FinishUnread(status.code, status.message);
+  }
+
+ private:
+  static constexpr size_t kMessagePrefixBytes = 5;  // gRPC's flag and length
+  net::GrpcCall* wire_;
+  size_t prefix_bytes_ = 0;  // sent, and not yet taken off what was written
+};
+
+// Finish() may end this sink. A Call holds a share in itself wherever that can happen.
+class WireSink : public net::GrpcSink, public net::InCachedBlock {
+ public:
+  explicit WireSink(std::shared_ptr<WireCall> call) : call_(std::move(call)) {}
+  ~WireSink() override { call_->Release(); }
+  void OnMessage(Buffer message) override { call_->Incoming(std::move(message)); }
+  void OnHalfClose() override { call_->HalfClosed(); }
+  void OnWritten(size_t bytes) override { call_->WrittenWithPrefixes(bytes); }
+  void OnGone(net::GrpcCode code) override {
+    const std::shared_ptr<WireCall> call = call_;
+    call->Gone(code);
+    call->Detach();
+  }
+
+ private:
+  const std::shared_ptr<WireCall> call_;
+};
+
+}  // namespace
+
+NetLoop::NetLoop(Services& services, net::Loop& loop) : loop_(loop), rpc_loop_(services, *this) {
+  loop_.set_context(&rpc_loop_);
+  loop_.set_batch_end([this] { rpc_loop_.OnBatchEnd(); });
+}
+
+uint64_t NetLoop::After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
+  const uint64_t id = ++last_timer_;
+  timers_.emplace(id, loop_.After(delay, [this, id, work = std::move(work)]() mutable {
+    timers_.erase(id);
+    work();
+  }));
+  return id;
+}
+
+void NetLoop::Cancel(uint64_t timer) {
+  if (const auto found = timers_.extract(timer)) {
+    loop_.Cancel(found.mapped());
+  }
+}
+
+std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
+                                             const Method& method,
+                                             net::GrpcCall& call) {
+  auto wire = std::allocate_shared<WireCall>(net::CachedBlockAllocator<WireCall>(),
+                                             NetLoop::Of(call.loop()), method, call);
+  services.Begin(wire);
+  return std::make_unique<WireSink>(std::move(wire));
+}
+
+std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
+  const Method* method = services_.Find(call.path());
+  // Clients that send this header repeat the call after the error of FinishAsNotReady(). All others
+  // repeat a write only if its stream is refused.
+  if (method != nullptr && services_.RefusesWhileStarting(*method) &&
+      call.Metadata("client-api-version").data() == nullptr) {
+    call.Refuse();
+    return nullptr;
+  }
+  return method != nullptr ? BeginGrpcCall(services_, *method, call) : nullptr;
+}
+
+bool GrpcFront::HasService(std::string_view service) const {
+  for (const Method& method : services_.methods()) {
+    if (method.service == service) {
+      return true;
+    }
+  }
+  return false;
+}
+
+}  // namespace mainstay::rpc

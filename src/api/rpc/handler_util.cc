@@ -1,0 +1,122 @@
+#include "api/rpc/handler_util.h"
+
+namespace mainstay::rpc {
+
+Header MakeHeader(const Call& call, int64_t revision) {
+  call.trace().revision = revision;
+  const server::HeaderInfo info = ServerOf(call).Header();
+  return {.cluster_id = info.cluster_id.value(),
+          .member_id = info.member_id.value(),
+          .revision = revision,
+          .raft_term = info.raft_term};
+}
+
+Header MakeHeader(const Call& call, const server::Reply& reply) {
+  Header header = MakeHeader(call, reply.revision);
+  header.raft_term = reply.raft_term;
+  return header;
+}
+
+Header MakeCurrentHeader(const Call& call) {
+  return MakeHeader(call, ServerOf(call).View().revision());
+}
+
+void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
+  if (times.apply_began == MonoTime{0}) {
+    return;
+  }
+  trace.Lap(CallPhase::kQueue, times.appended);
+  trace.Lap(CallPhase::kLogSync, times.committed);
+  trace.Lap(CallPhase::kQueue, times.apply_began);
+  trace.Lap(CallPhase::kApply, times.answered);
+  trace.waits_for = CallPhase::kQueue;
+  trace.uncharged.busy += times.apply_took;
+}
+
+void FinishError(const CallPtr& call, const server::Reply& reply) {
+  GrpcStatus status = ToStatus(reply.error);
+  if (const auto* detail = std::get_if<server::ErrorDetail>(&reply.body)) {
+    status.detail = detail->text;
+  }
+  call->Finish(std::move(status));
+}
+
+void FinishMalformed(const CallPtr& call) {
+  FinishBroken(call, Internal("a request in canonical form does not decode"));
+}
+
+void FinishBroken(const CallPtr& call, const Status& status) {
+  if (absl::IsResourceExhausted(status)) {
+    return call->Finish({Code::kResourceExhausted, std::string(Message(status))});
+  }
+  MS_LOG(kError, "a request failed for an internal reason")
+      .Str("method", call->method().path)
+      .Error(Message(status));
+  call->Finish(ReadFailureStatus(status));
+}
+
+void FinishSlowReader(Call& call, Error error, std::string_view reason) {
+  MS_LOG(kWarn, "ended a call whose client hardly reads")
+      .Str("service", call.method().service)
+      .Str("method", call.method().name)
+      .Str("remote-addr", call.client_address())
+      .Str("reason", reason);
+  call.loop().services().metrics().slow_readers_ended->Add();
+  call.Finish(ToStatus(error));
+}
+
+void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked) {
+  if (absl::IsAborted(status)) {
+    return FinishSlowReader(*call, if_revoked, Message(status));
+  }
+  FinishBroken(call, status);
+}
+
+std::optional<std::string_view> TokenOf(const Call& call) {
+  const std::optional<std::string_view> token = call.Metadata("token");
+  return token.has_value() ? token : call.Metadata("authorization");
+}
+
+ErrorOr<server::RequestInfo> WhoAsks(const Call& call) {
+  server::RequestInfo who;
+  who.client_address = std::string(call.client_address());
+  server::Server& server = ServerOf(call);
+  if (server.authorizer().enabled()) {
+    server::Credentials credentials{.token = TokenOf(call), .certificate = std::nullopt};
+    // The certificate of a gateway proxy does not identify the clients behind it.
+    if (const_cast<Call&>(call).loop().services().options().client_certificates &&
+        !call.Metadata("grpcgateway-accept").has_value()) {
+      credentials.certificate = call.certificate_name();
+    }
+    if (const Error error = server.logins().Identify(credentials, &who); error != Error::kOk) {
+      return error;
+    }
+    if (!who.username.empty()) {
+      call.trace().subject.user.Set(who.username);
+    }
+  }
+  return who;
+}
+
+Error Forbids(const Call& call, std::span<const server::Operation> operations) {
+  if (!ServerOf(call).authorizer().enabled()) {
+    return Error::kOk;
+  }
+  const ErrorOr<server::RequestInfo> who = WhoAsks(call);
+  return who.ok() ? ServerOf(call).Authorize(*who, operations) : who.error();
+}
+
+bool Permitted(const CallPtr& call, std::span<const server::Operation> operations) {
+  const Error error = Forbids(*call, operations);
+  if (error != Error::kOk) {
+    FinishError(call, error);
+  }
+  return error == Error::kOk;
+}
+
+bool Permitted(const CallPtr& call, server::Access access) {
+  const server::Operation operation{.access = access};
+  return Permitted(call, {&operation, 1});
+}
+
+}  // namespace mainstay::rpc

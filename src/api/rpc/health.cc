@@ -1,0 +1,93 @@
+#include "api/rpc/health.h"
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "api/rpc/handler_util.h"
+#include "api/rpc/protobuf.h"
+#include "base/common/coding.h"
+#include "base/common/field_numbers.h"
+#include "proto/grpc/health/v1/health.pb.h"
+
+namespace mainstay::rpc {
+namespace {
+
+using grpc::health::v1::HealthCheckRequest;
+using grpc::health::v1::HealthCheckResponse;
+using Serving = HealthCheckResponse::ServingStatus;
+
+// etcd always says SERVING, which sends clients to a member that cannot serve them.
+Serving StatusOf(Call& call, std::string_view service) {
+  if (!service.empty()) {
+    return HealthCheckResponse::SERVICE_UNKNOWN;
+  }
+  const bool serving = ServerOf(call).GetHealth().serving && !call.loop().services().starting();
+  return serving ? HealthCheckResponse::SERVING : HealthCheckResponse::NOT_SERVING;
+}
+
+std::string EncodeStatus(Serving status) {
+  HealthCheckResponse response;
+  response.set_status(status);
+  return response.SerializeAsString();
+}
+
+class HealthWatchHandler : public StreamHandler {
+ public:
+  explicit HealthWatchHandler(Call& call) : call_(call) {}
+  void OnMessage(Buffer message) override {
+    HealthCheckRequest request;
+    if (ParseRequest(call_.shared_from_this(), message, &request)) {
+      service_ = request.service();
+      Look();
+    }
+  }
+
+ private:
+  // Tells the status when it has changed, and looks again once an election timeout.
+  void Look() {
+    const Serving status = StatusOf(call_, service_);
+    if (status != last_sent_) {
+      last_sent_ = status;
+      call_.Send(BufferChain(Buffer::Copy(EncodeStatus(status))));
+    }
+    if (status == HealthCheckResponse::SERVICE_UNKNOWN || call_.ended()) {
+      return;
+    }
+    call_.After(ServerOf(call_).options().election_timeout, [this] { Look(); });
+  }
+
+  Call& call_;
+  std::string service_;
+  std::optional<Serving> last_sent_;
+};
+
+}  // namespace
+
+void HealthCheck(const CallPtr& call, Buffer request) {
+  HealthCheckRequest check;
+  if (!ParseRequest(call, request, &check)) {
+    return;
+  }
+  const std::string& service = check.service();
+  if (!service.empty()) {
+    return call->Finish({Code::kNotFound, "unknown service"});
+  }
+  call->Reply(BufferChain(Buffer::Copy(EncodeStatus(StatusOf(*call, service)))));
+}
+
+std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call) {
+  return std::make_unique<HealthWatchHandler>(*call);
+}
+
+void HealthList(const CallPtr& call, Buffer /*request*/) {
+  // Written by hand: under TSan, protobuf's maps have another layout than in Debian's library.
+  std::string entry;
+  AppendBytesField(&entry, field::map_entry::kKey, "");
+  AppendBytesField(&entry, field::map_entry::kValue, EncodeStatus(StatusOf(*call, "")));
+  std::string response;
+  AppendBytesField(&response, grpc::health::v1::HealthListResponse::kStatusesFieldNumber, entry);
+  call->Reply(BufferChain(Buffer::Copy(response)));
+}
+
+}  // namespace mainstay::rpc

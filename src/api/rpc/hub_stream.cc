@@ -1,0 +1,148 @@
+#include "api/rpc/hub_stream.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "api/rpc/handler_util.h"
+#include "base/common/limits.h"
+#include "base/common/mutex.h"
+
+namespace mainstay::rpc {
+
+// What the hub's shard thread holds on to. Messages go to the loop in the order of Send(), one
+// wake-up for many.
+class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
+ public:
+  Sink(Call& call, HubListener& listener, HubStream& stream)
+      : loop_(call.loop()), hub_(stream.hub_), call_(call), listener_(listener), stream_(&stream) {}
+
+  void Send(BufferChain body) override { Offer({.body = std::move(body)}); }
+  void Fail(Error error) override { Offer({.error = error}); }
+  void OnRequestHandled() override { Offer({.took = true}); }
+
+  // ---- the loop
+  // What comes now can never be written: it is given back at once.
+  void Close() { stream_ = nullptr; }
+
+ private:
+  struct Item {
+    BufferChain body = {};
+    Error error = Error::kOk;
+    bool took = false;
+  };
+
+  void Offer(Item item) {
+    {
+      MutexLock lock(mu_);
+      items_.push_back(std::move(item));
+      if (std::exchange(posted_, true)) {
+        return;
+      }
+    }
+    loop_.Post([sink = shared_from_this()] { sink->Drain(); });
+  }
+
+  void Drain() {
+    std::vector<Item> items;
+    {
+      MutexLock lock(mu_);
+      items.swap(items_);
+      posted_ = false;
+    }
+    Clock& clock = loop_.services().clock();
+    const MonoTime began = clock.Now();
+    const size_t count = items.size();
+    for (Item& item : items) {
+      Hear(std::move(item));
+    }
+    if (count > 0) {
+      const std::chrono::nanoseconds busy = clock.Now() - began;
+      if (stream_ != nullptr) {
+        call_.trace().uncharged.busy += busy;
+        loop_.Charge(call_);
+      }
+      const std::chrono::duration<double> took = busy;
+      const ServicesMetrics& metrics = loop_.services().metrics();
+      metrics.watch_send_events->Observe(took.count());
+      metrics.watch_send_per_event->Observe(took.count() / static_cast<double>(count));
+    }
+  }
+
+  // Any of them may close the stream.
+  void Hear(Item item) {
+    if (stream_ == nullptr) {
+      if (id_.has_value() && !item.body.empty()) {
+        hub_.OnDrained(*id_, item.body.size());
+      }
+      return;
+    }
+    if (!item.body.empty()) {
+      stream_->undrained_ += item.body.size();
+    }
+    if (call_.ended()) {
+      return;
+    }
+    if (item.error != Error::kOk) {
+      listener_.OnHubFailed(item.error);
+    } else if (item.took) {
+      listener_.OnHubRequestHandled();
+    } else {
+      listener_.OnHubMessage(std::move(item.body));
+    }
+  }
+
+  friend class HubStream;
+  Loop& loop_;
+  watch::Hub& hub_;
+  // ---- the loop; call and listener while `stream_` is set
+  Call& call_;
+  HubListener& listener_;
+  HubStream* stream_;
+  std::optional<watch::StreamId> id_;
+
+  Mutex mu_;
+  std::vector<Item> items_ ABSL_GUARDED_BY(mu_);
+  bool posted_ ABSL_GUARDED_BY(mu_) = false;
+};
+
+HubStream::HubStream(Call& call, HubListener& listener)
+    : hub_(ServerOf(call).hub()), sink_(std::make_shared<Sink>(call, listener, *this)) {
+  const size_t request_max = call.loop().services().options().request_bytes_max;
+  id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes});
+  sink_->id_ = id_;
+  // The call has passed the gate earlier, and the hub may have ended all other streams since.
+  if (!ServerOf(call).store_ok()) {
+    sink_->Fail(Error::kStoreFault);
+  }
+}
+
+HubStream::~HubStream() {
+  sink_->Close();
+  if (id_.has_value()) {
+    DrainedAll();
+    hub_.CloseStream(*id_);
+  }
+}
+
+bool HubStream::Create(watch::CreateRequest request) {
+  return hub_.Create(*id_, std::move(request));
+}
+
+bool HubStream::Cancel(int64_t watch_id) {
+  return hub_.Cancel(*id_, watch_id);
+}
+
+bool HubStream::Progress() {
+  return hub_.Progress(*id_);
+}
+
+void HubStream::Drained(size_t bytes) {
+  bytes = std::min(bytes, undrained_);
+  undrained_ -= bytes;
+  if (bytes > 0) {
+    hub_.OnDrained(*id_, bytes);
+  }
+}
+
+}  // namespace mainstay::rpc

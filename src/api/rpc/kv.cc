@@ -1,0 +1,229 @@
+#include "api/rpc/kv.h"
+
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "api/rpc/handler_util.h"
+#include "api/rpc/read_txn.h"
+#include "api/rpc/txn_response.h"
+
+namespace mainstay::rpc::kv {
+namespace {
+
+using server::RequestKind;
+
+void AddTxnKeys(const mvcc::TxnRequest& txn, CallSubject& subject) {
+  for (const mvcc::Compare& compare : txn.compare) {
+    subject.AddKeys(compare.key, compare.range_end);
+  }
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      if (const auto* range = std::get_if<mvcc::RangeRequest>(&op.request)) {
+        subject.AddKeys(range->key, range->range_end);
+      } else if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
+        subject.AddKeys(put->key, {});
+      } else if (const auto* del = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
+        subject.AddKeys(del->key, del->range_end);
+      } else if (const auto* inner = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+        AddTxnKeys(**inner, subject);
+      }
+    }
+  }
+}
+
+void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
+  txn->view = ServerOf(*call).View();
+  if (!MayDo(call, txn->request)) {
+    return;
+  }
+  const auto answer = [call, txn] {
+    const bool ok = txn->status.ok() && txn->error == Error::kOk;
+    call->loop().services().ObserveRead(ReadType::kReadonlyTxn, ok, call->started());
+    if (!txn->status.ok()) {
+      FinishFailedRead(call, txn->status, Error::kCompacted);
+    } else if (txn->error != Error::kOk) {
+      FinishError(call, txn->error);
+    } else {
+      AnswerTxn(call, MakeHeader(*call, txn->result.revision), txn->result, Error::kCompacted);
+    }
+  };
+  txn->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
+  txn->answer_bytes_max = call->loop().services().options().response_bytes_max;
+  using Source = net::AnswerMemory::Source;
+  const Source source = txn->AnswersWithoutDisk() ? Source::kMemory : Source::kDisk;
+  if (!call->memory().HasRoom(source)) {
+    txn->view = {};  // A view that waits would hold up compactions.
+    call->trace().waits_for = CallPhase::kSending;
+    call->memory().WhenRoom([call, txn] {
+      if (!call->ended()) {
+        const Call::Work work(*call);
+        ServeReadTxn(call, txn);
+      }
+    });
+  } else if (source == Source::kMemory) {
+    txn->Run();
+    answer();
+  } else {
+    call->memory().Expect(txn->whole_bytes_max);
+    txn->held = std::exchange(txn->view, {}).Hold();
+    InPool(call, [txn] { txn->RunHeld(); }, answer);
+  }
+}
+
+void StartReadTxn(const CallPtr& call, std::shared_ptr<ReadTxn> txn) {
+  if (mvcc::IsSerializable(txn->request)) {
+    ServeReadTxn(call, txn);
+  } else {
+    AfterBarrier(call, [call, txn = std::move(txn)] { ServeReadTxn(call, txn); });
+  }
+}
+
+// Returns the result of a txn that names no key at any depth. Returns nothing for any other txn.
+std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
+  if (!txn.compare.empty()) {
+    return std::nullopt;
+  }
+  mvcc::TxnResult result;
+  result.succeeded = true;
+  for (const auto* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      const auto* inner = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request);
+      std::optional<mvcc::TxnResult> nested = inner ? ResultOfEmptyTxn(**inner) : std::nullopt;
+      if (!nested) {
+        return std::nullopt;
+      }
+      if (branch == &txn.success) {
+        result.responses.push_back({std::make_unique<mvcc::TxnResult>(*std::move(nested))});
+      }
+    }
+  }
+  return result;
+}
+
+// Responds as the state machine would: only an invalid token or the CORRUPT alarm is an error.
+void AnswerEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
+  if (const ErrorOr<server::RequestInfo> who = WhoAsks(*call); !who.ok()) {
+    return FinishError(call, who.error());
+  }
+  for (const server::AlarmMember& alarm : ServerOf(*call).GetHealth().alarms) {
+    if (alarm.type == server::AlarmType::kCorrupt) {
+      return FinishError(call, Error::kCorrupt);
+    }
+  }
+  AnswerTxn(call, MakeCurrentHeader(*call), result, Error::kTimeout);
+}
+
+// The txn is done, whatever comes of its answer: no error here may say that it is not.
+void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
+  const Header header = MakeHeader(*call, reply);
+  const auto result =
+      std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
+  if (!HasDeferred(*result)) {
+    return AnswerTxn(call, header, *result, Error::kTimeout);
+  }
+  const auto status = std::make_shared<mainstay::Status>();
+  const ServicesOptions& options = call->loop().services().options();
+  call->trace().works_on = CallPhase::kRead;
+  const bool taken = call->loop().RunInPool(
+      [result, status, whole_max = options.whole_answer_bytes_max,
+       answer_max = options.response_bytes_max] {
+        *status = ReadDeferred(whole_max, answer_max, &result->record_bytes, result.get());
+      },
+      [call, header, result, status] {
+        if (call->ended()) {
+          return;
+        }
+        if (!status->ok()) {
+          return FinishFailedRead(call, *status, Error::kTimeout);
+        }
+        AnswerTxn(call, header, *result, Error::kTimeout);
+      },
+      call);
+  if (!taken) {
+    FinishError(call, Error::kTimeout);
+  }
+}
+
+}  // namespace
+
+void Put(const CallPtr& call, Buffer request) {
+  // etcd tests the quota before it looks at the request.
+  if (const Error error = ServerOf(*call).CheckQuota(RequestKind::kPut, request.view());
+      error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  mvcc::PutRequest put;
+  if (!mvcc::DecodePut(request.view(), &put)) {
+    return FinishMalformed(call);
+  }
+  if (const Error error = mvcc::CheckPut(put); error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  call->trace().subject.AddKeys(put.key, {});
+  call->trace().request_count = 1;
+  ProposeFor(call, RequestKind::kPut, std::move(request), [](const CallPtr& c, server::Reply&& r) {
+    c->Reply(EncodePut(MakeHeader(*c, r), std::get<mvcc::PutResult>(r.body), &c->loop().arena()));
+  });
+}
+
+void DeleteRange(const CallPtr& call, Buffer request) {
+  mvcc::DeleteRangeRequest del;
+  if (!mvcc::DecodeDeleteRange(request.view(), &del)) {
+    return FinishMalformed(call);
+  }
+  if (const Error error = mvcc::CheckDeleteRange(del); error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  call->trace().subject.AddKeys(del.key, del.range_end);
+  ProposeFor(call, RequestKind::kDeleteRange, std::move(request),
+             [](const CallPtr& c, server::Reply&& r) {
+               const auto& result = std::get<mvcc::DeleteResult>(r.body);
+               c->trace().response_count = result.deleted;
+               if (!c->RefusedAsTooLarge(mvcc::BytesOf(result.prev_kvs))) {
+                 c->Reply(EncodeDelete(MakeHeader(*c, r), result, &c->loop().arena()));
+               }
+             });
+}
+
+void Txn(const CallPtr& call, Buffer request) {
+  if (const Error error = ServerOf(*call).CheckQuota(RequestKind::kTxn, request.view());
+      error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  auto txn = std::make_shared<ReadTxn>();
+  if (!mvcc::DecodeTxn(request.view(), &txn->request)) {
+    return FinishMalformed(call);
+  }
+  const size_t ops_max = call->loop().services().options().txn_ops_max;
+  if (const Error error = mvcc::CheckTxn(txn->request, ops_max); error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  AddTxnKeys(txn->request, call->trace().subject);
+  if (mvcc::IsReadOnly(txn->request)) {
+    call->trace().SetReadOnly("read-only txn ");
+    txn->bytes = std::move(request);
+    return StartReadTxn(call, std::move(txn));
+  }
+  // A txn that names no key needs no permission. Anyone may send it, so it stays out of the WAL.
+  if (ServerOf(*call).authorizer().enabled()) {
+    if (std::optional<mvcc::TxnResult> result = ResultOfEmptyTxn(txn->request)) {
+      txn->result = *std::move(result);
+      return AfterBarrier(call, [call, txn] { AnswerEmptyTxn(call, txn->result); });
+    }
+  }
+  ProposeFor(call, RequestKind::kTxn, std::move(request), AnswerWriteTxn);
+}
+
+void Compact(const CallPtr& call, Buffer request) {
+  if (!Permitted(call, server::Access::kAdmin)) {
+    return;
+  }
+  // With `physical` the answer comes once the superseded rows are gone.
+  ProposeFor(call, RequestKind::kCompaction, std::move(request),
+             [](const CallPtr& c, server::Reply&& r) {
+               c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
+             });
+}
+
+}  // namespace mainstay::rpc::kv

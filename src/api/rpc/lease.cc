@@ -1,0 +1,187 @@
+#include "api/rpc/lease.h"
+
+#include <deque>
+#include <string>
+#include <utility>
+
+#include "api/rpc/handler_util.h"
+#include "api/rpc/protobuf.h"
+
+namespace mainstay::rpc::lease_service {
+namespace {
+
+using server::RequestKind;
+
+// Renewals of one stream that wait for an earlier one: with so many the stream's input stands, and
+// goes on with few.
+constexpr size_t kRenewalsPendingMax = 64;
+constexpr size_t kRenewalsPendingFew = 16;
+
+// Renews one lease after the other: answers come in the order of the requests.
+class KeepAliveHandler : public StreamHandler {
+ public:
+  explicit KeepAliveHandler(Call& call) : call_(call) {}
+
+  void OnMessage(Buffer message) override {
+    etcdserverpb::LeaseKeepAliveRequest request;
+    if (!ParseRequest(call_.shared_from_this(), message, &request)) {
+      return;
+    }
+    pending_.emplace_back(request.id());
+    if (!paused_ && pending_.size() >= kRenewalsPendingMax) {
+      paused_ = true;
+      call_.SetInputPaused(true);
+    }
+    Next();
+  }
+  void OnMalformed(const GrpcStatus&) override {
+    call_.loop().services().metrics().keep_alive_receive_failures->Add();
+  }
+  void OnHalfClose() override {
+    half_closed_ = true;
+    Next();
+  }
+
+ private:
+  void Next() {
+    if (busy_ || call_.ended()) {
+      return;
+    }
+    if (pending_.empty()) {
+      if (half_closed_) {
+        call_.Finish(GrpcStatus::Ok());
+      }
+      return;
+    }
+    busy_ = true;
+    const LeaseId id = pending_.front();
+    pending_.pop_front();
+    const server::Operation renew[] = {{.access = server::Access::kAuthenticated},
+                                       {.access = server::Access::kWriteLease, .lease = id}};
+    if (!Permitted(call_.shared_from_this(), renew)) {
+      return;
+    }
+    if (paused_ && pending_.size() <= kRenewalsPendingFew) {
+      paused_ = false;
+      call_.SetInputPaused(false);  // may come back here through OnMessage(), which finds it busy
+      if (call_.ended()) {
+        return;
+      }
+    }
+    // Sampled before renewing: a client never sees a success at or after the lease's end.
+    const int64_t revision = ServerOf(call_).View().revision();
+    const auto answer = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
+      Answer(*call, id, revision, reply);
+    };
+    ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), answer));
+  }
+  void Answer(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
+    const int64_t ttl_s = std::get<server::LeaseRenewResult>(reply.body).ttl_s;
+    call.Send(EncodeLease(MakeHeader(call, revision), id, ttl_s, &call.loop().arena()));
+    busy_ = false;
+    Next();
+  }
+
+  Call& call_;
+  std::deque<LeaseId> pending_;
+  bool busy_ = false;
+  bool paused_ = false;
+  bool half_closed_ = false;
+};
+
+// The keys as the leader named them: this member's own list may be older.
+bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
+  const server::Operation admin{.access = server::Access::kAdmin};
+  if (keys.empty() || Forbids(*call, {&admin, 1}) == Error::kOk) {
+    return true;
+  }
+  std::vector<server::Operation> operations;
+  for (const std::string& key : keys) {
+    operations.push_back({.access = server::Access::kRead, .key = key});
+  }
+  return Permitted(call, operations);
+}
+
+}  // namespace
+
+void Grant(const CallPtr& call, Buffer request) {
+  if (const Error error = ServerOf(*call).CheckQuota(RequestKind::kLeaseGrant, request.view());
+      error != Error::kOk) {
+    return FinishError(call, error);
+  }
+  if (!Permitted(call, server::Access::kAuthenticated)) {
+    return;
+  }
+  ProposeFor(
+      call, RequestKind::kLeaseGrant, std::move(request), [](const CallPtr& c, server::Reply&& r) {
+        const auto& granted = std::get<server::LeaseGrantResult>(r.body);
+        c->Reply(EncodeLease(MakeHeader(*c, r), granted.id, granted.ttl_s, &c->loop().arena()));
+      });
+}
+
+void Revoke(const CallPtr& call, Buffer request) {
+  if (!Permitted(call, server::Access::kAuthenticated)) {
+    return;
+  }
+  ProposeFor(call, RequestKind::kLeaseRevoke, std::move(request),
+             [](const CallPtr& c, server::Reply&& r) {
+               c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
+             });
+}
+
+std::unique_ptr<StreamHandler> KeepAlive(const CallPtr& call) {
+  return std::make_unique<KeepAliveHandler>(*call);
+}
+
+void TimeToLive(const CallPtr& call, Buffer request) {
+  etcdserverpb::LeaseTimeToLiveRequest asked;
+  if (!ParseRequest(call, request, &asked) || !Permitted(call, server::Access::kAuthenticated)) {
+    return;
+  }
+  const LeaseId id(asked.id());
+  const auto answer = [id](const CallPtr& c, server::Reply&& r) {
+    const auto& result = std::get<server::LeaseTimeToLiveResult>(r.body);
+    if (!MayReadKeys(c, result.keys)) {
+      return;
+    }
+    etcdserverpb::LeaseTimeToLiveResponse response;
+    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
+    response.set_id(id.value());
+    response.set_ttl(result.ttl_s);
+    response.set_grantedttl(result.granted_ttl_s);
+    response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+    ReplyWith(c, response);
+  };
+  if (!asked.keys()) {
+    return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, answer));
+  }
+  CallQueue& queue = call->loop().services().lease_key_lists();
+  queue.Enter(call, [&queue, call, id, answer] {
+    auto respond = [&queue, then = OnSuccess(call, answer)](server::Reply&& reply) mutable {
+      then(std::move(reply));
+      queue.Leave();
+    };
+    ServerOf(*call).LeaseTimeToLive(id, true, call->loop().Await(std::move(respond)));
+  });
+}
+
+void Leases(const CallPtr& call, Buffer /*request*/) {
+  const std::vector<LeaseId> ids = ServerOf(*call).Leases();
+  std::vector<server::Operation> operations{{.access = server::Access::kAuthenticated}};
+  if (ServerOf(*call).authorizer().enabled()) {
+    for (const LeaseId id : ids) {
+      operations.push_back({.access = server::Access::kReadLease, .lease = id});
+    }
+  }
+  if (!Permitted(call, operations)) {
+    return;
+  }
+  etcdserverpb::LeaseLeasesResponse response;
+  FillHeader(response.mutable_header(), MakeCurrentHeader(*call));
+  for (const LeaseId id : ids) {
+    response.add_leases()->set_id(id.value());
+  }
+  ReplyWith(call, response);
+}
+
+}  // namespace mainstay::rpc::lease_service

@@ -1,0 +1,275 @@
+#include "api/rpc/lock_queue.h"
+
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "api/rpc/hub_stream.h"
+#include "api/rpc/internal_client.h"
+#include "base/common/coding.h"
+#include "base/wire/parse.h"
+
+namespace mainstay::rpc {
+namespace {
+
+constexpr uint64_t kOwnLeaseTtlSeconds = 60;
+constexpr std::chrono::milliseconds kStoreLookPeriod(200);
+
+void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& place) {
+  if (who.auth_revision != 0) {  // as of now, since much may have changed while the call waited
+    who.auth_revision = loop.services().server().authorizer().revision();
+  }
+  etcdserverpb::TxnRequest txn;
+  RequireCreatedAt(place.key, place.created, &txn);
+  txn.add_success()->mutable_request_delete_range()->set_key(place.key);
+  ProposeTxn(loop, who, txn, [key = place.key](server::Reply&& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kWarn, "the key of a call that ended stays in its queue until its lease ends")
+          .Str("key", key)
+          .Error(ErrorText(reply.error));
+    }
+  });
+}
+
+class TurnHandler : public StreamHandler, public HubListener {
+ public:
+  TurnHandler(Call& call,
+              LockRequest candidate,
+              QueueEntry place,
+              server::RequestInfo who,
+              AcquiredFn first)
+      : call_(call),
+        prefix_(candidate.queue + "/"),
+        lost_(candidate.lost),
+        place_(std::move(place)),
+        who_(std::move(who)),
+        first_(std::move(first)) {}
+
+  void OnMessage(Buffer) override {}
+  void OnEnd() override {
+    stream_.reset();
+    if (!settled_) {
+      Leave(call_.loop(), who_, place_);
+    }
+  }
+
+  void Look(mvcc::ReadView view) {
+    auto job = std::make_shared<Job>();
+    job->revision = view.revision();
+    job->held = view.Hold(job->revision);
+    const CallPtr call = call_.shared_from_this();
+    InPoolInner(
+        call, [job, prefix = prefix_, place = place_] { job->Run(prefix, place); },
+        [this, call, job] { Decide(call, *job); });
+  }
+
+ private:
+  struct Job {
+    mvcc::HeldView held;
+    int64_t revision = 0;
+    // ---- after Run()
+    Status status;
+    bool stands = false;     // the own key
+    std::string key_before;  // the youngest older one; empty: none
+
+    void Run(const std::string& prefix, const QueueEntry& place) { status = Read(prefix, place); }
+
+   private:
+    Status Read(const std::string& prefix, const QueueEntry& place) {
+      MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, std::exchange(held, {}).Resume());
+      mvcc::RangeRequest own;
+      own.key = place.key;
+      own.keys_only = true;
+      MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeResult> found, view.Range(own));
+      mvcc::Record record;
+      stands = found.ok() && !found->kvs.empty() &&
+               mvcc::DecodeRecord(found->kvs.front().view(), &record) &&
+               record.create_revision == place.created;
+      MS_ASSIGN_OR_RETURN(const Buffer before, FindByCreation(view, prefix, place.created));
+      if (!before.empty()) {
+        if (!mvcc::DecodeRecord(before.view(), &record)) {
+          return DataLoss("a record does not decode");
+        }
+        key_before = record.key;
+      }
+      return absl::OkStatus();
+    }
+  };
+
+  void Decide(const CallPtr& call, const Job& job) {
+    if (!job.status.ok()) {
+      return FinishFailedRead(call, job.status, Error::kTimeout);
+    }
+    if (!job.stands) {
+      settled_ = true;
+      return FinishInner(call, lost_);
+    }
+    if (job.key_before.empty()) {
+      settled_ = true;
+      return first_(call, place_, MakeHeader(*call, job.revision));
+    }
+    Wait(call, job);
+  }
+
+  void Wait(const CallPtr& call, const Job& job) {
+    stream_.emplace(call_, *this);
+    bool taken = stream_->open();
+    for (const std::string& key : {job.key_before, place_.key}) {
+      watch::CreateRequest deletion;
+      deletion.key = key;
+      deletion.start_revision = job.revision + 1;
+      deletion.no_put = true;
+      taken = taken && stream_->Create(std::move(deletion));
+    }
+    if (!taken) {
+      FinishInner(call, Error::kTooManyRequests);
+    }
+  }
+
+  void OnHubMessage(BufferChain body) override {
+    stream_->DrainedAll();
+    const Buffer bytes = body.Flatten();
+    etcdserverpb::WatchResponse response;
+    MS_CHECK(response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
+    if (response.events().empty() && !response.canceled()) {
+      return;
+    }
+    // Cancelled as compacted says nothing, but a newer state does.
+    const int64_t revision =
+        response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
+    LookAgain(revision);
+  }
+  void OnHubFailed(Error error) override {
+    if (error == Error::kStoreFault) {
+      return LookAgain(0);
+    }
+    FinishInner(call_.shared_from_this(), error);
+  }
+  // The call waits while the store is being replaced: if it ended, its key could not be deleted and
+  // would hold up the queue.
+  void LookAgain(int64_t revision) {
+    stream_.reset();
+    if (!ServerOf(call_).store_ok()) {
+      return call_.After(kStoreLookPeriod, [this] { LookAgain(0); });
+    }
+    WithFreshView(call_.shared_from_this(), revision,
+                  [this](mvcc::ReadView view) { Look(std::move(view)); });
+  }
+
+  Call& call_;
+  const std::string prefix_;
+  const Error lost_;
+  const QueueEntry place_;
+  const server::RequestInfo who_;
+  AcquiredFn first_;
+  std::optional<HubStream> stream_;
+  bool settled_ = false;  // first, or without a key: there is nothing to take along
+};
+
+// Puts the key there, or finds it; and gives a key that is there its new value.
+etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const std::string& key) {
+  etcdserverpb::TxnRequest txn;
+  RequireCreatedAt(key, 0, &txn);
+  etcdserverpb::PutRequest put;
+  put.set_key(key);
+  put.set_value(candidate.value);
+  put.set_lease(candidate.lease.value());
+  *txn.add_success()->mutable_request_put() = put;
+  etcdserverpb::RangeRequest* own = txn.add_failure()->mutable_request_range();
+  own->set_key(key);
+  own->set_keys_only(true);
+  if (candidate.renew_value) {
+    etcdserverpb::TxnRequest* renew = txn.add_failure()->mutable_request_txn();
+    etcdserverpb::Compare* compare = renew->add_compare();
+    compare->set_target(etcdserverpb::Compare::VALUE);
+    compare->set_result(etcdserverpb::Compare::NOT_EQUAL);
+    compare->set_key(key);
+    compare->set_value(candidate.value);
+    *renew->add_success()->mutable_request_put() = std::move(put);
+  }
+  return txn;
+}
+
+// The create revision of a key that was there; nullopt for bytes that make no sense.
+std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
+  const auto* range = std::get_if<mvcc::RangeResult>(&result.responses.at(0).result);
+  mvcc::Record record;
+  if (range == nullptr || range->kvs.empty() ||
+      !mvcc::DecodeRecord(range->kvs.front().view(), &record)) {
+    return std::nullopt;
+  }
+  return record.create_revision;
+}
+
+}  // namespace
+
+void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
+  if (lease != LeaseId(0)) {
+    return then(lease);
+  }
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_ttl(kOwnLeaseTtlSeconds);
+  const server::Operation operation{.access = server::Access::kAuthenticated};
+  if (const Error error = Forbids(*call, {&operation, 1}); error != Error::kOk) {
+    return FinishInner(call, error);
+  }
+  const std::optional<server::RequestInfo> who = InnerClient(call);
+  if (!who.has_value()) {
+    return;
+  }
+  ProposeInner(call->loop(), *who, server::RequestKind::kLeaseGrant, wire::Serialize(grant),
+               [call, then = std::move(then)](server::Reply&& reply) mutable {
+                 if (reply.error != Error::kOk) {
+                   FinishInner(call, reply.error);
+                 } else if (!call->ended()) {
+                   then(std::get<server::LeaseGrantResult>(reply.body).id);
+                 }
+               });
+}
+
+void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first) {
+  QueueEntry place;
+  place.key = fmt::format("{}/{:x}", candidate.queue, candidate.lease.value());
+  const etcdserverpb::TxnRequest entry = Entry(candidate, place.key);
+  const std::optional<server::RequestInfo> client = InnerClient(call);
+  if (!client.has_value()) {
+    return;
+  }
+  // Who may not see the queue could never tell whose turn it is.
+  if (const Error error = ForbidsQueue(*call, candidate.queue + "/"); error != Error::kOk) {
+    return FinishInner(call, error);
+  }
+  const server::RequestInfo& who = *client;
+  ProposeTxn(call->loop(), who, entry,
+             [call, who, place, candidate = std::move(candidate),
+              first = std::move(first)](server::Reply&& reply) mutable {
+               if (reply.error != Error::kOk) {
+                 return FinishInner(call, reply.error);
+               }
+               const auto& result = std::get<mvcc::TxnResult>(reply.body);
+               const std::optional<int64_t> created =
+                   result.succeeded ? reply.revision : FoundCreated(result);
+               if (!created.has_value()) {
+                 return FinishBroken(call, DataLoss("a record does not decode"));
+               }
+               place.created = *created;
+               place.entered = MakeHeader(*call, reply);
+               if (call->ended()) {
+                 // A key that was there before may be another call's.
+                 if (result.succeeded) {
+                   Leave(call->loop(), who, place);
+                 }
+                 return;
+               }
+               auto handler = std::make_unique<TurnHandler>(
+                   *call, std::move(candidate), std::move(place), who, std::move(first));
+               TurnHandler& waiting = *handler;
+               call->set_handler(std::move(handler));
+               // What an answer reports is there to read.
+               waiting.Look(ServerOf(*call).View());
+             });
+}
+
+}  // namespace mainstay::rpc

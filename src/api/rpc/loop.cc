@@ -1,0 +1,294 @@
+#include "api/rpc/loop.h"
+
+#include <algorithm>
+#include <span>
+#include <utility>
+
+#include "api/rpc/errors.h"
+#include "api/rpc/services.h"
+#include "base/common/status.h"
+#include "member/request/entry_codec.h"
+#include "member/request/quota.h"
+
+namespace mainstay::rpc {
+namespace {
+
+constexpr int kLeaderlessLooksMax = 3;  // etcd's number
+// Versions beyond so many count as "other": a client must not fill the metrics page.
+constexpr size_t kClientVersionsMax = 64;
+constexpr size_t kClientVersionBytesMax = 128;
+// The producing thread sends up to this many answers itself; more go to the loop's thread.
+constexpr size_t kFewAnswers = 8;
+constexpr int kAnswerRoundsMax = 64;
+
+// Returns the permission error that the state machine would give if the client is not a user, and
+// otherwise kOk. Such a client is anonymous, or its certificate or JWT names no existing user.
+Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
+  using enum server::RequestKind;
+  if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
+    return Error::kOk;
+  }
+  const server::RequestKind kind = proposal.kind;
+  const bool writes_keys = kind == kPut || kind == kDeleteRange || kind == kTxn;
+  const bool changes_auth =
+      kind != kAuthenticate &&
+      server::FindRequestKind(static_cast<uint32_t>(kind))->scope == server::RequestScope::kAuth;
+  if (!writes_keys && !changes_auth) {
+    return Error::kOk;  // The handlers of all other requests check the permission themselves.
+  }
+  // Only users have permissions, so the key does not matter.
+  const server::Operation operation{.access = writes_keys ? server::Access::kWrite
+                                                          : server::Access::kAdmin};
+  return server.Authorize(proposal.info, {&operation, 1});
+}
+
+// Returns the error that etcd reports for a write without permission. It checks the size and the
+// alarms first, so their errors take precedence over `refusal`.
+Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
+  const auto kind = static_cast<uint32_t>(proposal.kind);
+  const std::string_view request = proposal.request.view();
+  if (server::EncodedEntrySize({}, kind, request) > server.options().max_request_bytes) {
+    return Error::kRequestTooLarge;
+  }
+  if (server::FindRequestKind(kind)->scope != server::RequestScope::kKeys) {
+    return refusal;
+  }
+  for (const server::AlarmMember& alarm : server.GetHealth().alarms) {
+    if (alarm.type == server::AlarmType::kCorrupt) {
+      return Error::kCorrupt;
+    }
+    if (alarm.type == server::AlarmType::kNoSpace && server::RequestCost(kind, request) > 0) {
+      refusal = Error::kNoSpace;
+    }
+  }
+  return refusal;
+}
+
+}  // namespace
+
+Loop::Loop(Services& services, LoopHost& host)
+    : services_(services), host_(host), alive_(std::make_shared<bool>(true)) {}
+
+Loop::~Loop() {
+  *alive_ = false;
+  server::ReplyBatch unsent;  // never flushed: no call is left to wake
+  for (server::Proposal& proposal : proposals_) {
+    unsent.Add(proposal.responder, Error::kStopped);
+  }
+}
+
+server::Responder Loop::Await(ReplyFn then) {
+  return {this, replies_.Add(std::move(then))};
+}
+
+void Loop::Propose(server::Proposal proposal, ReplyFn then) {
+  const auto enqueue = [this](server::Proposal& admitted, ReplyFn& reply_to) {
+    admitted.responder = Await(std::move(reply_to));
+    proposals_.push_back(std::move(admitted));
+  };
+  server::Server& server = services_.server();
+  if (RefusalOfNonUser(server, proposal) == Error::kOk) {
+    return enqueue(proposal, then);
+  }
+  // The state machine would refuse this write, but only after it has reached every WAL and the
+  // backup target. This member may lag, so it checks again after a read barrier.
+  server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
+                            then = std::move(then)](server::Reply&& barrier) mutable {
+    const Error refusal =
+        barrier.error == Error::kOk ? RefusalOfNonUser(server, proposal) : barrier.error;
+    if (refusal == Error::kOk) {
+      return enqueue(proposal, then);
+    }
+    then(server::Reply{.error = FirstErrorOf(server, proposal, refusal)});
+  }));
+}
+
+void Loop::OnBatchEnd() {
+  if (!proposals_.empty()) {
+    services_.server().Propose(proposals_);
+    proposals_.clear();
+  }
+}
+
+bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
+  return RunInPool(services_.pool(), std::move(work), std::move(then), std::move(call));
+}
+
+bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
+  CallTrace* const trace = call != nullptr ? &call->trace() : nullptr;  // The slot keeps it alive.
+  if (trace != nullptr) {
+    const Call::Work submitting(*call);  // An earlier wait, as for a lock, ends here.
+    trace->waits_for = trace->works_on;  // in case the call ends before the work does
+  }
+  const uint64_t slot = works_.Add({std::move(then), std::move(call)});
+  const bool taken = pool.TrySubmit([this, slot, trace, work = std::move(work)]() mutable {
+    const MonoTime began = services_.clock().Now();
+    work();
+    if (trace != nullptr) {
+      trace->pool_began.store(began, std::memory_order_relaxed);
+      trace->pool_took.store(services_.clock().Now() - began, std::memory_order_relaxed);
+    }
+    Post([this, slot] { ContinueAfterPool(slot); });
+  });
+  if (!taken) {
+    works_.Take(slot);
+  }
+  return taken;
+}
+
+void Loop::ContinueAfterPool(uint64_t slot) {
+  AfterPool next = works_.Take(slot);
+  if (next.call == nullptr) {
+    return next.then();
+  }
+  CallTrace& trace = next.call->trace();
+  const MonoTime began = trace.pool_began.load(std::memory_order_relaxed);
+  const std::chrono::nanoseconds took = trace.pool_took.load(std::memory_order_relaxed);
+  trace.Lap(CallPhase::kQueue, began);
+  trace.Lap(trace.works_on, began + took);
+  trace.uncharged.busy += took;
+  trace.waits_for = CallPhase::kQueue;
+  const Call::Work work(*next.call);
+  next.then();
+}
+
+void Loop::Charge(const Call& call) {
+  if (services_.options().log.cost_interval.count() == 0) {
+    return;
+  }
+  if (costs_.empty()) {
+    host_.After(services_.request_log().UntilIntervalEnds(), [this] { HandInCosts(); });
+  }
+  costs_.Charge(call.method().path, call.trace().subject,
+                std::exchange(call.trace().uncharged, {}));
+}
+
+// A loop that is later than the others by more than this wait gets a line of its own.
+void Loop::HandInCosts() {
+  const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
+                                                       std::chrono::seconds(1));
+  if (RequestLog& log = services_.request_log(); log.HandIn(costs_.Drain())) {
+    host_.After(wait, [&log] { log.LogCosts(); });
+  }
+}
+
+void Loop::Post(WorkFn work) {
+  {
+    MutexLock lock(mu_);
+    posted_.push_back(std::move(work));
+    if (posted_.size() > 1) {
+      return;
+    }
+  }
+  host_.Post([this, alive = std::weak_ptr<bool>(alive_)] {
+    if (!alive.expired()) {
+      DrainWork();
+    }
+  });
+}
+
+void Loop::Deliver(uint64_t slot, server::Reply&& reply) {
+  MutexLock lock(mu_);
+  delivered_.push_back({slot, std::move(reply)});
+}
+
+void Loop::Flush() {
+  size_t count;
+  {
+    MutexLock lock(mu_);
+    count = delivered_.size();
+    if (count == 0 || std::exchange(answers_told_, true)) {
+      return;
+    }
+  }
+  auto take = [this, alive = std::weak_ptr<bool>(alive_)] {
+    if (!alive.expired()) {
+      DrainAnswers();
+    }
+  };
+  if (count <= kFewAnswers) {
+    host_.PostShort(std::move(take));
+  } else {
+    host_.Post(std::move(take));
+  }
+}
+
+// A handler may ask again and be answered at once, as a stream of keep-alives does. Further rounds
+// put those answers into the same write.
+void Loop::DrainAnswers() {
+  std::vector<Delivered> delivered;
+  for (int round = 1; round <= kAnswerRoundsMax; ++round) {
+    {
+      MutexLock lock(mu_);
+      answers_told_ = false;
+      if (delivered_.empty() || (round > 1 && delivered_.size() > kFewAnswers)) {
+        return;  // each Deliver() is followed by a Flush()
+      }
+      delivered.swap(delivered_);
+    }
+    for (Delivered& d : delivered) {
+      if (ReplyFn then = replies_.Take(d.slot)) {
+        then(std::move(d.reply));
+      }
+    }
+    delivered.clear();
+  }
+}
+
+void Loop::DrainWork() {
+  std::vector<WorkFn> posted;
+  {
+    MutexLock lock(mu_);
+    posted.swap(posted_);
+  }
+  for (WorkFn& work : posted) {
+    work();
+  }
+}
+
+void Loop::WatchLeader(const CallPtr& call) {
+  need_leader_.push_back(call);
+  if (!std::exchange(looking_, true)) {
+    leaderless_looks_ = 0;
+    host_.After(services_.server().options().election_timeout, [this] { LookForLeader(); });
+  }
+}
+
+void Loop::LookForLeader() {
+  leaderless_looks_ = services_.server().has_leader() ? 0 : leaderless_looks_ + 1;
+  const bool end = leaderless_looks_ >= kLeaderlessLooksMax;
+  std::vector<std::weak_ptr<Call>> left;
+  for (std::weak_ptr<Call>& weak : need_leader_) {
+    const CallPtr call = weak.lock();
+    if (call == nullptr || call->ended()) {
+      continue;
+    }
+    if (end) {
+      call->Finish(ToStatus(Error::kNoLeader));
+    } else {
+      left.push_back(std::move(weak));
+    }
+  }
+  need_leader_ = std::move(left);
+  looking_ = !need_leader_.empty();
+  if (looking_) {
+    host_.After(services_.server().options().election_timeout, [this] { LookForLeader(); });
+  }
+}
+
+Counter& Loop::ClientRequests(std::string_view version, bool stream) {
+  auto& known = client_requests_[stream ? 1 : 0];
+  auto it = known.find(ToAbsl(version));
+  if (it == known.end()) {
+    const bool fits = known.size() < kClientVersionsMax && version.size() <= kClientVersionBytesMax;
+    const std::string label(fits ? version : "other");
+    Counter& counter = services_.metric_registry().AddCounter(
+        "etcd_server_client_requests_total",
+        "The total number of client requests per client version.",
+        {{"type", stream ? "stream" : "unary"}, {"client_api_version", label}});
+    it = known.emplace(label, &counter).first;
+  }
+  return *it->second;
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,81 @@
+#include "api/rpc/migration.h"
+
+#include <string>
+#include <utility>
+
+#include "api/rpc/grpc_handler.h"
+#include "api/rpc/protobuf.h"
+#include "member/request/etcd_limits.h"
+#include "member/request/quota.h"
+#include "proto/migrationpb/migration.pb.h"
+
+namespace mainstay::rpc {
+namespace {
+
+void AnswerMigrationStep(const CallPtr& call, const server::MigrateResult& result) {
+  if (!result.refusal.empty()) {
+    return call->Finish({Code::kFailedPrecondition, "mainstay: " + std::string(result.refusal)});
+  }
+  call->Reply(BufferChain(Buffer::Copy(result.state)));
+}
+
+void ServeMigrationStep(const CallPtr& call, Buffer request) {
+  migrationpb::StepRequest step;
+  if (!Permitted(call, server::Access::kAdmin) || !ParseRequest(call, request, &step)) {
+    return;
+  }
+  if (step.action() == migrationpb::StepRequest::GET) {
+    return AfterBarrier(call, [call] {
+      AnswerMigrationStep(call, {.state = ServerOf(*call).Members()->migration});
+    });
+  }
+  // A cluster that serves may have etcd members, so no step may even reach its log.
+  if (!ServerOf(*call).Members()->migrating) {
+    return AnswerMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
+  }
+  for (const migrationpb::AuthRow& row : step.auth_rows()) {
+    if (row.name().size() > server::kAuthNameBytesMax) {
+      return FinishError(call, Error::kNameTooLong);
+    }
+  }
+  if (step.changes_size() + step.leases_size() > 0) {
+    const server::MemberStatus status = ServerOf(*call).GetStatus();
+    if (server::OverQuota(status.db_size_quota_bytes, status.db_size_in_use_bytes,
+                          request.size())) {
+      return FinishError(call, Error::kNoSpace);
+    }
+  }
+  ProposeFor(call, server::RequestKind::kMigrate, std::move(request),
+             [](const CallPtr& c, server::Reply&& reply) {
+               AnswerMigrationStep(c, std::get<server::MigrateResult>(reply.body));
+             });
+}
+
+}  // namespace
+
+MigrationFront::MigrationFront(Services& services)
+    : services_(services),
+      step_{.service = "migrationpb.Migration",
+            .name = "Step",
+            .unary = ServeMigrationStep,
+            .path = "/migrationpb.Migration/Step",
+            .request_schema = &wire::Schema::Of(*migrationpb::StepRequest::descriptor())} {
+  services.MakeMethodMetrics(step_);
+}
+
+std::unique_ptr<net::GrpcSink> MigrationFront::OnCall(net::GrpcCall& call) {
+  const std::string_view path = call.path();
+  if (path == step_.path) {
+    return BeginGrpcCall(services_, step_, call);
+  }
+  const bool reads = path == "/etcdserverpb.KV/Range" ||
+                     path == "/etcdserverpb.Maintenance/HashKV" ||
+                     path == "/etcdserverpb.Maintenance/Snapshot";
+  if (path == "/etcdserverpb.Auth/Authenticate" ||
+      (reads && services_.server().Members()->migrating)) {
+    return BeginGrpcCall(services_, *services_.Find(path), call);
+  }
+  return nullptr;
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,185 @@
+#include "api/rpc/request_log.h"
+
+#include <algorithm>
+#include <ctime>
+#include <iterator>
+#include <optional>
+#include <string>
+
+#include "fmt/format.h"
+
+#include "api/rpc/errors.h"
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "base/wire/describe.h"
+
+namespace mainstay::rpc {
+namespace {
+
+constexpr size_t kCostliestShown = 3;
+// A member is under load if its clients cost at least a thousandth of one core.
+constexpr int kLoadDivisor = 1000;
+
+constexpr std::string_view kPhaseFields[] = {"time-queue", "time-read-index", "time-log-sync",
+                                             "time-apply", "time-read",       "time-sending",
+                                             "time-other"};
+static_assert(std::size(kPhaseFields) == static_cast<size_t>(CallPhase::kCount));
+
+std::string UtcText(WallTime time) {
+  const int64_t micros = std::chrono::floor<std::chrono::microseconds>(time).count();
+  const std::time_t seconds = micros / 1'000'000;
+  std::tm parts{};
+  char text[40] = {};
+  std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &parts));
+  return fmt::format("{}.{:06}Z", text, micros % 1'000'000);
+}
+
+std::string RequestText(const Method& method, const CallTrace& trace) {
+  return trace.request.empty() ? trace.description
+                               : wire::Describe(*method.request_schema, trace.request.view());
+}
+
+// Adds the fields that etcd's lines do not have.
+void AddTraceFields(const CallTrace& trace, uint64_t suppressed, LogLine& line) {
+  line.Str("user", trace.subject.user.view())
+      .Str("code", CodeName(trace.code))
+      .Num("revision", trace.revision);
+  for (size_t i = 0; i < trace.spent.size(); ++i) {
+    if (trace.spent[i].count() > 0) {
+      line.Duration(kPhaseFields[i], trace.spent[i]);
+    }
+  }
+  if (suppressed > 0) {
+    line.Unsigned("suppressed-lines", suppressed);
+  }
+}
+
+std::string CostJson(const ClientCost& row) {
+  const CallSubject& who = row.subject;
+  std::string keys;
+  if (who.has_keys) {
+    const std::string quoted = GoQuote(who.prefix.view());
+    keys = fmt::format(R"("prefix":{},"ranges":{},)",
+                       JsonString(quoted.substr(1, quoted.size() - 2)), who.ranges);
+  }
+  return fmt::format(
+      R"({{"address":{},"several-connections":{},"user":{},"method":"{}",{}"requests":{},)"
+      R"("received-bytes":{},"sent-bytes":{},"processor-time":"{}"}})",
+      JsonString(who.address.view()), row.several_connections, JsonString(who.user.view()),
+      row.method, keys, row.usage.requests, row.usage.received_bytes, row.usage.sent_bytes,
+      GoDuration(ProcessorTime(row.usage)));
+}
+
+}  // namespace
+
+RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& metrics)
+    : options_(options),
+      clock_(clock),
+      began_(clock.Now()),
+      slow_requests_(metrics.AddCounter("mainstay_slow_requests_total",
+                                        "Requests slower than --warning-unary-request-duration.")),
+      slow_applies_(metrics.AddCounter(
+          "etcd_server_slow_apply_total",
+          "The total number of slow apply requests (likely overloaded from slow disk).")),
+      request_lines_(metrics),
+      read_lines_(metrics) {}
+
+void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace) {
+  const bool reads = !trace.read_kind.empty();
+  if (method.type != MethodType::kUnary && !reads) {
+    return;  // Other streams last for as long as their clients like.
+  }
+  const std::chrono::nanoseconds took = trace.counted_until - trace.began;
+  const auto without_sending = took - trace.spent[static_cast<size_t>(CallPhase::kSending)];
+  if (reads && without_sending > options_.slow_read) {
+    LogSlowRead(method, trace, without_sending);
+  }
+  // The wait for a lock is not the server's doing, and must not use up the lines.
+  const bool slow = took > options_.slow_request && !method.waits_for_others;
+  if (slow || LogEnabled(LogLevel::kDebug)) {
+    LogStats(method, trace, slow);
+  }
+}
+
+void RequestLog::LogStats(const Method& method, const CallTrace& trace, bool slow) {
+  if (slow) {
+    slow_requests_.Add();
+  }
+  const std::chrono::nanoseconds took = trace.counted_until - trace.began;
+  const bool debug = LogEnabled(LogLevel::kDebug);
+  const std::optional<uint64_t> suppressed =
+      debug ? 0 : request_lines_.Admit(trace.counted_until, took);
+  if (!suppressed || !LogEnabled(LogLevel::kWarn)) {
+    return;
+  }
+  LogLine line(debug ? LogLevel::kDebug : LogLevel::kWarn, __FILE__, __LINE__, "request stats");
+  line.Str("start time", UtcText(clock_.WallNow() - took))
+      .Duration("time spent", took)
+      .Str("remote", trace.subject.address.view())
+      .Str("response type", method.path)
+      .Num("request count", trace.request_count)
+      .Unsigned("request size", trace.request_bytes)
+      .Num("response count", trace.response_count)
+      .Unsigned("response size", trace.response_bytes)
+      .Str("request content", RequestText(method, trace));
+  AddTraceFields(trace, *suppressed, line);
+}
+
+void RequestLog::LogSlowRead(const Method& method,
+                             const CallTrace& trace,
+                             std::chrono::nanoseconds took) {
+  slow_applies_.Add();
+  const std::optional<uint64_t> suppressed = read_lines_.Admit(trace.counted_until, took);
+  if (!suppressed || !LogEnabled(LogLevel::kWarn)) {
+    return;
+  }
+  const std::string count =
+      method.name == "Txn" ? "" : fmt::format("range_response_count:{} ", trace.response_count);
+  LogLine line(LogLevel::kWarn, __FILE__, __LINE__, "apply request took too long");
+  line.Duration("took", took)
+      .Duration("expected-duration", options_.slow_read)
+      .Str("prefix", trace.read_kind)
+      .Str("request", RequestText(method, trace))
+      .Str("response", fmt::format("{}size:{}", count, trace.response_bytes))
+      .Str("method", method.name)
+      .Unsigned("size", trace.request_bytes)
+      .Str("remote", trace.subject.address.view());
+  AddTraceFields(trace, *suppressed, line);
+}
+
+std::chrono::nanoseconds RequestLog::UntilIntervalEnds() const {
+  return options_.cost_interval - (clock_.Now() - began_) % options_.cost_interval;
+}
+
+bool RequestLog::HandIn(const std::vector<ClientCost>& rows) {
+  MutexLock lock(mu_);
+  const bool first = costs_.empty();
+  costs_.insert(costs_.end(), rows.begin(), rows.end());
+  return first;
+}
+
+void RequestLog::LogCosts() {
+  std::vector<ClientCost> rows;
+  {
+    MutexLock lock(mu_);
+    rows.swap(costs_);
+  }
+  rows = RankCosts(rows);
+  std::chrono::nanoseconds total{0};
+  for (const ClientCost& row : rows) {
+    total += row.inherited + ProcessorTime(row.usage);
+  }
+  if (total < options_.cost_interval / kLoadDivisor) {
+    return;
+  }
+  std::string clients;
+  for (size_t i = 0; i < std::min(rows.size(), kCostliestShown); ++i) {
+    clients += (i > 0 ? "," : "") + CostJson(rows[i]);
+  }
+  MS_LOG(kInfo, "clients that cost most")
+      .Duration("interval", options_.cost_interval)
+      .Duration("processor-time", total)
+      .Raw("clients", "[" + clients + "]");
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,152 @@
+#include "api/rpc/response_streamer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "api/rpc/handler_util.h"
+
+namespace mainstay::rpc {
+
+ResponseStreamer::ResponseStreamer(Call& call, Mode mode, Produce produce)
+    : ResponseStreamer(call, mode, call.loop().services().long_answer_pool(), std::move(produce)) {}
+
+ResponseStreamer::ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce)
+    : call_(call),
+      mode_(mode),
+      pool_(pool),
+      shared_(std::make_shared<Shared>(Shared{this, std::move(produce), {}})) {}
+
+ResponseStreamer::~ResponseStreamer() {
+  shared_->owner = nullptr;
+}
+
+void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error) {
+  limit_ = {period, std::move(pressing), error};
+  LookAgain();
+}
+
+void ResponseStreamer::EndIfSlowWithCursors(int64_t read_revision,
+                                            bool uses_sort_budget,
+                                            Error error) {
+  Services& services = call_.loop().services();
+  const auto missed = [&server = services.server(), read_revision, uses_sort_budget,
+                       stores = services.server().stores_installed()] {
+    const mvcc::ReadView view = server.View();
+    return view.compact_revision() > read_revision || server.stores_installed() != stores ||
+           (uses_sort_budget && view.sort_budget_half_used());
+  };
+  EndIfSlow(services.options().slow_range_period, missed, error);
+  limit_.pressing_periods_max = services.options().slow_range_periods_max;
+}
+
+void ResponseStreamer::Start(size_t held_bytes) {
+  if (CountHeld(held_bytes)) {
+    Kick();
+  }
+}
+
+bool ResponseStreamer::CountHeld(size_t bytes) {
+  if (bytes == 0 || call_.ended() || call_.memory().Reserve(bytes)) {
+    return true;
+  }
+  done_ = true;
+  // The error of a transaction that has written must not say that it was refused.
+  call_.FinishUnread(
+      ToStatus(limit_.error == Error::kTimeout ? Error::kTimeout : Error::kOverloaded));
+  return false;
+}
+
+void ResponseStreamer::LookAgain() {
+  call_.After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
+    const std::shared_ptr<Shared> shared = weak.lock();
+    if (shared != nullptr && shared->owner != nullptr) {
+      shared->owner->Look();
+    }
+  });
+}
+
+void ResponseStreamer::Look() {
+  if (done_ || call_.ended()) {
+    return;
+  }
+  const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
+  // With nothing unwritten it is `produce` that is slow, not the client.
+  const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_room_);
+  pressing_periods_ = limit_.pressing() ? pressing_periods_ + 1 : 0;
+  if (pressing_periods_ > 0 && (slow || pressing_periods_ == limit_.pressing_periods_max)) {
+    done_ = true;
+    // This streamer is destroyed with the call.
+    return FinishSlowReader(
+        call_, limit_.error,
+        slow ? "the client read too little of a response that keeps old data alive"
+             : "the response has kept old data alive for too long");
+  }
+  LookAgain();
+}
+
+void ResponseStreamer::OnWritten(size_t bytes) {
+  written_ += bytes;
+  unwritten_ -= std::min(unwritten_, bytes);
+  Kick();
+}
+
+void ResponseStreamer::Kick() {
+  const size_t ahead_max = call_.loop().services().options().read_ahead_bytes_max;
+  if (running_ || awaits_room_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
+    return;
+  }
+  const Call::Work work(call_);
+  net::AnswerMemory& memory = call_.memory();
+  if (!memory.HasRoom(net::AnswerMemory::Source::kDisk)) {
+    awaits_room_ = true;
+    call_.trace().waits_for = CallPhase::kSending;
+    return memory.WhenRoom([weak = std::weak_ptr<Shared>(shared_)] {
+      const std::shared_ptr<Shared> shared = weak.lock();
+      if (shared != nullptr && shared->owner != nullptr) {
+        shared->owner->awaits_room_ = false;
+        shared->owner->Kick();
+      }
+    });
+  }
+  memory.Expect(ahead_max / 2);
+  running_ = true;
+  call_.trace().works_on = CallPhase::kRead;
+  const bool taken = call_.loop().RunInPool(
+      pool_, [shared = shared_] { shared->step = shared->produce(); },
+      [shared = shared_] {
+        if (shared->owner != nullptr) {
+          shared->owner->OnStep();
+        }
+      },
+      call_.shared_from_this());
+  if (!taken) {
+    done_ = true;
+    call_.Finish(ToStatus(Error::kTooManyRequests));
+  }
+}
+
+void ResponseStreamer::OnStep() {
+  running_ = false;
+  call_.trace().waits_for = CallPhase::kSending;
+  Step step = std::exchange(shared_->step, {});
+  if (!step.read_error.ok() && !call_.ended()) {
+    done_ = true;
+    return FinishFailedRead(call_.shared_from_this(), step.read_error, limit_.error);
+  }
+  done_ = step.done;  // before sending: what is written at once must not start another step
+  for (BufferChain& part : step.parts) {
+    unwritten_ += part.size();
+    if (mode_ == Mode::kMessages) {
+      call_.Send(std::move(part));
+    } else {
+      call_.SendPart(std::move(part));
+    }
+  }
+  if (step.done) {
+    call_.Finish(std::move(step.status));
+    return;
+  }
+  Start(step.held_bytes);
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,194 @@
+// Maintenance.Snapshot: the whole state as an etcd snapshot file, made off the loop while the
+// client reads it. Nothing is written: a full disk can be saved too, and syncs of the log have it
+// for themselves.
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <optional>
+#include <utility>
+
+#include "api/rpc/handler_util.h"
+#include "api/rpc/maintenance.h"
+#include "api/rpc/response_streamer.h"
+#include "api/rpc/stream_digest.h"
+#include "base/common/coding.h"
+#include "base/env/this_thread.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::rpc::maintenance {
+namespace {
+
+constexpr size_t kChunkBytes = 32 << 10;  // etcd's
+constexpr size_t kChunksPerStep = 8;
+constexpr size_t kUnhashedBytesMax = 8 << 20;
+
+struct EncodedChunk {
+  Buffer message;
+  Buffer blob;  // inside it
+};
+
+// Written by hand to save a copy of the blob. It has no header, as in etcd.
+EncodedChunk EncodeChunk(uint64_t remaining, std::string_view blob, std::string_view version) {
+  using Response = etcdserverpb::SnapshotResponse;
+  const size_t size = VarintFieldSize(Response::kRemainingBytesFieldNumber, remaining) +
+                      BytesFieldSize(Response::kBlobFieldNumber, blob.size()) +
+                      BytesFieldSize(Response::kVersionFieldNumber, version.size());
+  MutableBuffer out(size);
+  char* at = PutVarintField(out.data(), Response::kRemainingBytesFieldNumber, remaining);
+  at = PutBytesField(at, Response::kBlobFieldNumber, blob);
+  PutBytesField(at, Response::kVersionFieldNumber, version);
+  const Buffer message = std::move(out).Finish(size);
+  return {message, message.Within({at - blob.size(), blob.size()})};
+}
+
+// What the pool works on.
+class Sending {
+ public:
+  Sending(Services& services, std::string version)
+      : services_(services),
+        version_(std::move(version)),
+        began_(services.clock().Now()),
+        revision_(services.server().View().revision()),
+        digest_(services.upkeep_pool()) {}
+  Sending(const Sending&) = delete;
+  Sending& operator=(const Sending&) = delete;
+  ~Sending() {
+    const std::chrono::duration<double> took = services_.clock().Now() - began_;
+    services_.metrics().snapshot_seconds->Observe(took.count());
+  }
+
+  // The client has gone: ends Next() early. Any thread.
+  void Abandon() { wanted_.store(false); }
+
+  ResponseStreamer::Step Next() {
+    ResponseStreamer::Step step;
+    if (!services_.server().store_ok()) {  // a valid digest must not vouch for a diverged store
+      return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
+    }
+    if (KeepsReplacedStoreTooLong()) {
+      step.read_error =
+          absl::AbortedError("the snapshot keeps a store alive that has been replaced");
+      return step;
+    }
+    YieldWhenPreempted pace;
+    mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
+    BufferChain blobs;
+    for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < image_->size(); ++i) {
+      status = AddChunk(&step, &blobs);
+    }
+    // Beside writes a snapshot takes one core at most.
+    const bool polite = OthersWrite();
+    digest_.Add(std::move(blobs), polite ? 0 : kUnhashedBytesMax);
+    if (absl::IsCancelled(status)) {
+      step.done = true;  // the client is gone
+    } else if (!status.ok()) {
+      MS_LOG(kError, "failed to make a snapshot").Error(Message(status));
+      step.done = true;
+      step.status = ReadFailureStatus(status);
+    } else if (sent_ == image_->size()) {
+      step.parts.emplace_back(EncodeChunk(0, digest_.Finish(), version_).message);
+      step.done = true;
+    }
+    if (polite) {
+      pace.EndStep();
+    }
+    return step;
+  }
+
+ private:
+  // The snapshot keeps the index and the files of its store alive. Once another store has replaced
+  // that one, the client has one more period to finish, however fast it reads.
+  bool KeepsReplacedStoreTooLong() {
+    const MonoTime now = services_.clock().Now();
+    if (image_ == nullptr || services_.server().stores_installed() == stores_installed_) {
+      current_at_ = now;
+    }
+    return now - current_at_ > services_.options().slow_snapshot_period;
+  }
+  // Otherwise what preempts a step is most likely the snapshot's own sending and receiving.
+  bool OthersWrite() {
+    const MonoTime now = services_.clock().Now();
+    if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
+      revision_ = revision;
+      polite_until_ = now + std::chrono::seconds(1);
+    }
+    return now < polite_until_;
+  }
+  // The state is pinned only now, because a client can delay the first step for minutes.
+  mainstay::Status Open() {
+    stores_installed_ = services_.server().stores_installed();
+    MS_ASSIGN_OR_RETURN(image_, services_.open_snapshot()(services_.server().PinState(),
+                                                          [this] { return wanted_.load(); }));
+    return {};
+  }
+  mainstay::Status AddChunk(ResponseStreamer::Step* step, BufferChain* blobs) {
+    MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob_));
+    sent_ += blob_.size();
+    EncodedChunk chunk = EncodeChunk(image_->size() - sent_, blob_, version_);
+    step->parts.emplace_back(std::move(chunk.message));
+    blobs->Append(std::move(chunk.blob));
+    return {};
+  }
+
+  Services& services_;
+  const std::string version_;
+  const MonoTime began_;
+  std::unique_ptr<ByteStream> image_;
+  std::string blob_;
+  uint64_t sent_ = 0;
+  uint64_t stores_installed_ = 0;  // when the state was pinned
+  MonoTime current_at_{0};         // when its store was last seen to be the current one
+  int64_t revision_;               // the newest that was seen
+  MonoTime polite_until_{0};
+  StreamDigest digest_;
+  std::atomic<bool> wanted_{true};
+};
+
+class SnapshotHandler : public StreamHandler {
+ public:
+  explicit SnapshotHandler(Call& call) : call_(call) {}
+  SnapshotHandler(const SnapshotHandler&) = delete;
+  SnapshotHandler& operator=(const SnapshotHandler&) = delete;
+  ~SnapshotHandler() override {
+    if (sending_ != nullptr) {
+      sending_->Abandon();
+    }
+  }
+  void OnMessage(Buffer) override {
+    if (!Permitted(call_.shared_from_this(), server::Access::kAdmin)) {
+      return;
+    }
+    Services& services = call_.loop().services();
+    std::shared_ptr<void> place = services.ReserveSnapshotSlot();
+    if (place == nullptr) {
+      return FinishError(call_.shared_from_this(), Error::kTooManyRequests);
+    }
+    server::Server& server = ServerOf(call_);
+    sending_ =
+        std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
+    // The place is free again when the state is: a step may still run when the call has ended.
+    streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.upkeep_pool(),
+                      [sending = sending_, place = std::move(place)] { return sending->Next(); });
+    streamer_->EndIfSlow(
+        services.options().slow_snapshot_period, [] { return true; }, Error::kTimeout);
+    streamer_->Start();
+  }
+  void OnWritten(size_t bytes) override {
+    if (streamer_.has_value()) {
+      streamer_->OnWritten(bytes);
+    }
+  }
+
+ private:
+  Call& call_;
+  std::shared_ptr<Sending> sending_;
+  std::optional<ResponseStreamer> streamer_;
+};
+
+}  // namespace
+
+std::unique_ptr<StreamHandler> Snapshot(const CallPtr& call) {
+  return std::make_unique<SnapshotHandler>(*call);
+}
+
+}  // namespace mainstay::rpc::maintenance

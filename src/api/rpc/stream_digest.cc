@@ -1,0 +1,104 @@
+#include "api/rpc/stream_digest.h"
+
+#include <openssl/evp.h>
+
+#include <deque>
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/mutex.h"
+
+namespace mainstay::rpc {
+
+class StreamDigest::Queue {
+ public:
+  Queue() : context_(EVP_MD_CTX_new()) {
+    MS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_, EVP_sha256(), nullptr) == 1);
+  }
+  Queue(const Queue&) = delete;
+  Queue& operator=(const Queue&) = delete;
+  ~Queue() { EVP_MD_CTX_free(context_); }
+
+  void Push(BufferChain piece) {
+    MutexLock lock(mu_);
+    bytes_ += piece.size();
+    pieces_.push_back(std::move(piece));
+  }
+  // True if there was no job, and the caller is to start one.
+  bool ClaimJob() {
+    MutexLock lock(mu_);
+    return !std::exchange(has_job_, true);
+  }
+  void EndJob() {
+    MutexLock lock(mu_);
+    has_job_ = false;
+  }
+  void RunJob() {
+    MutexLock lock(mu_);
+    while (!pieces_.empty() && !hashing_) {
+      HashNext();
+    }
+    has_job_ = false;
+  }
+  void ReduceTo(size_t bytes_max) {
+    MutexLock lock(mu_);
+    while (bytes_ > bytes_max) {
+      if (hashing_) {
+        hashed_.wait(mu_);
+      } else {
+        HashNext();
+      }
+    }
+  }
+  std::string Finish() {
+    ReduceTo(0);
+    unsigned char out[EVP_MAX_MD_SIZE];
+    unsigned int size = 0;
+    MS_CHECK(EVP_DigestFinal_ex(context_, out, &size) == 1);
+    return {reinterpret_cast<char*>(out), size};
+  }
+
+ private:
+  void HashNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    const BufferChain piece = std::move(pieces_.front());
+    pieces_.pop_front();
+    hashing_ = true;
+    mu_.unlock();
+    for (const Buffer& part : piece) {
+      MS_CHECK(EVP_DigestUpdate(context_, part.data(), part.size()) == 1);
+    }
+    mu_.lock();
+    hashing_ = false;
+    bytes_ -= piece.size();
+    hashed_.notify_one();
+  }
+
+  EVP_MD_CTX* const context_;  // of the thread that has set `hashing_`
+  Mutex mu_;
+  CondVar hashed_;
+  std::deque<BufferChain> pieces_ ABSL_GUARDED_BY(mu_);
+  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of `pieces_` and of the one being hashed
+  bool hashing_ ABSL_GUARDED_BY(mu_) = false;
+  bool has_job_ ABSL_GUARDED_BY(mu_) = false;
+};
+
+StreamDigest::StreamDigest(WorkPool& pool) : pool_(pool), queue_(std::make_shared<Queue>()) {}
+
+void StreamDigest::Add(BufferChain piece, size_t waiting_bytes_max) {
+  queue_->Push(std::move(piece));
+  const auto job = [weak = std::weak_ptr<Queue>(queue_)] {
+    if (const std::shared_ptr<Queue> queue = weak.lock()) {
+      queue->RunJob();
+    }
+  };
+  if (waiting_bytes_max > 0 && queue_->ClaimJob() && !pool_.TrySubmit(job)) {
+    queue_->EndJob();
+  }
+  queue_->ReduceTo(waiting_bytes_max);
+}
+
+std::string StreamDigest::Finish() {
+  return queue_->Finish();
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,142 @@
+#include "api/rpc/txn_response.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "api/rpc/handler_util.h"
+#include "api/rpc/response_streamer.h"
+
+namespace mainstay::rpc {
+namespace {
+
+constexpr size_t kPartBytes = 256 << 10;
+// About what a detached cursor takes.
+constexpr size_t kCursorBytes = 2 << 10;
+
+struct Sending {
+  std::vector<TxnPiece> pieces;
+  size_t at = 0;
+
+  // The memory of the pieces that are not sent yet. They can hold the previous values of many keys.
+  size_t HeldBytes() const {
+    size_t bytes = 0;
+    for (size_t i = at; i < pieces.size(); ++i) {
+      bytes += pieces[i].bytes.size() + kCursorBytes;
+    }
+    return bytes;
+  }
+};
+
+ResponseStreamer::Step NextPart(Sending& sending) {
+  ResponseStreamer::Step step;
+  BufferChain part;
+  while (sending.at < sending.pieces.size() && part.size() < kPartBytes) {
+    TxnPiece& piece = sending.pieces[sending.at];
+    part.Append(std::move(piece.bytes));
+    if (piece.rest != nullptr && !piece.rest->done()) {
+      step.read_error = piece.rest->Read(kPartBytes, &part);
+      if (!step.read_error.ok()) {
+        return step;
+      }
+    }
+    if (piece.rest == nullptr || piece.rest->done()) {
+      piece.rest = nullptr;
+      ++sending.at;
+    }
+  }
+  step.done = sending.at == sending.pieces.size();
+  step.held_bytes = sending.HeldBytes();
+  step.parts.push_back(std::move(part));
+  return step;
+}
+
+}  // namespace
+
+Status FinishRange(mvcc::RangeCursor cursor,
+                   uint64_t whole_max,
+                   uint64_t* answer_bytes,
+                   mvcc::RangeResult* out) {
+  out->count = cursor.count();
+  out->more = cursor.more();
+  *answer_bytes += cursor.encoded_bytes();
+  if (*answer_bytes > whole_max && !cursor.done()) {
+    out->rest = std::make_shared<mvcc::RangeCursor>(std::move(cursor));
+    return out->rest->Detach();
+  }
+  out->kvs.reserve(cursor.kv_count());
+  while (!cursor.done()) {
+    MS_ASSIGN_OR_RETURN(Buffer record, cursor.ReadOne());
+    out->kvs.push_back(std::move(record));
+  }
+  return absl::OkStatus();
+}
+
+bool HasDeferred(const mvcc::TxnResult& result) {
+  return std::any_of(result.responses.begin(), result.responses.end(), [](const auto& op) {
+    if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
+      return HasDeferred(**nested);
+    }
+    const auto* range = std::get_if<mvcc::RangeResult>(&op.result);
+    return range != nullptr && range->deferred != nullptr;
+  });
+}
+
+Status ReadDeferred(uint64_t whole_max,
+                    uint64_t answer_max,
+                    uint64_t* answer_bytes,
+                    mvcc::TxnResult* result) {
+  for (mvcc::OpResult& op : result->responses) {
+    if (*answer_bytes > answer_max) {
+      return absl::OkStatus();
+    }
+    if (auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
+      MS_RETURN_IF_ERROR(ReadDeferred(whole_max, answer_max, answer_bytes, nested->get()));
+    } else if (auto* range = std::get_if<mvcc::RangeResult>(&op.result);
+               range != nullptr && range->deferred != nullptr) {
+      MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open());
+      range->deferred = nullptr;
+      MS_RETURN_IF_ERROR(FinishRange(std::move(cursor), whole_max, answer_bytes, range));
+    }
+  }
+  return absl::OkStatus();
+}
+
+void AnswerTxn(const CallPtr& call,
+               const Header& header,
+               const mvcc::TxnResult& result,
+               Error if_slow) {
+  call->trace().request_count = std::ssize(result.responses);
+  if (call->RefusedAsTooLarge(result.record_bytes)) {
+    return;
+  }
+  TxnPieces answer = EncodeTxnPieces(header, result, &call->loop().arena());
+  if (answer.pieces.size() == 1) {
+    return call->Reply(std::move(answer.pieces.front().bytes));
+  }
+  call->SendBegin(answer.size);
+  if (call->ended()) {
+    return;
+  }
+  int64_t oldest = INT64_MAX;
+  bool uses_sort_budget = false;
+  for (const TxnPiece& piece : answer.pieces) {
+    if (piece.rest != nullptr) {
+      oldest = std::min(oldest, piece.rest->read_revision());
+      uses_sort_budget = uses_sort_budget || piece.rest->uses_sort_budget();
+    }
+  }
+  Sending sending{std::move(answer.pieces)};
+  const size_t held_bytes = sending.HeldBytes();
+  auto handler = std::make_unique<StreamerHandler>(
+      *call, ResponseStreamer::Mode::kParts,
+      [sending = std::move(sending)]() mutable { return NextPart(sending); });
+  ResponseStreamer& streamer = handler->streamer();
+  call->set_handler(std::move(handler));
+  streamer.EndIfSlowWithCursors(oldest, uses_sort_budget, if_slow);
+  streamer.Start(held_bytes);
+}
+
+}  // namespace mainstay::rpc

@@ -1,0 +1,27 @@
+#include "base/common/utf8.h"
+
+#include <utf8.h>
+
+#include <iterator>
+
+namespace mainstay {
+
+size_t Utf8Length(std::string_view text) {
+  // The shortest valid prefix is one whole character.
+  for (size_t length = 1; length <= 4 && length <= text.size(); ++length) {
+    if (ValidUtf8(text.substr(0, length))) {
+      return length;
+    }
+  }
+  return 0;
+}
+
+bool ValidUtf8(std::string_view text) {
+  return utf8::is_valid(text.begin(), text.end());
+}
+
+void AppendUtf8(std::string* out, uint32_t point) {
+  utf8::unchecked::append(point, std::back_inserter(*out));
+}
+
+}  // namespace mainstay

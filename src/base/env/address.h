@@ -1,0 +1,29 @@
+// Socket addresses as values and as text.
+#pragma once
+
+#include <sys/socket.h>
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "base/common/status.h"
+
+namespace mainstay {
+
+struct SocketAddress {
+  sockaddr_storage storage{};
+  socklen_t length = 0;
+  const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&storage); }
+  void set_port(uint16_t port);
+  // "127.0.0.1:2380", "[::1]:2380"; empty for other families.
+  std::string text() const;
+};
+
+// Resolves a host name or a numeric address with the system's resolver, which may block for a long
+// time. `flags` are those of getaddrinfo(). Returns at least one address, NotFound or Unavailable.
+StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
+                                                const std::string& port,
+                                                int flags = 0);
+
+}  // namespace mainstay

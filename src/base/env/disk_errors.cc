@@ -1,0 +1,186 @@
+#include "base/env/disk_errors.h"
+
+#include <algorithm>
+#include <cerrno>
+#include <initializer_list>
+#include <system_error>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/common/log.h"
+
+namespace mainstay {
+namespace {
+
+constexpr std::chrono::nanoseconds kRetryPauseMin = std::chrono::milliseconds(1);
+constexpr std::chrono::nanoseconds kRetryPauseMax = std::chrono::milliseconds(100);
+constexpr std::chrono::seconds kRetryWarningInterval{1};
+
+bool MentionsErrno(std::string_view message, std::initializer_list<int> errno_values) {
+  return std::any_of(errno_values.begin(), errno_values.end(), [message](int value) {
+    return message.find(std::generic_category().message(value)) != std::string_view::npos;
+  });
+}
+
+// DiskRetry::Run() for a call that returns a StatusOr.
+template <class Call>
+auto RetryForValue(DiskRetry& retry, const Call& call) {
+  decltype(call()) result;
+  retry.Run([&] { return (result = call()).status(); }).IgnoreError();  // `result` holds it
+  return result;
+}
+
+class RetryingFile : public File {
+ public:
+  RetryingFile(std::unique_ptr<File> file, DiskRetry& retry)
+      : file_(std::move(file)), retry_(retry) {}
+
+  Status ReadAt(uint64_t offset, size_t length, std::string* out) const override {
+    return retry_.Run([&] { return file_->ReadAt(offset, length, out); });
+  }
+  StatusOr<uint64_t> Size() const override {
+    return RetryForValue(retry_, [&] { return file_->Size(); });
+  }
+  bool ReadCached(uint64_t offset, std::span<char> out) const override {
+    return file_->ReadCached(offset, out);
+  }
+  void Prefetch(uint64_t offset, size_t length) const override { file_->Prefetch(offset, length); }
+  Status WriteAt(uint64_t offset, std::string_view bytes) override {
+    return file_->WriteAt(offset, bytes);
+  }
+  Status DataSync() override { return file_->DataSync(); }
+  Status Truncate(uint64_t size) override { return file_->Truncate(size); }
+  Status Preallocate(uint64_t size) override { return file_->Preallocate(size); }
+  const std::string& path() const override { return file_->path(); }
+
+ private:
+  const std::unique_ptr<File> file_;
+  DiskRetry& retry_;
+};
+
+class RetryingFileSystem : public FileSystem {
+ public:
+  RetryingFileSystem(FileSystem& files, DiskRetry& retry) : files_(files), retry_(retry) {}
+
+  StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
+    MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file,
+                        RetryForValue(retry_, [&] { return files_.Open(path, mode); }));
+    return std::make_unique<RetryingFile>(std::move(file), retry_);
+  }
+  StatusOr<std::vector<std::string>> List(const std::string& dir) override {
+    return RetryForValue(retry_, [&] { return files_.List(dir); });
+  }
+  StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
+    return RetryForValue(retry_, [&] { return files_.Lock(path); });
+  }
+  // Opening the directory can fail for lack of descriptors. A failed sync must not be repeated.
+  Status SyncDir(const std::string& dir) override {
+    Status synced;
+    retry_
+        .Run([&] {
+          synced = files_.SyncDir(dir);
+          return Message(synced).starts_with("open ") ? synced : Status();
+        })
+        .IgnoreError();  // `synced` holds it
+    return synced;
+  }
+  Status Rename(const std::string& from, const std::string& to) override {
+    return files_.Rename(from, to);
+  }
+  Status Remove(const std::string& path) override { return files_.Remove(path); }
+  Status RemoveTree(const std::string& path) override { return files_.RemoveTree(path); }
+  Status MakeDirs(const std::string& path) override { return files_.MakeDirs(path); }
+  bool Exists(const std::string& path) override { return files_.Exists(path); }
+  uint32_t Permissions(const std::string& path) override { return files_.Permissions(path); }
+  std::optional<uint64_t> FreeBytes(const std::string& path) override {
+    return files_.FreeBytes(path);
+  }
+  void Evict(const std::string& path) override { files_.Evict(path); }
+
+ private:
+  FileSystem& files_;
+  DiskRetry& retry_;
+};
+
+}  // namespace
+
+bool IsResourceShortage(std::string_view message) {
+  return MentionsErrno(message, {EMFILE, ENFILE, ENOMEM, ENOBUFS, EAGAIN});
+}
+
+bool IsTransientDiskError(std::string_view message) {
+  return IsResourceShortage(message) ||
+         MentionsErrno(message, {EIO, EREMOTEIO, ENODEV, ENXIO, ENODATA, ENOLINK, ESTALE, ETIMEDOUT,
+                                 ENOTCONN});
+}
+
+Status RestartNeeded(std::string_view cause) {
+  return absl::AbortedError(ToAbsl(cause));
+}
+
+bool IsRestartNeeded(const Status& status) {
+  return absl::IsAborted(status);
+}
+
+Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
+  const auto may_pass = [](const Status& status) {
+    return !status.ok() && IsTransientDiskError(Message(status));
+  };
+  Status status = call();
+  if (!may_pass(status)) [[likely]] {
+    return status;
+  }
+  const MonoTime began = clock_.Now();
+  if (began >= next_warning_.load()) {
+    next_warning_.store(began + kRetryWarningInterval);
+    MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
+        .Error(Message(status));
+  }
+  // The pauses are added up as well, because a simulated clock stands still during a call.
+  std::chrono::nanoseconds slept{0};
+  for (auto pause = kRetryPauseMin; may_pass(status); pause = std::min(2 * pause, kRetryPauseMax)) {
+    const MonoTime now = clock_.Now();
+    if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kPatience) {
+      fail_fast_until_.store(now + kPatience);
+      break;
+    }
+    sleep_(pause);
+    slept += pause;
+    status = call();
+  }
+  return status;
+}
+
+std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry) {
+  return std::make_unique<RetryingFileSystem>(files, retry);
+}
+
+DiskRetry& SystemDiskRetry() {
+  static DiskRetry& retry = *new DiskRetry(
+      SystemClock(), [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); });
+  return retry;
+}
+
+FileSystem& DataFileSystem() {
+  static FileSystem& files = *new RetryingFileSystem(PosixFileSystem(), SystemDiskRetry());
+  return files;
+}
+
+StatusOr<bool> CheckExists(FileSystem& files, const std::string& path) {
+  if (files.Exists(path)) {
+    return true;
+  }
+  // Unlike Exists(), a listing says why it fails.
+  const std::string_view trimmed = std::string_view(path).substr(0, path.find_last_not_of('/') + 1);
+  const size_t name_at = trimmed.rfind('/') + 1;
+  const StatusOr<std::vector<std::string>> names =
+      files.List(name_at == 0 ? "." : path.substr(0, std::max<size_t>(name_at - 1, 1)));
+  if (absl::IsNotFound(names.status())) {
+    return false;
+  }
+  MS_RETURN_IF_ERROR(names.status());
+  return std::binary_search(names->begin(), names->end(), trimmed.substr(name_at));
+}
+
+}  // namespace mainstay

@@ -1,0 +1,213 @@
+#include "base/env/inline_runner.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cerrno>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/common/check.h"
+#include "base/env/inline_policy.h"
+#include "base/env/this_thread.h"
+
+namespace mainstay {
+namespace {
+
+struct Offers {
+  bool open = false;  // This thread has an InlineRunner.
+  InlineRunner::Standby* standby = nullptr;
+  bool standby_active = false;
+  std::vector<std::shared_ptr<InlineTask>> cpu_only;
+  std::vector<std::shared_ptr<InlineTask>> may_block;
+};
+thread_local Offers offers;
+
+std::shared_ptr<InlineTask> PopFront(std::vector<std::shared_ptr<InlineTask>>* from) {
+  std::shared_ptr<InlineTask> first = std::move(from->front());
+  from->erase(from->begin());  // a handful at most
+  return first;
+}
+
+class ThreadPair : public LoopThreads, InlineRunner::Standby {
+ public:
+  ThreadPair(const std::string& name, int epoll, int standby_epoll, Clock& clock, Body& body)
+      : epoll_(epoll), standby_epoll_(standby_epoll), clock_(clock), body_(body) {
+    const auto start = [this, &name](void (ThreadPair::*run)()) {
+      return std::thread([this, name, run] {
+        NameThisThread(name);
+        UseShortTimeSlice();
+        (this->*run)();
+      });
+    };
+    standby_ = start(&ThreadPair::RunStandby);
+    first_ = start(&ThreadPair::RunFirst);
+  }
+  ~ThreadPair() override { ::close(standby_epoll_); }
+
+  void Stop() override {
+    stop_.store(true);
+    body_.Wake();
+    first_.join();
+  }
+
+ private:
+  using Events = std::array<epoll_event, 256>;
+  static constexpr int kStandbyWaitMs = 1000;
+
+  void RunFirst() {
+    InlineRunner::SetStandby(this);
+    Events events;
+    int wait_ms = 0;
+    while (!stop_.load()) {
+      const size_t n =
+          std::exchange(handed_off_, false) ? AwaitAfterHandoff(events) : Await(events, wait_ms);
+      const InlineRunner inline_runner;
+      wait_ms = body_.RunTurn({events.data(), n});
+    }
+    SetOnDuty(true);  // This lets the next wake-up reach the standby thread.
+    body_.Wake();
+    standby_.join();
+    body_.Finish();
+  }
+
+  void RunStandby() {
+    Events events;
+    int wait_ms = 0;
+    while (!stop_.load()) {
+      epoll_event ignored;
+      ::epoll_wait(standby_epoll_, &ignored, 1, std::exchange(wait_ms, kStandbyWaitMs));
+      if (!on_duty_.load()) {
+        continue;
+      }
+      const size_t n = Await(events, 0);
+      const InlineRunner inline_runner;
+      disturbed_.store(true);
+      wait_ms = body_.RunTurn({events.data(), n});
+      if (!on_duty_.load()) {
+        body_.Wake();  // The first thread may have planned its sleep before this turn.
+      }
+    }
+    body_.Wake();  // This thread may have consumed the wake-up from Stop().
+  }
+
+  size_t Await(Events& events, int wait_ms) const {
+    const int n = ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), wait_ms);
+    return static_cast<size_t>(std::max(n, 0));
+  }
+
+  size_t AwaitAfterHandoff(Events& events) {
+    const MonoTime idle_from = clock_.Now();
+    const int wait_ms = body_.ReplanSleep();  // The standby thread may have left work.
+    for (;;) {
+      const bool spins = wait_ms > 0 && spin_.ShouldSpin();
+      const size_t n = Await(events, spins ? 0 : wait_ms);
+      spin_.Record(clock_.Now() - idle_from);
+      if (n > 0 || !spins) {
+        return n;
+      }
+    }
+  }
+
+  bool TakeOver() override {
+    if (!budget_.Allows()) {
+      return false;
+    }
+    disturbed_.store(false);
+    SetOnDuty(true);
+    return true;
+  }
+
+  void GiveBack() override {
+    SetOnDuty(false);
+    budget_.Record(disturbed_.load());
+    handed_off_ = true;
+  }
+
+  void SetOnDuty(bool on) {
+    on_duty_.store(on);
+    epoll_event event{};
+    event.events = on ? uint32_t{EPOLLIN} : 0;
+    // This also reports events that are already pending.
+    MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
+  }
+
+  const int epoll_;
+  const int standby_epoll_;  // contains epoll_, enabled only while the standby thread is on duty
+  Clock& clock_;
+  Body& body_;
+
+  // Owned by the first thread.
+  HandoffBudget budget_;
+  AdaptiveSpin spin_;
+  bool handed_off_ = false;
+
+  std::atomic<bool> stop_{false};
+  std::atomic<bool> on_duty_{false};
+  std::atomic<bool> disturbed_{false};  // The standby thread had work during this handoff.
+  std::thread standby_, first_;
+};
+
+}  // namespace
+
+InlineRunner::InlineRunner() : outermost_(!std::exchange(offers.open, true)) {}
+
+InlineRunner::~InlineRunner() {
+  if (!outermost_) {
+    return;
+  }
+  // A task may wake further tasks, which join the queues.
+  for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
+    const std::shared_ptr<InlineTask> next =
+        PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);
+    if (runs < kRunsMax) {
+      next->RunInline();
+    } else {
+      next->RunOnOwnThread();
+    }
+  }
+  offers.open = false;
+  if (std::exchange(offers.standby_active, false)) {
+    offers.standby->GiveBack();
+  }
+}
+
+bool InlineRunner::Offer(std::shared_ptr<InlineTask> task, Cost cost) {
+  if (!offers.open || cost == Cost::kUnbounded) {
+    return false;
+  }
+  if (cost == Cost::kMayBlock && !offers.standby_active) {
+    offers.standby_active = offers.standby != nullptr && offers.standby->TakeOver();
+    if (!offers.standby_active) {
+      return false;
+    }
+  }
+  auto& queue = cost == Cost::kCpuOnly ? offers.cpu_only : offers.may_block;
+  if (std::find(queue.begin(), queue.end(), task) == queue.end()) {
+    queue.push_back(std::move(task));
+  }
+  return true;
+}
+
+void InlineRunner::SetStandby(Standby* standby) {
+  offers.standby = standby;
+}
+
+StatusOr<std::unique_ptr<LoopThreads>> LoopThreads::Start(const std::string& name,
+                                                          int epoll,
+                                                          Clock& clock,
+                                                          Body& body) {
+  const int standby_epoll = ::epoll_create1(EPOLL_CLOEXEC);
+  epoll_event none{};
+  if (standby_epoll < 0 || ::epoll_ctl(standby_epoll, EPOLL_CTL_ADD, epoll, &none) != 0) {
+    const Status failure = ErrnoStatus("event loop", errno);
+    ::close(standby_epoll);
+    return failure;
+  }
+  return std::make_unique<ThreadPair>(name, epoll, standby_epoll, clock, body);
+}
+
+}  // namespace mainstay

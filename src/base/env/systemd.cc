@@ -1,0 +1,73 @@
+#include "base/env/systemd.h"
+
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstddef>
+#include <cstdlib>
+#include <string>
+
+#include "base/common/log.h"
+
+namespace mainstay {
+namespace {
+
+constexpr size_t kJournalLineBytesMax = 128 << 10;
+constexpr timeval kDatagramTimeout{.tv_sec = 5, .tv_usec = 0};
+
+// A `path` that begins with '@' is in the abstract namespace.
+Status SendDatagram(std::string_view path, std::string_view bytes) {
+  sockaddr_un address{};
+  address.sun_family = AF_UNIX;
+  if (path.size() >= sizeof address.sun_path) {
+    return ErrnoStatus(path, ENAMETOOLONG);
+  }
+  path.copy(address.sun_path, path.size());
+  if (path.starts_with('@')) {
+    address.sun_path[0] = '\0';
+  }
+  const int fd = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) {
+    return ErrnoStatus("socket", errno);
+  }
+  const auto length = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + path.size());
+  Status status;
+  if (::setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &kDatagramTimeout, sizeof kDatagramTimeout) != 0 ||
+      TEMP_FAILURE_RETRY(::sendto(fd, bytes.data(), bytes.size(), MSG_NOSIGNAL,
+                                  reinterpret_cast<const sockaddr*>(&address), length)) < 0) {
+    status = ErrnoStatus(path, errno);
+  }
+  ::close(fd);
+  return status;
+}
+
+}  // namespace
+
+void NotifySystemd() {
+  const char* const path = std::getenv("NOTIFY_SOCKET");
+  if (path == nullptr || *path == '\0') {
+    return;
+  }
+  MS_LOG(kInfo, "notifying init daemon");
+  if (const Status sent = SendDatagram(path, "READY=1"); !sent.ok()) {
+    MS_LOG(kError, "failed to notify systemd for readiness").Error(Message(sent));
+    return;
+  }
+  MS_LOG(kInfo, "successfully notified init daemon");
+}
+
+Status SendToJournal(int priority, std::string_view line) {
+  line = line.substr(0, kJournalLineBytesMax);
+  std::string entry = "PRIORITY=" + std::to_string(priority) +
+                      "\nPACKAGE=mainstay\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n";
+  // In this form, with a little-endian length, a newline in the text cannot begin another field.
+  for (int shift = 0; shift < 64; shift += 8) {
+    entry.push_back(static_cast<char>(line.size() >> shift));
+  }
+  return SendDatagram("/run/systemd/journal/socket", entry.append(line).append("\n"));
+}
+
+}  // namespace mainstay

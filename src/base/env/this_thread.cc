@@ -1,0 +1,73 @@
+#include "base/env/this_thread.h"
+
+#include <pthread.h>
+#include <sched.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <ctime>
+#include <thread>
+
+namespace mainstay {
+namespace {
+
+// As sched_setattr(2) wants it; Debian 12's C library has neither.
+struct SchedulingAttributes {
+  uint32_t size = sizeof(SchedulingAttributes);
+  uint32_t policy = SCHED_OTHER;
+  uint64_t flags = 0;
+  int32_t nice = 0;
+  uint32_t priority = 0;
+  uint64_t turn_ns = 0;  // "runtime"
+  uint64_t deadline_ns = 0;
+  uint64_t period_ns = 0;
+};
+constexpr uint64_t kShortTurnNs = 100 * 1000;  // the least that Linux knows
+constexpr std::chrono::milliseconds kCourtesyMax{20};
+
+// How often this thread had to make room for another one.
+long Preemptions() {
+  struct rusage used{};
+  ::getrusage(RUSAGE_THREAD, &used);
+  return used.ru_nivcsw;
+}
+
+// Of this thread.
+std::chrono::nanoseconds ProcessorTime() {
+  timespec used{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
+}
+
+}  // namespace
+
+void NameThisThread(const std::string& name) {
+  pthread_setname_np(pthread_self(), name.substr(0, 15).c_str());
+}
+
+void UseShortTimeSlice() {
+  SchedulingAttributes wanted;
+  wanted.nice = ::getpriority(PRIO_PROCESS, 0);  // of this thread, on Linux
+  wanted.turn_ns = kShortTurnNs;
+  ::syscall(SYS_sched_setattr, 0, &wanted, 0);
+}
+
+void SetNice(int nice) {
+  ::setpriority(PRIO_PROCESS, 0, nice);  // of this thread, on Linux
+}
+
+YieldWhenPreempted::YieldWhenPreempted()
+    : used_before_(ProcessorTime()), preemptions_(Preemptions()) {}
+
+void YieldWhenPreempted::EndStep() {
+  if (Preemptions() != preemptions_) {
+    std::this_thread::sleep_for(
+        std::min<std::chrono::nanoseconds>(ProcessorTime() - used_before_, kCourtesyMax));
+  }
+  *this = YieldWhenPreempted();
+}
+
+}  // namespace mainstay

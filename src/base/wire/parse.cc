@@ -1,0 +1,164 @@
+#include "base/wire/parse.h"
+
+#include <climits>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "google/protobuf/descriptor.h"
+#include "google/protobuf/io/coded_stream.h"
+#include "google/protobuf/message.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+
+namespace mainstay::wire {
+namespace {
+
+namespace pb = google::protobuf;
+
+std::unique_ptr<pb::Message> NewMessage(const Schema& schema) {
+  return std::unique_ptr<pb::Message>(
+      pb::MessageFactory::generated_factory()->GetPrototype(&schema.type())->New());
+}
+
+// Sets or appends a field that is no message: `bytes` if it is a string, else `number`.
+void Store(const pb::FieldDescriptor* field,
+           uint64_t number,
+           std::string_view bytes,
+           pb::Message* out) {
+  using pb::Reflection;
+  const auto store = [&](auto set, auto add, auto value) {
+    (out->GetReflection()->*(field->is_repeated() ? add : set))(out, field, value);
+  };
+  switch (field->cpp_type()) {
+    case pb::FieldDescriptor::CPPTYPE_INT64:
+      return store(&Reflection::SetInt64, &Reflection::AddInt64, static_cast<int64_t>(number));
+    case pb::FieldDescriptor::CPPTYPE_UINT64:
+      return store(&Reflection::SetUInt64, &Reflection::AddUInt64, number);
+    case pb::FieldDescriptor::CPPTYPE_INT32:
+      return store(&Reflection::SetInt32, &Reflection::AddInt32, static_cast<int32_t>(number));
+    case pb::FieldDescriptor::CPPTYPE_UINT32:
+      return store(&Reflection::SetUInt32, &Reflection::AddUInt32, static_cast<uint32_t>(number));
+    case pb::FieldDescriptor::CPPTYPE_ENUM:
+      return store(&Reflection::SetEnumValue, &Reflection::AddEnumValue, static_cast<int>(number));
+    case pb::FieldDescriptor::CPPTYPE_BOOL:
+      return store(&Reflection::SetBool, &Reflection::AddBool, number != 0);
+    default:
+      return field->is_repeated() ? out->GetReflection()->AddString(out, field, std::string(bytes))
+                                  : out->GetReflection()->SetString(out, field, std::string(bytes));
+  }
+}
+
+pb::Message* Submessage(const pb::FieldDescriptor* field, pb::Message* of) {
+  return field->is_repeated() ? of->GetReflection()->AddMessage(of, field)
+                              : of->GetReflection()->MutableMessage(of, field);
+}
+
+// REQUIRES: the bytes are Readable().
+void Merge(std::string_view bytes, pb::Message* out) {
+  WireReader r(bytes);
+  while (r.Next()) {
+    const auto* const field = out->GetDescriptor()->FindFieldByNumber(static_cast<int>(r.field()));
+    if (field == nullptr) {
+      continue;
+    }
+    const bool is_message = field->cpp_type() == pb::FieldDescriptor::CPPTYPE_MESSAGE;
+    const bool is_number = !is_message && field->cpp_type() != pb::FieldDescriptor::CPPTYPE_STRING;
+    if (is_number && field->is_repeated()) {
+      ForEachVarint(r, [&](uint64_t number) {
+        Store(field, number, {}, out);
+        return true;
+      });
+    } else if (r.type() == (is_number ? WireType::kVarint : WireType::kBytes)) {
+      is_message ? Merge(r.bytes(), Submessage(field, out))
+                 : Store(field, r.varint(), r.bytes(), out);
+    }
+  }
+  MS_CHECK(r.ok());
+}
+
+// The old reader took txns of 128 levels.
+constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
+
+bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
+  // Like the old reader, this stream drops the bits of a varint above 64.
+  pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
+                              static_cast<int>(bytes.size()));
+  const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
+  bool ok = depth <= kLegacyDepthMax;
+  while (ok && !rest().empty()) {
+    uint64_t tag = 0;
+    if (!in.ReadVarint64(&tag) || tag > UINT32_MAX || tag >> 3 == 0) {
+      return false;
+    }
+    uint64_t number = 0;
+    uint32_t fixed32 = 0;
+    std::string_view value;
+    switch (static_cast<WireType>(tag & 7)) {
+      case WireType::kVarint:
+        ok = in.ReadVarint64(&number);
+        break;
+      case WireType::kFixed64:
+        ok = in.ReadLittleEndian64(&number);
+        break;
+      case WireType::kFixed32:
+        ok = in.ReadLittleEndian32(&fixed32);
+        number = fixed32;
+        break;
+      case WireType::kBytes:
+        ok = in.ReadVarint64(&number) && number <= rest().size();
+        value = rest().substr(0, std::exchange(number, 0));
+        ok = ok && in.Skip(static_cast<int>(value.size()));
+        break;
+      default:
+        return false;
+    }
+    const auto* const field = out->GetDescriptor()->FindFieldByNumber(static_cast<int>(tag >> 3));
+    if (ok && field != nullptr && field->message_type() != nullptr) {
+      pb::Message* const inner = Submessage(field, out);
+      inner->Clear();
+      ok = MergeLegacy(value, depth + 1, inner);
+    } else if (ok && field != nullptr) {
+      Store(field, number, value, out);
+    }
+  }
+  return ok;
+}
+
+}  // namespace
+
+bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
+  const Form form = schema.Inspect(bytes);
+  if (!Readable(form) || bytes.size() > INT_MAX) {
+    return false;
+  }
+  // The generated parser is faster. It is right for canonical bytes, but gives up at depth 100.
+  if (form != Form::kCanonical ||
+      !out->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+    out->Clear();
+    Merge(bytes, out);
+  }
+  return true;
+}
+
+Buffer Serialize(const pb::Message& message) {
+  const size_t size = message.ByteSizeLong();
+  MutableBuffer out(size);
+  message.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(out.data()));
+  return std::move(out).Finish(size);
+}
+
+Buffer Canonicalize(const Schema& schema, std::string_view bytes) {
+  const std::unique_ptr<pb::Message> message = NewMessage(schema);
+  Merge(bytes, message.get());
+  return Serialize(*message);
+}
+
+std::optional<Buffer> CanonicalizeLegacy(const Schema& schema, std::string_view bytes) {
+  const std::unique_ptr<pb::Message> message = NewMessage(schema);
+  return MergeLegacy(bytes, 1, message.get()) ? std::optional(Serialize(*message)) : std::nullopt;
+}
+
+}  // namespace mainstay::wire

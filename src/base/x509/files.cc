@@ -1,0 +1,147 @@
+#include "base/x509/files.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+
+#include <array>
+#include <cerrno>
+#include <cstdio>
+#include <system_error>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "fmt/format.h"
+
+#include "base/x509/names.h"
+
+namespace mainstay::x509 {
+namespace {
+
+constexpr size_t kFileBytesMax = 64 << 20;
+
+Status SystemError(std::string_view call, const std::string& path) {
+  return InvalidArgument(fmt::format(
+      "{} {}: {}", call, path, absl::AsciiStrToLower(std::generic_category().message(errno))));
+}
+
+Status BadContent(const File& file, std::string_view reason) {
+  ERR_clear_error();
+  return InvalidArgument(
+      fmt::format("tls: {} ({}{})", reason, file.path, file.bytes.empty() ? " is empty" : ""));
+}
+
+std::unique_ptr<BIO, decltype(&BIO_free)> ReaderOf(const File& file) {
+  return {BIO_new_mem_buf(file.bytes.data(), static_cast<int>(file.bytes.size())), BIO_free};
+}
+
+// Without this callback OpenSSL would wait for a pass phrase on the terminal.
+int NoPassPhrase(char*, int, int, void*) {
+  return -1;
+}
+
+std::string_view KeyError(std::string_view pem) {
+  const auto has = [pem](std::string_view text) { return pem.find(text) != std::string::npos; };
+  if (!has("-----BEGIN")) {
+    return "failed to find any PEM data in key input";
+  }
+  if (!has("PRIVATE KEY-----")) {
+    return has("CERTIFICATE-----")
+               ? "found a certificate rather than a key in the PEM for the private key"
+               : "failed to find a private key in key input";
+  }
+  return has("ENCRYPTED") ? "failed to parse private key: it is encrypted; remove the pass phrase"
+                          : "failed to parse private key";
+}
+
+}  // namespace
+
+StatusOr<File> ReadFile(const std::string& path) {
+  File out{.path = path, .bytes = {}};
+  if (path.empty()) {
+    return out;
+  }
+  const std::unique_ptr<FILE, int (*)(FILE*)> file(std::fopen(path.c_str(), "re"), std::fclose);
+  if (file == nullptr) {
+    return SystemError("open", path);
+  }
+  std::array<char, 16 << 10> part;
+  while (const size_t n = std::fread(part.data(), 1, part.size(), file.get())) {
+    if (out.bytes.append(part.data(), n).size() > kFileBytesMax) {
+      return InvalidArgument(fmt::format("read {}: file too large", path));
+    }
+  }
+  if (std::ferror(file.get()) != 0) {
+    return SystemError("read", path);
+  }
+  return out;
+}
+
+StatusOr<std::vector<Certificate>> ParseCertificates(const File& file) {
+  ERR_clear_error();
+  std::vector<Certificate> out;
+  const auto reader = ReaderOf(file);
+  while (X509* const next = PEM_read_bio_X509(reader.get(), nullptr, NoPassPhrase, nullptr)) {
+    out.emplace_back(next, X509_free);
+  }
+  if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
+    return BadContent(file, fmt::format("certificate number {} is malformed", out.size() + 1));
+  }
+  if (out.empty()) {
+    return BadContent(file, file.bytes.find("PRIVATE KEY-----") == std::string::npos
+                                ? "failed to find any PEM data in certificate input"
+                                : "found a private key rather than a certificate; PEM inputs may "
+                                  "have been switched");
+  }
+  ERR_clear_error();
+  return out;
+}
+
+StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key) {
+  KeyPair out;
+  MS_ASSIGN_OR_RETURN(out.chain, ParseCertificates(certificates));
+  out.key.reset(PEM_read_bio_PrivateKey(ReaderOf(key).get(), nullptr, NoPassPhrase, nullptr),
+                EVP_PKEY_free);
+  if (out.key == nullptr) {
+    return BadContent(key, KeyError(key.bytes));
+  }
+  if (X509_check_private_key(out.chain[0].get(), out.key.get()) != 1) {
+    return BadContent(key, fmt::format("private key does not match public key of {}, {}",
+                                       certificates.path, Describe(*out.chain[0])));
+  }
+  return out;
+}
+
+StatusOr<std::set<std::string>> ParseRevokedSerials(const File& file) {
+  std::set<std::string> out;
+  const auto add_and_free = [&out](X509_CRL* list) {
+    const STACK_OF(X509_REVOKED)* const entries = X509_CRL_get_REVOKED(list);
+    for (int i = 0; i < sk_X509_REVOKED_num(entries); ++i) {
+      out.insert(SerialText(*X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(entries, i))));
+    }
+    X509_CRL_free(list);
+  };
+  if (X509_CRL* const der = d2i_X509_CRL_bio(ReaderOf(file).get(), nullptr)) {
+    add_and_free(der);
+    return out;
+  }
+  ERR_clear_error();
+  const auto reader = ReaderOf(file);
+  bool found = false;
+  while (X509_CRL* const pem =
+             PEM_read_bio_X509_CRL(reader.get(), nullptr, NoPassPhrase, nullptr)) {
+    add_and_free(pem);
+    found = true;
+  }
+  if (!found || ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
+    return BadContent(file, "x509: malformed crl: expected a revocation list in DER or PEM");
+  }
+  ERR_clear_error();
+  return out;
+}
+
+std::string SerialText(const ASN1_INTEGER& serial) {
+  return absl::BytesToHexString(
+      {reinterpret_cast<const char*>(serial.data), static_cast<size_t>(serial.length)});
+}
+
+}  // namespace mainstay::x509

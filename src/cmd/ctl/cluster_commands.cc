@@ -1,0 +1,462 @@
+// endpoint, defrag, alarm, move-leader, downgrade: what is asked of members one by one.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <ranges>
+#include <thread>
+
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "base/common/status.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/session/session.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
+constexpr int kHashRoundsMax = 5;
+constexpr std::chrono::milliseconds kHashRetryPause(100);
+
+// --endpoints, or with --cluster the client URLs of all members.
+int TargetEndpoints(const Invocation& in, const Session& session, std::vector<std::string>& into) {
+  if (!in.flags.Bool("cluster")) {
+    into = session.endpoints();
+    return kExitOk;
+  }
+  std::unique_ptr<client::Client> client;
+  MS_RETURN_IF_FAILED(session.Connect(client));
+  const auto members = client->MemberList(true, session.Timed());
+  if (!members.ok()) {
+    return Fail(kExitError,
+                fmt::format("failed to fetch endpoints from etcd cluster member list: {}",
+                            ErrorText(members.status())));
+  }
+  for (const pb::Member& member : members->members()) {
+    into.insert(into.end(), member.clienturls().begin(), member.clienturls().end());
+  }
+  return kExitOk;
+}
+
+std::string AlarmNote(const pb::AlarmResponse& alarms) {
+  std::string note = "Active Alarm(s): ";
+  for (const pb::AlarmMember& alarm : alarms.alarms()) {
+    note += alarm.alarm() == pb::NOSPACE   ? "NOSPACE "
+            : alarm.alarm() == pb::CORRUPT ? "CORRUPT "
+                                           : "UNKNOWN ";
+  }
+  return note;
+}
+
+EndpointHealth CheckHealth(const Session& session, const std::string& endpoint) {
+  EndpointHealth health{.endpoint = endpoint, .healthy = false, .took = {}, .error = {}};
+  client::Options options = session.options();
+  options.endpoints = {endpoint};
+  auto client = client::Client::Create(options, session.dial_timeout());
+  if (!client.ok()) {
+    health.error = ErrorText(client.status());
+    return health;
+  }
+  const auto start = std::chrono::steady_clock::now();
+  pb::RangeRequest request;
+  request.set_key("health");  // any key will do: a read goes through consensus
+  const auto read = (*client)->Range(request, session.Timed());
+  health.took = GoDuration(std::chrono::steady_clock::now() - start);
+  const bool denied = Message(read.status()) == "etcdserver: permission denied";
+  if (!read.ok() && !denied) {
+    health.error = ErrorText(read.status());
+    return health;
+  }
+  const auto alarms = (*client)->Alarm(pb::AlarmRequest(), session.Timed());
+  if (!alarms.ok()) {
+    health.error = "Unable to fetch the alarm list";
+  } else if (alarms->alarms_size() > 0) {
+    health.error = AlarmNote(*alarms);
+  }
+  health.healthy = health.error.empty();
+  return health;
+}
+
+int RunHealth(Invocation& in) {
+  Session session;
+  std::vector<std::string> endpoints;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
+  std::vector<EndpointHealth> all(endpoints.size());
+  {
+    std::vector<std::jthread> checks;
+    for (size_t i = 0; i < endpoints.size(); ++i) {
+      checks.emplace_back([&, i] { all[i] = CheckHealth(session, endpoints[i]); });
+    }
+  }
+  bool unhealthy = false;
+  for (const EndpointHealth& health : all) {
+    unhealthy |= !health.error.empty();
+  }
+  MS_RETURN_IF_FAILED(Print(session.printer().Health(all)));
+  return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
+}
+
+// Calls `ask` with a client of each endpoint in turn.
+int ForEachEndpoint(Invocation& in,
+                    Session& session,
+                    const std::function<void(const std::string&, client::Client&)>& ask) {
+  std::vector<std::string> endpoints;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
+  for (const std::string& endpoint : endpoints) {
+    std::unique_ptr<client::Client> client;
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
+    ask(endpoint, *client);
+  }
+  return kExitOk;
+}
+
+int RunEndpointStatus(Invocation& in) {
+  Session session;
+  std::vector<EndpointStatus> all;
+  bool failed = false;
+  const int code =
+      ForEachEndpoint(in, session, [&](const std::string& endpoint, client::Client& client) {
+        auto status = client.Status(session.Timed());
+        if (!status.ok()) {
+          failed = true;
+          Err(fmt::format("Failed to get the status of endpoint {} ({})\n", endpoint,
+                          ErrorText(status.status())));
+          return;
+        }
+        all.push_back({endpoint, std::move(*status)});
+      });
+  if (code != kExitOk) {
+    return code;
+  }
+  const int printed = Print(session.printer().Statuses(all));
+  return printed == kExitOk && failed ? kExitError : printed;
+}
+
+struct HashedMember {
+  std::string endpoint;
+  std::unique_ptr<client::Client> client{};
+  absl::StatusOr<pb::HashKVResponse> hash{};
+  int64_t revision = 0;  // up to which `hash` goes
+};
+
+// Runs `work` for all members at once, so that a compaction rarely comes between them.
+void ForAllAtOnce(std::vector<HashedMember>& members,
+                  const std::function<void(HashedMember&)>& work) {
+  std::vector<std::jthread> threads;
+  for (HashedMember& member : members) {
+    threads.emplace_back([&work, &member] { work(member); });
+  }
+}
+
+void HashAt(const Session& session, int64_t revision, HashedMember& member) {
+  member.hash = member.client->HashKv(revision, session.Timed());
+  // etcd 3.5 does not report the revision that it has hashed.
+  member.revision =
+      revision != 0 || !member.hash.ok() ? revision : member.hash->header().revision();
+  if (member.hash.ok() && member.hash->hash_revision() != 0) {
+    member.revision = member.hash->hash_revision();
+  }
+}
+
+// Hashes all members at the newest revision that any of them has. A member that does not reach it
+// within --command-timeout, or has compacted it, is hashed at its own newest revision.
+void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& members) {
+  ForAllAtOnce(members, [&](HashedMember& member) {
+    const auto status = member.client->Status(session.Timed());
+    member.hash =
+        status.ok() ? absl::StatusOr<pb::HashKVResponse>(pb::HashKVResponse()) : status.status();
+    member.revision = status.ok() ? status->header().revision() : 0;
+  });
+  const int64_t newest = std::ranges::max(members | std::views::transform(&HashedMember::revision));
+  const auto end = std::chrono::steady_clock::now() + *session.Timed().timeout;
+  ForAllAtOnce(members, [&](HashedMember& member) {
+    if (!member.hash.ok()) {
+      return;
+    }
+    HashAt(session, newest, member);
+    while (Message(member.hash.status()).ends_with("future revision") &&
+           std::chrono::steady_clock::now() < end) {
+      std::this_thread::sleep_for(kHashRetryPause);
+      HashAt(session, newest, member);
+    }
+    if (absl::IsOutOfRange(member.hash.status())) {
+      HashAt(session, 0, member);
+    }
+  });
+}
+
+// Compares the members that responded. Returns DataLoss if their hashes differ, and Aborted if the
+// hashes cover different revisions.
+Status CompareHashes(const std::vector<HashedMember>& members) {
+  const HashedMember* first = nullptr;
+  Status verdict;
+  for (const HashedMember& member : members) {
+    if (!member.hash.ok()) {
+      continue;
+    }
+    first = first != nullptr ? first : &member;
+    if (member.revision != first->revision ||
+        member.hash->compact_revision() != first->hash->compact_revision()) {
+      verdict.Update(absl::AbortedError(fmt::format(
+          "the members were not compared: {} has hashed the revisions {} to {}, and {} has hashed "
+          "{} to {}; try again, and look for a member that lags with `endpoint status --cluster`",
+          first->endpoint, first->hash->compact_revision(), first->revision, member.endpoint,
+          member.hash->compact_revision(), member.revision)));
+    } else if (member.hash->hash() != first->hash->hash()) {
+      return DataLoss(fmt::format(
+          "{} and {} hold different data at revision {}; replace the member whose hash is in the "
+          "minority",
+          first->endpoint, member.endpoint, first->revision));
+    }
+  }
+  return verdict;
+}
+
+int ReportComparison(const std::vector<HashedMember>& members) {
+  if (members.size() < 2) {
+    Err("There is only one endpoint, so nothing was compared.\n");
+    return kExitOk;
+  }
+  if (const Status verdict = CompareHashes(members); !verdict.ok()) {
+    return Fail(kExitError, Message(verdict));
+  }
+  Err(fmt::format("All {} endpoints have the same hash at revision {}.\n", members.size(),
+                  members[0].revision));
+  return kExitOk;
+}
+
+int RunHashKv(Invocation& in) {
+  Session session;
+  std::vector<std::string> endpoints;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, endpoints));
+  std::vector<HashedMember> members;
+  for (const std::string& endpoint : endpoints) {
+    members.push_back({endpoint});
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, members.back().client));
+  }
+  const int64_t revision = in.flags.Int("rev");
+  const bool compare = in.flags.Bool("compare");
+  const bool one_cluster = members.size() > 1 && (compare || in.flags.Bool("cluster"));
+  // A compaction that is under way can make hashes incomparable, and those of etcd even unequal.
+  for (int attempt = 1;; ++attempt) {
+    if (one_cluster && revision == 0) {
+      HashAtCommonRevision(session, members);
+    } else {
+      ForAllAtOnce(members, [&](HashedMember& member) { HashAt(session, revision, member); });
+    }
+    if (!one_cluster || attempt == kHashRoundsMax || CompareHashes(members).ok()) {
+      break;
+    }
+    std::this_thread::sleep_for(kHashRetryPause);
+  }
+  std::vector<EndpointHash> all;
+  std::string error;
+  for (const HashedMember& member : members) {
+    if (member.hash.ok()) {
+      all.push_back({member.endpoint, *member.hash});
+    } else {
+      error = ErrorText(member.hash.status());
+      Err(fmt::format("Failed to get the hash of endpoint {} ({})\n", member.endpoint, error));
+    }
+  }
+  MS_RETURN_IF_FAILED(Print(session.printer().Hashes(all)));
+  if (!error.empty()) {
+    return Fail(kExitError, error);
+  }
+  return compare ? ReportComparison(members) : kExitOk;
+}
+
+int RunDefrag(Invocation& in) {
+  Session session;
+  bool failed = false;
+  const int code =
+      ForEachEndpoint(in, session, [&](const std::string& endpoint, client::Client& client) {
+        const auto start = std::chrono::steady_clock::now();
+        const auto response = client.Defragment(session.Timed());
+        const std::string took = GoDuration(std::chrono::steady_clock::now() - start);
+        if (response.ok()) {
+          Out(fmt::format("Finished defragmenting etcd member[{}]. took {}\n", endpoint, took));
+          return;
+        }
+        failed = true;
+        Err(fmt::format("Failed to defragment etcd member[{}]. took {}. ({})\n", endpoint, took,
+                        ErrorText(response.status())));
+      });
+  return code != kExitOk ? code : failed ? kExitError : kExitOk;
+}
+
+int RunAlarm(Invocation& in, bool disarm) {
+  if (!in.args.empty()) {
+    return Fail(kExitBadArguments,
+                fmt::format("alarm {} command accepts no arguments", disarm ? "disarm" : "list"));
+  }
+  Connected to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  pb::AlarmRequest request;
+  request.set_action(pb::AlarmRequest::GET);
+  request.set_alarm(pb::NONE);
+  auto response = to.client->Alarm(request, to.session.Timed());
+  if (!response.ok()) {
+    return Fail(kExitError, ErrorText(response.status()));
+  }
+  if (!disarm) {
+    return Print(to.session.printer().Alarm(*response));
+  }
+  pb::AlarmResponse cleared;
+  for (const pb::AlarmMember& alarm : response->alarms()) {
+    request.set_action(pb::AlarmRequest::DEACTIVATE);
+    request.set_memberid(alarm.memberid());
+    request.set_alarm(alarm.alarm());
+    const auto one = to.client->Alarm(request, to.session.Timed());
+    if (!one.ok()) {
+      return Fail(kExitError, ErrorText(one.status()));
+    }
+    cleared.mutable_alarms()->MergeFrom(one->alarms());
+  }
+  return Print(to.session.printer().Alarm(cleared));
+}
+
+int RunMoveLeader(Invocation& in) {
+  if (in.args.size() != 1) {
+    return Fail(kExitBadArguments, "move-leader command needs 1 argument");
+  }
+  const Parsed<uint64_t> target = GoParseUint(in.args[0], 16);
+  if (!target.ok()) {
+    return Fail(kExitBadArguments, target.error);
+  }
+  Session session;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  for (const std::string& endpoint : session.endpoints()) {
+    std::unique_ptr<client::Client> client;
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
+    const auto status = client->Status(session.Timed());
+    if (!status.ok()) {
+      return Fail(kExitError, ErrorText(status.status()));
+    }
+    if (status->header().member_id() != status->leader()) {
+      continue;
+    }
+    const auto response = client->MoveLeader(target.value, session.Timed());
+    if (!response.ok()) {
+      return Fail(kExitError, ErrorText(response.status()));
+    }
+    return Print(session.printer().Plain(
+        *response,
+        fmt::format("Leadership transferred from {:x} to {:x}\n", status->leader(), target.value)));
+  }
+  return Fail(kExitBadArguments,
+              fmt::format("no leader endpoint given at [{}]", fmt::join(session.endpoints(), " ")));
+}
+
+int RunDowngrade(Invocation& in,
+                 pb::DowngradeRequest::DowngradeAction action,
+                 std::string_view word) {
+  pb::DowngradeRequest request;
+  request.set_action(action);
+  if (action != pb::DowngradeRequest::CANCEL) {
+    if (in.args.size() != 1) {
+      return Fail(kExitBadArguments,
+                  in.args.empty() ? "TARGET_VERSION not provided" : "too many arguments");
+    }
+    if (in.args[0].empty()) {
+      return Fail(kExitBadArguments, "target version not provided");
+    }
+    request.set_version(in.args[0]);
+  }
+  Connected to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  const auto response = to.client->Downgrade(request, to.session.Timed());
+  if (!response.ok()) {
+    return Fail(kExitError, ErrorText(response.status()));
+  }
+  return Print(to.session.printer().Plain(
+      *response,
+      fmt::format("Downgrade {} success, cluster version {}\n", word, response->version())));
+}
+
+}  // namespace
+
+Command EndpointCommand() {
+  Command health{
+      .name = "health", .summary = "Checks that each endpoint commits", .run = RunHealth};
+  Command status{
+      .name = "status",
+      .summary = "Shows the state of each endpoint",
+      .description =
+          "Shows the state of each endpoint. In the simple format: endpoint, id, version, storage "
+          "version, size, size in use, part not in use, quota, is leader, is learner, term, index, "
+          "applied index, errors, downgrade target, downgrade enabled.",
+      .run = RunEndpointStatus};
+  Command hashkv{
+      .name = "hashkv",
+      .summary = "Shows the hash of each endpoint's history",
+      .description =
+          "Shows the hash of each endpoint's history. With --cluster or --compare, all members are "
+          "hashed at the same revision, so that the hashes can be compared while clients write.",
+      .flags = {{"rev", 0, FlagType::kInt, "0", "highest revision to hash (0: the newest)"},
+                {"compare", 0, FlagType::kBool, "false",
+                 "exit with 1 unless all endpoints have the same hash at the same revision"}},
+      .run = RunHashKv};
+  return {.name = "endpoint",
+          .summary = "Endpoint related commands",
+          .group = std::string(kClusterGroup),
+          .inherited_flags = {{"cluster", 0, FlagType::kBool, "false",
+                               "ask all members of the cluster's member list"}},
+          .subcommands = {health, status, hashkv}};
+}
+
+Command DefragCommand() {
+  return {.name = "defrag",
+          .summary = "Gives free space of the endpoints' files back",
+          .group = std::string(kClusterGroup),
+          .flags = {{"cluster", 0, FlagType::kBool, "false",
+                     "all members of the cluster's member list"}},
+          .run = RunDefrag};
+}
+
+Command AlarmCommand() {
+  Command disarm{.name = "disarm", .summary = "Clears all alarms", .run = [](Invocation& in) {
+                   return RunAlarm(in, true);
+                 }};
+  Command list{.name = "list", .summary = "Lists all alarms", .run = [](Invocation& in) {
+                 return RunAlarm(in, false);
+               }};
+  return {.name = "alarm",
+          .summary = "Alarm related commands",
+          .group = std::string(kClusterGroup),
+          .subcommands = {disarm, list}};
+}
+
+Command MoveLeaderCommand() {
+  return {.name = "move-leader",
+          .arguments = "<transferee-member-id>",
+          .summary = "Hands leadership to another member",
+          .group = std::string(kClusterGroup),
+          .run = RunMoveLeader};
+}
+
+Command DowngradeCommand() {
+  using Request = pb::DowngradeRequest;
+  Command validate{
+      .name = "validate",
+      .arguments = "<TARGET_VERSION>",
+      .summary = "Checks whether a downgrade could start",
+      .run = [](Invocation& in) { return RunDowngrade(in, Request::VALIDATE, "validate"); }};
+  Command enable{.name = "enable",
+                 .arguments = "<TARGET_VERSION>",
+                 .summary = "Starts a downgrade",
+                 .run = [](Invocation& in) { return RunDowngrade(in, Request::ENABLE, "enable"); }};
+  Command cancel{.name = "cancel",
+                 .summary = "Stops the downgrade that is under way",
+                 .run = [](Invocation& in) { return RunDowngrade(in, Request::CANCEL, "cancel"); }};
+  return {.name = "downgrade",
+          .summary = "Downgrade related commands",
+          .group = std::string(kClusterGroup),
+          .subcommands = {validate, enable, cancel}};
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,34 @@
+// The commands of mainstayctl, by subject. Each function makes one command with all below it.
+#pragma once
+
+#include "cmd/cli/command.h"
+
+namespace mainstay::cli {
+
+Command GetCommand();
+Command PutCommand();
+Command DeleteCommand();
+Command TxnCommand();
+Command CompactionCommand();
+Command WatchCommand();
+Command LeaseCommand();
+Command EndpointCommand();
+Command MemberCommand();
+Command AlarmCommand();
+Command DefragCommand();
+Command MoveLeaderCommand();
+Command DowngradeCommand();
+Command SnapshotCommand();
+Command AuthCommand();
+Command UserCommand();
+Command RoleCommand();
+Command LockCommand();
+Command ElectCommand();
+Command CheckCommand();
+Command MakeMirrorCommand();
+Command LiveMigrateCommand();
+
+// The whole tree of mainstayctl.
+Command ControlRoot();
+
+}  // namespace mainstay::cli

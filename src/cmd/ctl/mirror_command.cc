@@ -1,0 +1,164 @@
+// make-mirror copies a prefix to another cluster and then follows its changes.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "base/common/status.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/session/session.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr int64_t kMirrorPageKeys = 1000;
+constexpr std::chrono::seconds kMirrorReportInterval(30);
+
+class PrefixMirror {
+ public:
+  PrefixMirror(const FlagSet& flags, client::Client& source, client::Client& destination)
+      : source_(source),
+        destination_(destination),
+        prefix_(flags.String("prefix")),
+        new_prefix_(flags.Bool("no-dest-prefix") || !flags.String("dest-prefix").empty()
+                        ? flags.String("dest-prefix")
+                        : prefix_),
+        txn_ops_max_(flags.Uint("max-txn-ops")) {}
+
+  // Runs until something fails. As in etcdctl, a revision above 1 skips the first copy.
+  Status Run(int64_t revision) {
+    if (revision <= 1) {
+      MS_ASSIGN_OR_RETURN(const int64_t copied, CopyKeys());
+      revision = copied + 1;
+    }
+    const std::unique_ptr<client::Watch> watch = source_.StartWatch(
+        {.key = first_key(), .range_end = client::PrefixEnd(prefix_), .start_revision = revision});
+    while (true) {
+      const std::optional<client::WatchAnswer> answer = watch->Next(std::chrono::seconds(1));
+      if (answer && answer->canceled && !answer->status.ok()) {
+        return answer->status;
+      }
+      if (answer) {
+        MS_RETURN_IF_ERROR(CopyEvents(*answer));
+      } else if (watch->done()) {
+        return Unavailable("etcdclient: the source ended the watch");
+      }
+      CountCopied(0);
+    }
+  }
+
+ private:
+  std::string first_key() const { return prefix_.empty() ? std::string(1, '\0') : prefix_; }
+  std::string NewKey(const std::string& key) const {
+    return new_prefix_ + key.substr(std::min(prefix_.size(), key.size()));
+  }
+
+  // Returns the revision at which all pages were read.
+  StatusOr<int64_t> CopyKeys() {
+    pb::RangeRequest request;
+    request.set_key(first_key());
+    request.set_range_end(client::PrefixEnd(prefix_));
+    request.set_limit(kMirrorPageKeys);
+    while (true) {
+      MS_ASSIGN_OR_RETURN(const pb::RangeResponse page, source_.Range(request));
+      if (request.revision() == 0) {
+        request.set_revision(page.header().revision());
+      }
+      for (const mvccpb::KeyValue& kv : page.kvs()) {
+        MS_RETURN_IF_ERROR(destination_.Put(NewKey(kv.key()), kv.value()));
+        CountCopied(1);
+      }
+      if (!page.more() || page.kvs().empty()) {
+        return request.revision();
+      }
+      request.set_key(page.kvs().rbegin()->key() + '\0');
+    }
+  }
+
+  // Each revision becomes one txn, or several if it has too many changes.
+  Status CopyEvents(const client::WatchAnswer& answer) {
+    pb::TxnRequest txn;
+    for (auto event = answer.events.begin(); event != answer.events.end(); ++event) {
+      pb::RequestOp& op = *txn.add_success();
+      if (event->type() == mvccpb::Event::DELETE) {
+        op.mutable_request_delete_range()->set_key(NewKey(event->kv().key()));
+      } else {
+        op.mutable_request_put()->set_key(NewKey(event->kv().key()));
+        op.mutable_request_put()->set_value(event->kv().value());
+      }
+      const auto next = event + 1;
+      if (next == answer.events.end() || next->kv().mod_revision() != event->kv().mod_revision() ||
+          static_cast<uint64_t>(txn.success_size()) == txn_ops_max_) {
+        MS_RETURN_IF_ERROR(destination_.Txn(txn).status());
+        CountCopied(txn.success_size());
+        txn.Clear();
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Prints the total twice a minute.
+  void CountCopied(int count) {
+    copied_ += count;
+    if (const auto now = std::chrono::steady_clock::now();
+        now - reported_ >= kMirrorReportInterval) {
+      reported_ = now;
+      Out(fmt::format("{}\n", copied_));
+    }
+  }
+
+  client::Client& source_;
+  client::Client& destination_;
+  const std::string prefix_, new_prefix_;
+  const uint64_t txn_ops_max_;
+  int64_t copied_ = 0;
+  std::chrono::steady_clock::time_point reported_ = std::chrono::steady_clock::now();
+};
+
+int RunMakeMirror(Invocation& in) {
+  if (in.args.size() != 1) {
+    return Fail(kExitBadArguments, "make-mirror takes one destination argument");
+  }
+  if (in.flags.Bool("no-dest-prefix") && !in.flags.String("dest-prefix").empty()) {
+    return Fail(
+        kExitBadArguments,
+        "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
+  }
+  Connected source;
+  MS_RETURN_IF_FAILED(source.Open(in));
+  std::unique_ptr<client::Client> destination;
+  MS_RETURN_IF_FAILED(source.session.ConnectDestination(in.flags, in.args[0], destination));
+  PrefixMirror mirror(in.flags, *source.client, *destination);
+  return Fail(kExitError, ErrorText(mirror.Run(in.flags.Int("rev"))));
+}
+
+}  // namespace
+
+Command MakeMirrorCommand() {
+  using enum FlagType;
+  return {
+      .name = "make-mirror",
+      .arguments = "[options] <destination>",
+      .summary = "Copies keys to another cluster and keeps them up to date",
+      .group = "Utility commands",
+      .flags = {{"prefix", 0, kString, "", "prefix of the keys to copy"},
+                {"rev", 0, kInt, "0", "copy only the changes from this revision on"},
+                {"max-txn-ops", 0, kUint, "128", "most changes to write in one transaction"},
+                {"dest-prefix", 0, kString, "", "prefix that replaces --prefix at the destination"},
+                {"no-dest-prefix", 0, kBool, "false", "remove --prefix at the destination"},
+                {"dest-cert", 0, kString, "", "TLS certificate file to present to the destination"},
+                {"dest-key", 0, kString, "", "key file of that certificate"},
+                {"dest-cacert", 0, kString, "", "CA bundle for the destination's certificate"},
+                {"dest-insecure-transport", 0, kBool, "true",
+                 "talk plaintext to the destination unless TLS is asked for"},
+                {"dest-user", 0, kString, "",
+                 "name[:password] at the destination; a missing password is asked for"},
+                {"dest-password", 0, kString, "",
+                 "password at the destination; --dest-user is then the name alone"}},
+      .run = RunMakeMirror};
+}
+
+}  // namespace mainstay::cli

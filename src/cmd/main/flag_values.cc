@@ -1,0 +1,110 @@
+// The flag values that have a structure: lists, URLs and feature gates.
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+
+#include "base/common/go_text.h"
+#include "base/common/text.h"
+#include "cmd/main/config.h"
+
+namespace mainstay::main {
+
+std::vector<std::string> SplitComma(std::string_view text) {
+  std::vector<std::string> out = Split(text, ',');
+  for (std::string& item : out) {
+    absl::StripAsciiWhitespace(&item);
+  }
+  return out;
+}
+
+std::string ParseUrls(std::string_view text, std::vector<std::string>* urls) {
+  std::vector<std::string> out = SplitComma(text);
+  for (std::string& url : out) {
+    const std::string scheme = url.find(':') == std::string::npos
+                                   ? ""
+                                   : absl::AsciiStrToLower(url.substr(0, url.find(':')));
+    if (scheme != "http" && scheme != "https" && scheme != "unix" && scheme != "unixs") {
+      return "URL scheme must be http, https, unix, or unixs: " + url;
+    }
+    url.replace(0, scheme.size(), scheme);
+    if (scheme == "unix" || scheme == "unixs") {
+      continue;
+    }
+    const std::string rest = url.starts_with(scheme + "://") ? url.substr(scheme.size() + 3) : "";
+    const std::string host_port = rest.substr(0, rest.find('/'));
+    const size_t colon = host_port.rfind(':');
+    const bool bracketed = host_port.starts_with("[");
+    const bool whole = colon != std::string::npos && colon + 1 < host_port.size() &&
+                       (!bracketed || host_port.rfind(']') == colon - 1) &&
+                       std::all_of(host_port.begin() + static_cast<ptrdiff_t>(colon) + 1,
+                                   host_port.end(), absl::ascii_isdigit);
+    if (!whole || (!bracketed && host_port.find(':') != colon)) {
+      return "URL address does not have the form \"host:port\": " + url;
+    }
+    if (rest.find('/') != std::string::npos) {
+      return "URL must not contain a path: " + url;
+    }
+  }
+  std::sort(out.begin(), out.end());
+  out.erase(std::unique(out.begin(), out.end()), out.end());
+  *urls = std::move(out);
+  return {};
+}
+
+const std::vector<FeatureGate>& KnownFeatureGates() {
+  static const std::vector<FeatureGate> gates = {
+      {"StopGRPCServiceOnDefrag", false, "ALPHA", "defragmentation does not block requests"},
+      {"InitialCorruptCheck", false, "ALPHA"},
+      {"CompactHashCheck", false, "ALPHA"},
+      {"TxnModeWriteWithSharedBuffer", true, "BETA", "the store is not bbolt"},
+      {"LeaseCheckpoint", false, "ALPHA"},
+      {"LeaseCheckpointPersist", false, "ALPHA", "checkpoints are always stored"},
+      {"SetMemberLocalAddr", false, "ALPHA", "the system chooses the source address"},
+      {"FastLeaseKeepAlive", true, "BETA", "there is only one way to renew a lease"},
+      {"PriorityRequest", false, "ALPHA", "it does not change which requests are admitted"},
+  };
+  return gates;
+}
+
+std::string ParseFeatureGates(std::string_view text, std::map<std::string, bool>* gates) {
+  std::map<std::string, bool> out = *gates;  // repeated settings add up, as in etcd
+  for (const std::string& item : SplitComma(text)) {
+    if (item.empty()) {
+      continue;
+    }
+    const size_t equals = item.find('=');
+    const std::string name(absl::StripAsciiWhitespace(item.substr(0, equals)));
+    if (equals == std::string::npos) {
+      return "missing bool value for " + name;
+    }
+    const std::string value(absl::StripAsciiWhitespace(item.substr(equals + 1)));
+    const Parsed<bool> on = GoParseBool(value);
+    if (!on.ok()) {
+      return "invalid value of " + name + "=" + value + ", err: " + on.error;
+    }
+    const bool group = name == "AllAlpha" || name == "AllBeta";
+    const auto& known = KnownFeatureGates();
+    if (!group && std::none_of(known.begin(), known.end(),
+                               [&](const FeatureGate& g) { return g.name == name; })) {
+      return "unrecognized feature gate: " + name;
+    }
+    out[name] = on.value;
+  }
+  *gates = std::move(out);
+  return {};
+}
+
+bool Config::gate(const std::string& gate_name) const {
+  if (const auto own = feature_gates.find(gate_name); own != feature_gates.end()) {
+    return own->second;
+  }
+  for (const FeatureGate& known : KnownFeatureGates()) {
+    if (known.name == gate_name) {
+      const auto group = feature_gates.find(known.stage == "ALPHA" ? "AllAlpha" : "AllBeta");
+      return group != feature_gates.end() ? group->second : known.on_by_default;
+    }
+  }
+  return false;
+}
+
+}  // namespace mainstay::main

@@ -1,0 +1,136 @@
+#include "cmd/main/listen.h"
+
+#include <filesystem>
+#include <map>
+
+#include "base/common/log.h"
+#include "base/env/file_system.h"
+#include "net/http/url.h"
+
+namespace mainstay::main {
+namespace {
+
+struct ListenUrl {
+  std::string scheme, rest;
+  bool tls() const { return scheme == "https" || scheme == "unixs"; }
+  bool unix_socket() const { return scheme.starts_with("unix"); }
+};
+
+ListenUrl Split(const std::string& text) {
+  const size_t colon = text.find(':');
+  ListenUrl out{text.substr(0, colon), text.substr(colon + 1)};
+  if (out.rest.starts_with("//")) {
+    out.rest.erase(0, 2);
+  }
+  return out;
+}
+
+// Several URLs may share one address, one with TLS and one without: the first byte of a connection
+// then decides.
+Status ListenOn(const std::vector<std::string>& urls,
+                net::Protocols protocols,
+                net::TlsContext* tls,
+                net::Server* server) {
+  struct Modes {
+    bool unix_socket = false, plain = false, tls = false;
+  };
+  std::map<std::string, Modes> by_address;
+  for (const std::string& text : urls) {
+    const ListenUrl url = Split(text);
+    Modes& modes = by_address[url.rest];
+    modes.unix_socket = url.unix_socket();
+    (url.tls() ? modes.tls : modes.plain) = true;
+  }
+  for (const auto& [address, modes] : by_address) {
+    net::ListenerOptions listener;
+    listener.address = address;
+    listener.unix_socket = modes.unix_socket;
+    listener.plaintext = modes.plain;
+    listener.tls = modes.tls ? tls : nullptr;
+    listener.protocols = protocols;
+    MS_RETURN_IF_ERROR(server->Listen(std::move(listener)));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
+                                                     net::TlsMonitor& monitor) {
+  // As etcd, also where nothing is encrypted.
+  MS_RETURN_IF_ERROR(net::CheckCipherSuites(config.cipher_suites));
+  for (const std::string& url : config.listen_client_urls) {
+    if (config.client_tls.client_cert_auth && !Split(url).tls()) {
+      MS_LOG(kWarn,
+             "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert "
+             "auth for this URL")
+          .Str("client-url", url);
+    }
+  }
+  if (!config.serves_client_tls()) {
+    if (!config.client_tls.empty()) {
+      MS_LOG(kWarn,
+             "scheme is HTTP while key and cert files are present; ignoring key and cert files");
+    }
+    return std::unique_ptr<net::TlsContext>();
+  }
+  net::TlsOptions options;
+  options.cert_file = config.client_tls.cert_file;
+  options.key_file = config.client_tls.key_file;
+  options.ca_file = config.client_tls.trusted_ca_file;
+  options.crl_file = config.client_tls.crl_file;
+  options.client_auth = config.client_tls.client_cert_auth;
+  options.allowed_names = config.client_tls.allowed_hostname;
+  options.allowed_common_names = config.client_tls.allowed_cn;
+  options.cipher_suites = config.cipher_suites;
+  options.min_version = config.tls_min_version;
+  options.max_version = config.tls_max_version;
+  options.watch = {.monitor = &monitor, .role = kClientRole};
+  if (options.cert_file.empty() && config.client_tls.auto_tls) {
+    options.watch.check_own_certificate = false;
+    MS_RETURN_IF_ERROR(MakeSelfSigned(config, "client", config.listen_client_urls,
+                                      &options.cert_file, &options.key_file));
+  }
+  return net::NewTlsContext(std::move(options));
+}
+
+Status MakeSelfSigned(const Config& config,
+                      const std::string& side,
+                      const std::vector<std::string>& urls,
+                      std::string* cert_file,
+                      std::string* key_file) {
+  const std::string dir = config.data_dir + "/fixtures/" + side;
+  MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir));
+  *cert_file = dir + "/cert.pem";
+  *key_file = dir + "/key.pem";
+  if (std::filesystem::exists(*cert_file) && std::filesystem::exists(*key_file)) {
+    return absl::OkStatus();
+  }
+  std::vector<std::string> hosts;
+  for (const std::string& url : urls) {
+    MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
+    hosts.push_back(parsed.server_name());
+  }
+  MS_RETURN_IF_ERROR(net::WriteSelfSigned(
+      *cert_file, *key_file, hosts, static_cast<int>(config.self_signed_cert_validity_years)));
+  MS_LOG(kInfo, "automatically generate certificates").Str("cert-file", *cert_file);
+  return absl::OkStatus();
+}
+
+Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* server) {
+  const bool split = !config.listen_client_http_urls.empty();
+  MS_RETURN_IF_ERROR(ListenOn(config.listen_client_urls,
+                              split ? net::Protocols::kGrpcOnly : net::Protocols::kAll, tls,
+                              server));
+  return ListenOn(config.listen_client_http_urls, net::Protocols::kHttpOnly, tls, server);
+}
+
+Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server) {
+  return ListenOn(config.listen_metrics_urls, net::Protocols::kHttpOnly, tls, server);
+}
+
+Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server) {
+  return ListenOn(config.listen_migration_urls, net::Protocols::kGrpcOnly, tls, server);
+}
+
+}  // namespace mainstay::main

@@ -1,0 +1,201 @@
+#include "cmd/main/log_output.h"
+
+#include <spdlog/async.h>
+#include <spdlog/sinks/base_sink.h>
+#include <spdlog/sinks/basic_file_sink.h>
+#include <spdlog/sinks/null_sink.h>
+#include <spdlog/sinks/stdout_sinks.h>
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <cstdio>
+#include <mutex>
+#include <set>
+
+#include "absl/strings/ascii.h"
+#include "fmt/format.h"
+
+#include "base/env/systemd.h"
+#include "cmd/main/rotating_log.h"
+
+namespace mainstay::main {
+namespace {
+
+constexpr size_t kQueueLines = 8192;
+// A blocked log output must not keep the process from exiting.
+constexpr std::chrono::seconds kFlushMax{2};
+
+int SyslogPriority(spdlog::level::level_enum level) {
+  switch (level) {
+    case spdlog::level::debug:
+      return 7;
+    case spdlog::level::warn:
+      return 4;
+    case spdlog::level::err:
+      return 3;
+    case spdlog::level::critical:
+      return 2;
+    default:
+      return 6;
+  }
+}
+
+class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
+ protected:
+  void sink_it_(const spdlog::details::log_msg& msg) override {
+    const std::string line(msg.payload.data(), msg.payload.size());
+    if (!SendToJournal(SyslogPriority(msg.level), line).ok()) {
+      std::fprintf(stderr, "%s\n", line.c_str());  // etcd has the same fallback.
+    }
+  }
+  void flush_() override {}
+};
+
+// The last sink of all: counts the lines that the others have written.
+class Tally : public spdlog::sinks::sink {
+ public:
+  size_t lines() const { return lines_.load(); }
+  void log(const spdlog::details::log_msg& /*msg*/) override { lines_.fetch_add(1); }
+  void flush() override {}
+  void set_pattern(const std::string& /*pattern*/) override {}
+  void set_formatter(std::unique_ptr<spdlog::formatter> /*formatter*/) override {}
+
+ private:
+  std::atomic<size_t> lines_{0};
+};
+
+spdlog::level::level_enum ToSpdlog(LogLevel level) {
+  switch (level) {
+    case LogLevel::kDebug:
+      return spdlog::level::debug;
+    case LogLevel::kInfo:
+      return spdlog::level::info;
+    case LogLevel::kWarn:
+      return spdlog::level::warn;
+    case LogLevel::kError:
+      return spdlog::level::err;
+    default:
+      return spdlog::level::critical;
+  }
+}
+
+class SpdlogSink : public LogSink {
+ public:
+  explicit SpdlogSink(std::vector<spdlog::sink_ptr> sinks)
+      : pool_(std::make_shared<spdlog::details::thread_pool>(kQueueLines, 1)),
+        tally_(std::make_shared<Tally>()),
+        sinks_(WithTally(std::move(sinks))),
+        logger_(
+            std::make_shared<spdlog::async_logger>("mainstay",
+                                                   sinks_.begin(),
+                                                   sinks_.end(),
+                                                   pool_,
+                                                   spdlog::async_overflow_policy::overrun_oldest)) {
+    logger_->set_pattern("%v");
+    logger_->set_level(spdlog::level::trace);
+    logger_->flush_on(spdlog::level::info);
+  }
+  void Write(LogLevel level, std::string_view line) override {
+    taken_.fetch_add(1);
+    logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
+  }
+  // The async logger's own flush only queues, and a line that has left the queue is not written
+  // yet.
+  void Flush() override {
+    const size_t taken = taken_.load();
+    const auto end = std::chrono::steady_clock::now() + kFlushMax;
+    while (tally_->lines() + pool_->overrun_counter() < taken) {
+      if (std::chrono::steady_clock::now() > end) {
+        return;
+      }
+      std::this_thread::yield();
+    }
+    for (const spdlog::sink_ptr& sink : sinks_) {
+      sink->flush();
+    }
+  }
+
+ private:
+  std::vector<spdlog::sink_ptr> WithTally(std::vector<spdlog::sink_ptr> sinks) const {
+    sinks.push_back(tally_);
+    return sinks;
+  }
+
+  std::atomic<size_t> taken_{0};
+  std::shared_ptr<spdlog::details::thread_pool> pool_;
+  std::shared_ptr<Tally> tally_;
+  std::vector<spdlog::sink_ptr> sinks_;
+  std::shared_ptr<spdlog::async_logger> logger_;
+};
+
+class RotatingSink : public spdlog::sinks::base_sink<std::mutex> {
+ public:
+  RotatingSink(const std::string& path, Rotation rotation) : file_(path, rotation, SystemClock()) {}
+  Status Open() { return file_.Open(); }
+
+ protected:
+  void sink_it_(const spdlog::details::log_msg& msg) override {
+    const std::string line(msg.payload.data(), msg.payload.size());
+    if (const Status status = file_.Append(line); !status.ok()) {
+      std::fprintf(stderr, "%s: %s\n", std::string(Message(status)).c_str(), line.c_str());
+    }
+  }
+  void flush_() override {}
+
+ private:
+  RotatingLog file_;
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
+  std::vector<spdlog::sink_ptr> sinks;
+  const std::set<std::string> outputs(config.log_outputs.begin(), config.log_outputs.end());
+  if (outputs.contains("/dev/null")) {
+    sinks.push_back(std::make_shared<spdlog::sinks::null_sink_mt>());
+    return std::make_unique<SpdlogSink>(std::move(sinks));
+  }
+  for (const std::string& output : outputs) {
+    if (output == "default" || output == "stderr") {
+      sinks.push_back(std::make_shared<spdlog::sinks::stderr_sink_mt>());
+    } else if (output == "stdout") {
+      sinks.push_back(std::make_shared<spdlog::sinks::stdout_sink_mt>());
+    } else if (output == "systemd/journal") {
+      sinks.push_back(std::make_shared<JournalSink>());
+    } else {
+      try {  // spdlog reports a file that will not open by exception
+        if (config.enable_log_rotation) {
+          MS_ASSIGN_OR_RETURN(const Rotation rotation,
+                              ParseRotation(config.log_rotation_config_json));
+          const auto sink = std::make_shared<RotatingSink>(output, rotation);
+          MS_RETURN_IF_ERROR(sink->Open());
+          sinks.push_back(sink);
+        } else {
+          sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));
+        }
+      } catch (const spdlog::spdlog_ex& e) {
+        return Internal(fmt::format("open log output {}: {}", output, e.what()));
+      }
+    }
+  }
+  return std::make_unique<SpdlogSink>(std::move(sinks));
+}
+
+std::string SetLogLevelByName(const std::string& name) {
+  static constexpr std::pair<std::string_view, LogLevel> kLevels[] = {
+      {"debug", LogLevel::kDebug},   {"info", LogLevel::kInfo},    {"", LogLevel::kInfo},
+      {"warn", LogLevel::kWarn},     {"warning", LogLevel::kWarn}, {"error", LogLevel::kError},
+      {"dpanic", LogLevel::kDpanic}, {"panic", LogLevel::kPanic},  {"fatal", LogLevel::kFatal}};
+  for (const auto& [text, level] : kLevels) {
+    if (absl::AsciiStrToLower(name) == text) {
+      SetLogLevel(level);
+      return {};
+    }
+  }
+  return fmt::format(
+      "unrecognized level: \"{}\"; --log-level must be debug, info, warn, error, panic or fatal",
+      name);
+}
+
+}  // namespace mainstay::main

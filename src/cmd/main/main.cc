@@ -1,0 +1,112 @@
+// The program "mainstay".
+#include <unistd.h>
+
+#include <climits>
+#include <cstdio>
+#include <cstring>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/common/log.h"
+#include "cmd/main/config.h"
+#include "cmd/main/log_output.h"
+#include "cmd/main/process.h"
+
+extern char** environ;
+
+namespace mainstay::main {
+namespace {
+
+void LogNotes(const ParseOutcome& outcome) {
+  for (const ParseOutcome::Note& note : outcome.notes) {
+    const LogLevel level = note.warn ? LogLevel::kWarn : LogLevel::kInfo;
+    if (!LogEnabled(level)) {
+      continue;
+    }
+    LogLine line(level, __FILE__, __LINE__, note.message);
+    for (const auto& [key, value] : note.fields) {
+      line.Str(key, value);
+    }
+  }
+}
+
+// The proxies are a program beside this one. Returns only if that cannot be run.
+int RunProxyProgram(char** argv) {
+  std::string path(PATH_MAX, '\0');
+  const ssize_t length = ::readlink("/proc/self/exe", path.data(), path.size());
+  // Without /proc, the bare name is looked for in $PATH.
+  path.resize(length > 0 ? path.rfind('/') + 1 : 0);
+  path += "mainstay-proxy";
+  ::execvp(path.c_str(), argv);
+  std::perror(path.c_str());
+  return 1;
+}
+
+int Main(int argc, char** argv) {
+  std::vector<std::string> args(argv + 1, argv + argc);
+  std::vector<std::string> environment;
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    environment.emplace_back(*entry);
+  }
+  ::unsetenv("ETCD_VERSION");
+  if (!args.empty() && (args[0] == "gateway" || args[0] == "grpc-proxy")) {
+    return RunProxyProgram(argv);
+  }
+  const ParseOutcome outcome = ParseCommandLine(args, environment);
+  std::fputs(outcome.to_stdout.c_str(), stdout);
+  std::fputs(outcome.to_stderr.c_str(), stderr);
+  if (outcome.exit_code) {
+    LogNotes(outcome);
+    return *outcome.exit_code;
+  }
+  const Config& config = outcome.config;
+  if (const std::string error = SetLogLevelByName(config.log_level); !error.empty()) {
+    std::fprintf(stderr, "%s\n", error.c_str());
+    return 2;
+  }
+  SetLogFormat(config.log_format == "console" ? LogFormat::kConsole : LogFormat::kJson);
+  StatusOr<std::unique_ptr<LogSink>> sink = OpenLogOutputs(config);
+  if (!sink.ok()) {
+    std::fprintf(stderr, "%s; check --log-outputs and --log-rotation-config-json\n",
+                 std::string(Message(sink.status())).c_str());
+    return 1;
+  }
+  SetLogSink(sink->get());
+  LogNotes(outcome);
+  std::vector<std::string> command_line(argv, argv + argc);
+  for (int i = 1; i < argc; ++i) {  // it is shown by /debug/vars
+    const std::string flag(argv[i], std::strcspn(argv[i], "="));
+    if (flag.ends_with("-discovery-password") || flag.ends_with("-discovery-user")) {
+      const bool joined = flag != argv[i] || i + 1 == argc;
+      command_line[static_cast<size_t>(joined ? i : i + 1)] =
+          (joined ? flag + "=" : "") + "(hidden)";
+    }
+  }
+  const int code = RunProcess(config, command_line);
+  FlushLog();
+  SetLogSink(nullptr);
+  return code;
+}
+
+}  // namespace
+}  // namespace mainstay::main
+
+// jemalloc reads this before main(); MALLOC_CONF in the environment comes after it and wins. One
+// arena a processor instead of four, unused pages go back after a second instead of ten, and no
+// thread keeps big blocks: a quarter of jemalloc's resident memory under writes was unused pages.
+// The background thread returns pages on an idle server too. The heap sampler can only be set up
+// here; it stays idle without --enable-pprof.
+extern "C" {
+extern const char* malloc_conf;
+const char* malloc_conf =
+#if defined(__x86_64__)  // Debian's jemalloc for arm64 has no sampler and would print an error.
+    "prof:true,prof_active:false,"
+#endif
+    "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"
+    "background_thread:true,max_background_threads:1";
+}
+
+int main(int argc, char** argv) {
+  return mainstay::main::Main(argc, argv);
+}

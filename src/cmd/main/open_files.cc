@@ -1,0 +1,37 @@
+#include "cmd/main/open_files.h"
+
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "base/common/log.h"
+
+namespace mainstay::main {
+
+StatusOr<OpenFileShares> ClaimOpenFiles() {
+  constexpr rlim_t kReservedMin = 150;  // etcd's number
+  constexpr rlim_t kReservedMax = 2048;
+  // Each connection has buffers that the memory budget does not count.
+  constexpr rlim_t kConnectionsMax = 100'000;
+  rlimit files{};
+  if (::getrlimit(RLIMIT_NOFILE, &files) != 0) {
+    return ErrnoStatus("getrlimit", errno);
+  }
+  if (const rlimit raised{files.rlim_max, files.rlim_max};
+      ::setrlimit(RLIMIT_NOFILE, &raised) == 0) {
+    files = raised;
+  } else {
+    const Status status = ErrnoStatus("setrlimit", errno);
+    MS_LOG(kWarn, "failed to raise the limit on open files").Error(Message(status));
+  }
+  if (files.rlim_cur <= kReservedMin) {
+    return FailedPrecondition(
+        "file descriptor limit of etcd process is too low; please set higher");
+  }
+  const rlim_t reserved = std::clamp(files.rlim_cur / 6, kReservedMin, kReservedMax);
+  return OpenFileShares{.connections = std::min(files.rlim_cur - reserved, kConnectionsMax),
+                        .store = static_cast<int>(reserved / 4)};
+}
+
+}  // namespace mainstay::main

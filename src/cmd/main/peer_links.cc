@@ -1,0 +1,108 @@
+#include "cmd/main/peer_links.h"
+
+#include <algorithm>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "cmd/main/listen.h"
+
+namespace mainstay::main {
+namespace {
+
+// The server side of https listeners. With a CA file clients must show a certificate, as on etcd's
+// peer port.
+net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
+  net::TlsOptions out;
+  out.cert_file = tls.cert_file;
+  out.key_file = tls.key_file;
+  out.ca_file = tls.trusted_ca_file;
+  out.crl_file = tls.crl_file;
+  out.client_auth = tls.client_cert_auth;
+  out.allowed_names = tls.allowed_hostname;
+  out.allowed_common_names = tls.allowed_cn;
+  out.cipher_suites = config.cipher_suites;
+  out.min_version = config.tls_min_version;
+  out.max_version = config.tls_max_version;
+  return out;
+}
+
+net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool self_signed) {
+  net::ClientTlsOptions out;
+  const bool own_pair = !tls.empty() && !tls.client_cert_file.empty();
+  out.cert_file = own_pair ? tls.client_cert_file : tls.cert_file;
+  out.key_file = own_pair ? tls.client_key_file : tls.key_file;
+  out.ca_file = tls.trusted_ca_file;
+  // A revoked member must not be dialled either: messages flow both ways on what we dial.
+  out.crl_file = tls.crl_file;
+  // With DNS discovery and the system's authorities, members share a certificate for the domain.
+  out.server_name = tls.trusted_ca_file.empty() ? config.discovery_srv : "";
+  out.skip_verify = self_signed;
+  out.allowed_names = tls.allowed_hostname;
+  out.allowed_common_names = tls.allowed_cn;
+  out.cipher_suites = config.cipher_suites;
+  out.min_version = config.tls_min_version;
+  out.max_version = config.tls_max_version;
+  return out;
+}
+
+void WarnOfUnusedTls(const std::string& url, const TlsConfig& tls) {
+  if (!tls.empty()) {
+    MS_LOG(kWarn,
+           "scheme is HTTP while key and cert files are present; ignoring key and cert files")
+        .Str("peer-url", url);
+  }
+  if (tls.client_cert_auth) {
+    MS_LOG(kWarn,
+           "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for "
+           "this URL")
+        .Str("peer-url", url);
+  }
+}
+
+}  // namespace
+
+StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
+  TlsConfig tls = config.peer_tls;
+  bool self_signed = false;
+  if (tls.auto_tls && !tls.empty()) {
+    MS_LOG(kWarn, "ignoring peer auto TLS since certs given");
+  } else if (tls.auto_tls) {
+    MS_RETURN_IF_ERROR(
+        MakeSelfSigned(config, "peer", config.listen_peer_urls, &tls.cert_file, &tls.key_file));
+    self_signed = true;
+  }
+  transport::NetworkOptions out;
+  out.listen_urls = config.listen_peer_urls;
+  out.advertise_urls = config.initial_advertise_peer_urls;
+  for (const std::string& url : config.listen_peer_urls) {
+    if (!url.starts_with("https:") && !url.starts_with("unixs:")) {
+      WarnOfUnusedTls(url, tls);
+    } else if (tls.empty()) {
+      return InvalidArgument(
+          fmt::format("cannot listen on TLS for {}: KeyFile and CertFile are not presented",
+                      url.substr(url.find("://") + 3)));
+    } else {
+      out.server_tls = ServerTls(config, tls);
+    }
+  }
+  out.check_client_san = !tls.skip_client_san_verification;
+  out.client_tls = DialTls(config, tls, self_signed);
+  out.election_timeout = std::chrono::milliseconds(config.election_ms);
+  const Config::Ns shortest = std::chrono::seconds(5);
+  out.read_timeout = std::max(config.raft_read_timeout, shortest);
+  out.write_timeout = std::max(config.raft_write_timeout, shortest);
+  out.reuse_port = config.listeners.reuse_port;
+  return out;
+}
+
+net::ClientTlsOptions DiscoveryTls(const Config& config) {
+  net::ClientTlsOptions out;
+  out.cert_file = config.discovery_cert;
+  out.key_file = config.discovery_key;
+  out.ca_file = config.discovery_cacert;
+  out.skip_verify = config.discovery_insecure_skip_tls_verify;
+  return out;
+}
+
+}  // namespace mainstay::main

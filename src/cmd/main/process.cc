@@ -1,0 +1,840 @@
+#include "cmd/main/process.h"
+
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <csignal>
+#include <future>
+#include <memory>
+#include <optional>
+#include <thread>
+#include <utility>
+
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+
+#include "api/http/front.h"
+#include "api/http/profiles.h"
+#include "api/rpc/errors.h"
+#include "api/rpc/grpc_handler.h"
+#include "api/rpc/services.h"
+#include "base/common/go_text.h"
+#include "base/common/limits.h"
+#include "base/common/log.h"
+#include "base/common/metrics.h"
+#include "base/env/disk_errors.h"
+#include "base/env/executor.h"
+#include "base/env/file_system.h"
+#include "base/env/name_service.h"
+#include "base/env/random.h"
+#include "base/env/record_lock.h"
+#include "base/env/systemd.h"
+#include "base/profile/heap.h"
+#include "base/release/release.h"
+#include "cmd/main/backup_source.h"
+#include "cmd/main/first_boot.h"
+#include "cmd/main/flag_table.h"
+#include "cmd/main/listen.h"
+#include "cmd/main/login_tokens.h"
+#include "cmd/main/migration_port.h"
+#include "cmd/main/open_files.h"
+#include "cmd/main/peer_links.h"
+#include "cmd/main/peer_reporter.h"
+#include "cmd/main/process_metrics.h"
+#include "cmd/main/start_checks.h"
+#include "member/backup/scheduler.h"
+#include "member/datadir/data_dir.h"
+#include "member/datadir/etcd_guard.h"
+#include "member/datadir/initial_cluster.h"
+#include "member/replication/snapshot_file.h"
+#include "member/server/server.h"
+#include "member/state/version.h"
+#include "member/takeover/takeover.h"
+#include "member/transport/network.h"
+#include "net/grpc/grpc.h"
+#include "net/server/server.h"
+#include "net/tls/tls_monitor.h"
+#include "store/backend/backend.h"
+#include "store/membership/member.h"
+
+namespace mainstay::main {
+namespace {
+
+constexpr size_t kMetricsMemoryBytes = 64 << 20;
+// Reads that clients wait for have their own pool, because upkeep (hashes, snapshots,
+// defragmentation) takes time in proportion to the store's size.
+constexpr int kReadThreads = 3;  // one may be busy with the log's next segment
+// Clients that read everything again and again take both cores of a small machine.
+constexpr int kLongAnswerThreads = 2;
+constexpr int kLongAnswerNice = 10;
+constexpr int kUpkeepThreads = 4;
+constexpr int kUpkeepNice = 5;
+// A larger store is checked while it serves, so that the start need not wait for it.
+constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
+// How long startup is repeated while it fails with disk errors that may pass.
+constexpr std::chrono::minutes kStartupDiskErrorsMax(1);
+// A member restarts itself this many times in a row. A run of kStableRun starts the count again.
+constexpr int kRestartsMax = 30;
+constexpr std::chrono::minutes kStableRun(5);
+constexpr std::chrono::seconds kRestartPause(1);
+constexpr size_t kPoolPendingMax = 10000;
+constexpr size_t kMigrationMemoryBytes = 64 << 20;
+// gRPC gives up on a connection after 20 seconds, and then backs off.
+constexpr std::chrono::seconds kClientHoldPeriod(5);
+// A client that balances over several members sends at most one request in this time to a member
+// that is not ready. It is well below the second that gRPC C++ allows for a connection.
+constexpr std::chrono::milliseconds kClientTricklePeriod(250);
+
+constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open files (ulimit -n)"};
+constexpr StartStep kOpenDataDir{"failed to open the data directory",
+                                 "check --data-dir and --wal-dir, and see docs/operations.md"};
+constexpr StartStep kLoadTls{
+    "failed to set up TLS", "check the certificate, key, CA and CRL files and the other TLS flags"};
+constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
+                                   "check --auth-token and the key files that it names"};
+constexpr StartStep kSetUpBackups{"failed to set up backups",
+                                  "check the --backup-* flags and the files that they name"};
+constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
+constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
+                              "see \"If it is interrupted or refused\" in docs/migration.md"};
+constexpr StartStep kBootstrap{"failed to bootstrap the member",
+                               "check --name, --initial-advertise-peer-urls, --initial-cluster and "
+                               "--initial-cluster-state"};
+constexpr StartStep kDiscover{"discovery failed", "check the --discovery-* flags"};
+
+std::atomic<int> g_signal{0};
+int g_event = -1;
+
+void WakeMainThread() {
+  const uint64_t one = 1;
+  [[maybe_unused]] const ssize_t n = ::write(g_event, &one, sizeof one);
+}
+
+void OnSignal(int signal) {
+  g_signal.store(signal);
+  WakeMainThread();
+}
+
+// The threads of a store inherit the priority of the one that opens it, and cannot raise it. The
+// store for a snapshot is asked for by "bg-N", which steps back. So one thread opens them all.
+server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
+  const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
+  return [thread, options](const std::string& dir) {
+    const auto open = [&] { return backend::OpenRocks(dir, options); };
+    std::packaged_task<decltype(open())()> task(open);
+    auto opened = task.get_future();
+    return thread->TrySubmit(std::move(task)) ? opened.get() : open();
+  };
+}
+
+server::Options ServerOptions(const Config& config) {
+  server::Options out = config.member;
+  out.name = config.name;
+  out.data_dir = config.data_dir;
+  out.wal_dir = config.wal_dir;
+  out.force_new_cluster = config.force_new_cluster;
+  out.advertise_client_urls = config.advertise_client_urls;
+  out.heartbeat = std::chrono::milliseconds(config.heartbeat_ms);
+  out.election_timeout = std::chrono::milliseconds(config.election_ms);
+  out.initial_corrupt_check = config.gate("InitialCorruptCheck");
+  out.compact_hash_check = config.gate("CompactHashCheck");
+  out.lease_checkpoint = config.gate("LeaseCheckpoint");
+  return out;
+}
+
+rpc::ServicesOptions RpcOptions(const Config& config) {
+  rpc::ServicesOptions out = config.services;
+  out.request_bytes_max = config.member.max_request_bytes;
+  out.log.slow_read = config.member.warning_apply_duration;
+  out.extensive_metrics = config.metrics == "extensive";
+  out.client_certificates = config.client_tls.client_cert_auth;
+  return out;
+}
+
+// A budget is raised until the largest request fits several times, also as JSON.
+size_t MemoryBudgetBytes(const Config& config, size_t wanted) {
+  const size_t request = std::min<size_t>(config.member.max_request_bytes, UINT32_MAX);
+  return std::max(wanted, 16 * (request + kGrpcOverheadBytes));
+}
+
+net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections) {
+  net::ServerOptions out = config.listeners;
+  out.loops = loops;
+  out.connections = &connections;
+  out.memory_bytes_max = MemoryBudgetBytes(config, out.memory_bytes_max);
+  return out;
+}
+
+net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections) {
+  net::ServerOptions out = NetOptions(config, 1, connections);
+  out.name = "metrics";
+  out.kind = net::ConnectionKind::kMetrics;
+  out.memory_bytes_max = kMetricsMemoryBytes;
+  return out;
+}
+
+// transport::CallUrl() with the files of one side.
+Ask AskWith(net::ClientTlsOptions tls) {
+  tls.watch = {};  // Each call loads the files anew.
+  return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
+                                std::chrono::nanoseconds timeout) {
+    return transport::CallUrl(url, call, tls, timeout);
+  };
+}
+
+// Unlike etcd's, this defragmentation does not delay the start.
+void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
+  const server::MemberStatus status = server.GetStatus();
+  if (std::cmp_less(status.db_size_bytes - status.db_size_in_use_bytes, threshold_bytes)) {
+    MS_LOG(kInfo, "Skipping defragmentation")
+        .Num("current-db-size-bytes", status.db_size_bytes)
+        .Num("current-db-size-in-use-bytes", status.db_size_in_use_bytes)
+        .Unsigned("bootstrap-defrag-threshold-bytes", threshold_bytes)
+        .Str("bootstrap-defrag-threshold", HumanBytes(threshold_bytes));
+    return;
+  }
+  server.Defragment(server::Responder::Calling([](const server::Reply& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kWarn, "failed to defragment").Error(rpc::ErrorText(reply.error));
+    }
+  }));
+}
+
+class Process {
+ public:
+  Process(const Config& config, std::vector<std::string> command_line)
+      : config_(config), command_line_(std::move(command_line)) {}
+  Process(const Process&) = delete;
+  Process& operator=(const Process&) = delete;
+  ~Process() { Shutdown(); }
+
+  // Creates the parts of the member. Everything that can fail because of the configuration comes
+  // before OpenServer(), which is the first step that creates a member or takes over etcd's data.
+  // After an error, step() says what failed.
+  Status Build() {
+    MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
+    connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
+    metrics_ = std::make_unique<MetricRegistry>();
+    AddProcessMetrics(*metrics_);
+    AddBuildMetrics(*metrics_, config_);
+    read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
+    long_answer_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
+    upkeep_pool_ = NewThreadPool("bg", kUpkeepThreads, kPoolPendingMax, kUpkeepNice);
+    // A snapshot that waited behind hashes and defragmentations would be given up as silent.
+    image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kUpkeepNice);
+    executor_ = NewThreadExecutor(SystemClock());
+    tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
+    server::Options options = ServerOptions(config_);
+    MS_RETURN_IF_ERROR(AwaitDataDir(options));
+    MS_RETURN_IF_ERROR(LoadFiles(&options));
+    MS_RETURN_IF_ERROR(BindPeerPort());
+    MS_RETURN_IF_ERROR(BindClientPorts());
+    MS_RETURN_IF_ERROR(CheckTakeover(options));
+    MS_RETURN_IF_ERROR(SetBootstrapOptions(&options));
+    MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
+    MS_RETURN_IF_ERROR(OpenBackups());
+    services_ = std::make_unique<rpc::Services>(
+        rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
+                              *long_answer_pool_, *upkeep_pool_, *metrics_, server::OpenSnapshot});
+    grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
+    http::FrontOptions front = config_.front;
+    front.mainstay_version = release::kVersion;
+    front.commit = release::kCommit;
+    front.command_line = command_line_;
+    if (!tls_monitor_->empty()) {
+      front.certificate_check = [this] {
+        return CertificateProblem(/*with_peers=*/server_->Members()->members.size() > 1);
+      };
+    }
+    http_front_ = std::make_unique<http::HttpFront>(*services_, front);
+    front.metrics_only = true;
+    metrics_front_ = std::make_unique<http::HttpFront>(*services_, front);
+    grpc_handler_ = net::NewGrpcHandler(
+        *grpc_front_, {.receive_bytes_max = config_.member.max_request_bytes + kGrpcOverheadBytes});
+    net_->SetHandlers(grpc_handler_.get(), http_front_.get());
+    metrics_net_->SetHandlers(nullptr, metrics_front_.get());
+    for (net::Server* server : {net_.get(), metrics_net_.get()}) {
+      for (const std::unique_ptr<net::Loop>& loop : server->loops()) {
+        net_loops_.push_back(std::make_unique<rpc::NetLoop>(*services_, *loop));
+      }
+      server->AddMetrics(*metrics_);
+      MS_RETURN_IF_ERROR(server->Start());
+    }
+    if (migration_net_ == nullptr) {
+      return absl::OkStatus();
+    }
+    migration_ = std::make_unique<MigrationPort>(config_, *services_, std::move(migration_net_));
+    return migration_->Start();
+  }
+
+  const StartStep& step() const { return step_; }
+
+  // Starts the member; the metrics listener answers at once, the others once the member is ready.
+  void Start() {
+    CompareFlagsWithDirectory();
+    StartObservers();
+    metrics_net_->Accept();
+    for (const std::string& url : config_.listen_metrics_urls) {
+      MS_LOG(kInfo, "serving metrics").Str("address", url);
+    }
+    server_->OnFatal([this](const Status& status) {
+      fatal_ = status;
+      failed_.store(true);
+      OnSignal(0);
+    });
+    server_->OnReady([this] {
+      ready_.store(true);
+      OnSignal(0);
+    });
+    server_->OnNotServing([this] {
+      net_->SendAway();
+      cannot_serve_.store(true);
+      WakeMainThread();
+    });
+    server_->Start();
+    if (config_.bootstrap_defrag_threshold_mib > 0) {
+      DefragmentIfWorthIt(*server_, uint64_t{config_.bootstrap_defrag_threshold_mib} << 20);
+    }
+    for (const std::string& url : config_.listen_peer_urls) {
+      MS_LOG(kInfo, "serving peer traffic").Str("address", url);
+    }
+  }
+
+  // Warns of flags that contradict an existing data directory, once. It does nothing while the
+  // store does not know this member, which can last until the WAL has been replayed.
+  void CompareFlagsWithDirectory() {
+    const std::shared_ptr<const membership::View> cluster = server_->Members();
+    const MemberId self = server_->Header().member_id;
+    if (cluster->Find(self) != nullptr && std::exchange(flags_unchecked_, false)) {
+      WarnOfContradictingFlags(config_, *cluster, self);
+    }
+  }
+
+  bool failed() const { return failed_.load(); }
+  const Status& fatal() const { return fatal_; }
+  bool ready() const { return ready_.load(); }
+
+  // Lets an operator see why the member is not ready, once it is clear that it has no quorum. Until
+  // then connections wait in the kernel, so an ordinary restart refuses no request.
+  void ServeStatusIfStuck() {
+    if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
+      services_->set_starting(true);
+      net_->Trickle(kClientTricklePeriod);
+      MS_LOG(kWarn, "serving only status and health requests until this member has a quorum");
+    }
+  }
+
+  Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
+  bool migrating() const { return server_->Members()->migrating; }
+  void HoldClients() {
+    net_->Hold(kClientHoldPeriod);
+    MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
+  }
+
+  void Serve() {
+    services_->set_starting(false);
+    net_->Accept();
+    const std::string traffic = config_.listen_client_http_urls.empty() ? "grpc+http" : "grpc";
+    for (const std::string& url : config_.listen_client_urls) {
+      MS_LOG(kInfo, "ready to serve client requests").Str("address", url);
+      if (url.starts_with("https") || url.starts_with("unixs")) {
+        MS_LOG(kInfo, "serving client traffic securely")
+            .Str("traffic", traffic)
+            .Str("address", url);
+      } else {
+        MS_LOG(kWarn, "serving client traffic insecurely; this is strongly discouraged!")
+            .Str("traffic", traffic)
+            .Str("address", url);
+      }
+    }
+    if (backups_ != nullptr) {
+      backups_->Start();
+    }
+  }
+
+  // Stops and destroys the parts, listeners first.
+  void Shutdown() {
+    if (server_ == nullptr) {
+      return;
+    }
+    observers_.clear();
+    const auto timeout = server_->options().request_timeout();
+    if (ready() && !failed()) {
+      HandOver(timeout);
+    }
+    // Streams without an end of their own (watches) are cut after a moment; requests in flight are
+    // answered first.
+    // A start that failed half-way has no listeners, or only some.
+    if (net_ != nullptr) {
+      net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
+    }
+    backups_.reset();
+    if (migration_ != nullptr) {
+      migration_->Shutdown();
+    }
+    server_->Stop();
+    if (metrics_net_ != nullptr) {
+      metrics_net_->Shutdown(std::chrono::nanoseconds(0));
+    }
+    // The member has stopped, so nothing uses the links any more.
+    peers_.reset();
+    read_pool_.reset();
+    long_answer_pool_.reset();
+    upkeep_pool_.reset();
+    image_pool_.reset();
+    migration_.reset();
+    net_.reset();
+    metrics_net_.reset();
+    net_loops_.clear();
+    grpc_handler_.reset();
+    grpc_front_.reset();
+    http_front_.reset();
+    metrics_front_.reset();
+    services_.reset();
+    server_.reset();
+    executor_.reset();
+  }
+
+ private:
+  // Checks the access to the directories, and waits while another process holds them. That comes
+  // before the ports are bound, because an old process of this member holds those too.
+  Status AwaitDataDir(const server::Options& options) {
+    step_ = kOpenDataDir;
+    FileSystem& files = DataFileSystem();
+    MS_RETURN_IF_ERROR(CheckDirectoryAccess("--data-dir", options.data_dir));
+    if (!options.wal_dir.empty() && !server::HasMember(files, options)) {
+      MS_RETURN_IF_ERROR(CheckDirectoryAccess("--wal-dir", options.wal_dir));
+    }
+    const std::string lock_file = options.data_dir + "/member" + server::kLockFile;
+    return RetryWhileLocked([&]() -> StatusOr<std::unique_ptr<FileLock>> {
+             return files.Exists(lock_file) ? files.Lock(lock_file) : nullptr;
+           })
+        .status();
+  }
+
+  // Loads the files that the flags name, except for those of the peer port.
+  Status LoadFiles(server::Options* options) {
+    step_ = kLoadTls;
+    MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
+    step_ = kLoadTokenKeys;
+    MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), options));
+    step_ = kSetUpBackups;
+    return backup::CheckFiles(config_.backups);
+  }
+
+  Status BindClientPorts() {
+    step_ = kListen;
+    const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
+    net_ = std::make_unique<net::Server>(NetOptions(config_, loops, *connections_), SystemClock());
+    MS_RETURN_IF_ERROR(ListenClients(config_, tls_.get(), net_.get()));
+    metrics_net_ =
+        std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
+    MS_RETURN_IF_ERROR(ListenMetrics(config_, tls_.get(), metrics_net_.get()));
+    if (config_.listen_migration_urls.empty()) {
+      return absl::OkStatus();
+    }
+    net::ServerOptions options = NetOptions(config_, 1, *connections_);
+    options.name = options.loop_name = "migration";
+    options.memory_bytes_max = MemoryBudgetBytes(config_, kMigrationMemoryBytes);
+    migration_net_ = std::make_unique<net::Server>(std::move(options), SystemClock());
+    return ListenMigration(config_, tls_.get(), migration_net_.get());
+  }
+
+  // Returns why clients, or with `with_peers` also members, will refuse this member's certificate.
+  std::string CertificateProblem(bool with_peers) const {
+    std::string problem = tls_monitor_->CertificateProblem(kClientRole);
+    for (const char* role : {kPeerRole, kPeerDialRole}) {
+      if (problem.empty() && with_peers) {
+        problem = tls_monitor_->CertificateProblem(role);
+      }
+    }
+    return problem;
+  }
+
+  // Refuses to take over etcd's data directory with settings under which the member could not
+  // serve.
+  Status CheckTakeover(const server::Options& options) {
+    step_ = kOpenDataDir;
+    MS_ASSIGN_OR_RETURN(const server::DataDir dir,
+                        server::SurveyDataDir(DataFileSystem(), options));
+    if (!dir.made_by_etcd || dir.in_takeover) {
+      return absl::OkStatus();
+    }
+    step_ = kTakeOver;
+    if (!config_.listen_migration_urls.empty()) {
+      return takeover::RefuseTakeover(
+          options, "--listen-migration-urls needs an empty data directory; remove the flag");
+    }
+    const std::string problem = CertificateProblem(/*with_peers=*/true);
+    return problem.empty() ? absl::OkStatus()
+                           : takeover::RefuseTakeover(options, problem + "; renew the certificate");
+  }
+
+  void StartObservers() {
+    peer_reporter_ = std::make_unique<PeerReporter>(
+        SystemClock(), *server_,
+        membership::ParseInitialCluster(config_.initial_cluster).value_or(server::UrlsByName()),
+        ask_peer_);
+    observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
+    if (!tls_monitor_->empty()) {
+      observers_.push_back(executor_->Start("tls", *tls_monitor_));
+    }
+  }
+
+  // Transfers leadership while clients are still served, so that their requests complete.
+  void HandOver(std::chrono::nanoseconds timeout) {
+    const auto done = std::make_shared<std::promise<void>>();
+    std::future<void> handed_over = done->get_future();
+    server_->HandOver([done](bool) { done->set_value(); });
+    if (handed_over.wait_for(timeout) != std::future_status::ready) {
+      MS_LOG(kWarn, "leadership transfer failed").Error("it took too long");
+    }
+  }
+
+  const Config& config_;
+  const std::vector<std::string> command_line_;
+  OpenFileShares open_files_;
+  std::unique_ptr<net::ConnectionLimit> connections_;
+  std::unique_ptr<MetricRegistry> metrics_;
+  std::unique_ptr<WorkPool> read_pool_;
+  std::unique_ptr<WorkPool> long_answer_pool_;
+  std::unique_ptr<WorkPool> upkeep_pool_;
+  std::unique_ptr<WorkPool> image_pool_;
+  std::unique_ptr<Executor> executor_;
+  std::unique_ptr<net::TlsMonitor> tls_monitor_;
+  std::unique_ptr<net::TlsContext> tls_;
+  StartStep step_ = kClaimOpenFiles;
+  Ask ask_peer_;
+  bool flags_unchecked_ = false;
+
+  Status BindPeerPort() {
+    step_ = kLoadTls;
+    MS_LOG(kInfo, "configuring peer listeners")
+        .Str("listen-peer-urls", fmt::format("{}", fmt::join(config_.listen_peer_urls, ",")));
+    MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
+    network.connections = connections_.get();
+    network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
+    // Nobody verifies a certificate of --peer-auto-tls, or one that is given beside http URLs.
+    const bool verified = network.server_tls && !network.client_tls.skip_verify;
+    network.client_tls.watch = {tls_monitor_.get(), kPeerDialRole, verified};
+    if (network.server_tls) {
+      network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
+    }
+    ask_peer_ = AskWith(network.client_tls);
+    MS_ASSIGN_OR_RETURN(
+        peers_, transport::NewNetwork(std::move(network),
+                                      {SystemClock(), *image_pool_, *metrics_, PosixFileSystem()}));
+    return absl::OkStatus();
+  }
+
+  // Finds out who this member is if it is new.
+  Status SetBootstrapOptions(server::Options* options) {
+    if (!server::HasMember(DataFileSystem(), *options)) {
+      const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
+      step_ = discovers ? kDiscover : kBootstrap;
+      const FirstBootTools tools{
+          .names = SystemNames(),
+          .ask_peer = ask_peer_,
+          .ask_discovery = AskWith(DiscoveryTls(config_)),
+          .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
+      return SetFirstBoot(config_, tools, options);
+    }
+    flags_unchecked_ = true;
+    if (!config_.discovery_endpoints.empty()) {
+      MS_LOG(kWarn,
+             "discovery token is ignored since cluster already initialized; valid logs are found")
+          .Str("data-dir", config_.data_dir);
+    }
+    // These are used only to finish a first boot that was interrupted.
+    if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
+        cluster.ok()) {
+      options->initial_cluster = server::InitialMembers(*cluster);
+      options->initial_cluster_token = config_.initial_cluster_token;
+    }
+    return absl::OkStatus();
+  }
+
+  Status OpenBackups() {
+    const server::HeaderInfo ids = server_->Header();
+    MS_ASSIGN_OR_RETURN(
+        backups_, backup::Scheduler::Open({config_.backups, NewBackupSource(*server_),
+                                           SystemClock(), *metrics_, ids.cluster_id, ids.member_id,
+                                           std::string(release::kVersion)}));
+    return absl::OkStatus();
+  }
+
+  StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
+    FileSystem& files = DataFileSystem();
+    backend::RocksOptions rocks;
+    rocks.open_files_max = open_files_.store;
+    rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
+    const server::BackendFactory open = StoreOpener(rocks);
+    step_ = kTakeOver;
+    MS_RETURN_IF_ERROR(takeover::TakeOverEtcdDir(
+        options, {files, SystemClock(), SystemRandom(), open, HasRecordLock},
+        config_.skips_v2_check() ? takeover::V2Data::kLeaveBehind : takeover::V2Data::kRefuse));
+    step_ = kOpenDataDir;
+    MS_ASSIGN_OR_RETURN(
+        std::unique_ptr<server::Server> server,
+        server::Server::Open(
+            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_, *upkeep_pool_,
+                      *metrics_, open, peers_.get(), WakeMainThread}));
+    if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
+      MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
+          .Error(Message(kept));
+    }
+    return server;
+  }
+
+  StatusOr<std::unique_ptr<server::Server>> OpenServer(const server::Options& options) {
+    return RetryWhileLocked([&] { return TryOpenServer(options); });
+  }
+
+  // Waits for the data directory, as etcd does: a restart may begin before the old process is gone.
+  // Returns the first result of `attempt` that is not Unavailable. A transient disk error is also
+  // retried, for kStartupDiskErrorsMax.
+  template <class Attempt>
+  std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
+    constexpr std::chrono::milliseconds kRetry(100);
+    constexpr int kRetriesPerLine = 100;
+    MonoTime give_up_at = kNever;
+    for (int i = 0;; ++i) {
+      auto result = attempt();
+      if (const std::string_view why = Message(result.status()); IsTransientDiskError(why)) {
+        give_up_at = std::min(give_up_at, SystemClock().Now() + kStartupDiskErrorsMax);
+        if (SystemClock().Now() >= give_up_at) {
+          return Internal(fmt::format(
+              "reading {} has failed for a minute, although its data may be intact; check the disk "
+              "and the limits of the process first. The last error was: {}",
+              config_.data_dir, why));
+        }
+        MS_LOG(kWarn, "failed to read the data directory; trying again").Error(why);
+        std::this_thread::sleep_for(kRestartPause);
+        continue;
+      }
+      if (!absl::IsUnavailable(result.status())) {
+        return result;
+      }
+      if (i % kRetriesPerLine == 0) {
+        MS_LOG(kInfo, "another process holds the data directory; waiting for it to end")
+            .Str("data-dir", config_.data_dir)
+            .Error(Message(result.status()));
+      }
+      std::this_thread::sleep_for(kRetry);
+    }
+  }
+
+  std::unique_ptr<transport::Network> peers_;
+  std::unique_ptr<server::Server> server_;
+  std::unique_ptr<backup::Scheduler> backups_;
+  std::unique_ptr<rpc::Services> services_;
+  std::unique_ptr<rpc::GrpcFront> grpc_front_;
+  std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
+  std::unique_ptr<net::Handler> grpc_handler_;
+  std::unique_ptr<net::Server> net_, metrics_net_;
+  std::unique_ptr<net::Server> migration_net_;  // until migration_ takes it
+  std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
+  std::unique_ptr<MigrationPort> migration_;
+  std::unique_ptr<PeerReporter> peer_reporter_;
+  std::vector<std::unique_ptr<TaskHandle>> observers_;
+  std::atomic<bool> failed_{false}, ready_{false}, cannot_serve_{false};
+  Status fatal_;
+};
+
+int Fatal(std::string_view message, const Status& status) {
+  MS_LOG(kFatal, message).Error(Message(status));
+  FlushLog();
+  return 1;
+}
+
+// Logs, in etcd's words, that the member was removed. That is a success if it was serving, and an
+// error if it was started again after its removal.
+int Removed(const Status& status, bool served) {
+  MS_LOG(kWarn, "server error").Error(Message(status));
+  LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
+          "data-dir used by this member must be removed")
+      .Error(Message(status))
+      .Str("advice",
+           "to rejoin, run `mainstayctl member add`, empty the data directory, and start with "
+           "--initial-cluster-state existing");
+  FlushLog();
+  return served ? 0 : 1;
+}
+
+// Logs the last line of a start that has failed in `step`, and returns the exit code.
+int StartFailed(const Config& config, const StartStep& step, const Status& status) {
+  if (server::WasRemoved(status)) {
+    return Removed(status, false);
+  }
+  if (DiscoveryFailed(status) && Message(status).find("cluster is full") != std::string::npos) {
+    MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
+        .Str("discovery-token", config.discovery_token)
+        .Error(Message(status));
+  }
+  const StartStep explained = ExplainFailure(step, status);
+  MS_LOG(kFatal, explained.message).Error(Message(status)).Str("advice", explained.advice);
+  FlushLog();
+  return 1;
+}
+
+void Wait() {
+  pollfd wait{g_event, POLLIN, 0};
+  while (::poll(&wait, 1, -1) < 0 && errno == EINTR) {
+  }
+  uint64_t count;
+  [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
+}
+
+// Returns after a signal, or when the member has failed.
+Status ServeUntilStopped(Process& process) {
+  process.CompareFlagsWithDirectory();
+  MS_RETURN_IF_ERROR(process.OpenMigrationPort());
+  struct sigaction action{};
+  action.sa_handler = OnSignal;
+  sigaction(SIGTERM, &action, nullptr);
+  sigaction(SIGINT, &action, nullptr);
+  bool serves = !process.migrating();
+  serves ? process.Serve() : process.HoldClients();
+  NotifySystemd();
+  for (; g_signal.load() == 0 && !process.failed(); Wait()) {
+    const bool migrating = process.migrating();
+    if (serves && migrating) {
+      return FailedPrecondition(
+          "the cluster has begun to wait for mainstayctl migrate: start this member with "
+          "--listen-migration-urls too");
+    }
+    if (!migrating && !std::exchange(serves, true)) {
+      process.Serve();
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Locks each page when it is first used. Reserved address space, such as stacks, stays free.
+Status LockMemory() {
+  constexpr std::string_view kAdvice = "--memory-mlock needs CAP_IPC_LOCK or 'ulimit -l unlimited'";
+  rlimit limit{};
+  if (::mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 ||
+      ::getrlimit(RLIMIT_MEMLOCK, &limit) != 0) {
+    return ErrnoStatus(kAdvice, errno);
+  }
+  if (limit.rlim_cur == RLIM_INFINITY) {
+    return absl::OkStatus();
+  }
+  // Under a limit that the kernel enforces, some later allocation would fail and end the member.
+  const size_t size = limit.rlim_cur + 1;
+  void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (probe == MAP_FAILED) {
+    return errno == EAGAIN ? FailedPrecondition(kAdvice) : absl::OkStatus();
+  }
+  ::munmap(probe, size);
+  return absl::OkStatus();
+}
+
+void LogStart(const Config& config) {
+  if (!LogEnabled(LogLevel::kInfo)) {
+    return;
+  }
+  LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
+  line.Str("etcd-version", server::kServerVersion)
+      .Str("mainstay-version", release::kVersion)
+      .Str("git-sha", release::kCommit);
+  line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
+      .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
+  AddSettings(config, line);
+}
+
+void EnableProfiles() {
+  MS_LOG(kInfo, "pprof is enabled").Str("path", http::kProfilesPath);
+  if (const Status status = profile::StartHeapSampling(); !status.ok()) {
+    MS_LOG(kWarn, "there will be no heap profiles").Error(Message(status));
+  }
+}
+
+// Starts the member and runs it until it ends. Returns the exit code of the process, or nothing if
+// `may_restart` is set and the member is to be started again.
+std::optional<int> RunMember(const Config& config,
+                             const std::vector<std::string>& command_line,
+                             bool may_restart) {
+  const StartCleanup cleanup(config);
+  auto process = std::make_unique<Process>(config, command_line);
+  if (const Status built = process->Build(); !built.ok()) {
+    const StartStep step = process->step();
+    process.reset();
+    cleanup.Run();
+    return StartFailed(config, step, built);
+  }
+  process->Start();
+  // Until the member is ready, a signal's default action ends it at once. It has acknowledged
+  // nothing to clients yet.
+  while (!process->ready() && !process->failed()) {
+    process->ServeStatusIfStuck();
+    Wait();
+  }
+  if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {
+    process.reset();  // Its log lines come before the reason.
+    return Fatal("the member cannot go on", ran);
+  }
+  if (process->failed()) {
+    const Status status = process->fatal();
+    if (server::WasRemoved(status)) {
+      const bool served = process->ready();
+      process.reset();
+      return Removed(status, served);
+    }
+    if (may_restart && IsRestartNeeded(status) && g_signal.load() == 0) {
+      MS_LOG(kWarn, "restarting the member after a disk error").Error(Message(status));
+      std::signal(SIGTERM, SIG_DFL);
+      std::signal(SIGINT, SIG_DFL);
+      return std::nullopt;
+    }
+    const int code = Fatal("the member cannot go on", status);
+    // A disk that failed must not be written again: nothing is flushed on the way out.
+    std::_Exit(code);
+  }
+  const int signal = g_signal.load();
+  MS_LOG(kInfo, "received signal; shutting down")
+      .Str("signal", signal == SIGTERM ? "terminated" : "interrupt");
+  MS_LOG(kInfo, "closing etcd server").Str("name", config.name).Str("data-dir", config.data_dir);
+  process.reset();
+  MS_LOG(kInfo, "closed etcd server").Str("name", config.name).Str("data-dir", config.data_dir);
+  FlushLog();
+  if (::getpid() == 1) {
+    return 0;
+  }
+  std::signal(signal, SIG_DFL);
+  std::raise(signal);
+  return 0;
+}
+
+}  // namespace
+
+int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
+  g_event = ::eventfd(0, EFD_CLOEXEC);
+  LogStart(config);
+  if (config.front.profiles) {
+    EnableProfiles();
+  }
+  if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
+    return Fatal("failed to lock memory", locked);
+  }
+  Config next = config;
+  for (int restarts = 0;;) {
+    const MonoTime began = SystemClock().Now();
+    if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
+      return *code;
+    }
+    // The operator gave these for one start. Forcing again would remove the members added since.
+    next.force_new_cluster = next.member.force_vote = false;
+    restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
+    std::this_thread::sleep_for(kRestartPause);
+  }
+}
+
+}  // namespace mainstay::main

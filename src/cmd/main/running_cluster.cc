@@ -1,0 +1,257 @@
+#include "cmd/main/running_cluster.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+
+#include "base/common/http_status.h"
+#include "base/common/json.h"
+#include "base/common/log.h"
+#include "base/common/semver.h"
+
+namespace mainstay::main {
+namespace {
+
+using std::chrono::seconds;
+
+constexpr std::chrono::nanoseconds kMembersTimeout = seconds(10);
+constexpr std::chrono::nanoseconds kBootstrappedTimeout = seconds(1);
+
+struct RunningCluster {
+  ClusterId id;
+  std::vector<membership::Member> members;
+};
+
+std::vector<std::string> UrlsOfOthers(const server::UrlsByName& cluster, const std::string& name) {
+  std::vector<std::string> out;
+  for (const auto& [member, urls] : cluster) {
+    if (member != name) {
+      out.insert(out.end(), urls.begin(), urls.end());
+    }
+  }
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+StatusOr<RunningCluster> MembersFrom(const std::string& url,
+                                     const Ask& ask,
+                                     std::chrono::nanoseconds timeout) {
+  MS_ASSIGN_OR_RETURN(const transport::UrlAnswer got, ask(url, {.path = "/members"}, timeout));
+  RunningCluster out{got.cluster, {}};
+  MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.answer.body));
+  if (out.id == ClusterId(0)) {
+    return FailedPrecondition("the answer names no cluster id");
+  }
+  return out;
+}
+
+// The first answer counts.
+StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
+                                      const Ask& ask,
+                                      std::chrono::nanoseconds timeout) {
+  for (const std::string& url : urls) {
+    StatusOr<RunningCluster> cluster = MembersFrom(url, ask, timeout);
+    if (!cluster.ok()) {
+      MS_LOG(kWarn, "failed to get cluster response")
+          .Str("address", url + "/members")
+          .Error(Message(cluster.status()));
+      continue;
+    }
+    if (cluster->members.empty()) {
+      return FailedPrecondition("failed to get raft cluster member(s) from the given URLs");
+    }
+    return cluster;
+  }
+  return Unavailable("could not retrieve cluster information from the given URLs");
+}
+
+// As etcd prints it in an error.
+std::string Describe(const RunningCluster& cluster) {
+  std::vector<std::string> members;
+  for (const membership::Member& m : cluster.members) {
+    members.push_back(
+        fmt::format("&{{ID:{:x} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} Attributes:{{Name:{} "
+                    "ClientURLs:[{}]}}}}",
+                    m.id.value(), fmt::join(m.peer_urls, " "), m.is_learner, m.name,
+                    fmt::join(m.client_urls, " ")));
+  }
+  return fmt::format("{{ClusterID:{:x} Members:[{}] RemovedMemberIDs:[]}}", cluster.id.value(),
+                     fmt::join(members, " "));
+}
+
+// Which name of --initial-cluster each running member goes by.
+StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& running,
+                                                       const server::UrlsByName& cluster,
+                                                       NameService& names) {
+  if (running.members.size() != cluster.size()) {
+    return FailedPrecondition("member count is unequal");
+  }
+  std::map<std::string, MemberId> out;
+  for (const membership::Member& member : running.members) {
+    Status differs;
+    const auto match = std::find_if(cluster.begin(), cluster.end(), [&](const auto& named) {
+      differs = server::CompareUrls(member.peer_urls, named.second, names);
+      return differs.ok();
+    });
+    if (match == cluster.end()) {
+      return FailedPrecondition(fmt::format(
+          "PeerURLs: no match found for existing member ({:x}, [{}]), last resolver error ({})",
+          member.id.value(), fmt::join(member.peer_urls, " "), Message(differs)));
+    }
+    out[match->first] = member.id;
+  }
+  return out;
+}
+
+constexpr Version kLowest{3, 0}, kOwn{3, 7};
+
+// The answer of the first of the member's URLs that gives one.
+StatusOr<std::string> AskMember(const membership::Member& member,
+                                const std::string& path,
+                                const Ask& ask,
+                                std::chrono::nanoseconds timeout) {
+  Status last = Unavailable("the member has no URL");
+  for (const std::string& url : member.peer_urls) {
+    StatusOr<transport::UrlAnswer> got = ask(url, {.path = path}, timeout);
+    if (got.ok() && got->answer.status == kHttpOk) {
+      return std::move(got->answer.body);
+    }
+    last = got.ok() ? Unavailable(fmt::format("HTTP status {}", got->answer.status)) : got.status();
+    MS_LOG(kWarn, "failed to reach the peer URL")
+        .Str("address", url + path)
+        .Hex("remote-member-id", member.id.value())
+        .Error(Message(last));
+  }
+  return last;
+}
+
+std::optional<Version> ClusterVersionOf(const membership::Member& member,
+                                        const Ask& ask,
+                                        std::chrono::nanoseconds timeout) {
+  const StatusOr<std::string> json = AskMember(member, "/version", ask, timeout);
+  if (!json.ok()) {
+    return std::nullopt;
+  }
+  const std::string version = Json(*json)["etcdcluster"].String();
+  const std::optional<Version> parsed = ParseServerVersion(version);
+  if (!parsed) {
+    MS_LOG(kWarn, "failed to parse cluster version of remote member")
+        .Hex("remote-member-id", member.id.value())
+        .Str("remote-member-cluster-version", version);
+  }
+  return parsed;
+}
+
+bool IsDowngrading(const std::vector<membership::Member>& others,
+                   const Ask& ask,
+                   std::chrono::nanoseconds timeout) {
+  for (const membership::Member& member : others) {
+    const StatusOr<std::string> text = AskMember(member, "/downgrade/enabled", ask, timeout);
+    if (text.ok()) {
+      return *text == "true";
+    }
+  }
+  return false;
+}
+
+// At least one of the others answers with a version that this one can join, and none with another.
+bool IsCompatible(const std::vector<membership::Member>& others,
+                  const Ask& ask,
+                  std::chrono::nanoseconds timeout) {
+  std::vector<std::pair<MemberId, Version>> versions;
+  for (const membership::Member& member : others) {
+    if (const auto version = ClusterVersionOf(member, ask, timeout)) {
+      versions.emplace_back(member.id, *version);
+    }
+  }
+  // A cluster on its way down is one minor version above the members that may join it.
+  const bool downgrading = IsDowngrading(others, ask, timeout);
+  const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
+  const Version lowest = downgrading ? highest : kLowest;
+  for (const auto& [id, version] : versions) {
+    if (version < lowest || version > highest) {
+      MS_LOG(kWarn, version < lowest
+                        ? "cluster version of remote member is not compatible; too low"
+                        : "cluster version of remote member is not compatible; too high")
+          .Hex("remote-member-id", id.value())
+          .Str("remote-member-cluster-version", version.Short());
+      return false;
+    }
+  }
+  return !versions.empty();
+}
+
+}  // namespace
+
+StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
+                                                   const Ask& ask,
+                                                   NameService& names) {
+  const StatusOr<RunningCluster> running =
+      FetchCluster(UrlsOfOthers(params.cluster, params.name), ask, kMembersTimeout);
+  if (!running.ok()) {
+    return FailedPrecondition(
+        fmt::format("cannot fetch cluster info from peer urls: {}", Message(running.status())));
+  }
+  const auto matched = MatchMembers(*running, params.cluster, names);
+  if (!matched.ok()) {
+    return FailedPrecondition(fmt::format("error validating peerURLs {}: {}", Describe(*running),
+                                          Message(matched.status())));
+  }
+  const auto self = matched->find(params.name);
+  if (self == matched->end()) {
+    return FailedPrecondition(fmt::format(
+        "error validating peerURLs {}: two members share the URLs of one", Describe(*running)));
+  }
+  server::JoinedCluster out{running->id, self->second, {}};
+  std::vector<membership::Member> others;
+  size_t learners = 0;
+  for (const membership::Member& member : running->members) {
+    out.members.push_back({member.id, member.peer_urls});
+    learners += member.is_learner ? 1 : 0;
+    if (member.id != out.self) {
+      others.push_back(member);
+    } else {
+      out.served_before = !member.client_urls.empty();
+    }
+  }
+  if (!IsCompatible(others, ask, params.timeout)) {
+    return FailedPrecondition("incompatible with current running cluster");
+  }
+  if (learners > params.learners_max) {
+    return FailedPrecondition("membership: too many learner members in cluster");
+  }
+  return out;
+}
+
+Status CheckMayBootstrap(MemberId id,
+                         const std::string& name,
+                         const server::UrlsByName& cluster,
+                         const Ask& ask) {
+  for (const std::string& url : UrlsOfOthers(cluster, name)) {
+    const StatusOr<RunningCluster> running = MembersFrom(url, ask, kBootstrappedTimeout);
+    if (!running.ok()) {
+      continue;
+    }
+    for (const membership::Member& member : running->members) {
+      if (member.id == id && !member.client_urls.empty()) {
+        return FailedPrecondition(
+            fmt::format("member {:x} has already been bootstrapped", id.value()));
+      }
+      // Initial members have a name from the beginning. An added one has none until it starts.
+      if (member.id != id && !member.IsStarted() &&
+          std::ranges::is_permutation(member.peer_urls, cluster.at(name))) {
+        return FailedPrecondition(fmt::format(
+            "this member was added to the running cluster {:x} at {}, but its flags would create a "
+            "new cluster; start it with --initial-cluster-state existing",
+            running->id.value(), url));
+      }
+    }
+    break;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::main

@@ -1,0 +1,197 @@
+#include "cmd/main/start_checks.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <set>
+#include <system_error>
+
+#include "absl/strings/ascii.h"
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/env/file_system.h"
+#include "member/datadir/data_dir.h"
+#include "member/datadir/initial_cluster.h"
+
+namespace mainstay::main {
+namespace {
+
+struct KnownCause {
+  std::string_view words;  // in the error, in lower case
+  std::string_view advice;
+};
+// The first match counts.
+constexpr KnownCause kKnownCauses[] = {
+    {"address already in use",
+     "stop the process that listens on this address, or choose another port; each --listen-*-urls "
+     "flag needs addresses of its own"},
+    {"cannot assign requested address",
+     "this machine does not have that IP address; correct the --listen-*-urls flag"},
+    {"bind: permission denied",
+     "use a port above 1023, or a socket directory to which this user can write"},
+    {"permission denied", "give this user access to the path, or run Mainstay as its owner"},
+    {"read-only file system", "mount the file system for writing, or choose another directory"},
+    {"no space left on device", "free some space on that disk"},
+    {"has already been bootstrapped",
+     "this member has lost its data directory; check --data-dir, or start it with "
+     "--initial-cluster-state existing to fetch the data from the other members"},
+    {"cannot fetch cluster info from peer urls",
+     "--initial-cluster-state existing needs a running member; check the URLs in --initial-cluster "
+     "and the peer certificates"},
+    {"error validating peerurls",
+     "add this member with `mainstayctl member add`, and use the --initial-cluster that it prints"},
+    {"discovery: cluster is full",
+     "do not reuse discovery token; generate a new one to bootstrap a cluster"},
+    {"discovery: size key",
+     "put the number of members into /_etcd/registry/TOKEN/_config/size of the discovery cluster"},
+};
+
+void WarnOfIgnoredFlag(const Config& config,
+                       std::string_view flag,
+                       std::string_view given,
+                       std::string_view stored,
+                       std::string_view advice) {
+  MS_LOG(kWarn, "a flag contradicts the data directory and is ignored")
+      .Str("flag", flag)
+      .Str("flag-value", given)
+      .Str("stored-value", stored)
+      .Str("data-dir", config.data_dir)
+      .Str("advice", advice);
+}
+
+}  // namespace
+
+Status CheckDirectoryAccess(std::string_view flag, const std::string& path) {
+  std::filesystem::path existing = path;
+  struct stat info{};
+  while (::stat(existing.c_str(), &info) != 0) {
+    const std::filesystem::path parent = existing.has_parent_path() ? existing.parent_path() : ".";
+    if (parent == existing) {
+      return ErrnoStatus(fmt::format("{} {}", flag, path), errno);
+    }
+    existing = parent;
+  }
+  if (!S_ISDIR(info.st_mode)) {
+    return FailedPrecondition(
+        fmt::format("{} {}: {} is not a directory", flag, path, existing.string()));
+  }
+  const int needed = existing == path ? R_OK | W_OK | X_OK : W_OK | X_OK;
+  if (::faccessat(AT_FDCWD, existing.c_str(), needed, AT_EACCESS) != 0) {
+    const std::string reason = std::generic_category().message(errno);
+    return FailedPrecondition(fmt::format(
+        "{} {}: {}: {} belongs to user {} and has mode {:04o}, and this process runs as user {}",
+        flag, path, reason, existing.string(), info.st_uid, info.st_mode & 07777, ::geteuid()));
+  }
+  return absl::OkStatus();
+}
+
+StartCleanup::StartCleanup(const Config& config) : member_dir_(config.data_dir + "/member") {
+  for (const char* name : {"/fixtures/client/cert.pem", "/fixtures/client/key.pem",
+                           "/fixtures/peer/cert.pem", "/fixtures/peer/key.pem", "/member/spool"}) {
+    NoteIfAbsent(config.data_dir + name);
+  }
+  NoteIfAbsent(config.wal_dir.empty() ? member_dir_ + "/wal" : config.wal_dir);
+  std::ranges::sort(absent_, std::ranges::greater(), &std::string::size);
+}
+
+void StartCleanup::NoteIfAbsent(const std::string& path) {
+  std::error_code error;
+  for (std::filesystem::path at = path;
+       !at.empty() &&
+       std::filesystem::symlink_status(at, error).type() == std::filesystem::file_type::not_found;
+       at = at.parent_path()) {
+    absent_.push_back(at);
+  }
+}
+
+void StartCleanup::Run() const {
+  FileSystem& files = PosixFileSystem();
+  const std::string lock_file = member_dir_ + server::kLockFile;
+  StatusOr<std::unique_ptr<FileLock>> lock = std::unique_ptr<FileLock>();
+  if (files.Exists(lock_file) && !(lock = files.Lock(lock_file)).ok()) {
+    return;
+  }
+  // remove() fails for a directory with content, which then stays, as it should.
+  std::error_code stays;
+  for (const std::string& path : absent_) {
+    if (const auto names = files.List(member_dir_);
+        std::filesystem::path(path) == member_dir_ && names.ok() && names->size() == 1) {
+      std::filesystem::remove(lock_file, stays);
+    }
+    std::filesystem::remove(path, stays);
+  }
+}
+
+StartStep ExplainFailure(StartStep step, const Status& error) {
+  const std::string text = absl::AsciiStrToLower(error.message());
+  // The peer port loads its TLS files and binds in one step.
+  if (text.starts_with("listen ")) {
+    step = {"failed to listen", "check the --listen-*-urls flags"};
+  }
+  for (const KnownCause& cause : kKnownCauses) {
+    if (text.find(cause.words) != std::string::npos) {
+      return {step.message, cause.advice};
+    }
+  }
+  return step;
+}
+
+void WarnOfContradictingFlags(const Config& config,
+                              const membership::View& cluster,
+                              MemberId self) {
+  const membership::Member* const own = cluster.Find(self);
+  if (own == nullptr) {
+    return;
+  }
+  if (own->IsStarted() && own->name != config.name) {
+    MS_LOG(kWarn, "--name contradicts the data directory; the member is renamed")
+        .Str("flag-value", config.name)
+        .Str("stored-value", own->name)
+        .Str("data-dir", config.data_dir)
+        .Str("advice", "if that is not intended, correct --name or --data-dir");
+  }
+  if (config.was_set("initial-advertise-peer-urls") &&
+      !std::ranges::is_permutation(own->peer_urls, config.initial_advertise_peer_urls)) {
+    WarnOfIgnoredFlag(config, "initial-advertise-peer-urls",
+                      Join(config.initial_advertise_peer_urls, ","), Join(own->peer_urls, ","),
+                      "the other members dial the stored URLs; change them with `mainstayctl "
+                      "member update`, or correct the flag");
+  }
+  server::UrlsByName stored;
+  std::set<std::string> stored_urls, given_urls;
+  for (const auto& [id, member] : cluster.members) {
+    std::vector<std::string>& urls = stored[member.name];
+    urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+    stored_urls.insert(member.peer_urls.begin(), member.peer_urls.end());
+  }
+  // A list that cannot be parsed counts as empty, and so as different.
+  for (const auto& [name, urls] :
+       membership::ParseInitialCluster(config.initial_cluster).value_or(server::UrlsByName())) {
+    given_urls.insert(urls.begin(), urls.end());
+  }
+  if (config.was_set("initial-cluster") && !config.initial_cluster.empty() &&
+      given_urls != stored_urls) {
+    WarnOfIgnoredFlag(config, "initial-cluster", config.initial_cluster,
+                      server::InitialClusterText(stored),
+                      "this is harmless if members were added or removed since the first start. If "
+                      "this member should belong to the cluster that the flag names, stop it and "
+                      "empty its data directory, which deletes its data");
+  }
+  // The ID of an initial member is a hash of its peer URLs and the token.
+  if (config.was_set("initial-cluster-token") && config.initial_cluster_state == "new" &&
+      membership::ComputeMemberId(own->peer_urls, config.initial_cluster_token) != self) {
+    WarnOfIgnoredFlag(
+        config, "initial-cluster-token", config.initial_cluster_token, "(another token)",
+        "this is harmless if this member was added, restored or given other peer URLs "
+        "since the first start. A new token creates a new cluster only on empty data "
+        "directories");
+  }
+}
+
+}  // namespace mainstay::main

@@ -1,0 +1,201 @@
+#include "cmd/main/token_discovery.h"
+
+#include <algorithm>
+
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+
+#include "api/http/json.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::main {
+namespace {
+
+using std::chrono::seconds;
+
+constexpr int kBackoffDoublingsMax = 8;
+constexpr std::chrono::nanoseconds kPoll = seconds(1);
+
+struct Registered {
+  std::string key;
+  std::string urls;  // "name=url"
+  int64_t create_revision = 0;
+};
+
+class Discovery {
+ public:
+  Discovery(const DiscoveryParams& params, MemberId id, const Ask& ask)
+      : params_(params),
+        ask_(ask),
+        prefix_("/_etcd/registry/" + params.token),
+        own_key_(fmt::format("{}/members/{:x}", prefix_, id.value())) {}
+
+  StatusOr<std::string> Join(const std::string& member) {
+    MS_RETURN_IF_ERROR(Retry("cluster status check", [&] { return Check(); }));
+    MS_RETURN_IF_ERROR(Retry("register member itself", [&] { return Register(member); }));
+    MS_RETURN_IF_ERROR(Retry("cluster status check", [&] { return Check(); }));
+    MS_LOG(kInfo, "waiting for peers from discovery service")
+        .Unsigned("clusterSize", size_)
+        .Unsigned("found-peers", members_.size());
+    while (members_.size() < size_) {
+      params_.sleep(kPoll);
+      MS_RETURN_IF_ERROR(Retry("cluster status check", [&] { return ReadMembers(); }));
+    }
+    std::vector<std::string> first;
+    for (size_t i = 0; i < size_; ++i) {
+      first.push_back(members_[i].urls);
+    }
+    std::string cluster = fmt::format("{}", fmt::join(first, ","));
+    MS_LOG(kInfo, "discovery joined cluster successfully").Str("cluster", cluster);
+    return cluster;
+  }
+
+ private:
+  // FailedPrecondition is final; every other error is retried.
+  Status Retry(std::string_view step, const std::function<Status()>& attempt) {
+    for (int tries = 1;; ++tries) {
+      const Status status = attempt();
+      if (status.ok() || absl::IsFailedPrecondition(status)) {
+        return status;
+      }
+      const std::chrono::nanoseconds pause =
+          seconds(int64_t{1} << std::min(tries, kBackoffDoublingsMax));
+      MS_LOG(kWarn, "retry connecting to discovery service")
+          .Str("reason", step)
+          .Duration("backoff", pause)
+          .Error(Message(status));
+      params_.sleep(pause);
+    }
+  }
+
+  // Size and members; refuses when others fill the cluster.
+  Status Check() {
+    MS_RETURN_IF_ERROR(ReadSize());
+    MS_RETURN_IF_ERROR(ReadMembers());
+    const auto self = std::find_if(members_.begin(), members_.end(),
+                                   [&](const Registered& m) { return m.key == own_key_; });
+    const auto before = static_cast<size_t>(self - members_.begin());
+    return before < size_ ? absl::OkStatus() : FailedPrecondition("discovery: cluster is full");
+  }
+
+  Status ReadSize() {
+    etcdserverpb::RangeRequest request;
+    request.set_key(prefix_ + "/_config/size");
+    etcdserverpb::RangeResponse answer;
+    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &answer));
+    if (answer.kvs().empty()) {
+      return FailedPrecondition("discovery: size key not found");
+    }
+    size_ = ToInteger<size_t>(answer.kvs(0).value()).value_or(0);
+    if (size_ == 0) {
+      return FailedPrecondition("discovery: size key is bad");
+    }
+    return absl::OkStatus();
+  }
+
+  Status ReadMembers() {
+    etcdserverpb::RangeRequest request;
+    request.set_key(prefix_ + "/members/");
+    request.set_range_end(prefix_ + "/members0");  // '0' comes after '/'
+    etcdserverpb::RangeResponse answer;
+    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &answer));
+    members_.clear();
+    for (const mvccpb::KeyValue& kv : answer.kvs()) {
+      if (kv.value().find('=') == std::string::npos) {
+        MS_LOG(kWarn, "invalid peer info returned from discovery service")
+            .Str("memberKey", kv.key())
+            .Str("memberInfo", kv.value());
+        continue;
+      }
+      members_.push_back({kv.key(), kv.value(), kv.create_revision()});
+    }
+    // If too many register at once, the earliest ones form the cluster.
+    std::sort(members_.begin(), members_.end(), [](const Registered& a, const Registered& b) {
+      return a.create_revision < b.create_revision;
+    });
+    return absl::OkStatus();
+  }
+
+  Status Register(const std::string& member) {
+    etcdserverpb::PutRequest request;
+    request.set_key(own_key_);
+    request.set_value(member);
+    etcdserverpb::PutResponse answer;
+    return Call("/v3/kv/put", request, &answer);
+  }
+
+  // A token lives for minutes, these calls for seconds: a new one each time.
+  Status Login(std::string* token) {
+    if (params_.user.empty()) {
+      return absl::OkStatus();
+    }
+    etcdserverpb::AuthenticateRequest request;
+    request.set_name(params_.user);
+    request.set_password(params_.password);
+    etcdserverpb::AuthenticateResponse answer;
+    MS_RETURN_IF_ERROR(Exchange("/v3/auth/authenticate", request, {}, &answer));
+    *token = answer.token();
+    return absl::OkStatus();
+  }
+
+  template <class Request, class Answer>
+  Status Call(const std::string& path, const Request& request, Answer* answer) {
+    std::string token;
+    MS_RETURN_IF_ERROR(Login(&token));
+    return Exchange(path, request, token, answer);
+  }
+
+  // The first endpoint that answers.
+  template <class Request, class Answer>
+  Status Exchange(const std::string& path,
+                  const Request& request,
+                  const std::string& token,
+                  Answer* answer) {
+    MS_ASSIGN_OR_RETURN(std::string json, http::BytesToJson(Request::descriptor()->full_name(),
+                                                            request.SerializeAsString()));
+    transport::Call call{.method = "POST",
+                         .path = path,
+                         .content_type = "application/json",
+                         .body = std::move(json),
+                         .authorization = token};
+    Status last = Unavailable("no discovery endpoint");
+    for (const std::string& endpoint : params_.endpoints) {
+      const StatusOr<transport::UrlAnswer> got = ask_(endpoint, call, params_.request_timeout);
+      if (!got.ok()) {
+        last = got.status();
+        continue;
+      }
+      if (got->answer.status != kHttpOk) {
+        last = Unavailable(fmt::format("{}{}: HTTP status {}: {}", endpoint, path,
+                                       got->answer.status, got->answer.body));
+        continue;
+      }
+      MS_ASSIGN_OR_RETURN(const std::string bytes,
+                          http::JsonToBytes(Answer::descriptor()->full_name(), got->answer.body));
+      return answer->ParseFromString(bytes) ? absl::OkStatus()
+                                            : Unavailable(endpoint + path + ": no such answer");
+    }
+    return last;
+  }
+
+  const DiscoveryParams& params_;
+  const Ask& ask_;
+  const std::string prefix_;
+  const std::string own_key_;
+  size_t size_ = 0;
+  std::vector<Registered> members_;  // by the order in which they registered
+};
+
+}  // namespace
+
+StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
+                                      MemberId id,
+                                      const std::string& member,
+                                      const Ask& ask) {
+  return Discovery(params, id, ask).Join(member);
+}
+
+}  // namespace mainstay::main

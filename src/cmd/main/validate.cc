@@ -1,0 +1,437 @@
+// What must hold among the settings, in etcd's words and order.
+#include <arpa/inet.h>
+
+#include <algorithm>
+#include <array>
+
+#include "fmt/format.h"
+
+#include "base/common/go_text.h"
+#include "base/common/status.h"
+#include "base/common/text.h"
+#include "cmd/main/config.h"
+#include "cmd/main/default_host.h"
+#include "cmd/main/flag_table.h"
+
+namespace mainstay::main {
+namespace {
+
+using Notes = std::vector<ParseOutcome::Note>;
+
+struct Url {
+  std::string scheme, host, port;
+};
+
+Url SplitUrl(const std::string& text) {
+  Url url;
+  const size_t mark = text.find("://");
+  if (mark == std::string::npos) {
+    url.scheme = text.substr(0, text.find(':'));
+    url.host = text.substr(text.find(':') + 1);
+    return url;
+  }
+  url.scheme = text.substr(0, mark);
+  const std::string rest = text.substr(mark + 3);
+  const size_t colon = rest.rfind(':');
+  url.host = rest.substr(0, colon);
+  if (colon != std::string::npos) {
+    url.port = rest.substr(colon + 1);
+  }
+  if (url.host.starts_with("[") && url.host.ends_with("]")) {
+    url.host = url.host.substr(1, url.host.size() - 2);
+  }
+  return url;
+}
+
+bool IsUnix(const Url& url) {
+  return url.scheme == "unix" || url.scheme == "unixs";
+}
+bool IsTls(const Url& url) {
+  return url.scheme == "https" || url.scheme == "unixs";
+}
+
+std::string CheckBind(const std::vector<std::string>& urls) {
+  for (const std::string& text : urls) {
+    const Url url = SplitUrl(text);
+    if (IsUnix(url) || url.host == "localhost") {
+      continue;
+    }
+    std::array<unsigned char, 16> address{};
+    const std::string host = url.host.substr(0, url.host.find('%'));
+    if (inet_pton(AF_INET, host.c_str(), address.data()) != 1 &&
+        inet_pton(AF_INET6, host.c_str(), address.data()) != 1) {
+      return fmt::format(
+          "expected IP in URL for binding ({}); a listen URL needs an IP address or localhost",
+          text);
+    }
+  }
+  return {};
+}
+
+std::string CheckHosts(const std::vector<std::string>& urls) {
+  for (const std::string& text : urls) {
+    const Url url = SplitUrl(text);
+    if (!IsUnix(url) && url.host.empty()) {
+      return fmt::format("unexpected empty host ({})", text);
+    }
+  }
+  return {};
+}
+
+std::string CheckListeners(const Config& c) {
+  const auto is_tls = [](const std::string& url) { return IsTls(SplitUrl(url)); };
+  if (std::ranges::any_of(c.listen_client_urls, is_tls) &&
+      !std::ranges::all_of(c.listen_migration_urls, is_tls)) {
+    return "--listen-migration-urls must use TLS when --listen-client-urls do";
+  }
+  for (const auto* urls : {&c.listen_peer_urls, &c.listen_client_urls, &c.listen_client_http_urls,
+                           &c.listen_metrics_urls, &c.listen_migration_urls}) {
+    if (std::string error = CheckBind(*urls); !error.empty()) {
+      return error;
+    }
+  }
+  if (const std::string reason = CheckHosts(c.initial_advertise_peer_urls); !reason.empty()) {
+    return fmt::format("--initial-advertise-peer-urls \"{}\" must be \"host:port\" ({})",
+                       Join(c.initial_advertise_peer_urls, ","), reason);
+  }
+  if (const std::string reason = CheckHosts(c.advertise_client_urls); !reason.empty()) {
+    return fmt::format(
+        "--advertise-client-urls \"{}\" must be in the format \"host:port\", "
+        "\"unix:/path/to/socket\" or "
+        "\"unixs:/path/to/socket\" ({})",
+        Join(c.advertise_client_urls, ","), reason);
+  }
+  for (const std::string& http : c.listen_client_http_urls) {
+    for (const std::string& client : c.listen_client_urls) {
+      const Url a = SplitUrl(http);
+      const Url b = SplitUrl(client);
+      if (a.host == b.host && a.port == b.port) {
+        return fmt::format(
+            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url "
+            "{}",
+            http);
+      }
+    }
+  }
+  return {};
+}
+
+std::string CheckTls(Config* c) {
+  const auto pair = [](const TlsConfig& tls) -> std::string {
+    if (tls.cert_file.empty() != tls.key_file.empty()) {
+      return fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]",
+                         tls.key_file, tls.cert_file);
+    }
+    if (tls.client_cert_file.empty() != tls.client_key_file.empty()) {
+      return fmt::format(
+          "ClientKeyFile and ClientCertFile must both be present or both absent: key: {}, cert: "
+          "{}]",
+          tls.client_key_file, tls.client_cert_file);
+    }
+    if (!tls.allowed_cn.empty() && !tls.allowed_hostname.empty()) {
+      return fmt::format(
+          "AllowedCNs and AllowedHostnames are mutually exclusive (cns={}, hostnames={})",
+          Join(tls.allowed_cn, ","), Join(tls.allowed_hostname, ","));
+    }
+    return {};
+  };
+  // Like etcd, check only what is used. The peer files are used for dialling in any case.
+  for (const TlsConfig* tls : {&c->client_tls, &c->peer_tls}) {
+    const bool used = tls == &c->peer_tls ? !tls->empty() : c->serves_client_tls();
+    if (std::string error = pair(*tls); used && !error.empty()) {
+      return error;
+    }
+  }
+  if (c->client_tls.empty() && !c->client_tls.auto_tls) {
+    for (const auto* urls :
+         {&c->listen_client_urls, &c->listen_client_http_urls, &c->listen_migration_urls}) {
+      for (const std::string& url : *urls) {
+        if (IsTls(SplitUrl(url))) {
+          return fmt::format(
+              "TLS key/cert (--cert-file, --key-file) must be provided for client url {} with "
+              "HTTPS scheme",
+              url);
+        }
+      }
+    }
+    for (const std::string& url : c->listen_metrics_urls) {
+      if (IsTls(SplitUrl(url))) {
+        return fmt::format(
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url "
+            "{}",
+            url);
+      }
+    }
+  }
+  const auto version = [](const std::string& text) {
+    return text.empty() || text == "TLS1.2" || text == "TLS1.3";
+  };
+  for (const std::string& text : {c->tls_min_version, c->tls_max_version}) {
+    if (!version(text)) {
+      return fmt::format("unexpected TLS version \"{}\" (must be one of: TLS1.2, TLS1.3)", text);
+    }
+  }
+  if (c->tls_min_version == "TLS1.3" && c->tls_max_version == "TLS1.2") {
+    return fmt::format("min version ({}) is greater than max version ({})", c->tls_min_version,
+                       c->tls_max_version);
+  }
+  if (c->tls_min_version == "TLS1.3" && !c->cipher_suites.empty()) {
+    return "cipher suites cannot be configured when only TLS1.3 is enabled";
+  }
+  if ((c->client_tls.auto_tls || c->peer_tls.auto_tls) && c->self_signed_cert_validity_years == 0) {
+    return "selfSignedCertValidity is invalid,it should be greater than 0";
+  }
+  return {};
+}
+
+std::string CheckLogging(const Config& c) {
+  if (c.logger != "zap") {
+    return c.logger == "capnslog"
+               ? "--logger=capnslog is removed in v3.5"
+               : fmt::format("unknown logger option \"{}\"; expected zap", c.logger);
+  }
+  if (c.log_outputs.size() > 1 &&
+      std::find(c.log_outputs.begin(), c.log_outputs.end(), "default") != c.log_outputs.end()) {
+    return "multi logoutput for \"default\" is not supported yet";
+  }
+  if (!c.log_format.empty() && c.log_format != "json" && c.log_format != "console") {
+    return fmt::format("unknown log format: {}, supported values json, console", c.log_format);
+  }
+  if (const Config::Ns interval = c.services.log.cost_interval;
+      interval.count() != 0 &&
+      (interval < std::chrono::seconds(1) || interval > std::chrono::hours(24))) {
+    return "--client-cost-log-interval must be 0, or between 1s and 24h";
+  }
+  if (c.enable_log_rotation) {
+    const auto files = std::count_if(c.log_outputs.begin(), c.log_outputs.end(), [](auto& name) {
+      return name != "default" && name != "stderr" && name != "stdout" && name != "systemd/journal";
+    });
+    if (files > 1 || (files == 0 && c.log_outputs.size() < 2)) {
+      return "--log-outputs requires a single file path when --log-rotate-config-json is defined";
+    }
+  }
+  return {};
+}
+
+std::string CheckTiming(const Config& c) {
+  if (c.heartbeat_ms == 0) {
+    return "--heartbeat-interval must be >0 (set to 0ms)";
+  }
+  if (c.election_ms == 0) {
+    return "--election-timeout must be >0 (set to 0ms)";
+  }
+  if (5 * c.heartbeat_ms > c.election_ms) {
+    return fmt::format(
+        "--election-timeout[{}ms] should be at least as 5 times as --heartbeat-interval[{}ms]",
+        c.election_ms, c.heartbeat_ms);
+  }
+  if (c.election_ms > 50000) {
+    return fmt::format("--election-timeout[{}ms] is too long, and should be set less than 50000ms",
+                       c.election_ms);
+  }
+  const std::string token = c.auth_token.substr(0, c.auth_token.find(','));
+  if (!token.empty() && token != "simple" && token != "jwt") {
+    return "auth: invalid auth options; --auth-token must begin with simple or jwt";
+  }
+  if (c.member.compact_hash_check_time <= std::chrono::nanoseconds(0)) {
+    return fmt::format("--compact-hash-check-time must be >0 (set to {}ns)",
+                       c.member.compact_hash_check_time.count());
+  }
+  return {};
+}
+
+std::string SetAutoCompaction(Config* c) {
+  if (c->auto_compaction_mode.empty()) {
+    return "undefined auto-compaction-mode; expected periodic or revision";
+  }
+  if (c->auto_compaction_mode != "periodic" && c->auto_compaction_mode != "revision") {
+    return fmt::format("unknown auto-compaction-mode \"{}\"; expected periodic or revision",
+                       c->auto_compaction_mode);
+  }
+  // A plain number counts hours or revisions. As revisions, a duration counts its nanoseconds.
+  const bool periodic = c->auto_compaction_mode == "periodic";
+  std::string text = c->auto_compaction_retention.empty() ? "0" : c->auto_compaction_retention;
+  if (const Parsed<int64_t> number = GoParseInt(text, 10); number.ok() && number.value >= 0) {
+    text += periodic ? "h" : "ns";
+  }
+  const Parsed<Config::Ns> retention = GoParseDuration(text);
+  if (!retention.ok()) {
+    return "error parsing CompactionRetention: " + retention.error +
+           "; --auto-compaction-retention must be a number of hours or revisions, or a duration "
+           "such as 30m or 24h";
+  }
+  if (retention.value.count() > 0 && periodic) {
+    c->member.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+    c->member.auto_compaction_retention = retention.value;
+  } else if (retention.value.count() > 0) {
+    c->member.auto_compaction_mode = server::AutoCompactionMode::kRevision;
+    c->member.auto_compaction_revisions = retention.value.count();
+  }
+  return {};
+}
+
+// A member that listens on all addresses advertises this machine's address, not the default URL.
+void AdvertiseThisHost(Config* c, Notes* notes) {
+  const auto is_default = [](const std::vector<std::string>& advertised,
+                             const std::vector<std::string>& listened, std::string_view url) {
+    return advertised.size() == 1 && advertised[0] == url && !listened.empty() &&
+           SplitUrl(listened[0]).host == "0.0.0.0";
+  };
+  const bool peer =
+      is_default(c->initial_advertise_peer_urls, c->listen_peer_urls, "http://localhost:2380");
+  const bool client =
+      is_default(c->advertise_client_urls, c->listen_client_urls, "http://localhost:2379");
+  if (!peer && !client) {
+    return;
+  }
+  const StatusOr<std::string> host = DefaultHost();
+  if (!host.ok()) {
+    notes->push_back(
+        {false, "failed to detect default host", {{"error", std::string(Message(host.status()))}}});
+    return;
+  }
+  notes->push_back({false, "detected default host for advertise", {{"host", *host}}});
+  if (peer) {
+    c->initial_advertise_peer_urls = {"http://" + *host + ":" +
+                                      SplitUrl(c->listen_peer_urls[0]).port};
+  }
+  if (client) {
+    c->advertise_client_urls = {"http://" + *host + ":" + SplitUrl(c->listen_client_urls[0]).port};
+  }
+}
+
+std::string CheckClustering(Config* c) {
+  const int ways = (c->was_set("initial-cluster") ? 1 : 0) +
+                   (c->discovery_endpoints.empty() ? 0 : 1) + (c->discovery_srv.empty() ? 0 : 1);
+  if (ways > 1) {
+    return "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", "
+           "\"discovery-endpoints\" or "
+           "\"discovery-srv\"";
+  }
+  if (c->discovery_token.empty() != c->discovery_endpoints.empty()) {
+    return "both --discovery-token and --discovery-endpoints must be set";
+  }
+  if (std::find(c->discovery_endpoints.begin(), c->discovery_endpoints.end(), "") !=
+      c->discovery_endpoints.end()) {
+    return "--discovery-endpoints must not contain empty endpoints";
+  }
+  if (c->discovery_fallback == "proxy") {
+    return "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"";
+  }
+  if (c->was_set("listen-client-urls") && !c->was_set("advertise-client-urls")) {
+    return "--advertise-client-urls is required when --listen-client-urls is set explicitly";
+  }
+  if (!c->was_set("initial-cluster") && ways == 0) {
+    c->initial_cluster.clear();
+    for (const std::string& url : c->initial_advertise_peer_urls) {
+      c->initial_cluster += (c->initial_cluster.empty() ? "" : ",") + c->name + "=" + url;
+    }
+  }
+  return {};
+}
+
+void FillDefaults(Config* c, Notes* notes) {
+  if (c->data_dir.empty()) {
+    c->data_dir = c->name + ".etcd";
+    notes->push_back({true, "'data-dir' was empty; using default", {{"data-dir", c->data_dir}}});
+  }
+  if (!c->skips_v2_check()) {
+    c->v2_deprecation = "write-only";
+  }
+  c->front.profiles = c->front.profiles || c->log_level == "debug";
+  if (c->log_outputs.empty()) {
+    c->log_outputs = {"default"};
+  }
+  if (c->services.log.slow_request.count() == 0) {
+    c->services.log.slow_request = rpc::RequestLogOptions().slow_request;
+  }
+  if (c->member.compaction_batch_limit <= 0) {
+    c->member.compaction_batch_limit = server::Options().compaction_batch_limit;
+  }
+  // The bound keeps the end of a pause within the clock's range.
+  c->member.compaction_sleep_interval =
+      std::min<Config::Ns>(c->member.compaction_sleep_interval, std::chrono::years(1));
+  if (c->member.snapshot_count == 0) {
+    c->member.snapshot_count = 10000;
+  }
+  if (c->member.snapshot_catchup_entries == 0) {
+    c->member.snapshot_catchup_entries = 5000;
+  }
+  const std::chrono::nanoseconds shortest = std::chrono::milliseconds(100);
+  if (c->member.watch_progress_interval.count() == 0) {
+    c->member.watch_progress_interval = std::chrono::minutes(10);
+  } else if (c->member.watch_progress_interval < shortest) {
+    notes->push_back(
+        {true, "set watch progress notify interval to the minimum", {{"minimum", "100ms"}}});
+    c->member.watch_progress_interval = shortest;
+  }
+  if (c->bcrypt_cost < 4 || c->bcrypt_cost > 31) {
+    notes->push_back({true,
+                      "use default bcrypt cost instead of the invalid given cost",
+                      {{"default-cost", "10"}}});
+    c->bcrypt_cost = 10;
+  }
+  if (c->name == "default") {
+    notes->push_back({true,
+                      "it isn't recommended to use default name, please set a value for --name. "
+                      "Note that etcd might run "
+                      "into issue when multiple members have the same default name",
+                      {{"name", c->name}}});
+  }
+}
+
+void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
+  const auto warn = [notes](std::string kind, std::string_view name, std::string_view reason) {
+    notes->push_back({true,
+                      "this " + kind + " has no effect in Mainstay",
+                      {{kind, std::string(name)}, {"reason", std::string(reason)}}});
+  };
+  for (const FlagRow& row : FlagTable()) {
+    const bool honoured = row.name == "v2-deprecation" && c.skips_v2_check();
+    if (!row.deprecation.empty() && c.was_set(std::string(row.name)) && !honoured) {
+      notes->push_back({true, std::string(row.deprecation), {}});
+    }
+    if (!row.no_effect.empty() && c.was_set(std::string(row.name))) {
+      warn("flag", row.name, row.no_effect);
+    }
+  }
+  for (const FeatureGate& gate : KnownFeatureGates()) {
+    if (!gate.no_effect.empty() && c.gate(std::string(gate.name)) != gate.on_by_default) {
+      warn("feature", gate.name, gate.no_effect);
+    }
+  }
+}
+
+}  // namespace
+
+bool Config::serves_client_tls() const {
+  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls,
+                           &listen_migration_urls}) {
+    if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return IsTls(SplitUrl(url)); })) {
+      return true;
+    }
+  }
+  return false;
+}
+
+std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
+  AdvertiseThisHost(config, notes);
+  for (const auto& check : std::initializer_list<std::string (*)(Config*)>{
+           [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
+           [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
+           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction,
+           [](Config* c) { return backup::CheckSettings(c->backups); }}) {
+    if (std::string error = check(config); !error.empty()) {
+      return error;
+    }
+  }
+  if (config->gate("LeaseCheckpointPersist") && !config->gate("LeaseCheckpoint")) {
+    return "enabling feature gate LeaseCheckpointPersist requires enabling feature gate "
+           "LeaseCheckpoint";
+  }
+  FillDefaults(config, notes);
+  WarnOfSettingsWithoutEffect(*config, notes);
+  return {};
+}
+
+}  // namespace mainstay::main

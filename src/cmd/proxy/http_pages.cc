@@ -1,0 +1,113 @@
+#include "cmd/proxy/http_pages.h"
+
+#include <chrono>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "base/common/go_text.h"
+#include "base/common/http_status.h"
+#include "base/wire/parse.h"
+#include "client/probe.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::proxy {
+namespace {
+
+constexpr int kMemberScrapesMax = 16;
+constexpr size_t kScrapeBytesMax = 16 << 20;
+constexpr std::string_view kMetricsType = "text/plain; version=0.0.4";
+
+}  // namespace
+
+class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink {
+ public:
+  PageRequest(ProxyPages& pages, net::Stream& stream) : pages_(pages), stream_(&stream) {}
+  ~PageRequest() override { pages_.scrapes_ -= scrape_ != nullptr ? 1 : 0; }
+
+  // ---- the client's request
+  void OnBody(Buffer) override {}
+  void OnClosed() override { stream_ = nullptr; }
+  void OnEnd() override {
+    const std::string& path = stream_->head().path;
+    if (path == "/metrics") {
+      ScrapeMember();
+    } else if (path == "/proxy/metrics") {
+      Respond(kHttpOk, pages_.context_.metrics.RenderText(), kMetricsType);
+    } else if (path != "/health" && path != "/proxy/health") {
+      Respond(kHttpNotFound, "404 page not found\n");
+    } else if (stream_->head().method != "GET") {
+      Respond(kHttpMethodNotAllowed, "Method Not Allowed\n");
+    } else {
+      CheckHealth();
+    }
+  }
+
+  // ---- the member's response
+  void OnHead(int status, const net::Headers&) override { status_ = status; }
+  void OnBody(std::string_view bytes) override {
+    if (body_.size() + bytes.size() > kScrapeBytesMax) {
+      return Respond(kHttpInternalError, "the member's metrics are too large\n");
+    }
+    body_ += bytes;
+  }
+  void OnEnd(const net::Ended& ended) override {
+    ended.ok() ? Respond(status_, body_, kMetricsType)
+               : Respond(kHttpInternalError, ended.reason + "\n");
+  }
+
+ private:
+  void Respond(int status,
+               std::string_view body,
+               std::string_view type = "text/plain; charset=utf-8") {
+    if (net::Stream* const stream = std::exchange(stream_, nullptr)) {
+      stream->Respond(status, {{"content-type", type}}, Buffer::Copy(body));
+    }
+  }
+
+  void ScrapeMember() {
+    const std::string endpoint = pages_.context_.upstream.PreferredEndpoint();
+    client::Options options;
+    options.tls.enabled = pages_.secure_;
+    const StatusOr<net::Url> url = net::ParseUrl(client::RouteTo(options, endpoint).url);
+    if (!url.ok() || pages_.scrapes_ == kMemberScrapesMax) {
+      return Respond(kHttpUnavailable, url.ok() ? "overloaded" : Message(url.status()));
+    }
+    ++pages_.scrapes_;
+    scrape_ = pages_.client_.Start(*url, {.path = "/metrics", .timeout = std::chrono::seconds(10)},
+                                   *this);
+  }
+
+  void CheckHealth() {
+    const auto done = [this](const StatusOr<Buffer>& answer) {
+      const std::string error(Message(answer.status()));
+      // A member that asks for a login is working.
+      if (answer.ok() || absl::IsPermissionDenied(answer.status()) ||
+          error == "etcdserver: user name is empty") {
+        return Respond(kHttpOk, R"({"health":"true","reason":""})");
+      }
+      std::string json = R"({"health":"false","reason":)";
+      AppendJsonString(&json, "GET ERROR:" + error);
+      Respond(kHttpUnavailable, json + "}\n");
+    };
+    etcdserverpb::RangeRequest request;
+    request.set_key(pages_.context_.key_prefix + "a");
+    request.set_count_only(true);
+    probe_ = pages_.context_.upstream.Unary(
+        {.path = "/etcdserverpb.KV/Range", .timeout = std::chrono::seconds(1)},
+        wire::Serialize(request), done);
+  }
+
+  ProxyPages& pages_;
+  net::Stream* stream_;  // null once it is answered or closed
+  std::unique_ptr<UpstreamCall> probe_;
+  std::unique_ptr<net::Exchange> scrape_;
+  int status_ = 0;
+  std::string body_;
+};
+
+std::unique_ptr<net::StreamSink> ProxyPages::OnRequest(net::Stream& stream) {
+  return std::make_unique<PageRequest>(*this, stream);
+}
+
+}  // namespace mainstay::proxy

@@ -1,0 +1,124 @@
+// The keep-alive streams of clients with equal metadata share one stream to a member. Each request
+// is passed on, so an answer always proves a renewal that began after its request.
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "base/wire/parse.h"
+#include "cmd/proxy/served_call.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::proxy {
+namespace {
+
+constexpr size_t kClientRenewalsMax = 1024;     // Further requests of that client wait.
+constexpr size_t kSharedRenewalsMax = 1 << 18;  // Further requests are refused.
+
+class RenewalCall;
+
+struct RenewalStream {
+  std::unique_ptr<UpstreamCall> upstream;
+  std::map<uint64_t, RenewalCall*> clients;
+  uint64_t clients_added = 0;
+  std::multimap<int64_t, uint64_t> waiting;  // lease id to client, in the order of the requests
+
+  void OnResponse(const Buffer& bytes);
+  void OnEnd(const Status& status);
+};
+using RenewalStreams = std::map<std::string, RenewalStream>;
+
+class RenewalCall : public ServedCall {
+ public:
+  RenewalCall(const IncomingCall& incoming, RenewalStreams& streams)
+      : ServedCall(incoming),
+        streams_(streams),
+        shared_(streams[incoming.caller.key()]),
+        id_(++shared_.clients_added) {
+    shared_.clients[id_] = this;
+  }
+  ~RenewalCall() override {
+    shared_.clients.erase(id_);
+    if (shared_.clients.empty()) {
+      streams_.erase(in().caller.key());
+    }
+  }
+
+  void OnMessage(Buffer bytes) override {
+    etcdserverpb::LeaseKeepAliveRequest request;
+    if (!wire::Parse(bytes.view(), &request)) {
+      return Finish(MalformedRequest());
+    }
+    if (shared_.waiting.size() >= kSharedRenewalsMax) {
+      return Finish(ResourceExhausted("etcdserver: too many requests"));
+    }
+    if (shared_.upstream == nullptr) {
+      shared_.upstream = in().context.upstream.Open(
+          head(), [shared = &shared_](const Buffer& response) { shared->OnResponse(response); },
+          [shared = &shared_](const Status& status) { shared->OnEnd(status); });
+    }
+    shared_.waiting.emplace(request.id(), id_);
+    shared_.upstream->Write(wire::Serialize(request));
+    SetInputPaused(++unanswered_ >= kClientRenewalsMax);
+  }
+  void OnHalfClose() override {
+    half_closed_ = true;
+    if (unanswered_ == 0) {
+      Finish(absl::OkStatus());
+    }
+  }
+  void OnRenewed(const Buffer& response) {
+    Send(BufferChain(response));
+    --unanswered_;
+    half_closed_ ? OnHalfClose() : SetInputPaused(false);
+  }
+  bool waits() const { return unanswered_ > 0; }
+
+ private:
+  RenewalStreams& streams_;
+  RenewalStream& shared_;
+  const uint64_t id_;
+  size_t unanswered_ = 0;
+  bool half_closed_ = false;
+};
+
+void RenewalStream::OnResponse(const Buffer& bytes) {
+  etcdserverpb::LeaseKeepAliveResponse response;
+  if (!wire::Parse(bytes.view(), &response) || !waiting.contains(response.id())) {
+    return OnEnd(MalformedResponse());
+  }
+  const auto client = clients.find(waiting.extract(waiting.lower_bound(response.id())).mapped());
+  if (client != clients.end()) {
+    client->second->OnRenewed(bytes);
+  }
+}
+
+// A client that is not waiting does not notice: its next request opens another stream.
+void RenewalStream::OnEnd(const Status& status) {
+  upstream.reset();
+  waiting.clear();
+  for (const auto& [id, client] : clients) {
+    if (client->waits() || Message(status) == "etcdserver: no leader") {
+      client->Finish(status);
+    }
+  }
+}
+
+class RenewalService : public ProxyService {
+ public:
+  std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override {
+    return std::make_unique<RenewalCall>(incoming, streams_);
+  }
+
+ private:
+  RenewalStreams streams_;
+};
+
+}  // namespace
+
+std::unique_ptr<ProxyService> NewKeepAliveService() {
+  return std::make_unique<RenewalService>();
+}
+
+}  // namespace mainstay::proxy

@@ -1,0 +1,85 @@
+#include "cmd/proxy/key_space.h"
+
+#include <string_view>
+#include <utility>
+
+#include "mainstay/client.h"
+
+namespace mainstay::proxy {
+namespace {
+
+constexpr std::string_view kNoEnd("\0", 1);
+
+bool EndsAfter(const KeyInterval& interval, const std::string& key) {
+  return interval.end.empty() ? key <= interval.key : interval.end == kNoEnd || key < interval.end;
+}
+
+}  // namespace
+
+bool KeyInterval::Overlaps(const KeyInterval& other) const {
+  return EndsAfter(*this, other.key) && EndsAfter(other, key);
+}
+
+void ForEachMessage(google::protobuf::Message& message,
+                    const std::function<void(google::protobuf::Message&)>& visit) {
+  visit(message);
+  const google::protobuf::Reflection& access = *message.GetReflection();
+  for (int f = 0; f < message.GetDescriptor()->field_count(); ++f) {
+    const google::protobuf::FieldDescriptor* const field = message.GetDescriptor()->field(f);
+    if (field->message_type() == nullptr) {
+      continue;
+    }
+    if (field->is_repeated()) {
+      for (int i = 0; i < access.FieldSize(message, field); ++i) {
+        ForEachMessage(*access.MutableRepeatedMessage(&message, field, i), visit);
+      }
+    } else if (access.HasField(message, field)) {
+      ForEachMessage(*access.MutableMessage(&message, field), visit);
+    }
+  }
+}
+
+std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
+                                        google::protobuf::Message& request) {
+  std::vector<KeyInterval> named;
+  ForEachMessage(request, [&](google::protobuf::Message& part) {
+    const google::protobuf::Reflection& access = *part.GetReflection();
+    const auto* const key = part.GetDescriptor()->FindFieldByName("key");
+    const auto* const end = part.GetDescriptor()->FindFieldByName("range_end");
+    if (key == nullptr) {
+      return;
+    }
+    KeyInterval keys{access.GetString(part, key),
+                     end != nullptr ? access.GetString(part, end) : ""};
+    // A missing key stays missing, so that the member refuses it. A watch would accept it.
+    if (!keys.key.empty() || !keys.end.empty() ||
+        part.GetDescriptor() == etcdserverpb::WatchCreateRequest::descriptor()) {
+      access.SetString(&part, key, keys.key.insert(0, prefix));
+    }
+    if (!keys.end.empty()) {
+      keys.end = keys.end == kNoEnd ? client::PrefixEnd(prefix) : prefix + keys.end;
+      access.SetString(&part, end, keys.end);
+    }
+    named.push_back(std::move(keys));
+  });
+  return named;
+}
+
+void LeaveNamespace(const std::string& prefix, google::protobuf::Message& response) {
+  if (prefix.empty()) {
+    return;
+  }
+  ForEachMessage(response, [&](google::protobuf::Message& part) {
+    if (auto* const record = dynamic_cast<mvccpb::KeyValue*>(&part)) {
+      record->mutable_key()->erase(0, prefix.size());
+    } else if (auto* const lease = dynamic_cast<etcdserverpb::LeaseTimeToLiveResponse*>(&part)) {
+      for (const std::string& key : std::exchange(*lease->mutable_keys(), {})) {
+        if (key.starts_with(prefix)) {
+          lease->add_keys(key.substr(prefix.size()));
+        }
+      }
+    }
+  });
+}
+
+}  // namespace mainstay::proxy

@@ -1,0 +1,270 @@
+// Methods with one request go to a member as they are, apart from the namespace and the cache.
+#include <algorithm>
+#include <list>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/wire/parse.h"
+#include "cmd/proxy/key_space.h"
+#include "cmd/proxy/range_cache.h"
+#include "cmd/proxy/served_call.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::proxy {
+namespace {
+
+// The size of an answer is unknown until it has arrived.
+constexpr size_t kExpectedAnswerBytes = 512 << 10;
+// All clients share the connection to a member, which holds back its reads while 32 MiB are unread.
+constexpr size_t kStreamsOfConnectionMax = 16;
+// A txn with more keys empties the cache, which is cheaper than holding and comparing them.
+constexpr size_t kChangedIntervalsMax = 32;
+
+std::vector<KeyInterval> EveryKey() {
+  return {{"", std::string(1, '\0')}};
+}
+
+// Null if the bytes are malformed.
+std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descriptor& type,
+                                                   const Buffer& bytes) {
+  std::unique_ptr<google::protobuf::Message> message(
+      google::protobuf::MessageFactory::generated_factory()->GetPrototype(&type)->New());
+  return wire::Parse(wire::Schema::Of(type), bytes.view(), message.get()) ? std::move(message)
+                                                                          : nullptr;
+}
+
+class RelayedCall;
+
+// The RangeStream calls of one connection.
+struct StreamQueue {
+  size_t open = 0;
+  std::list<RelayedCall*> waiting;
+};
+
+struct ReadState {
+  RangeCache cache;
+  bool ordered;
+  int64_t revision_seen = 0;                     // the highest in an answer
+  std::map<std::string, StreamQueue> streams{};  // by the client's address
+};
+
+class RelayedCall : public SingleRequestCall {
+ public:
+  RelayedCall(const IncomingCall& incoming, ReadState& reads)
+      : SingleRequestCall(incoming), reads_(reads) {}
+  // A write whose client has left may still have happened.
+  ~RelayedCall() override {
+    reads_.cache.Invalidate(changed_);
+    if (waiting_ || holds_turn_) {
+      LeaveStreamQueue();
+    }
+  }
+
+  void OnWritten(size_t) override {
+    if (upstream_ != nullptr) {
+      upstream_->SetReadPaused(congested());
+    }
+  }
+
+ private:
+  bool is_kv() const { return in().method.service()->name() == "KV"; }
+
+  void OnRequest(Buffer bytes) override {
+    const std::string& name = in().method.name();
+    if (name == "Compact" || name == "LeaseRevoke" ||
+        (in().method.service()->name() == "Auth" && name != "Authenticate")) {
+      changed_ = EveryKey();
+      return Forward(std::move(bytes));
+    }
+    if (!is_kv()) {
+      return Forward(std::move(bytes));
+    }
+    if (wire::Schema::Of(*in().method.input_type())
+            .Inspect(bytes.view(), wire::kRequestFieldsMax) == wire::Form::kTooComplex) {
+      return Finish(InvalidArgument("etcdserver: too many operations in txn request"));
+    }
+    const auto request = ParseAs(*in().method.input_type(), bytes);
+    if (request == nullptr) {
+      return Finish(MalformedRequest());
+    }
+    std::vector<KeyInterval> keys = EnterNamespace(in().context.key_prefix, *request);
+    if (name == "Range") {
+      return Range(static_cast<etcdserverpb::RangeRequest&>(*request), std::move(keys.front()));
+    }
+    if (name != "RangeStream") {
+      changed_ = keys.size() > kChangedIntervalsMax ? EveryKey() : std::move(keys);
+    }
+    if (reads_.ordered) {
+      ForEachMessage(*request, [](google::protobuf::Message& part) {
+        if (auto* const range = dynamic_cast<etcdserverpb::RangeRequest*>(&part)) {
+          range->set_serializable(false);
+        }
+      });
+    }
+    Forward(wire::Serialize(*request));
+  }
+
+  void Range(etcdserverpb::RangeRequest& request, KeyInterval keys) {
+    const MonoTime now = in().context.loop.now();
+    const bool cacheable = request.serializable();
+    revision_before_ = reads_.revision_seen;
+    // A proxy that has just started does not know what it answered in its last life.
+    serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
+    request.set_serializable(false);
+    Buffer linearizable = wire::Serialize(request);
+    std::string question = in().caller.key().append(linearizable.view());
+    if (serializable_) {
+      if (const auto answer =
+              reads_.cache.Find(question, reads_.ordered ? revision_before_ : 0, now)) {
+        return Answer(*answer);
+      }
+    }
+    if (cacheable || reads_.cache.Has(question)) {
+      ticket_ = reads_.cache.Reserve(std::move(question), std::move(keys), now);
+    }
+    if (serializable_ && reads_.ordered) {
+      linearizable_request_ = std::move(linearizable);
+    }
+    request.set_serializable(serializable_);
+    Forward(wire::Serialize(request));
+  }
+
+  // Reads wait while the client's connection has enough answers unsent or on their way.
+  void Forward(Buffer request) {
+    if (ended()) {
+      return;
+    }
+    net::AnswerMemory& memory = in().call.memory();
+    if (!is_kv() || in().method.name() == "Put") {
+      return CallMember(std::move(request));
+    }
+    const auto read = [this, &memory, request] {
+      if (!ended()) {
+        memory.Expect(kExpectedAnswerBytes);
+        CallMember(request);
+      }
+    };
+    memory.HasRoom(net::AnswerMemory::Source::kDisk) ? read() : memory.WhenRoom(read);
+  }
+
+  void CallMember(Buffer request) {
+    if (!in().method.server_streaming()) {
+      Upstream& upstream = in().context.upstream;
+      upstream_ = upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> answer) {
+        reads_.cache.Invalidate(std::exchange(changed_, {}));
+        answer.ok() ? OnAnswer(ForClient(*answer)) : Finish(answer.status());
+      });
+      return;
+    }
+    if (!is_kv()) {
+      return OpenStream(std::move(request));
+    }
+    StreamQueue& queue = reads_.streams[address()];
+    waiting_.emplace(queue.waiting.insert(queue.waiting.end(), this), std::move(request));
+    OpenWaitingStreams(queue);
+  }
+
+  static void OpenWaitingStreams(StreamQueue& queue) {
+    for (; queue.open < kStreamsOfConnectionMax && !queue.waiting.empty(); ++queue.open) {
+      RelayedCall* const next = queue.waiting.front();
+      queue.waiting.pop_front();
+      next->holds_turn_ = true;
+      next->OpenStream(std::exchange(next->waiting_, std::nullopt)->second);
+    }
+  }
+
+  void OpenStream(Buffer request) {
+    if (ended()) {
+      return;
+    }
+    const auto on_message = [this](const Buffer& message) {
+      const StatusOr<Buffer> part = ForClient(message);
+      part.ok() ? Send(BufferChain(*part)) : Finish(part.status());
+      upstream_->SetReadPaused(congested());
+    };
+    upstream_ = in().context.upstream.Open(head(), on_message,
+                                           [this](const Status& status) { Finish(status); });
+    upstream_->Write(std::move(request), true);
+  }
+
+  void LeaveStreamQueue() {
+    StreamQueue& queue = reads_.streams.at(address());
+    if (waiting_) {
+      queue.waiting.erase(waiting_->first);
+    } else {
+      --queue.open;
+      OpenWaitingStreams(queue);
+    }
+    if (queue.open == 0) {
+      reads_.streams.erase(address());
+    }
+  }
+
+  StatusOr<Buffer> ForClient(const Buffer& bytes) const {
+    if (in().context.key_prefix.empty() || !(is_kv() || in().method.name() == "LeaseTimeToLive")) {
+      return bytes;
+    }
+    const auto response = ParseAs(*in().method.output_type(), bytes);
+    if (response == nullptr) {
+      return MalformedResponse();
+    }
+    LeaveNamespace(in().context.key_prefix, *response);
+    return wire::Serialize(*response);
+  }
+
+  void OnAnswer(const StatusOr<Buffer>& answer) {
+    // The call lives until its client has read the answer, and its request is counted no longer.
+    Buffer linearizable = std::exchange(linearizable_request_, {});
+    // Every response has its header in the same field, and this type has nothing else.
+    etcdserverpb::CompactionResponse any;
+    if (!answer.ok() || !wire::Parse(answer->view(), &any)) {
+      return Finish(MalformedResponse());
+    }
+    const int64_t revision = any.header().revision();
+    if (revision >= revision_before_) {
+      reads_.revision_seen = std::max(reads_.revision_seen, revision);
+      reads_.cache.Fill(ticket_, *answer, revision);
+    } else if (!serializable_) {
+      reads_.revision_seen = revision;  // The cluster was restored from a snapshot.
+    } else if (reads_.ordered) {
+      serializable_ = false;  // The member is behind.
+      return CallMember(std::move(linearizable));
+    }
+    Answer(answer);
+  }
+
+  ReadState& reads_;
+  std::unique_ptr<UpstreamCall> upstream_;
+  std::vector<KeyInterval> changed_;
+  // Of a RangeStream: its place in the queue, with the request, or its turn.
+  std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
+  bool holds_turn_ = false;
+  // The rest is for a Range.
+  Buffer linearizable_request_;
+  bool serializable_ = false;
+  int64_t revision_before_ = 0;
+  uint64_t ticket_ = 0;
+};
+
+class RelayService : public ProxyService {
+ public:
+  RelayService(MetricRegistry& metrics, bool ordered) : reads_{RangeCache(metrics), ordered} {}
+  std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override {
+    return std::make_unique<RelayedCall>(incoming, reads_);
+  }
+
+ private:
+  ReadState reads_;
+};
+
+}  // namespace
+
+std::unique_ptr<ProxyService> NewRelayService(const ProxyContext& context, bool ordered) {
+  return std::make_unique<RelayService>(context.metrics, ordered);
+}
+
+}  // namespace mainstay::proxy

@@ -1,0 +1,473 @@
+// Watchers with the same keys, options and metadata share one watcher at a member: a feed.
+//
+// Each watcher begins with a feed of its own, so that the member checks it and names the revision.
+// A feed hands its watchers to another one that has caught up and is not ahead of it. A watcher
+// whose client does not read leaves its feed, and later gets a new one from where it stopped.
+// Every watcher knows its next revision, so none of this loses or repeats an event.
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "base/wire/parse.h"
+#include "cmd/proxy/key_space.h"
+#include "cmd/proxy/served_call.h"
+#include "net/io/loop_timer.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::proxy {
+namespace {
+
+using etcdserverpb::WatchResponse;
+
+constexpr int64_t kNoWatchId = -1;
+constexpr size_t kWatcherBytesMax = 256 << 20;
+constexpr size_t kFeedsMax = 48000;  // The rest of Upstream's calls are for other methods.
+constexpr std::chrono::milliseconds kFeedReopenPause{100};
+
+class WatchFeed;
+class ProxiedWatchCall;
+
+struct FeedRegistry {
+  Gauge& shared_watchers;
+  Counter& shared_events;
+  std::multimap<std::string, WatchFeed*> caught_up{};  // by WatchFeed::key_
+  size_t watcher_bytes = 0;
+  size_t feeds = 0;
+  // What the watchers of each connection take, by its address.
+  struct Share {
+    size_t bytes = 0, watchers = 0;
+  };
+  std::map<std::string, Share> shares{};
+
+  // One connection gets half of each limit.
+  bool HasRoomFor(const std::string& address) const {
+    const auto found = shares.find(address);
+    const Share own = found != shares.end() ? found->second : Share();
+    return watcher_bytes <= kWatcherBytesMax && own.bytes <= kWatcherBytesMax / 2 &&
+           feeds < (own.watchers < kFeedsMax / 2 ? kFeedsMax : kFeedsMax / 2);
+  }
+  void Charge(const std::string& address, size_t bytes) {
+    watcher_bytes += bytes;
+    shares[address].bytes += bytes;
+    ++shares[address].watchers;
+  }
+  void Release(const std::string& address, size_t bytes) {
+    watcher_bytes -= bytes;
+    shares[address].bytes -= bytes;
+    if (--shares[address].watchers == 0) {
+      shares.erase(address);
+    }
+  }
+};
+
+struct ProxiedWatcher {
+  ProxiedWatchCall* client = nullptr;
+  int64_t id = 0;
+  etcdserverpb::WatchCreateRequest request;  // without id and start revision
+  std::shared_ptr<WatchFeed> feed;           // null while the client is congested
+  bool created = false;
+  int64_t next = 0;       // It has had every event before this revision.
+  int64_t reported = 0;   // The client knows that it has had every event up to this revision.
+  int64_t confirmed = 0;  // The member's answer to the client's progress request, or 0.
+  size_t bytes = 0;       // with the copies that a feed of its own would hold
+};
+
+// Owned by its watchers.
+class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
+ public:
+  WatchFeed(FeedRegistry& registry, const ProxiedWatcher& first);
+  ~WatchFeed() {
+    --registry_.feeds;
+    Unlist();
+  }
+  void Add(ProxiedWatcher& watcher);
+  static void Remove(ProxiedWatcher& watcher);
+  // Opens the stream at the lowest revision that a watcher needs.
+  void Open();
+  void RequestProgress();
+
+ private:
+  void OnResponse(const Buffer& bytes);
+  void OnEnd(const Status& status);
+  void Distribute(WatchResponse& response);
+  void MergeOrList(int64_t store_revision);
+  void Unlist();
+
+  FeedRegistry& registry_;
+  const ProxyContext& context_;
+  const UpstreamHead head_;
+  const std::string key_;
+  std::set<ProxiedWatcher*> watchers_;
+  std::unique_ptr<UpstreamCall> upstream_;
+  net::LoopTimer reopen_;
+  int64_t next_ = 0;  // The stream will bring every event from this revision on.
+  std::multimap<std::string, WatchFeed*>::iterator listing_;
+};
+
+class ProxiedWatchCall : public ServedCall {
+ public:
+  ProxiedWatchCall(const IncomingCall& incoming, FeedRegistry& registry)
+      : ServedCall(incoming), registry_(registry), resume_(incoming.context.loop) {}
+  ~ProxiedWatchCall() override {
+    while (!watchers_.empty()) {
+      Erase(watchers_.begin()->second);
+    }
+  }
+
+  void OnMessage(Buffer bytes) override {
+    etcdserverpb::WatchRequest request;
+    if (!wire::Parse(bytes.view(), &request)) {
+      Finish(MalformedRequest());
+    } else if (request.has_create_request()) {
+      Create(*request.mutable_create_request());
+    } else if (request.has_progress_request()) {
+      RequestProgress();
+    } else if (request.has_cancel_request() &&
+               watchers_.contains(request.cancel_request().watch_id())) {
+      WatchResponse response = NewResponse(0);
+      response.set_canceled(true);
+      Cancel(watchers_[request.cancel_request().watch_id()], response);
+    }
+  }
+  void OnHalfClose() override {}  // Events go on, as with a member.
+  void OnWritten(size_t) override {
+    if (!waiting_.empty() && !congested()) {
+      ResumeSoon();
+    }
+  }
+
+  void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
+    if (std::exchange(watcher.created, true)) {
+      // A refusal now means that the token is too old. The client has to come back with a new one.
+      return response.canceled() ? Finish(Unavailable(response.cancel_reason())) : void();
+    }
+    header_ = response.header();
+    creating_ = false;
+    ResumeSoon();
+    if (response.canceled()) {
+      next_id_ -= watcher.id == next_id_ - 1 ? 1 : 0;
+      Erase(watcher);
+    } else {
+      watcher.next = watcher.next > 0 ? watcher.next : header_.revision() + 1;
+      watcher.reported = watcher.next - 1;
+      response.set_watch_id(watcher.id);
+    }
+    Reply(response);
+  }
+
+  // `encoded` is `response`, which has no watch id.
+  void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
+    const auto& events = response.events();
+    const int64_t last =
+        events.empty() ? response.header().revision() : events.rbegin()->kv().mod_revision();
+    if (last < watcher.next - (events.empty() ? 1 : 0)) {
+      return;
+    }
+    if (congested() || (!events.empty() && !in().call.memory().Reserve(encoded.size()))) {
+      waiting_.insert(watcher.id);
+      ResumeSoon(
+          kFeedReopenPause);  // No write of ours tells when the memory budget has room again.
+      return WatchFeed::Remove(watcher);
+    }
+    const int64_t from = std::exchange(watcher.next, last + 1);
+    if (events.empty() && !watcher.request.progress_notify()) {
+      return;
+    }
+    watcher.reported = last;
+    header_ = response.header();
+    if (!events.empty() && events[0].kv().mod_revision() < from) {
+      WatchResponse rest = NewResponse(0);
+      for (const mvccpb::Event& event : events) {
+        if (event.kv().mod_revision() >= from) {
+          *rest.add_events() = event;
+        }
+      }
+      encoded = wire::Serialize(rest);
+    }
+    // Two encoded messages in a row are read as one, so all watchers can share the first.
+    WatchResponse id;
+    id.set_watch_id(watcher.id);
+    BufferChain message(std::move(encoded));
+    message.Append(wire::Serialize(id));
+    Send(std::move(message));
+  }
+
+  // The answer holds for all watchers. As with etcd, there is none if one of them is behind.
+  void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
+    if (unconfirmed_.erase(watcher.id) == 0) {
+      return;
+    }
+    watcher.confirmed = revision;
+    if (!unconfirmed_.empty()) {
+      return;
+    }
+    int64_t reported = 0;
+    for (const auto& [id, each] : watchers_) {
+      revision = std::min(revision, std::max(each.confirmed, each.reported));
+      reported = std::max(reported, each.reported);
+    }
+    if (revision >= reported) {
+      header_.set_revision(revision);
+      Reply(NewResponse(kNoWatchId));
+    }
+  }
+  bool AwaitsProgress(const ProxiedWatcher& watcher) const {
+    return unconfirmed_.contains(watcher.id);
+  }
+
+  void Cancel(ProxiedWatcher& watcher, WatchResponse response) {
+    response.set_watch_id(watcher.id);
+    Erase(watcher);
+    Reply(response);
+  }
+
+ private:
+  WatchResponse NewResponse(int64_t id) const {
+    WatchResponse response;
+    *response.mutable_header() = header_;
+    response.set_watch_id(id);
+    return response;
+  }
+  void Reply(const WatchResponse& response) { Send(BufferChain(wire::Serialize(response))); }
+  void Refuse(const char* reason) {
+    WatchResponse response = NewResponse(kNoWatchId);
+    response.set_created(true);
+    response.set_canceled(true);
+    response.set_cancel_reason(reason);
+    Reply(response);
+  }
+
+  void Create(etcdserverpb::WatchCreateRequest& request) {
+    int64_t id = request.watch_id();
+    if (id != 0 && watchers_.contains(id)) {
+      return Refuse("mvcc: duplicate watch ID provided on the WatchStream");
+    }
+    if (!registry_.HasRoomFor(address())) {
+      return Refuse("grpc-proxy: the memory budget for watchers is used up");
+    }
+    if (id == 0) {
+      while (watchers_.contains(next_id_)) {
+        ++next_id_;
+      }
+      id = next_id_++;
+    }
+    ProxiedWatcher& watcher = watchers_[id];
+    watcher.client = this;
+    watcher.id = id;
+    watcher.next = request.start_revision();
+    request.clear_watch_id();
+    request.clear_start_revision();
+    request.clear_fragment();
+    EnterNamespace(in().context.key_prefix, request);
+    watcher.request = std::move(request);
+    watcher.bytes = 512 + 4 * (watcher.request.ByteSizeLong() + in().caller.token.size());
+    registry_.Charge(address(), watcher.bytes);
+    // Clients rely on creations being answered in order.
+    creating_ = true;
+    SetInputPaused(true);
+    OpenFeed(watcher);
+  }
+
+  void OpenFeed(ProxiedWatcher& watcher) {
+    std::make_shared<WatchFeed>(registry_, watcher)->Add(watcher);
+    watcher.feed->Open();
+  }
+
+  void RequestProgress() {
+    for (auto& [id, watcher] : watchers_) {
+      unconfirmed_.insert(id);
+      if (watcher.feed != nullptr) {
+        watcher.feed->RequestProgress();
+      }
+    }
+  }
+
+  // Not at once: further requests may remove watchers from a feed that is going through them.
+  void ResumeSoon(std::chrono::nanoseconds pause = {}) {
+    resume_.Set(pause, [this] {
+      if (!congested()) {
+        for (const int64_t id : std::exchange(waiting_, {})) {
+          OpenFeed(watchers_.at(id));
+        }
+      }
+      SetInputPaused(creating_);
+    });
+  }
+
+  void Erase(ProxiedWatcher& watcher) {
+    const int64_t id = watcher.id;
+    WatchFeed::Remove(watcher);
+    registry_.Release(address(), watcher.bytes);
+    waiting_.erase(id);
+    unconfirmed_.erase(id);
+    watchers_.erase(id);
+  }
+
+  FeedRegistry& registry_;
+  std::map<int64_t, ProxiedWatcher> watchers_;
+  std::set<int64_t> waiting_;            // watchers without a feed
+  std::set<int64_t> unconfirmed_;        // watchers that a progress request waits for
+  etcdserverpb::ResponseHeader header_;  // the last one that was sent
+  int64_t next_id_ = 0;
+  bool creating_ = false;
+  net::LoopTimer resume_;
+};
+
+WatchFeed::WatchFeed(FeedRegistry& registry, const ProxiedWatcher& first)
+    : registry_(registry),
+      context_(first.client->in().context),
+      head_(first.client->head()),
+      key_(head_.caller.key() + first.request.SerializeAsString()),
+      reopen_(context_.loop),
+      listing_(registry.caught_up.end()) {
+  ++registry_.feeds;
+}
+
+void WatchFeed::Add(ProxiedWatcher& watcher) {
+  MS_CHECK(watcher.feed == nullptr);
+  registry_.shared_watchers.Add(watchers_.empty() ? 0 : 1);
+  watchers_.insert(&watcher);
+  watcher.feed = shared_from_this();
+}
+
+void WatchFeed::Remove(ProxiedWatcher& watcher) {
+  if (const std::shared_ptr<WatchFeed> feed = std::move(watcher.feed)) {
+    feed->watchers_.erase(&watcher);
+    feed->registry_.shared_watchers.Add(feed->watchers_.empty() ? 0 : -1);
+  }
+}
+
+void WatchFeed::Open() {
+  MS_CHECK(!watchers_.empty());
+  next_ = INT64_MAX;
+  for (const ProxiedWatcher* const watcher : watchers_) {
+    next_ = std::min(next_, watcher->next);
+  }
+  etcdserverpb::WatchRequest request;
+  etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
+  create = (*watchers_.begin())->request;
+  create.set_start_revision(next_);
+  create.set_progress_notify(true);  // This keeps a quiet feed ahead of compactions.
+  // The temporary pointer keeps the feed alive while its last watcher leaves.
+  upstream_ = context_.upstream.Open(
+      head_, [this](const Buffer& bytes) { shared_from_this()->OnResponse(bytes); },
+      [this](const Status& status) { OnEnd(status); });
+  upstream_->Write(wire::Serialize(request));
+}
+
+void WatchFeed::RequestProgress() {
+  // If two writes are queued, the second is a progress request already.
+  if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
+    etcdserverpb::WatchRequest request;
+    request.mutable_progress_request();
+    upstream_->Write(wire::Serialize(request));
+  }
+}
+
+void WatchFeed::OnResponse(const Buffer& bytes) {
+  WatchResponse response;
+  if (!wire::Parse(bytes.view(), &response)) {
+    return OnEnd(MalformedResponse());
+  }
+  Distribute(response);
+  if (response.canceled()) {
+    // The watchers that remain begin after the compaction, or their clients were sent away.
+    return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
+  }
+  if (!response.events().empty()) {
+    next_ = response.events().rbegin()->kv().mod_revision() + 1;
+  } else if (!response.created() || next_ == 0) {
+    next_ = std::max(next_, response.header().revision() + 1);
+  }
+  MergeOrList(response.header().revision());
+}
+
+void WatchFeed::Distribute(WatchResponse& response) {
+  LeaveNamespace(context_.key_prefix, response);
+  const Buffer encoded = wire::Serialize(response);
+  registry_.shared_events.Add(static_cast<double>(watchers_.size() - 1) * response.events_size());
+  for (auto place = watchers_.begin(); place != watchers_.end();) {
+    ProxiedWatcher& watcher = **place++;  // It may leave the set.
+    if (response.created()) {
+      watcher.client->OnCreated(watcher, response);
+    } else if (response.canceled()) {
+      if (response.compact_revision() <= next_ || watcher.next < response.compact_revision()) {
+        watcher.client->Cancel(watcher, response);
+      }
+    } else if (response.watch_id() == kNoWatchId) {
+      watcher.next = std::max(watcher.next, response.header().revision() + 1);
+      watcher.client->OnProgress(watcher, response.header().revision());
+    } else {
+      watcher.client->OnEvents(watcher, response, encoded);
+    }
+  }
+}
+
+void WatchFeed::MergeOrList(int64_t store_revision) {
+  const auto [first, end] = registry_.caught_up.equal_range(key_);
+  for (auto place = first; place != end; ++place) {
+    WatchFeed& other = *place->second;
+    if (&other == this || other.next_ > next_) {
+      continue;
+    }
+    while (!watchers_.empty()) {
+      ProxiedWatcher& watcher = **watchers_.begin();
+      MS_CHECK(watcher.next >= other.next_);
+      Remove(watcher);
+      other.Add(watcher);
+      if (watcher.client->AwaitsProgress(watcher)) {
+        other.RequestProgress();
+      }
+    }
+    return;
+  }
+  if (next_ == store_revision + 1 && listing_ == registry_.caught_up.end()) {
+    listing_ = registry_.caught_up.emplace(key_, this);
+  }
+}
+
+void WatchFeed::Unlist() {
+  if (listing_ != registry_.caught_up.end()) {
+    registry_.caught_up.erase(std::exchange(listing_, registry_.caught_up.end()));
+  }
+}
+
+void WatchFeed::OnEnd(const Status& status) {
+  Unlist();
+  upstream_.reset();
+  if (status.ok() || absl::IsCancelled(status) ||
+      (absl::IsUnavailable(status) && Message(status) != "etcdserver: no leader")) {
+    return reopen_.Set(kFeedReopenPause, [this] { Open(); });
+  }
+  for (const ProxiedWatcher* const watcher : watchers_) {
+    watcher->client->Finish(status);
+  }
+}
+
+class FeedService : public ProxyService {
+ public:
+  explicit FeedService(MetricRegistry& metrics)
+      : registry_{metrics.AddGauge("etcd_grpc_proxy_watchers_coalescing_total",
+                                   "Watchers that share another's watcher at a member."),
+                  metrics.AddCounter("etcd_grpc_proxy_events_coalescing_total",
+                                     "Events that the members did not have to send.")} {}
+  std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override {
+    return std::make_unique<ProxiedWatchCall>(incoming, registry_);
+  }
+
+ private:
+  FeedRegistry registry_;
+};
+
+}  // namespace
+
+std::unique_ptr<ProxyService> NewWatchService(const ProxyContext& context) {
+  return std::make_unique<FeedService>(context.metrics);
+}
+
+}  // namespace mainstay::proxy

@@ -1,0 +1,337 @@
+#include "cmd/session/session.h"
+
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+#include <grpc/support/log.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <iostream>
+#include <set>
+
+#include "absl/strings/ascii.h"
+
+#include "base/common/go_text.h"
+#include "base/common/mutex.h"
+#include "base/common/status.h"
+#include "cmd/cli/discovery.h"
+#include "cmd/session/diagnosis.h"
+
+extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX wants it declared
+
+namespace mainstay::cli {
+namespace {
+
+constexpr std::string_view kPrefix = "ETCDCTL_";
+
+std::string EnvironmentName(std::string_view flag) {
+  std::string name(kPrefix);
+  for (const char c : flag) {
+    name.push_back(c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c))));
+  }
+  return name;
+}
+
+// `field` is a further "name":value, or empty.
+void PrintLogLine(std::string_view level,
+                  std::string_view caller,
+                  std::string_view message,
+                  std::string_view field) {
+  const auto now = std::chrono::system_clock::now();
+  const auto micros =
+      std::chrono::duration_cast<std::chrono::microseconds>(now.time_since_epoch()).count() %
+      1000000;
+  Err(
+      fmt::format("{{\"level\":\"{}\",\"ts\":\"{:%Y-%m-%dT%H:%M:%S}.{:06}Z\",\"caller\":\"{}\","
+                  "\"msg\":{}{}{}}}\n",
+                  level, fmt::gmtime(std::chrono::system_clock::to_time_t(now)), micros, caller,
+                  JsonString(message), field.empty() ? "" : ",", field));
+}
+
+std::string VariableField(std::string_view variable) {
+  return "\"environment-variable\":" + JsonString(variable);
+}
+
+// Prints once for each endpoint why it cannot be reached. gRPC's own log is not printed, because it
+// also reports harmless things as errors; but only that log has the TLS alert that a server sent.
+class ConnectionLog {
+ public:
+  static void OnGrpcLog(gpr_log_func_args* args) {
+    const std::string_view text = args->message;
+    if (text.find("SSL routines:") != std::string_view::npos) {
+      ConnectionLog& log = Instance();
+      MutexLock lock(log.mu_);
+      log.tls_error_ = text.substr(text.rfind(':') + 1);
+    }
+  }
+  static void OnUnreachable(const std::string& endpoint, const std::string& reason) {
+    ConnectionLog& log = Instance();
+    MutexLock lock(log.mu_);
+    if (log.reported_.insert(endpoint).second) {
+      PrintLogLine(
+          "warn", "cmd/session/session.cc", "cannot connect",
+          fmt::format(
+              "\"endpoint\":{},\"error\":{}{}", JsonString(endpoint), JsonString(reason),
+              log.tls_error_.empty() ? "" : ",\"last-tls-error\":" + JsonString(log.tls_error_)));
+    }
+  }
+
+ private:
+  static ConnectionLog& Instance() {
+    static ConnectionLog& log = *new ConnectionLog;  // gRPC's threads outlive main().
+    return log;
+  }
+  Mutex mu_;
+  std::set<std::string> reported_ ABSL_GUARDED_BY(mu_);
+  std::string tls_error_ ABSL_GUARDED_BY(mu_);
+};
+
+int CheckKeyPairFlags(const client::TlsOptions& tls) {
+  if (tls.cert_file.empty() != tls.key_file.empty()) {
+    return Fail(kExitBadArguments,
+                fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]",
+                            tls.key_file, tls.cert_file));
+  }
+  return kExitOk;
+}
+
+const char* Environment(const std::string& name) {
+  return std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread starts
+}
+
+}  // namespace
+
+const std::vector<FlagSpec>& GlobalFlags() {
+  using enum FlagType;
+  static const auto& flags = *new std::vector<FlagSpec>{
+      {"endpoints", 0, kStrings, "127.0.0.1:2379", "servers to talk to, separated by commas", true},
+      {"debug", 0, kBool, "false", "print settings and connection details to stderr", true},
+      {"write-out", 'w', kString, "simple",
+       "output format: fields, json, protobuf, simple or table", true},
+      {"hex", 0, kBool, "false", "print keys, values and ids in hexadecimal", true},
+      {"fail-if-missing", 0, kBool, "false",
+       "exit with 7 if a lease or key is not found (get, del, lease) or a txn fails", true},
+      {"dial-timeout", 0, kDuration, "2s", "longest wait for the login of --user", true},
+      {"command-timeout", 0, kDuration, "5s",
+       "longest wait for the answer of a short command, connecting included", true},
+      {"keepalive-time", 0, kDuration, "2s",
+       "idle time after which a connection is probed (at least 10s)", true},
+      {"keepalive-timeout", 0, kDuration, "6s", "longest wait for a probe's answer", true},
+      {"max-request-bytes", 0, kInt, "0", "largest request to send (0 = 2 MiB)", true},
+      {"max-recv-bytes", 0, kInt, "0", "largest answer to accept (0 = 2147483647)", true},
+      {"insecure-transport", 0, kBool, "true", "talk plaintext unless TLS is asked for", true},
+      {"insecure-discovery", 0, kBool, "true", "accept plaintext endpoints found by DNS", true},
+      {"insecure-skip-tls-verify", 0, kBool, "false",
+       "do not check the server's certificate (for tests only)", true},
+      {"cert", 0, kString, "", "TLS certificate file to present", true},
+      {"key", 0, kString, "", "key file of that certificate", true},
+      {"cacert", 0, kString, "", "CA bundle that the server's certificate must come from", true},
+      {"auth-jwt-token", 0, kString, "", "ready JWT to present; excludes --user and --password",
+       true},
+      {"user", 0, kString, "", "name[:password] to log in with; a missing password is asked for",
+       true},
+      {"password", 0, kString, "", "password to log in with; --user is then the name alone", true},
+      {"discovery-srv", 'd', kString, "", "domain whose SRV records name the endpoints", true},
+      {"discovery-srv-name", 0, kString, "", "suffix of the SRV service name", true},
+  };
+  return flags;
+}
+
+int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>& extra_names) {
+  std::vector<std::string> used;
+  std::vector<std::string> shadowed;
+  for (const FlagSpec& flag : invocation.inherited) {
+    const std::string name = EnvironmentName(flag.name);
+    if (invocation.flags.Changed(flag.name)) {
+      shadowed.push_back(name);
+      continue;
+    }
+    const char* value = Environment(name);
+    if (value != nullptr && *value != '\0') {
+      used.push_back(name);
+      // A value that does not parse is left out without a word, as etcdctl does.
+      static_cast<void>(invocation.flags.Set(flag.name, value));
+    }
+  }
+  for (const std::string_view extra : extra_names) {
+    used.push_back(std::string(kPrefix) + std::string(extra));
+  }
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    const std::string_view text = *entry;
+    const std::string name(text.substr(0, text.find('=')));
+    if (std::find(used.begin(), used.end(), name) != used.end()) {
+      continue;
+    }
+    if (std::find(shadowed.begin(), shadowed.end(), name) != shadowed.end()) {
+      PrintLogLine(
+          "fatal", "flags/flag.go:86",
+          "conflicting environment variable is shadowed by corresponding command-line flag "
+          "(either unset environment variable or disable flag))",
+          VariableField(name));
+      return kExitError;
+    }
+    if (text.starts_with(kPrefix) && name != "ETCDCTL_TABLE_STYLE") {
+      PrintLogLine("warn", "flags/flag.go:94", "unrecognized environment variable",
+                   VariableField(text));
+    }
+  }
+  return kExitOk;
+}
+
+int Session::ReadTls(const FlagSet& flags) {
+  client::TlsOptions& tls = options_.tls;
+  for (const auto& [name, into] :
+       {std::pair("cert", &tls.cert_file), std::pair("key", &tls.key_file),
+        std::pair("cacert", &tls.ca_file)}) {
+    *into = flags.String(name);
+    if (into->empty() && flags.Changed(name)) {
+      return Fail(kExitBadArguments, fmt::format("empty string is passed to --{} option", name));
+    }
+  }
+  const bool by_domain =
+      !flags.Bool("insecure-discovery") && !flags.String("discovery-srv").empty();
+  if (by_domain) {
+    tls.server_name = flags.String("discovery-srv");
+  }
+  tls.enabled = !tls.cert_file.empty() || !tls.key_file.empty() || !tls.ca_file.empty() ||
+                by_domain || !flags.Bool("insecure-transport");
+  tls.skip_verify = flags.Bool("insecure-skip-tls-verify");
+  return CheckKeyPairFlags(tls);
+}
+
+void Session::SetUser(const std::string& user,
+                      const std::string& password,
+                      std::string_view prompt) {
+  options_.user = user;
+  options_.password = password;
+  if (user.empty() || !password.empty()) {
+    return;
+  }
+  const size_t colon = user.find(':');
+  options_.user = user.substr(0, colon);
+  options_.password = colon == std::string::npos ? AskPassword(prompt) : user.substr(colon + 1);
+}
+
+int Session::Open(Invocation& invocation) {
+  std::vector<std::string_view> extra;
+  if (invocation.command->name == "watch") {
+    extra = {"WATCH_KEY", "WATCH_RANGE_END"};
+  }
+  MS_RETURN_IF_FAILED(ApplyEnvironment(invocation, extra));
+  const FlagSet& flags = invocation.flags;
+  if (flags.Bool("debug")) {
+    for (const FlagSpec& flag : invocation.inherited) {
+      Err(fmt::format("{}={}\n", EnvironmentName(flag.name), flags.String(flag.name)));
+    }
+  }
+  if (!flags.Bool("debug")) {
+    gpr_set_log_function(ConnectionLog::OnGrpcLog);
+  }
+  options_.on_unreachable = ConnectionLog::OnUnreachable;
+  options_.on_no_response = NoteNoResponse;
+  fail_if_missing_ = flags.Bool("fail-if-missing");
+  options_.endpoints.clear();
+  for (const std::string& endpoint : flags.Strings("endpoints")) {
+    options_.endpoints.emplace_back(absl::StripAsciiWhitespace(endpoint));
+  }
+  if (const std::string& domain = flags.String("discovery-srv"); !domain.empty()) {
+    const auto found = DiscoverEndpoints(SystemNames(), domain, flags.String("discovery-srv-name"),
+                                         flags.Bool("insecure-discovery"));
+    if (!found.ok()) {
+      return Fail(kExitError, Message(found.status()));
+    }
+    options_.endpoints = *found;
+  }
+  dial_timeout_ = flags.Duration("dial-timeout");
+  // A timeout of zero expires at once, but the client library takes zero for "no limit".
+  command_timeout_ = std::max(flags.Duration("command-timeout"), std::chrono::nanoseconds(1));
+  options_.keepalive_time = flags.Duration("keepalive-time");
+  options_.keepalive_timeout = flags.Duration("keepalive-timeout");
+  if (const int64_t bytes = flags.Int("max-request-bytes"); bytes > 0) {
+    options_.send_bytes_max = static_cast<int>(std::min<int64_t>(bytes, INT32_MAX));
+  }
+  if (const int64_t bytes = flags.Int("max-recv-bytes"); bytes > 0) {
+    options_.receive_bytes_max = static_cast<int>(std::min<int64_t>(bytes, INT32_MAX));
+  }
+  MS_RETURN_IF_FAILED(ReadTls(flags));
+  options_.token = flags.String("auth-jwt-token");
+  if (options_.token.empty()) {
+    SetUser(flags.String("user"), flags.String("password"), "Password: ");
+  }
+  const std::optional<Format> format = ParseFormat(flags.String("write-out"));
+  if (!format.has_value()) {
+    return Fail(kExitBadFeature, "unsupported output format");
+  }
+  hex_ = flags.Bool("hex");
+  printer_.emplace(*format, hex_);
+  return kExitOk;
+}
+
+int Session::Connect(std::unique_ptr<client::Client>& into) const {
+  absl::StatusOr<std::unique_ptr<client::Client>> made =
+      client::Client::Create(options_, dial_timeout_);
+  if (made.ok()) {
+    into = std::move(*made);
+    return kExitOk;
+  }
+  if (made.status().code() == absl::StatusCode::kInvalidArgument &&
+      !Message(made.status()).starts_with("etcd")) {
+    return Fail(kExitBadArguments, Message(made.status()));
+  }
+  return Fail(kExitBadConnection, ErrorText(made.status()));
+}
+
+int Session::Connect(const std::string& endpoint, std::unique_ptr<client::Client>& into) const {
+  Session one = *this;
+  one.options_.endpoints = {endpoint};
+  return one.Connect(into);
+}
+
+int Session::ConnectDestination(const FlagSet& flags,
+                                const std::string& endpoint,
+                                std::unique_ptr<client::Client>& into) const {
+  Session other = *this;
+  client::TlsOptions& tls = other.options_.tls;
+  tls = {};
+  tls.cert_file = flags.String("dest-cert");
+  tls.key_file = flags.String("dest-key");
+  tls.ca_file = flags.String("dest-cacert");
+  tls.enabled =
+      !tls.cert_file.empty() || !tls.ca_file.empty() || !flags.Bool("dest-insecure-transport");
+  MS_RETURN_IF_FAILED(CheckKeyPairFlags(tls));
+  other.options_.token.clear();
+  other.SetUser(flags.String("dest-user"), flags.String("dest-password"), "Destination Password: ");
+  return other.Connect(endpoint, into);
+}
+
+int Session::ExitCode(int code, bool missing) const {
+  return code == kExitOk && missing && fail_if_missing_ ? kExitMissing : code;
+}
+
+int Print(const Printed& printed) {
+  Out(printed.out);
+  Err(printed.err);
+  return printed.code == 0 ? kExitOk : Fail(printed.code, printed.error);
+}
+
+std::string AskPassword(std::string_view prompt) {
+  Err(prompt);
+  termios before{};
+  const bool terminal = tcgetattr(STDIN_FILENO, &before) == 0;
+  if (terminal) {
+    termios silent = before;
+    silent.c_lflag &= ~static_cast<tcflag_t>(ECHO);
+    tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
+  }
+  std::string line;
+  std::getline(std::cin, line);
+  if (terminal) {
+    tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
+    Err("\n");
+  }
+  return line;
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,9 @@
+find_package(ZLIB REQUIRED)
+mainstay_library(utl
+  SRCS compressed_snapshot.cc drill_command.cc inspect_commands.cc local_snapshot.cc restore_command.cc scratch_dir.cc
+       snapshot_source.cc stopped_member.cc undelete.cc utility_commands.cc
+  DEPS common env backend membership snapshot datadir takeover backup client cli session
+  LIBS ZLIB::ZLIB)
+
+add_executable(mainstayutl main.cc)
+target_link_libraries(mainstayutl PRIVATE ms_utl)

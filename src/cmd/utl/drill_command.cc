@@ -1,0 +1,247 @@
+// mainstayutl drill: restores the newest backup, serves it, and checks the answers.
+#include <fcntl.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <chrono>
+#include <csignal>
+#include <cstdint>
+#include <cstdlib>
+#include <memory>
+#include <string>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "cmd/utl/commands.h"
+#include "cmd/utl/snapshot_source.h"
+#include "mainstay/client.h"
+#include "member/datadir/restore.h"
+#include "store/backend/backend.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr char kDrillPeerUrl[] = "http://127.0.0.1:1";  // it is only advertised
+constexpr int kExecFailed = 127;
+constexpr size_t kLogTailBytes = 2000;
+
+// A server on Unix sockets in the scratch directory, where no other user can reach it. It gets no
+// ETCD_* variable, so it neither joins the real cluster nor writes backups.
+class DrillServer {
+ public:
+  explicit DrillServer(std::string dir) : dir_(std::move(dir)) {}
+  DrillServer(const DrillServer&) = delete;
+  DrillServer& operator=(const DrillServer&) = delete;
+  ~DrillServer() {
+    if (pid_ > 0) {
+      ::kill(pid_, SIGKILL);
+      ::waitpid(pid_, nullptr, 0);
+    }
+    ::close(dir_fd_);
+  }
+
+  Status Start(const std::string& program) {
+    const char* const arguments[] = {"mainstay",
+                                     "--data-dir=data",
+                                     "--listen-client-urls=unix://client:0",
+                                     "--advertise-client-urls=unix://client:0",
+                                     "--listen-peer-urls=unix://peer:0",
+                                     "--quota-backend-bytes=-1",
+                                     "--log-level=error",
+                                     nullptr};
+    const char* const environment[] = {nullptr};
+    const pid_t parent = ::getpid();
+    dir_fd_ = ::open(dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    pid_ = dir_fd_ < 0 ? -1 : ::fork();
+    if (pid_ == 0) {
+      const int log = ::openat(dir_fd_, "server.log", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+      if (::prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && ::getppid() == parent &&
+          ::fchdir(dir_fd_) == 0 && ::dup2(log, STDOUT_FILENO) >= 0 &&
+          ::dup2(log, STDERR_FILENO) >= 0) {
+        ::execve(program.c_str(), const_cast<char**>(arguments), const_cast<char**>(environment));
+      }
+      std::_Exit(kExecFailed);
+    }
+    return pid_ > 0 ? absl::OkStatus() : ErrnoStatus("start " + program, errno);
+  }
+
+  StatusOr<std::unique_ptr<client::Client>> Connect(std::chrono::nanoseconds timeout) {
+    // The address of a socket is too short for a long path.
+    const std::string socket = fmt::format("/proc/self/fd/{}/client:0", dir_fd_);
+    client::Options options;
+    options.endpoints = {"unix://" + socket};
+    options.command_timeout = timeout;
+    for (const MonoTime began = SystemClock().Now(); SystemClock().Now() - began < timeout;) {
+      if (::waitpid(pid_, nullptr, WNOHANG) == pid_) {
+        pid_ = 0;
+        return Ended();
+      }
+      if (PosixFileSystem().Exists(socket)) {
+        MS_ASSIGN_OR_RETURN(std::unique_ptr<client::Client> made, client::Client::Create(options));
+        if (made->Status({.timeout = std::chrono::seconds(2)}).ok()) {
+          return made;
+        }
+      }
+      std::this_thread::sleep_for(backup::kProceedPeriod);
+    }
+    return Unavailable("the server did not answer within --server-timeout");
+  }
+
+ private:
+  Status Ended() const {
+    MS_ASSIGN_OR_RETURN(const auto log,
+                        PosixFileSystem().Open(dir_ + "/server.log", OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(const uint64_t size, log->Size());
+    std::string tail;
+    MS_RETURN_IF_ERROR(
+        log->ReadAt(size - std::min<uint64_t>(size, kLogTailBytes), kLogTailBytes, &tail));
+    return Unavailable(fmt::format("the server ended before it served: {}", Trim(tail)));
+  }
+
+  const std::string dir_;
+  int dir_fd_ = -1;
+  pid_t pid_ = 0;
+};
+
+StatusOr<std::string> FindServer(std::string program) {
+  char path[PATH_MAX] = {};
+  if (program.empty() && ::realpath("/proc/self/exe", path) != nullptr) {
+    program = path;
+    program = program.substr(0, program.rfind('/')) + "/mainstay";
+  }
+  if (::realpath(program.c_str(), path) == nullptr || ::access(path, X_OK) != 0) {
+    return ErrnoStatus("--server " + program, errno);
+  }
+  return std::string(path);
+}
+
+class Drill {
+ public:
+  Drill(const FlagSet& flags, std::string dir) : flags_(flags), dir_(std::move(dir)) {}
+
+  Status RunAndReport() {
+    const MonoTime began = SystemClock().Now();
+    Status status = Run();
+    status.Update(PosixFileSystem().RemoveTree(dir_));
+    status.Update(passed_ ? absl::OkStatus() : DataLoss("a check of the drill failed"));
+    AddRow("drill", "", Rounded(SystemClock().Now() - began), status.ok());
+    status.Update(PrintRows(flags_, {"check", "expected", "found", "result"}, rows_));
+    return status;
+  }
+
+ private:
+  static std::string Rounded(std::chrono::nanoseconds time) {
+    return GoDuration(std::chrono::round<std::chrono::milliseconds>(time));
+  }
+  void AddRow(const char* check, const std::string& expected, const std::string& found, bool ok) {
+    rows_.push_back({check, expected, found, ok ? "ok" : "FAILED"});
+    passed_ = passed_ && ok;
+  }
+  void Compare(const char* check, int64_t expected, int64_t found) {
+    AddRow(check, std::to_string(expected), std::to_string(found), expected == found);
+  }
+
+  Status Run() {
+    MS_ASSIGN_OR_RETURN(const std::string program, FindServer(flags_.String("server")));
+    MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir_));
+    server::RestoreOptions restore;
+    restore.snapshot = dir_ + "/snapshot.db";
+    restore.member.data_dir = dir_ + "/data";
+    restore.member.initial_cluster = {{restore.member.name, {kDrillPeerUrl}}};
+    restore.disable_auth = true;
+    const WallTime now = SystemClock().WallNow();
+    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt,
+                        RebuildQuietly(flags_, flags_.String("from"), restore.snapshot));
+    const backup::Label& base = rebuilt.base.label;
+    AddRow("history", "", backup::HistoryName(rebuilt.history) + ": " + rebuilt.reason, true);
+    AddRow("backup", "", base.Text(), true);
+    const std::chrono::nanoseconds age_max = flags_.Duration("max-age");
+    AddRow("age", age_max.count() == 0 ? "" : "at most " + GoDuration(age_max),
+           Rounded(now - base.time),
+           age_max.count() == 0 || std::chrono::abs(now - base.time) <= age_max);
+    AddRow("log", "",
+           fmt::format("{} entries, to {}", rebuilt.index - base.index,
+                       backup::TimeText(rebuilt.time)),
+           true);
+    if (!rebuilt.doubt.empty()) {
+      AddRow("later log", "saved", rebuilt.doubt, false);
+    }
+    MS_RETURN_IF_ERROR(server::RestoreMember(
+        PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
+        restore));
+    DrillServer server(dir_);
+    MS_RETURN_IF_ERROR(server.Start(program));
+    MS_ASSIGN_OR_RETURN(const auto client, server.Connect(flags_.Duration("server-timeout")));
+    // Leases begin to expire in the copy, so both requests name the revision.
+    MS_ASSIGN_OR_RETURN(const auto hash, client->HashKv(rebuilt.revision));
+    Compare("revision", rebuilt.revision, hash.hash_revision());
+    Compare("hash", rebuilt.hash, hash.hash());
+    client::pb::RangeRequest all;
+    all.set_key(std::string(1, '\0'));
+    all.set_range_end(all.key());
+    all.set_revision(rebuilt.revision);
+    all.set_count_only(true);
+    MS_ASSIGN_OR_RETURN(const auto counted, client->Range(all));
+    Compare("keys", rebuilt.keys, counted.count());
+    return absl::OkStatus();
+  }
+
+  const FlagSet& flags_;
+  const std::string dir_;
+  std::vector<std::vector<std::string>> rows_;
+  bool passed_ = true;
+};
+
+Status RunDrills(const Invocation& in) {
+  const std::chrono::nanoseconds every = in.flags.Duration("every");
+  if (in.flags.String("from").empty() || !in.args.empty()) {
+    return InvalidArgument("drill requires --from URL and takes no arguments");
+  }
+  if (every.count() < 0) {
+    return InvalidArgument("--every must not be negative");
+  }
+  SetLogLevel(LogLevel::kWarn);
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+  while (true) {
+    const MonoTime began = SystemClock().Now();
+    Status status = Drill(in.flags, scratch->path() + "/drill").RunAndReport();
+    if (!status.ok() || every.count() == 0) {
+      return status;
+    }
+    std::this_thread::sleep_for(every - (SystemClock().Now() - began));
+  }
+}
+
+}  // namespace
+
+Command UtilityDrillCommand() {
+  using enum FlagType;
+  return {.name = "drill",
+          .summary = "Proves that the newest backup can be restored",
+          .description =
+              "Restores the newest backup and the log after it into a scratch directory, starts a "
+              "private server "
+              "on it, and compares its hash and its number of keys. Exits with 0 if all is right "
+              "and with 1 if not. "
+              "It only reads the target and leaves nothing behind.",
+          .flags = WithMomentFlags(
+              {{"from", 0, kString, "", "required: the URL that --backup-to has"},
+               {"max-age", 0, kDuration, "0s", "fail if the backup is older than this"},
+               {"every", 0, kDuration, "0s", "repeat at this interval until a drill fails"},
+               {"server", 0, kString, "", "the server program (default: mainstay beside this one)"},
+               {"server-timeout", 0, kDuration, "30m0s",
+                "longest wait for the server's start or answer"}}),
+          .run = [](Invocation& in) { return ExitWith(RunDrills(in)); }};
+}
+
+}  // namespace mainstay::cli

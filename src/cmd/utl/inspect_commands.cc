@@ -1,0 +1,404 @@
+// mainstayutl snapshot ls, get, diff and unpack. They keep the keys that they look at in memory.
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/env/file_system.h"
+#include "cmd/utl/commands.h"
+#include "cmd/utl/local_snapshot.h"
+#include "cmd/utl/snapshot_source.h"
+#include "cmd/utl/undelete.h"
+#include "member/backup/crypto.h"
+#include "store/mvcc/request.h"
+#include "store/snapshot/bolt_reader.h"
+#include "store/snapshot/digest.h"
+
+namespace mainstay::cli {
+namespace {
+
+using TableRows = std::vector<std::vector<std::string>>;
+
+constexpr std::string_view kSourceHelp =
+    " The source is a snapshot file, a stopped member's data directory, or the directory or URL of "
+    "backups. Without --at, --revision or --backup its newest state is used.";
+
+struct StoredChange {
+  int64_t revision;
+  bool deleted;
+  std::string_view bytes;  // an mvccpb.KeyValue
+  mvcc::Record record;
+};
+
+// Visits the file's changes up to revision `at` (0: all) in order, and returns that revision.
+// OutOfRange if the file does not have it.
+StatusOr<int64_t> ForEachChange(const std::string& path,
+                                int64_t at,
+                                const std::function<void(const StoredChange&)>& visit) {
+  constexpr size_t kRevisionBytes = 17;  // a deletion has one more
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      PosixFileSystem().Open(path, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+  MS_RETURN_IF_ERROR(snapshot::CheckDigest(*file, snapshot::DigestCheck::kIfPresent));
+  int64_t newest = 1;
+  int64_t oldest = 1;
+  const auto on_pair = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+    if (bucket == "meta" && key.ends_with("CompactRev") && value.size() == kRevisionBytes) {
+      oldest = std::max(oldest, static_cast<int64_t>(LoadBE64(value.data())));
+    } else if (bucket == "key") {
+      mvcc::Record record;
+      if (key.size() < kRevisionBytes || !mvcc::DecodeRecord(value, &record)) {
+        return DataLoss("snapshot: a record does not decode");
+      }
+      newest = static_cast<int64_t>(LoadBE64(key.data()));
+      // The record without a key is the mark of --bump-revision.
+      if ((at == 0 || newest <= at) && !record.key.empty()) {
+        visit({newest, key.size() > kRevisionBytes, value, record});
+      }
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); }, on_pair));
+  newest = std::max(newest, oldest);
+  if (at != 0 && (at < oldest || at > newest)) {
+    return absl::OutOfRangeError(
+        fmt::format("the snapshot has the revisions {} to {}, not {}", oldest, newest, at));
+  }
+  return at != 0 ? at : newest;
+}
+
+// Keys are any bytes, and must not control the terminal.
+std::string PrintableKey(std::string_view key) {
+  const std::string quoted = GoQuote(key);
+  return quoted.substr(1, quoted.size() - 2);
+}
+
+// ---- ls
+
+Status AddBackupRows(backup::Archive archive,
+                     const backup::StoredHistory& history,
+                     TableRows* rows) {
+  MS_RETURN_IF_ERROR(history.error);
+  const std::string id = backup::HistoryName(history.id);
+  MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> pieces, archive.ListPieces({}));
+  for (const backup::Label& label : history.backups) {
+    const StatusOr<backup::Manifest> manifest = archive.ReadManifest(label);
+    if (backup::IsBadObject(manifest.status())) {
+      Err(fmt::format("{}\n", Message(manifest.status())));
+      rows->push_back({label.Text(), std::to_string(label.revision), "", "", "unreadable", "", id});
+      continue;
+    }
+    MS_RETURN_IF_ERROR(manifest.status());
+    backup::Label end = label;
+    for (const backup::Label& piece : pieces) {
+      if (piece.series == end.series && piece.first <= end.index + 1 && piece.index > end.index) {
+        end.index = piece.index;
+        end.revision = std::max(end.revision, piece.revision);
+      }
+    }
+    rows->push_back({label.Text(), std::to_string(label.revision), std::to_string(manifest->keys),
+                     HumanBytes(manifest->packed_size), std::to_string(manifest->hash),
+                     std::to_string(end.revision), id});
+  }
+  return absl::OkStatus();
+}
+
+// Lists the backups of all histories that pass the filter, the most recently written history last.
+Status ListBackups(const Invocation& in) {
+  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(in.flags));
+  MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));
+  MS_ASSIGN_OR_RETURN(std::vector<const backup::StoredHistory*> histories,
+                      backup::FilterHistories(opened.catalog, filter));
+  std::stable_sort(histories.begin(), histories.end(),
+                   [](const auto* a, const auto* b) { return a->last_seen < b->last_seen; });
+  TableRows rows;
+  for (const backup::StoredHistory* history : histories) {
+    Err(fmt::format("History {}\n", backup::DescribeHistory(*history)));
+    MS_RETURN_IF_ERROR(AddBackupRows(opened.archive(*history), *history, &rows));
+  }
+  return PrintRows(
+      in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
+}
+
+// The key up to the slash that ends `depth` more names after the first `from` bytes.
+std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
+  for (; depth > 0 && from < key.size(); --depth) {
+    from = std::min(key.find('/', from + 1), key.size() - 1) + 1;
+  }
+  return key.substr(0, from);
+}
+
+Status RunLs(const Invocation& in) {
+  if (in.args.empty() || in.args.size() > 2) {
+    return InvalidArgument("snapshot ls requires a source, and takes a prefix");
+  }
+  if (in.flags.Bool("backups")) {
+    return ListBackups(in);
+  }
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+  MS_ASSIGN_OR_RETURN(const std::string path,
+                      FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
+  struct Space {
+    std::map<std::string, uint64_t> live;  // by the rest of the key
+    uint64_t live_bytes = 0, versions = 0, bytes = 0;
+  };
+  std::map<std::string, Space> groups;
+  const std::string prefix = in.args.size() > 1 ? in.args[1] : "";
+  const uint64_t depth = in.flags.Uint("depth");
+  const auto add = [&](const StoredChange& change) {
+    const std::string_view key = change.record.key;
+    if (!key.starts_with(prefix)) {
+      return;
+    }
+    const std::string_view group = GroupOf(key, prefix.size(), depth);
+    Space& space = groups[std::string(group)];
+    const uint64_t bytes = key.size() + change.record.value.size();
+    const auto live = space.live.try_emplace(std::string(key.substr(group.size()))).first;
+    space.live_bytes += (change.deleted ? 0 : bytes) - std::exchange(live->second, bytes);
+    space.bytes += bytes;
+    ++space.versions;
+    if (change.deleted) {
+      space.live.erase(live);
+    }
+  };
+  MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int("revision"), add).status());
+  std::multimap<uint64_t, std::string, std::greater<>> by_size;
+  for (const auto& [name, space] : groups) {
+    by_size.emplace(space.bytes, name);
+  }
+  TableRows rows;
+  for (const auto& [bytes, name] : by_size) {
+    const Space& space = groups[name];
+    rows.push_back({PrintableKey(name), std::to_string(space.live.size()),
+                    std::to_string(space.live_bytes), std::to_string(space.versions),
+                    std::to_string(bytes)});
+  }
+  return PrintRows(in.flags, {"prefix", "keys", "bytes", "versions", "bytes with history"}, rows);
+}
+
+// ---- get
+
+StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in,
+                                     const std::string& path,
+                                     int64_t at,
+                                     int64_t* last_change) {
+  const bool is_prefix = in.flags.Bool("prefix");
+  std::map<std::string, std::string> live;
+  const auto add = [&](const StoredChange& change) {
+    const std::string_view key = change.record.key;
+    if (is_prefix ? !key.starts_with(in.args[1]) : key != in.args[1]) {
+      return;
+    }
+    *last_change = change.revision;
+    if (change.deleted) {
+      live.erase(std::string(key));
+    } else {
+      live[std::string(key)] = change.bytes;
+    }
+  };
+  MS_ASSIGN_OR_RETURN(const int64_t revision, ForEachChange(path, at, add));
+  pb::RangeResponse out;
+  out.mutable_header()->set_revision(revision);
+  for (; !live.empty(); live.erase(live.begin())) {
+    if (!out.add_kvs()->ParseFromString(live.begin()->second)) {
+      return DataLoss("snapshot: a record does not decode");
+    }
+  }
+  out.set_count(out.kvs_size());
+  return out;
+}
+
+StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
+  if (in.args.size() != 2) {
+    return InvalidArgument("snapshot get requires a source and a key");
+  }
+  // Only the operator knows which of a prefix's deletions were mistakes.
+  if (in.flags.Bool("deleted") && in.flags.Bool("prefix") && HoldsBackups(in.args[0]) &&
+      !in.flags.Changed("at") && !in.flags.Changed("revision") && !in.flags.Changed("backup")) {
+    return InvalidArgument(
+        "--deleted --prefix needs a moment before the deletion: --at, --revision or --backup");
+  }
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+  MS_ASSIGN_OR_RETURN(const std::string path,
+                      FindSnapshot(in.flags, in.args[0], scratch->path() + "/db"));
+  int64_t deleted_at = 0;
+  StatusOr<pb::RangeResponse> keys = ReadKeys(in, path, in.flags.Int("revision"), &deleted_at);
+  if (!keys.ok() || keys->count() > 0 || !in.flags.Bool("deleted")) {
+    return keys;
+  }
+  if (deleted_at > 1 && !in.flags.Bool("prefix")) {
+    keys = ReadKeys(in, path, deleted_at - 1, &deleted_at);
+  }
+  if (keys.ok() ? keys->count() == 0 : absl::IsOutOfRange(keys.status())) {
+    return NotFound(
+        "that state has no such key; name a moment before the deletion with --at or --revision");
+  }
+  return keys;
+}
+
+int RunSnapshotGet(Invocation& in) {
+  const StatusOr<pb::RangeResponse> keys = FindKeys(in);
+  MS_RETURN_IF_FAILED(ExitWith(keys.status()));
+  in.inherited = GlobalFlags();  // the session reads their ETCDCTL_* variables
+  Connected to;
+  if (in.flags.Bool("deleted")) {
+    MS_RETURN_IF_FAILED(to.Open(in));
+    return ExitWith(Undelete(to, *keys, in.flags.Bool("drop-leases")));
+  }
+  MS_RETURN_IF_FAILED(to.session.Open(in));
+  if (in.flags.Bool("print-value-only")) {
+    to.session.set_values_only();
+  }
+  return to.session.ExitCode(cli::Print(to.session.printer().Get(*keys)), keys->count() == 0);
+}
+
+// ---- diff
+
+Status RunDiff(const Invocation& in) {
+  if (in.args.empty() || in.args.size() > 2) {
+    return InvalidArgument("snapshot diff requires one or two sources");
+  }
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
+  struct Side {
+    int64_t revision = 0;  // 0: the key is absent
+    std::string digest{};
+  };
+  std::map<std::string, std::array<Side, 2>> keys;
+  const std::string& prefix = in.flags.String("prefix");
+  const std::string spare = scratch->path() + "/db";
+  for (size_t side = 0; side < 2; ++side) {
+    const std::string flag = side == 0 ? "" : "to-";
+    MS_ASSIGN_OR_RETURN(
+        const std::string path,
+        FindSnapshot(in.flags, side == 0 ? in.args.front() : in.args.back(), spare, flag));
+    const auto add = [&](const StoredChange& change) {
+      if (change.record.key.starts_with(prefix)) {
+        keys[std::string(change.record.key)][side] =
+            change.deleted ? Side{} : Side{change.revision, backup::Sha256Of(change.record.value)};
+      }
+    };
+    MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int(flag + "revision"), add).status());
+    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(spare));
+  }
+  TableRows rows;
+  for (const auto& [key, sides] : keys) {
+    const auto& [before, after] = sides;
+    if (before.revision != after.revision || before.digest != after.digest) {
+      rows.push_back({before.revision == 0            ? "added"
+                      : after.revision == 0           ? "deleted"
+                      : before.digest != after.digest ? "changed"
+                                                      : "rewritten",
+                      PrintableKey(key), std::to_string(before.revision),
+                      std::to_string(after.revision)});
+    }
+  }
+  return PrintRows(in.flags, {"change", "key", "old revision", "new revision"}, rows);
+}
+
+// ---- unpack
+
+Status RunUnpack(const Invocation& in) {
+  if (in.args.size() != 2) {
+    return InvalidArgument("snapshot unpack requires a URL and a file name");
+  }
+  FileSystem& files = PosixFileSystem();
+  const std::string& path = in.args[1];
+  if (files.Exists(path)) {
+    return FailedPrecondition(path + " exists");
+  }
+  const std::string folder = path.substr(0, path.rfind('/') + 1) + ".";
+  MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(folder));
+  const std::string part = scratch->path() + "/db";
+  MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildFrom(in.flags, in.args[0], part));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(part, OpenMode::kReadWrite));
+  MS_RETURN_IF_ERROR(file->DataSync());
+  MS_RETURN_IF_ERROR(files.Rename(part, path));
+  MS_RETURN_IF_ERROR(files.SyncDir(folder));
+  Out(fmt::format("Unpacked {}\n", Describe(rebuilt)));
+  WarnIfRevisionGoesBack(rebuilt);
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+Command SnapshotLsCommand() {
+  return {.name = "ls",
+          .arguments = "<source> [prefix]",
+          .summary = "Shows the space that each prefix takes, or lists backups",
+          .description = fmt::format(
+              "Shows the keys and bytes of each prefix, the largest first.{}", kSourceHelp),
+          .flags = WithMomentFlags(
+              {kSourceWalDirFlag,
+               {"depth", 0, FlagType::kUint, "2", "how many names between slashes make a prefix"},
+               {"backups", 0, FlagType::kBool, "false", "list the backups instead"}}),
+          .run = [](Invocation& in) { return ExitWith(RunLs(in)); }};
+}
+
+Command SnapshotGetCommand() {
+  using enum FlagType;
+  std::vector<FlagSpec> flags = WithMomentFlags(
+      {kSourceWalDirFlag,
+       {"prefix", 0, kBool, "false", "all keys that begin with the key"},
+       {"print-value-only", 0, kBool, "false", "leave the keys out of the simple format"},
+       {"deleted", 0, kBool, "false", "put the keys that --endpoints lacks back into it"},
+       {"drop-leases", 0, kBool, "false",
+        "with --deleted: also keys whose lease ended, without it"}});
+  for (const FlagSpec& flag : GlobalFlags()) {
+    if (flag.name != "write-out") {
+      flags.push_back(flag);
+    }
+  }
+  return {.name = "get",
+          .arguments = "<source> <key>",
+          .summary = "Prints a key as it was, or brings a deleted one back",
+          .description = fmt::format(
+              "Prints a key or a prefix.{} With --deleted it puts those keys that a running "
+              "cluster lacks back into it, with the connection flags of mainstayctl. A single key "
+              "that is deleted in that state gets its last value.",
+              kSourceHelp),
+          .flags = std::move(flags),
+          .run = RunSnapshotGet};
+}
+
+Command SnapshotDiffCommand() {
+  using enum FlagType;
+  return {
+      .name = "diff",
+      .arguments = "<source> [second source]",
+      .summary = "Lists the keys that differ between two states",
+      .description = fmt::format(
+          "Lists the keys that were added, deleted, changed, or rewritten with the same value.{}",
+          kSourceHelp),
+      .flags = WithMomentFlags(
+          {{"prefix", 0, kString, "", "only keys that begin with this"},
+           kSourceWalDirFlag,
+           {"to-source-wal-dir", 0, kString, "", "--source-wal-dir of the second state"},
+           {"to-at", 0, kString, "", "--at of the second state"},
+           {"to-revision", 0, kInt, "0", "--revision of the second state"},
+           {"to-history", 0, kString, "", "--history of the second state"},
+           {"to-backup", 0, kString, "", "--backup of the second state"}}),
+      .run = [](Invocation& in) { return ExitWith(RunDiff(in)); }};
+}
+
+Command SnapshotUnpackCommand() {
+  std::vector<FlagSpec> flags = WithMomentFlags({});
+  // It works beside the file, so that it can rename the result.
+  std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
+  return {.name = "unpack",
+          .arguments = "<URL> <filename>",
+          .summary = "Writes any moment in the backups as an ordinary etcd snapshot",
+          .flags = std::move(flags),
+          .run = [](Invocation& in) { return ExitWith(RunUnpack(in)); }};
+}
+
+}  // namespace mainstay::cli

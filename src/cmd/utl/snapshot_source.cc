@@ -1,0 +1,231 @@
+#include "cmd/utl/snapshot_source.h"
+
+#include <limits.h>
+#include <stdlib.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/text.h"
+#include "base/env/file_system.h"
+#include "cmd/cli/table.h"
+#include "cmd/utl/local_snapshot.h"
+#include "cmd/utl/stopped_member.h"
+
+namespace mainstay::cli {
+namespace {
+
+bool IsUrl(const std::string& source) {
+  return source.find("://") != std::string::npos;
+}
+
+StatusOr<backup::Moment> ReadMoment(const FlagSet& flags, const std::string& prefix) {
+  backup::Moment out{.revision = flags.Int(prefix + "revision")};
+  // An empty value, as from an unset variable of a script, must not mean "the newest".
+  const bool has_time = flags.Changed(prefix + "at");
+  if (flags.Changed(prefix + "revision") && (out.revision < 1 || has_time)) {
+    return InvalidArgument(
+        fmt::format("--{0}revision must be positive, and excludes --{0}at", prefix));
+  }
+  if (const std::string& at = flags.String(prefix + "at"); has_time && at != "latest") {
+    out.time = backup::ParseTimeText(at);
+    if (!out.time) {
+      return InvalidArgument(fmt::format(
+          "--{}at must be \"latest\" or a time with its zone, such as 2026-05-17T09:30:00Z",
+          prefix));
+    }
+  }
+  out.confirmed = has_time;
+  if (flags.Changed(prefix + "backup")) {
+    out.backup = backup::Label::Parse(flags.String(prefix + "backup"));
+    out.backup_only = !has_time && out.revision == 0;
+    if (!out.backup) {
+      return InvalidArgument(
+          fmt::format("--{}backup must be a name from `snapshot ls --backups`", prefix));
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
+  using enum FlagType;
+  flags.insert(
+      flags.end(),
+      {{"backup-key-file", 0, kString, "", "the key file with which the backups were encrypted"},
+       {"backup-credentials-file", 0, kString, "", "S3 credentials (default: the AWS_* variables)"},
+       {"history", 0, kString, "", "the ID of the history to use, if the URL has several"},
+       {"cluster-id", 0, kString, "", "use only histories with this cluster ID, in hex"},
+       kScratchDirFlag});
+  return flags;
+}
+
+std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags) {
+  using enum FlagType;
+  flags.insert(
+      flags.end(),
+      {{"at", 0, kString, "", "the state at this time (RFC 3339), or \"latest\""},
+       {"revision", 0, kInt, "0", "the state at this revision"},
+       {"backup", 0, kString, "", "this backup; with --at or --revision, the one to begin with"}});
+  return WithBackupFlags(std::move(flags));
+}
+
+StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source) {
+  char path[PATH_MAX] = {};
+  if (!IsUrl(source) && ::realpath(source.c_str(), path) == nullptr) {
+    return ErrnoStatus("open " + source, errno);
+  }
+  OpenedBackups out;
+  MS_ASSIGN_OR_RETURN(out.packer, backup::Packer::Load(flags.String("backup-key-file")));
+  MS_ASSIGN_OR_RETURN(out.target,
+                      backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
+                                         flags.String("backup-credentials-file"), absl::OkStatus));
+  MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.packer));
+  return out;
+}
+
+StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
+                                                  const std::string& flag_prefix) {
+  backup::HistoryFilter out;
+  const bool own_flag = !flag_prefix.empty() && flags.Changed(flag_prefix + "history");
+  if (const std::string flag = own_flag ? flag_prefix + "history" : "history";
+      flags.Changed(flag)) {
+    out.history = ToInteger<uint64_t>(flags.String(flag), 16);
+    if (out.history.value_or(0) == 0) {
+      return InvalidArgument(
+          fmt::format("--{} must be 16 hex digits, as in `snapshot ls --backups`", flag));
+    }
+  }
+  if (!own_flag && flags.Changed("cluster-id")) {
+    const std::optional<uint64_t> id = ToInteger<uint64_t>(flags.String("cluster-id"), 16);
+    if (!id) {
+      return InvalidArgument("--cluster-id must be a cluster ID in hex");
+    }
+    out.cluster = ClusterId(*id);
+  }
+  return out;
+}
+
+StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
+                                      const std::string& source,
+                                      const std::string& path,
+                                      const std::string& flag_prefix) {
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, source));
+  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
+                      backup::ChooseHistory(backups.catalog, filter, moment));
+  backup::Archive archive = backups.archive(*choice.history);
+  const StatusOr<backup::Rebuilt> rebuilt = backup::Rebuild(archive, moment, path);
+  if (!rebuilt.ok() && backups.catalog.size() > 1) {
+    return Status(rebuilt.status().code(),
+                  fmt::format("in history {}: {}", backup::HistoryName(choice.history->id),
+                              Message(rebuilt.status())));
+  }
+  MS_RETURN_IF_ERROR(rebuilt.status());
+  return RebuiltState{*rebuilt, choice.history->id, choice.reason,
+                      backup::HighestRelatedRevision(backups.catalog, *choice.history)};
+}
+
+StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
+                                   const std::string& source,
+                                   const std::string& path,
+                                   const std::string& flag_prefix) {
+  MS_ASSIGN_OR_RETURN(RebuiltState state, RebuildQuietly(flags, source, path, flag_prefix));
+  Err(fmt::format("Using history {}, because {}.\n", backup::HistoryName(state.history),
+                  state.reason));
+  if (state.doubt.empty()) {
+    return state;
+  }
+  const std::string doubt = fmt::format("the history may not end at revision {}, because {}",
+                                        state.revision, state.doubt);
+  if (!flags.Changed(flag_prefix + "at")) {
+    return FailedPrecondition(
+        fmt::format("{}; add --{}at latest to accept that revision", doubt, flag_prefix));
+  }
+  Err(fmt::format("Warning: {}.\n", doubt));
+  return state;
+}
+
+std::string Describe(const RebuiltState& rebuilt) {
+  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {} of history {}",
+                     rebuilt.revision, backup::TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
+                     rebuilt.keys, rebuilt.base.label.Text(), backup::HistoryName(rebuilt.history));
+}
+
+void WarnIfRevisionGoesBack(const RebuiltState& rebuilt) {
+  if (!rebuilt.highest_revision.ok()) {
+    Err(fmt::format("Warning: {}.\n", Message(rebuilt.highest_revision.status())));
+  } else if (*rebuilt.highest_revision > rebuilt.revision) {
+    Err(fmt::format(
+        "Warning: clients may have seen revision {}, and this state has revision {}. Clients that "
+        "cache or watch need a restore with --mark-compacted and a --bump-revision that goes above "
+        "it.\n",
+        *rebuilt.highest_revision, rebuilt.revision));
+  }
+}
+
+bool HoldsBackups(const std::string& source) {
+  FileSystem& files = PosixFileSystem();
+  return IsUrl(source) || (files.Exists(source + "/") && !FindMemberDirectory(source));
+}
+
+StatusOr<std::string> FindSnapshot(const FlagSet& flags,
+                                   const std::string& source,
+                                   const std::string& spare_path,
+                                   const std::string& flag_prefix) {
+  if (HoldsBackups(source)) {
+    MS_RETURN_IF_ERROR(RebuildFrom(flags, source, spare_path, flag_prefix).status());
+    return spare_path;
+  }
+  MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadMoment(flags, flag_prefix));
+  if (moment.time || moment.backup || flags.Changed(flag_prefix + "history")) {
+    return InvalidArgument(
+        fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}history do not apply",
+                    source, flag_prefix));
+  }
+  if (!NeedsConversion(source)) {
+    return source;
+  }
+  MS_RETURN_IF_ERROR(
+      ConvertToSnapshot(source, flags.String(flag_prefix + "source-wal-dir"), spare_path));
+  return spare_path;
+}
+
+int ExitWith(const Status& status) {
+  return status.ok() ? kExitOk : Fail(kExitError, Message(status));
+}
+
+Status PrintRows(const FlagSet& flags,
+                 const std::vector<std::string>& head,
+                 const std::vector<std::vector<std::string>>& rows) {
+  const std::string& format = flags.String("write-out");
+  if (format == "simple" || format == "table") {
+    Out(RenderTable(head, rows, TableStyleFromEnvironment()));
+    return absl::OkStatus();
+  }
+  if (format != "json") {
+    return InvalidArgument("unsupported output format " + format);
+  }
+  std::vector<std::string> objects;
+  for (const std::vector<std::string>& row : rows) {
+    std::vector<std::string> fields;
+    for (size_t i = 0; i < head.size(); ++i) {
+      fields.push_back(JsonString(head[i]) + ":" + JsonString(row[i]));
+    }
+    objects.push_back("{" + Join(fields, ",") + "}");
+  }
+  Out("[" + Join(objects, ",") + "]\n");
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::cli

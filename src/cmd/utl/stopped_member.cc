@@ -1,0 +1,217 @@
+#include "cmd/utl/stopped_member.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <limits>
+#include <memory>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include "absl/cleanup/cleanup.h"
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/env/file_system.h"
+#include "member/backup/replay.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/data_dir.h"
+#include "member/datadir/format_upgrade.h"
+#include "member/datadir/log_salvage.h"
+#include "member/datadir/side_state.h"
+#include "member/takeover/etcd_dir.h"
+#include "store/snapshot/import.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr size_t kCopyChunkBytes = 1 << 20;
+
+// A copy of the member's store that may be written, and the entries that follow it.
+struct StoreAndLog {
+  std::unique_ptr<backend::Backend> store;
+  wal::Contents log;
+};
+
+std::string EtcdDatabaseIn(const std::string& member_dir) {
+  return member_dir + server::kSnapDir + takeover::kEtcdDatabase;
+}
+
+Status CopyMemberFile(const std::string& from, const std::string& to) {
+  FileSystem& files = PosixFileSystem();
+  MS_ASSIGN_OR_RETURN(const auto source, files.Open(from, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(const auto copy, files.Open(to, OpenMode::kCreate));
+  MS_ASSIGN_OR_RETURN(const uint64_t size, source->Size());
+  if (const Status room = CheckRoom(files, to, size); !room.ok()) {
+    return ResourceExhausted(
+        fmt::format("{}; choose another disk with --scratch-dir", Message(room)));
+  }
+  std::string chunk;
+  for (uint64_t offset = 0; offset < size; offset += kCopyChunkBytes) {
+    MS_RETURN_IF_ERROR(source->ReadAt(offset, kCopyChunkBytes, &chunk));
+    MS_RETURN_IF_ERROR(copy->WriteAt(offset, chunk));
+  }
+  return absl::OkStatus();
+}
+
+// Copies the files in `from`, and those in its stores. Other directories, such as the WAL or etcd's
+// old files, are only created, because their names say in which state the member is.
+Status CopyMemberFiles(const std::string& from, const std::string& to, bool with_stores) {
+  FileSystem& files = PosixFileSystem();
+  MS_RETURN_IF_ERROR(files.MakeDirs(to));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(from));
+  for (const std::string& name : names) {
+    const std::string source = from + "/" + name;
+    const std::string copy = to + "/" + name;
+    if (!files.Exists(source + "/")) {
+      MS_RETURN_IF_ERROR(CopyMemberFile(source, copy));
+    } else if (with_stores && name.starts_with("store")) {
+      MS_RETURN_IF_ERROR(CopyMemberFiles(source, copy, /*with_stores=*/false));
+    } else {
+      MS_RETURN_IF_ERROR(files.MakeDirs(copy));
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Opening a store writes to it, so this opens a copy.
+StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
+                                         const std::string& wal_dir,
+                                         const std::string& work_dir) {
+  FileSystem& files = PosixFileSystem();
+  MS_RETURN_IF_ERROR(CopyMemberFiles(member_dir, work_dir + "/member", /*with_stores=*/true));
+  server::Options copy;
+  copy.data_dir = work_dir;
+  MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, copy));
+  if (!dir.fault.empty()) {
+    return DataLoss(dir.fault + "; use the directory of another member, or a backup");
+  }
+  StoreAndLog out;
+  MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(dir.store, {}));
+  MS_RETURN_IF_ERROR(server::UpgradeFormat(files, dir, *out.store));
+  dir.wal = wal_dir;  // It is only read from here on.
+  MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
+  if (!plan.damage.empty()) {
+    return DataLoss(plan.damage +
+                    "; use the directory of another member, or run `mainstayutl log repair` to "
+                    "continue without the lost entries");
+  }
+  if (dir.log_incomplete) {
+    MS_LOG(kWarn, "this member has lost entries of its WAL, so acknowledged writes may be missing");
+  }
+  out.log = std::move(plan.kept);
+  return out;
+}
+
+StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
+                                     const std::string& wal_dir,
+                                     const std::string& work_dir) {
+  FileSystem& files = PosixFileSystem();
+  server::DataDir dir;
+  dir.member = member_dir;
+  dir.wal = wal_dir;
+  server::Options options;
+  options.name = "(any member)";  // A name of this cluster would be compared with the WAL's owner.
+  options.learners_max = std::numeric_limits<int>::max();
+  MS_ASSIGN_OR_RETURN(takeover::EtcdMember etcd, takeover::ReadEtcdDir(files, dir, options));
+  const raft::SnapshotMeta& at = etcd.log.snapshot;
+  snapshot::ImportOptions import;
+  import.mark = {at.index, at.term};
+  import.digest = snapshot::DigestCheck::kSkip;
+  import.rows = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
+                  server::ConfStateToJson(at.conf_state)}};
+  StoreAndLog out;
+  MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(work_dir + "/store", {}));
+  MS_RETURN_IF_ERROR(snapshot::ImportImage(files, etcd.database, *out.store, import).status());
+  MS_RETURN_IF_ERROR(server::ReplaceMembers(*out.store, etcd.cluster));
+  out.log = std::move(etcd.log);
+  return out;
+}
+
+Status ReplayAndExport(StoreAndLog member, const std::string& output) {
+  MS_ASSIGN_OR_RETURN(const auto replay, backup::Replay::Open(std::move(member.store)));
+  const std::vector<raft::Entry>& entries = member.log.entries;
+  for (const raft::Entry& entry : entries) {
+    MS_RETURN_IF_ERROR(replay->Apply(entry));
+  }
+  MS_LOG(kInfo, "read the member's store and replayed its WAL")
+      .Num("revision", replay->revision())
+      .Unsigned("last-index", replay->applied().value())
+      .Unsigned("last-term",
+                (entries.empty() ? member.log.snapshot.term : entries.back().term).value())
+      .Unsigned("commit-index", member.log.hard_state.commit.value())
+      .Unsigned("replayed-entries", entries.size());
+  return replay->Export(output);
+}
+
+}  // namespace
+
+std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
+  FileSystem& files = PosixFileSystem();
+  std::error_code unused;  // Without a working directory the path is empty, and matches nothing.
+  std::string base = std::filesystem::absolute(path, unused).string();
+  // In a directory of Mainstay, snap is a file and db does not exist. Runbooks name it all the same.
+  for (const std::string_view suffix : {"/", "/db", "/snap"}) {
+    if (base.ends_with(suffix) && (suffix != "/db" || base.ends_with("/snap/db"))) {
+      base.resize(base.size() - suffix.size());
+    }
+  }
+  for (const std::string& dir : {path + "/member", base}) {
+    if (files.Exists(dir + server::kMemberIdFile) && files.Exists(dir + server::kLockFile)) {
+      return MemberDirectory{dir, /*of_etcd=*/false};
+    }
+    if (files.Exists(EtcdDatabaseIn(dir))) {
+      return MemberDirectory{dir, /*of_etcd=*/true};
+    }
+    if (files.Exists(dir + "/store/") || files.Exists(dir + "/store.current")) {
+      return MemberDirectory{dir, /*of_etcd=*/false};
+    }
+  }
+  return std::nullopt;
+}
+
+Status SnapshotStoppedMember(const MemberDirectory& member,
+                             const std::string& given_wal_dir,
+                             const std::string& output) {
+  FileSystem& files = PosixFileSystem();
+  // A shared lock needs no write access, and keeps the member from starting meanwhile. A restored
+  // copy of the directory may lack the lock file; no member can be running in it then.
+  const std::string lock_path =
+      member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + server::kLockFile;
+  const int lock = ::open(lock_path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (lock < 0 && errno != ENOENT) {
+    return ErrnoStatus("open " + lock_path, errno);
+  }
+  const auto unlock = absl::MakeCleanup([lock] {
+    if (lock >= 0) {
+      ::close(lock);
+    }
+  });
+  if (lock >= 0 && ::flock(lock, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    return Unavailable(lock_path +
+                       " is held by another process; stop the member, or use `snapshot save`");
+  }
+  const std::string wal_dir = given_wal_dir.empty() ? member.path + "/wal" : given_wal_dir;
+  const auto segments = wal::ListSegments(files, wal_dir);
+  if (segments.ok() ? segments->empty() : absl::IsNotFound(segments.status())) {
+    return FailedPrecondition(
+        "there is no WAL in " + wal_dir +
+        ", and the newest writes may be only there; give the member's --wal-dir as "
+        "--source-wal-dir");
+  }
+  const std::string work_dir = output + ".member";
+  MS_RETURN_IF_ERROR(files.MakeDirs(work_dir));
+  MS_ASSIGN_OR_RETURN(StoreAndLog read, member.of_etcd
+                                            ? ReadEtcdMember(member.path, wal_dir, work_dir)
+                                            : ReadMainstayMember(member.path, wal_dir, work_dir));
+  MS_RETURN_IF_ERROR(ReplayAndExport(std::move(read), output));
+  return files.RemoveTree(work_dir);
+}
+
+}  // namespace mainstay::cli

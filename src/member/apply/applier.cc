@@ -1,0 +1,490 @@
+#include "member/apply/applier.h"
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/crc32c.h"
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+#include "base/wire/describe.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/request/request_kinds.h"
+
+namespace mainstay::server {
+namespace {
+
+// A compaction step is followed by this many times its own length without one.
+constexpr int kCompactionRest = 3;
+constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
+// The removal cannot go on while an old view lives: look again after this.
+constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
+
+}  // namespace
+
+Applier::Applier(Params params)
+    : p_(std::move(params)),
+      metrics_(p_.metrics),
+      backend_(p_.stores.backend()),
+      last_(p_.applied),
+      written_(p_.applied),
+      hash_(backend_->applied()),
+      conf_state_(p_.conf_state),
+      compacting_(p_.state.store.compacting()),
+      pinned_applied_(p_.applied),
+      pinned_hash_(hash_),
+      pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
+  p_.shared.applied_index.store(last_.index.value());
+  p_.shared.applied_term.store(last_.term.value());
+  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.shared.revision.store(p_.state.store.revision());
+  metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
+  metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
+  OnClusterChanged();
+  term_starts_[last_.index.value()] = last_.term;
+  conf_history_[last_.index.value()] = pinned_conf_;
+}
+
+MonoTime Applier::NextWake() const {
+  return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
+}
+
+// With one request in flight, running apply on the calling thread saves a wake-up. With more, every
+// thread is busy anyway. The engine may still block.
+Cost Applier::cost() const {
+  return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
+             ? Cost::kMayBlock
+             : Cost::kUnbounded;
+}
+
+// Applies one batch at most, because its answers may wait for this call to return.
+bool Applier::RunOnce() {
+  if (p_.shared.fatal.raised()) {
+    return false;
+  }
+  bool any = conf_wait_ && FinishConf();
+  if (p_.shared.apply_queue.PopAll(&popped_)) {
+    std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
+    popped_.clear();
+    any = true;
+  }
+  if (!p_.shared.repair.may_lead_and_apply() && !conf_wait_ && !p_.shared.fatal.raised()) {
+    return Park() || any;
+  }
+  if (compacting_) {
+    if (const MonoTime now = p_.clock.Now(); now >= next_compaction_step_) {
+      CompactStep(now);
+    }
+  }
+  while (!pending_.empty() && !conf_wait_ && !Full() && !p_.shared.fatal.raised()) {
+    ApplyItem item = std::move(pending_.front());
+    pending_.pop_front();
+    HandleItem(std::move(item));
+    any = true;
+  }
+  Commit();
+  return any;
+}
+
+bool Applier::Full() const {
+  return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax;
+}
+
+void Applier::HandleItem(ApplyItem&& item) {
+  switch (item.kind) {
+    case ApplyItem::Kind::kEntry:
+      HandleEntry(std::move(item));
+      break;
+    case ApplyItem::Kind::kReads:
+      HandleReads(std::move(item.reads));
+      break;
+    case ApplyItem::Kind::kLeadership:
+      HandleLeadership(item.leads, item.term);
+      break;
+    case ApplyItem::Kind::kInstall:
+      Install(*item.prepared);
+      break;
+  }
+}
+
+void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
+  if (reads->index <= last_.index || MS_FAULT(kReadBeforeApply)) {
+    std::move(reads->reads.begin(), reads->reads.end(), std::back_inserter(reads_ready_));
+  } else {
+    reads_waiting_.emplace(reads->index.value(), std::move(reads->reads));
+  }
+}
+
+void Applier::HandleLeadership(bool leads, Term term) {
+  leads_term_ = leads ? term : Term(0);
+  if (!leads) {
+    p_.state.lessor.Demote();
+  }
+}
+
+// The leader's empty entry of its term: everything that earlier terms decided is applied now, so
+// deadlines may start. The leader before may have answered renewals until it notices: they count.
+// During a migration the source decides when a lease ends.
+void Applier::StartOfTerm(Term term) {
+  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
+      !p_.state.cluster.migrating()) {
+    const lease::Time grace = saw_other_voters_ ? p_.options.deposed_leader_max() : lease::Time(0);
+    p_.state.lessor.Promote(term, grace, p_.clock.Now());
+  }
+}
+
+void Applier::HandleEntry(ApplyItem&& item) {
+  MS_CHECK_EQ(item.entry.index, last_.index.Next());
+  if (batch_entries_ == 0) {
+    p_.state.store.KeepEvents(p_.hub.listens());
+  }
+  const size_t changes_before = batch_.count();
+  if (item.entry.is_conf_change()) {
+    Commit();
+    BeginConf(std::move(item));
+    return;
+  }
+  bool forget_hash = false;
+  if (item.entry.data.empty()) {
+    StartOfTerm(item.entry.term);
+  } else {
+    forget_hash = ApplyRequest(item);
+    batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
+  }
+  if (p_.shared.fatal.raised()) {
+    return;  // not applied: a newer version resumes at this entry
+  }
+  last_ = item.entry.id();
+  ++batch_entries_;
+  hash_.Add(last_, batch_, changes_before);
+  if (forget_hash) {
+    hash_.Forget();
+  }
+}
+
+// Skipping the entry would leave this member with another state than those that understand it.
+void Applier::StopAt(ApplyItem& item, Status why) {
+  p_.shared.fatal.Raise(std::move(why));
+  if (item.waiter) {
+    item.waiter->responder.Send(Error::kStopped);
+  }
+}
+
+bool Applier::ApplyRequest(ApplyItem& item) {
+  const MonoTime start = p_.clock.Now();
+  const Index index = item.entry.index;
+  DecodedEntry entry;
+  const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
+  if (decoded && !entry.supported) {
+    StopAt(item, FailedPrecondition("log entry " + std::to_string(index.value()) +
+                                    " carries request field " + std::to_string(entry.kind) +
+                                    ", which this version cannot apply; start a version that can"));
+    return false;
+  }
+  if (decoded && entry.kind == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
+    p_.before_publish(item.entry.data.view());
+  }
+  ApplyEffects effects;
+  Reply reply =
+      decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
+  const auto took = p_.clock.Now() - start;
+  if (effects.over_quota && !p_.state.alarms.no_space()) {
+    p_.raise_no_space();
+  }
+  if (effects.cluster_changed) {
+    OnClusterChanged();
+  }
+  if (effects.migration_step) {
+    AfterMigrationStep(effects, item.entry.term, start);
+  }
+  if (effects.compaction) {
+    compactions_begun_.push_back(*std::move(effects.compaction));
+    metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
+    if (!std::exchange(compacting_, p_.state.store.compacting())) {
+      compaction_began_ = start;
+    }
+  }
+  metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
+  metrics_.Count(p_.state.store.DrainCounts());
+  if (took > p_.options.warning_apply_duration) {
+    WarnOfSlowApply(entry, index, took);
+  }
+  if (item.waiter) {
+    reply.times = {item.waiter->appended, item.waiter->committed, start, took};
+    if (item.waiter->kind != entry.kind) {
+      // Another member used our request's id. Its result is not what the client waits for.
+      reply = {.error = Error::kTimeout};
+    }
+    reply.raft_term = item.entry.term.value();
+    (effects.awaits_removal ? physical_waiting_ : answers_)
+        .push_back({*std::move(item.waiter), std::move(reply)});
+  }
+  return effects.corruption_cleared;
+}
+
+void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
+  batch_entries_ = kBatchEntriesMax;  // Imported records share their batch with no other write.
+  if (!std::exchange(compacting_, p_.state.store.compacting())) {
+    compaction_began_ = now;
+  }
+  if (effects.cluster_changed) {
+    StartOfTerm(term);
+    p_.members_changed();
+  }
+}
+
+void Applier::WarnOfSlowApply(const DecodedEntry& entry,
+                              Index index,
+                              std::chrono::nanoseconds took) {
+  constexpr size_t kNameBytesMax = 64;
+  metrics_.slow_applies.Add();
+  const std::optional<uint64_t> suppressed = metrics_.slow_lines.Admit(p_.clock.Now(), took);
+  if (!suppressed) {
+    return;
+  }
+  const wire::Schema* const schema = EntrySchema().Child(entry.kind);
+  MS_LOG(kWarn, "apply request took too long")
+      .Duration("took", took)
+      .Duration("expected-duration", p_.options.warning_apply_duration)
+      .Str("prefix", "")
+      .Str("request", schema != nullptr ? wire::Describe(*schema, entry.request) : "")
+      .Str("method", RequestTypeName(entry.kind))
+      .Unsigned("size", entry.request.size())
+      .Str("remote", entry.header.client_address.substr(0, kNameBytesMax))
+      .Str("user", entry.header.username.substr(0, kNameBytesMax))
+      .Num("revision", p_.state.store.revision())
+      .Unsigned("index", index.value())
+      .Unsigned("suppressed-lines", *suppressed);
+}
+
+// ---- the end of a batch
+
+void Applier::Commit() {
+  if (last_.index != written_.index || !batch_.empty()) {
+    const MonoTime start = p_.clock.Now();
+    if (!Write(last_)) {
+      return;
+    }
+    metrics_.backend_commit.Observe(Seconds(p_.clock.Now() - start));
+    batch_.Clear();
+    batch_entries_ = 0;
+    written_ = last_;
+    Publish();
+  }
+  AnswerBatch();
+}
+
+bool Applier::Write(raft::EntryId at) {
+  const Status status = backend_->Write(batch_, {at.index, at.term, hash_.notes()});
+  if (!status.ok()) {
+    p_.store_failed(status);
+    p_.shared.fatal.Raise(status);
+  }
+  return status.ok();
+}
+
+void Applier::Publish() {
+  {
+    MutexLock lock(pin_mu_);
+    p_.state.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
+      p_.hub.Publish(std::move(events), p_.state.store.revision());
+    });
+    pinned_applied_ = last_;
+    pinned_hash_ = hash_;
+    if (term_starts_.rbegin()->second != last_.term) {
+      term_starts_[last_.index.value()] = last_.term;
+    }
+    if (conf_state_changed_) {
+      pinned_conf_ = std::make_shared<raft::ConfState>(conf_state_);
+      conf_history_[last_.index.value()] = pinned_conf_;
+      conf_state_changed_ = false;
+    }
+  }
+  for (CompactionBegun& begun : compactions_begun_) {
+    begun.after = p_.state.store.View();
+    p_.compaction_begun(std::move(begun));
+  }
+  compactions_begun_.clear();
+  Announce();
+}
+
+void Applier::Announce() {
+  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
+                           std::memory_order_release);
+  if (p_.shared.applied_term.load() != last_.term.value()) {
+    p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
+    p_.shared.timer.Wake();  // a new member may publish itself now
+  }
+  p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
+  p_.shared.raft.Wake();
+  metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
+  metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
+}
+
+void Applier::AnswerBatch() {
+  if (answers_.empty() && reads_ready_.empty() && reads_waiting_.empty() &&
+      physical_waiting_.empty()) {
+    return;
+  }
+  if (!physical_waiting_.empty() && !p_.state.store.compacting()) {
+    std::move(physical_waiting_.begin(), physical_waiting_.end(), std::back_inserter(answers_));
+    physical_waiting_.clear();
+  }
+  const MonoTime now = p_.clock.Now();
+  for (Answer& answer : answers_) {
+    metrics_.ObserveRequest(answer.waiter.kind, answer.reply.error == Error::kOk,
+                            Seconds(now - answer.waiter.started));
+    answer.reply.times.answered = now;
+    replies_.Add(answer.waiter.responder, std::move(answer.reply));
+  }
+  answers_.clear();
+  AnswerReads(reads_ready_);
+  while (!reads_waiting_.empty() && reads_waiting_.begin()->first <= last_.index.value()) {
+    AnswerReads(reads_waiting_.begin()->second);
+    reads_waiting_.erase(reads_waiting_.begin());
+  }
+  replies_.Flush();
+}
+
+void Applier::AnswerReads(std::vector<PendingRead>& reads) {
+  if (reads.empty()) {
+    return;
+  }
+  p_.shared.reads_pending.fetch_sub(reads.size());
+  for (PendingRead& read : reads) {
+    Reply reply;
+    reply.revision = p_.state.store.revision();
+    reply.raft_term = last_.term.value();
+    replies_.Add(read.responder, std::move(reply));
+  }
+  reads.clear();
+}
+
+// ---- compaction
+
+void Applier::CompactStep(MonoTime now) {
+  const int64_t removed_before = p_.state.store.rows_removed();
+  const bool done_something = p_.state.store.CompactSome(batch_);
+  metrics_.compaction_keys.Add(static_cast<double>(p_.state.store.rows_removed() - removed_before));
+  if (done_something) {
+    if (!Write(written_)) {
+      return;
+    }
+    batch_.Clear();
+    Publish();
+  }
+  const MonoTime end = p_.clock.Now();
+  if (done_something) {
+    metrics_.compaction_pause_ms.Observe(Seconds(end - now) * 1000);
+    next_compaction_step_ =
+        end + std::max<std::chrono::nanoseconds>((end - now) * kCompactionRest, kCompactionRestMin);
+  } else {
+    next_compaction_step_ = end + kCompactionRetry;
+  }
+  compacting_ = p_.state.store.compacting();
+  if (const int64_t limit = p_.options.compaction_batch_limit;
+      compacting_ && p_.state.store.rows_removed() / limit != removed_before / limit) {
+    next_compaction_step_ =
+        std::max(next_compaction_step_, end + p_.options.compaction_sleep_interval);
+  }
+  if (!compacting_) {
+    metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
+    metrics_.compaction_last.Set(static_cast<double>(
+        std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow()).count()));
+    AnswerBatch();
+  }
+}
+
+// ---- other threads
+
+PinnedState Applier::Pin() const {
+  while (true) {
+    {
+      MutexLock lock(pin_mu_);
+      const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
+      PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
+                      *pinned_conf_,         p_.state.cluster.view(), backend,
+                      backend->NewSnapshot()};
+      // A batch that is in the engine but not published yet would show in the rows alone.
+      if (backend->applied().index == pinned_applied_.index) {
+        return out;
+      }
+    }
+    std::this_thread::yield();
+  }
+}
+
+std::optional<raft::SnapshotMeta> Applier::MetaAt(Index index) {
+  MutexLock lock(pin_mu_);
+  if (index.value() < term_starts_.begin()->first) {
+    return std::nullopt;
+  }
+  const auto term = std::prev(term_starts_.upper_bound(index.value()));
+  const auto conf = std::prev(conf_history_.upper_bound(index.value()));
+  raft::SnapshotMeta meta{*conf->second, index, term->second};
+  term_starts_.erase(term_starts_.begin(), term);
+  conf_history_.erase(conf_history_.begin(), conf);
+  return meta;
+}
+
+HashSamples Applier::hash_samples() const {
+  StateHash hash;
+  {
+    MutexLock lock(pin_mu_);
+    hash = pinned_hash_;
+  }
+  return hash.samples();
+}
+
+void Applier::OnClusterChanged() {
+  const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
+  const membership::Member* self = view->Find(p_.state.self);
+  saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
+  is_learner_.store(self != nullptr && self->is_learner);
+  metrics_.ShowCluster(view, p_.state.self);
+  metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
+}
+
+void Applier::FailAll(Error error) {
+  p_.shared.apply_queue.PopAll(&popped_);
+  std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
+  for (ApplyItem& item : pending_) {
+    if (item.waiter) {
+      replies_.Add(item.waiter->responder, error);
+    }
+    if (item.reads) {
+      reads_waiting_.emplace(0, std::move(item.reads->reads));
+    }
+  }
+  pending_.clear();
+  parked_.clear();
+  if (conf_wait_ && conf_wait_->item.waiter) {
+    replies_.Add(conf_wait_->item.waiter->responder, error);
+  }
+  conf_wait_.reset();
+  FailWaiting(error);
+}
+
+// Those whose turn in the log has come, or is not needed.
+void Applier::FailWaiting(Error error) {
+  for (std::vector<Answer>* answers : {&answers_, &physical_waiting_}) {
+    for (Answer& answer : *answers) {
+      replies_.Add(answer.waiter.responder, error);
+    }
+  }
+  answers_.clear();
+  physical_waiting_.clear();
+  reads_waiting_.emplace(0, std::move(reads_ready_));
+  for (auto& [index, reads] : reads_waiting_) {
+    for (PendingRead& read : reads) {
+      replies_.Add(read.responder, error);
+    }
+    p_.shared.reads_pending.fetch_sub(reads.size());
+  }
+  reads_waiting_.clear();
+  replies_.Flush();
+}
+
+}  // namespace mainstay::server

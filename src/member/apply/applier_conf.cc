@@ -1,0 +1,102 @@
+// Conf-change entries: membership here and the Raft configuration in the core change at the same
+// entry. The core lives on "raft", so apply stands still at the entry until the driver has
+// answered.
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "member/apply/applier.h"
+#include "member/datadir/conf_state_json.h"
+#include "raft/codec.h"
+#include "raft/conf_change.h"
+
+namespace mainstay::server {
+
+void Applier::BeginConf(ApplyItem&& item) {
+  StatusOr<raft::ConfChangeV2> effect = raft::DecodeChangeOf(item.entry);
+  if (!effect.ok()) {
+    return StopAt(item, effect.status());
+  }
+  ConfWait& wait = conf_wait_.emplace(ConfWait{});
+  wait.item = std::move(item);
+  const raft::Entry& entry = wait.item.entry;
+  if (entry.type == raft::EntryType::kConfChange) {
+    // Decoded once already, so it is well-formed. The context's bytes live in the entry.
+    StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+    MS_CHECK(change.ok());
+    wait.has_change = true;
+    wait.change.type = static_cast<membership::ChangeType>(change->type);
+    wait.change.id = change->node_id;
+    wait.change.context = change->context.view();
+    wait.refusal = p_.state.cluster.Validate(wait.change);
+    if (wait.refusal != Error::kOk) {
+      effect->changes.front().node_id = raft::kNoMember;
+    }
+  }
+  wait.effect = *effect;
+  p_.driver.Configure({*std::move(effect), entry.index});
+}
+
+bool Applier::FinishConf() {
+  if (!p_.driver.ConsumeConfigured()) {
+    return false;
+  }
+  ConfWait wait = *std::move(conf_wait_);
+  conf_wait_.reset();
+  // The store's own configuration, at this entry. The core's may be ahead of it: that of a snapshot
+  // that has come and is not installed here yet.
+  const StatusOr<raft::ConfState> state = raft::ChangeConfState(conf_state_, wait.effect);
+  const size_t changes_before = batch_.count();
+  if (state.ok() && wait.refusal == Error::kOk) {
+    ApplyMembership(wait, *state);
+  } else if (!state.ok()) {
+    MS_LOG(kWarn, "configuration change does not fit and has no effect")
+        .Unsigned("index", wait.item.entry.index.value())
+        .Error(Message(state.status()));
+  }
+  last_ = wait.item.entry.id();
+  ++batch_entries_;
+  hash_.Add(last_, batch_, changes_before);
+  if (wait.item.waiter) {
+    Reply reply;
+    // Raft refuses a valid removal only if it would leave no voter.
+    const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
+    reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
+    if (wait.item.waiter->kind != 0) {
+      reply.error = Error::kTimeout;  // another member used the id of one of our requests
+    }
+    reply.raft_term = last_.term.value();
+    reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};
+    answers_.push_back({*std::move(wait.item.waiter), std::move(reply)});
+  }
+  Commit();
+  return true;
+}
+
+void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
+  if (wait.has_change) {
+    p_.state.cluster.Apply(wait.change, batch_);
+    if (wait.change.type == membership::ChangeType::kRemoveNode) {
+      p_.state.alarms.DropMember(wait.change.id, batch_);
+    }
+    const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
+    const membership::Member* member = view->Find(wait.change.id);
+    MS_LOG(kInfo, wait.change.type == membership::ChangeType::kRemoveNode ? "removed member"
+                                                                          : "added member")
+        .Hex("cluster-id", view->cluster_id.value())
+        .Hex("local-member-id", p_.state.self.value())
+        .Hex("peer-id", wait.change.id.value())
+        .Bool("is-learner", member != nullptr && member->is_learner);
+  }
+  if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode &&
+      wait.change.id == p_.state.self) {
+    p_.removed();
+  }
+  OnClusterChanged();
+  p_.members_changed();
+  conf_state_ = state;
+  conf_state_changed_ = true;
+  backend::PutRow(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,71 @@
+// The applier's instruments, made once.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <iterator>
+#include <memory>
+#include <string_view>
+
+#include "base/common/metrics.h"
+#include "member/request/request_kinds.h"
+#include "member/request/slow_line_limit.h"
+#include "store/membership/cluster.h"
+#include "store/mvcc/store.h"
+
+namespace mainstay::server {
+
+class ApplyMetrics {
+ public:
+  explicit ApplyMetrics(MetricRegistry& registry);
+  void ObserveApply(uint32_t kind, bool success, double seconds) {
+    Observe(apply_, kind, success, seconds);
+  }
+  void ObserveRequest(uint32_t kind, bool success, double seconds) {
+    Observe(request_, kind, success, seconds);
+  }
+
+  // Updates the series that mirror the membership: cluster version and known peers.
+  void ShowCluster(std::shared_ptr<const membership::View> view, MemberId self);
+
+  Gauge& applied_total;
+  Gauge& is_learner;
+  Counter& slow_applies;
+  SlowLineLimit slow_lines;
+  Histogram& backend_commit;
+  // Counts one request's operations as etcd does: as a txn where there was more than one.
+  void Count(const mvcc::Store::Counts& counts);
+
+  Counter& ranges;
+  Counter& puts;
+  Counter& deletes;
+  Counter& txns;
+  Gauge& put_bytes;
+  Gauge& keys;
+  Histogram& compaction_pause_ms;
+  Histogram& compaction_total_ms;
+  Gauge& compaction_last;
+  Counter& compaction_keys;
+  Histogram& index_compaction_pause_ms;
+
+ private:
+  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;  // the last slot is "Unknown"
+  using Slots = std::array<Histogram*, 2 * kKinds>;
+  static size_t KindSlot(uint32_t kind);
+  void Observe(Slots& slots, uint32_t kind, bool success, double seconds) {
+    const size_t kind_slot = KindSlot(kind);
+    if (slots[2 * kind_slot] == nullptr) {
+      AddKind(kind_slot);
+    }
+    slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
+  }
+  // Those of authentication appear with their first use: there are many.
+  void AddKind(size_t kind_slot);
+
+  MetricRegistry& registry_;
+  std::shared_ptr<const membership::View> shown_cluster_;
+  Slots apply_{};
+  Slots request_{};
+};
+
+}  // namespace mainstay::server

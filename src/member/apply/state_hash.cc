@@ -1,0 +1,304 @@
+#include "member/apply/state_hash.h"
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "base/common/coding.h"
+#include "store/mvcc/rows.h"
+
+namespace mainstay::server {
+namespace {
+
+// Records are known by their revision rows.
+constexpr char kRevisionSpace = 'r';
+// What a revision row begins with: the checksum and the length of the record. The key behind them
+// is in the record too.
+constexpr size_t kRevisionRowHead = 8;
+
+uint64_t Mix(uint64_t hash, uint64_t word) {
+  hash = (hash ^ word) * 0x9E3779B97F4A7C15;
+  return hash ^ (hash >> 32);
+}
+
+uint64_t Mix(uint64_t hash, std::string_view bytes) {
+  hash = Mix(hash, bytes.size());
+  if (bytes.size() < 8) {
+    uint64_t word = 0;
+    for (const char c : bytes) {
+      word = word << 8 | static_cast<unsigned char>(c);
+    }
+    return Mix(hash, word);
+  }
+  const char* const last = bytes.data() + bytes.size() - 8;
+  for (const char* at = bytes.data(); at < last; at += 8) {
+    hash = Mix(hash, LoadLE<uint64_t>(at));
+  }
+  return Mix(hash, LoadLE<uint64_t>(last));  // may overlap the word before
+}
+
+// Digests are added up: every bit of one has to depend on all that went into it.
+uint64_t Finish(uint64_t hash) {
+  hash = (hash ^ (hash >> 33)) * 0xFF51AFD7ED558CCD;
+  hash = (hash ^ (hash >> 33)) * 0xC4CEB9FE1A85EC53;
+  return hash ^ (hash >> 33);
+}
+
+bool IsLease(std::string_view row_key) {
+  static const std::string prefix = backend::StateKey("lease", "");
+  return row_key.starts_with(prefix);
+}
+
+}  // namespace
+
+StateHash::StateHash(const backend::AppliedMark& found) : last_(found.index) {
+  if (found.notes[0] == kVersion) {
+    sum_ = found.notes[1];
+    for (size_t i = 2; i < found.notes.size(); ++i) {
+      const size_t level = kKeptFrom + i - 2;
+      sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots] = found.notes[i];
+    }
+  }
+  Note();
+}
+
+void StateHash::Note() {
+  uint64_t number = last_.value();
+  for (size_t level = 0; level < kLevels; ++level, number >>= kLevelBits) {
+    sums_[level][number % kSlots] = sum_;
+    if (number % (uint64_t{1} << kLevelBits) != 0) {
+      return;
+    }
+  }
+}
+
+void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from) {
+  uint64_t digest = Mix(id.index.value(), id.term.value());
+  for (size_t i = from; i < batch.count(); ++i) {
+    const backend::WriteBatch::Change change = batch.at(i);
+    const char space = change.key.front();
+    digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
+    if (space == kRevisionSpace) {
+      digest = Mix(digest, mvcc::CommonPartOfRevisionRow(change.value).substr(0, kRevisionRowHead));
+    } else if (!IsLease(change.key)) {
+      digest = Mix(digest, change.value);
+    }
+  }
+  sum_ += Finish(digest);
+  last_ = id.index;
+  Note();
+}
+
+void StateHash::Forget() {
+  sums_ = {};
+  Note();
+}
+
+backend::MarkNotes StateHash::notes() const {
+  backend::MarkNotes out{kVersion, sum_};
+  for (size_t i = 2; i < out.size(); ++i) {
+    const size_t level = kKeptFrom + i - 2;
+    out[i] = sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots];
+  }
+  return out;
+}
+
+HashSamples StateHash::samples() const {
+  std::map<Index, uint64_t> known;
+  for (size_t level = 0; level < kLevels; ++level) {
+    const uint64_t newest = last_.value() >> (level * kLevelBits);
+    for (uint64_t back = 0; back < kSlots && back <= newest; ++back) {
+      if (const uint64_t sum = sums_[level][(newest - back) % kSlots]; sum != 0) {
+        known[Index((newest - back) << (level * kLevelBits))] = sum;
+      }
+    }
+  }
+  HashSamples out;
+  out.reserve(known.size());
+  for (const auto& [index, sum] : known) {
+    out.push_back({index, sum});
+  }
+  return out;
+}
+
+// ---- between members
+
+// Big-endian words: the version, the number of samples, each as index and sum, then each compaction
+// as revision, watermark before it and hash.
+std::string EncodeFacts(const StateFacts& facts) {
+  std::string out;
+  AppendBE64(&out, StateHash::kVersion);
+  AppendBE64(&out, facts.samples.size());
+  for (const HashSample& sample : facts.samples) {
+    AppendBE64(&out, sample.index.value());
+    AppendBE64(&out, sample.sum);
+  }
+  for (const mvcc::ReadView::KvHash& compaction : facts.compactions) {
+    AppendBE64(&out, static_cast<uint64_t>(compaction.hash_revision));
+    AppendBE64(&out, static_cast<uint64_t>(compaction.compact_revision));
+    AppendBE64(&out, compaction.hash);
+  }
+  return out;
+}
+
+std::optional<StateFacts> DecodeFacts(std::string_view bytes) {
+  const auto word = [&bytes] {
+    const uint64_t out = LoadBE64(bytes.data());
+    bytes.remove_prefix(8);
+    return out;
+  };
+  if (bytes.size() < 16 || word() != StateHash::kVersion) {
+    return std::nullopt;
+  }
+  const uint64_t count = word();
+  if (count > bytes.size() / 16 || (bytes.size() - 16 * count) % 24 != 0) {
+    return std::nullopt;
+  }
+  StateFacts out;
+  for (uint64_t i = 0; i < count; ++i) {
+    const Index index(word());
+    if (!out.samples.empty() && index <= out.samples.back().index) {
+      return std::nullopt;
+    }
+    out.samples.push_back({index, word()});
+  }
+  while (!bytes.empty()) {
+    mvcc::ReadView::KvHash& compaction = out.compactions.emplace_back();
+    compaction.hash_revision = static_cast<int64_t>(word());
+    compaction.compact_revision = static_cast<int64_t>(word());
+    compaction.hash = static_cast<uint32_t>(word());
+  }
+  return out;
+}
+
+namespace {
+
+// How far each report had come at the indexes that at least two of them know.
+class Table {
+ public:
+  explicit Table(std::span<const HashReport> reports) : reports_(reports) {
+    std::map<Index, std::vector<std::optional<uint64_t>>> rows;
+    for (size_t r = 0; r < reports.size(); ++r) {
+      for (const HashSample& sample : reports[r].facts.samples) {
+        auto& row = rows[sample.index];
+        row.resize(reports.size());
+        row[r] = sample.sum;
+      }
+    }
+    for (auto& [index, sums] : rows) {
+      if (std::count(sums.begin(), sums.end(), std::nullopt) + 2 <=
+          static_cast<ptrdiff_t>(sums.size())) {
+        rows_.push_back({index, std::move(sums)});
+      }
+    }
+  }
+  size_t size() const { return rows_.size(); }
+  Index index(size_t row) const { return rows_[row].index; }
+
+  // True if no two of them ever grew differently.
+  bool AllGrewAlike() const {
+    for (size_t a = 0; a < reports_.size(); ++a) {
+      for (size_t b = a + 1; b < reports_.size(); ++b) {
+        std::optional<uint64_t> apart;
+        for (const Row& row : rows_) {
+          if (!row.sums[a] || !row.sums[b]) {
+            continue;
+          }
+          const uint64_t now = *row.sums[a] - *row.sums[b];
+          if (apart.value_or(now) != now) {
+            return false;
+          }
+          apart = now;
+        }
+      }
+    }
+    return true;
+  }
+  // Reports by how much they grew between two rows.
+  std::map<uint64_t, std::vector<const HashReport*>> Growth(size_t after, size_t to) const {
+    std::map<uint64_t, std::vector<const HashReport*>> out;
+    for (size_t r = 0; r < reports_.size(); ++r) {
+      if (rows_[after].sums[r] && rows_[to].sums[r]) {
+        out[*rows_[to].sums[r] - *rows_[after].sums[r]].push_back(&reports_[r]);
+      }
+    }
+    return out;
+  }
+
+ private:
+  struct Row {
+    Index index;
+    std::vector<std::optional<uint64_t>> sums;
+  };
+  const std::span<const HashReport> reports_;
+  std::vector<Row> rows_;
+};
+
+bool HasQuorum(const std::vector<const HashReport*>& members, size_t quorum) {
+  return static_cast<size_t>(std::count_if(members.begin(), members.end(),
+                                           [](const HashReport* r) { return r->votes; })) >= quorum;
+}
+
+}  // namespace
+
+HashVerdict JudgeHashes(std::span<const HashReport> reports, size_t quorum) {
+  HashVerdict out;
+  const Table table(reports);
+  if (table.AllGrewAlike()) {
+    return out;
+  }
+  out.kind = HashVerdict::Kind::kUndecided;
+  std::set<MemberId> wrong;
+  // The narrowest place first. Others may be wrong elsewhere.
+  for (size_t to = 1; to < table.size(); ++to) {
+    for (size_t after = to; after-- > 0;) {
+      const auto groups = table.Growth(after, to);
+      const auto right = std::find_if(groups.begin(), groups.end(), [&](const auto& group) {
+        return HasQuorum(group.second, quorum);
+      });
+      if (groups.size() < 2) {
+        continue;
+      }
+      if (out.to == Index(0) || (right != groups.end() && wrong.empty())) {
+        out.after = table.index(after);
+        out.to = table.index(to);
+      }
+      if (right == groups.end()) {
+        continue;
+      }
+      for (auto group = groups.begin(); group != groups.end(); ++group) {
+        for (const HashReport* report : group->second) {
+          if (group != right) {
+            wrong.insert(report->member);
+          }
+        }
+      }
+    }
+  }
+  if (!wrong.empty()) {
+    out.kind = HashVerdict::Kind::kFound;
+    out.wrong.assign(wrong.begin(), wrong.end());
+  }
+  return out;
+}
+
+std::optional<int64_t> OutvotedAtCompaction(const StateFacts& own,
+                                            std::span<const HashReport> others,
+                                            size_t quorum) {
+  for (const mvcc::ReadView::KvHash& mine : own.compactions) {
+    std::map<uint32_t, size_t> votes;
+    for (const HashReport& report : others) {
+      for (const mvcc::ReadView::KvHash& theirs : report.facts.compactions) {
+        const bool same_place = theirs.hash_revision == mine.hash_revision &&
+                                theirs.compact_revision == mine.compact_revision;
+        if (report.votes && same_place && theirs.hash != mine.hash &&
+            ++votes[theirs.hash] >= quorum) {
+          return mine.hash_revision;
+        }
+      }
+    }
+  }
+  return std::nullopt;
+}
+
+}  // namespace mainstay::server

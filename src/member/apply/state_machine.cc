@@ -1,0 +1,403 @@
+#include "member/apply/state_machine.h"
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/common/check.h"
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "base/common/semver.h"
+#include "base/wire/parse.h"
+#include "member/apply/migration_step.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/request/quota.h"
+#include "member/request/request_kinds.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+bool AtLeast36(std::string_view version) {
+  return ParseServerVersion(version) >= Version{3, 6};
+}
+
+std::optional<auth::Permission> GrantedPermission(
+    const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
+  if (!grant.has_perm()) {
+    return std::nullopt;
+  }
+  return auth::Permission{grant.perm().permtype(), grant.perm().key(), grant.perm().range_end()};
+}
+
+Error ChangeAuth(RequestKind kind,
+                 const etcdserverpb::InternalRaftRequest& r,
+                 auth::Store& users,
+                 Logins& logins,
+                 backend::WriteBatch& batch) {
+  const auto drop_tokens_if_ok = [&logins](const std::string& user, Error error) {
+    if (error == Error::kOk) {
+      logins.DropUser(user);
+    }
+    return error;
+  };
+  switch (kind) {
+    case RequestKind::kAuthEnable:
+      return users.Enable(batch);
+    case RequestKind::kAuthDisable:
+      users.Disable(batch);
+      logins.Clear();
+      return Error::kOk;
+    case RequestKind::kAuthUserAdd: {
+      const auto& add = r.auth_user_add();
+      return users.AddUser(add.name(), FromBase64(add.hashedpassword()),
+                           add.options().no_password(), batch);
+    }
+    case RequestKind::kAuthUserDelete: {
+      const std::string& name = r.auth_user_delete().name();
+      return drop_tokens_if_ok(name, users.DeleteUser(name, batch));
+    }
+    case RequestKind::kAuthUserChangePassword: {
+      const auto& change = r.auth_user_change_password();
+      return drop_tokens_if_ok(
+          change.name(),
+          users.ChangePassword(change.name(), FromBase64(change.hashedpassword()), batch));
+    }
+    case RequestKind::kAuthUserGrantRole:
+      return users.GrantRole(r.auth_user_grant_role().user(), r.auth_user_grant_role().role(),
+                             batch);
+    case RequestKind::kAuthUserRevokeRole:
+      return users.RevokeRole(r.auth_user_revoke_role().name(), r.auth_user_revoke_role().role(),
+                              batch);
+    case RequestKind::kAuthRoleAdd:
+      return users.AddRole(r.auth_role_add().name(), batch);
+    case RequestKind::kAuthRoleDelete:
+      return users.DeleteRole(r.auth_role_delete().role(), batch);
+    case RequestKind::kAuthRoleGrantPermission: {
+      const auto& grant = r.auth_role_grant_permission();
+      return users.GrantPermission(grant.name(), GrantedPermission(grant), batch);
+    }
+    default: {
+      MS_CHECK(kind == RequestKind::kAuthRoleRevokePermission);
+      const auto& revoke = r.auth_role_revoke_permission();
+      return users.RevokePermission(revoke.role(), revoke.key(), revoke.range_end(), batch);
+    }
+  }
+}
+
+// One request while it is applied.
+class Execution : private mvcc::LeaseLookup {
+ public:
+  Execution(const StateMachine& state,
+            const DecodedEntry& entry,
+            Index index,
+            MonoTime now,
+            backend::WriteBatch& batch,
+            ApplyEffects* effects)
+      : s_(state), entry_(entry), index_(index), now_(now), batch_(batch), effects_(*effects) {}
+
+  // There is no default, so that the compiler names a kind that was forgotten.
+  Reply Run() {
+    switch (static_cast<RequestKind>(entry_.kind)) {
+      case RequestKind::kPut:
+        return WriteKeys<mvcc::PutResult>(mvcc::DecodePut, &mvcc::Store::Put);
+      case RequestKind::kDeleteRange:
+        return WriteKeys<mvcc::DeleteResult>(mvcc::DecodeDeleteRange, &mvcc::Store::DeleteRange);
+      case RequestKind::kTxn:
+        return WriteKeys<mvcc::TxnResult>(mvcc::DecodeTxn, &mvcc::Store::Txn);
+      case RequestKind::kCompaction:
+        return Parsed(&Execution::Compact);
+      case RequestKind::kLeaseGrant:
+        return Parsed(&Execution::GrantLease);
+      case RequestKind::kLeaseRevoke:
+        return Parsed(&Execution::RevokeLease);
+      case RequestKind::kLeaseCheckpoint:
+        return Parsed(&Execution::CheckpointLeases);
+      case RequestKind::kAlarm:
+        return Parsed(&Execution::ChangeAlarm);
+      case RequestKind::kClusterVersionSet:
+        return Parsed(&Execution::SetClusterVersion);
+      case RequestKind::kClusterMemberAttrSet:
+        return Parsed(&Execution::SetMemberAttributes);
+      case RequestKind::kDowngradeInfoSet:
+        return Parsed(&Execution::SetDowngradeInfo);
+      case RequestKind::kMigrate:
+        return Parsed(&Execution::Migrate);
+      case RequestKind::kAuthenticate:
+        return Parsed(&Execution::LogIn);
+      case RequestKind::kAuthEnable:
+      case RequestKind::kAuthDisable:
+      case RequestKind::kAuthUserAdd:
+      case RequestKind::kAuthUserDelete:
+      case RequestKind::kAuthUserChangePassword:
+      case RequestKind::kAuthUserGrantRole:
+      case RequestKind::kAuthUserRevokeRole:
+      case RequestKind::kAuthRoleAdd:
+      case RequestKind::kAuthRoleDelete:
+      case RequestKind::kAuthRoleGrantPermission:
+      case RequestKind::kAuthRoleRevokePermission:
+        return ChangeUsers();
+      case RequestKind::kRange:
+      case RequestKind::kAuthStatus:
+      case RequestKind::kAuthUserGet:
+      case RequestKind::kAuthUserList:
+      case RequestKind::kAuthRoleGet:
+      case RequestKind::kAuthRoleList:
+      case RequestKind::kDowngradeVersionTest:
+        break;  // reads have no effect
+    }
+    return {};
+  }
+
+ private:
+  bool Exists(LeaseId id) const override { return s_.lessor.Exists(id); }
+
+  template <class Request>
+  Reply Parsed(Reply (Execution::*apply)(const Request&)) {
+    Request request;
+    return wire::Parse(entry_.request, &request) ? (this->*apply)(request)
+                                                 : SkipMalformed(entry_, index_);
+  }
+
+  template <class Result>
+  static Reply ReplyOf(ErrorOr<Result> result) {
+    return result.ok() ? Reply{.body = *std::move(result)} : Reply{.error = result.error()};
+  }
+
+  Error Authorize(std::span<const Operation> operations) const {
+    return s_.authorizer.Check({entry_.header.username, entry_.header.auth_revision}, operations);
+  }
+
+  void ReattachLeasedKeys() {
+    for (const mvcc::LeaseChange& change : lease_changes_) {
+      s_.lessor.Reattach(change.key, change.from, change.to);
+    }
+  }
+
+  template <class Result, class Request, class Method>
+  Reply WriteKeys(bool (*decode)(std::string_view, Request*), Method write) {
+    Request request;
+    if (!decode(entry_.request, &request)) {
+      return SkipMalformed(entry_, index_);
+    }
+    if (s_.authorizer.enabled()) {
+      std::vector<Operation> operations;
+      Flatten(request, &operations);
+      if (const Error error = Authorize(operations); error != Error::kOk) {
+        return {.error = error};
+      }
+    }
+    Reply reply = ReplyOf<Result>((s_.store.*write)(request, context_));
+    ReattachLeasedKeys();
+    return reply;
+  }
+
+  // Permission is checked before it is proposed, because members also compact on their own.
+  Reply Compact(const etcdserverpb::CompactionRequest& request) {
+    const int64_t previous = s_.store.compact_revision();
+    const Error error = s_.store.Compact(request.revision(), batch_);
+    if (error == Error::kOk) {
+      effects_.compaction = CompactionBegun{request.revision(), previous, {}};
+    }
+    // As in etcd, a refused compaction also waits for the running removal.
+    effects_.awaits_removal = request.physical() && s_.store.compacting() &&
+                              (error == Error::kOk || error == Error::kCompacted);
+    return {.error = error};
+  }
+
+  Reply GrantLease(const etcdserverpb::LeaseGrantRequest& request) {
+    const LeaseId id(request.id());
+    if (id == LeaseId(0)) {
+      return {.error = Error::kLeaseNotFound};  // as etcd
+    }
+    const ErrorOr<int64_t> ttl = s_.lessor.Grant(id, request.ttl(), now_, batch_);
+    return ttl.ok() ? Reply{.body = LeaseGrantResult{id, *ttl}} : Reply{.error = ttl.error()};
+  }
+
+  Reply RevokeLease(const etcdserverpb::LeaseRevokeRequest& request) {
+    const Operation revoke{.access = Access::kWriteLease, .lease = LeaseId(request.id())};
+    if (const Error error = Authorize({&revoke, 1}); error != Error::kOk) {
+      return {.error = error};
+    }
+    const ErrorOr<std::vector<std::string>> keys = s_.lessor.Revoke(revoke.lease, batch_);
+    if (keys.ok()) {
+      s_.store.DeleteKeys(*keys, context_);
+      ReattachLeasedKeys();
+    }
+    return {.error = keys.error()};
+  }
+
+  Reply CheckpointLeases(const etcdserverpb::LeaseCheckpointRequest& request) {
+    std::vector<lease::Checkpoint> checkpoints;
+    for (const etcdserverpb::LeaseCheckpoint& checkpoint : request.checkpoints()) {
+      checkpoints.push_back({LeaseId(checkpoint.id()), checkpoint.remaining_ttl()});
+    }
+    const bool persist = AtLeast36(s_.cluster.view()->cluster_version);
+    s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_);
+    return {};
+  }
+
+  Reply ChangeAlarm(const etcdserverpb::AlarmRequest& request) {
+    AlarmResult result;
+    const AlarmMember alarm{MemberId(request.memberid()), static_cast<AlarmType>(request.alarm())};
+    switch (request.action()) {
+      case etcdserverpb::AlarmRequest::GET:
+        result.alarms = s_.alarms.Get(alarm.type);
+        break;
+      case etcdserverpb::AlarmRequest::ACTIVATE:
+        if (alarm.type == AlarmType::kNone) {
+          break;
+        }
+        if (s_.alarms.Activate(alarm, batch_)) {
+          MS_LOG(kWarn, "alarm raised")
+              .Str("alarm", AlarmName(alarm.type))
+              .Hex("from", alarm.member.value());
+        }
+        result.alarms.push_back(alarm);
+        break;
+      case etcdserverpb::AlarmRequest::DEACTIVATE:
+        if (s_.alarms.Deactivate(alarm, batch_)) {
+          MS_LOG(kWarn, "alarm disarmed")
+              .Str("alarm", AlarmName(alarm.type))
+              .Hex("from", alarm.member.value());
+          result.alarms.push_back(alarm);
+          effects_.corruption_cleared = alarm.type == AlarmType::kCorrupt;
+        }
+        break;
+      default:
+        break;  // etcd logs any action that a client sends, and applies it without effect
+    }
+    return {.body = std::move(result)};
+  }
+
+  // The storage version follows in the same batch, so that all members agree on both.
+  Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
+    const std::string before = s_.cluster.view()->cluster_version;
+    const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
+    MS_LOG(kInfo, before.empty() ? "set initial cluster version" : "updated cluster version")
+        .Hex("cluster-id", s_.cluster.view()->cluster_id.value())
+        .Hex("local-member-id", s_.self.value())
+        .Str("cluster-version", next);
+    MS_LOG(kInfo, "enabled capabilities for version").Str("cluster-version", next);
+    if (AtLeast36(request.ver())) {
+      backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, request.ver());
+    } else if (AtLeast36(s_.cluster.view()->cluster_version)) {
+      backend::DeleteRow(batch_, kMetaBucket, kStorageVersionKey);  // a downgrade to 3.5
+    }
+    s_.cluster.SetClusterVersion(request.ver(), batch_);
+    effects_.cluster_changed = true;
+    return {};
+  }
+
+  Reply SetMemberAttributes(const membershippb::ClusterMemberAttrSetRequest& request) {
+    const membershippb::Attributes& attributes = request.member_attributes();
+    const auto& urls = attributes.client_urls();
+    return {.error = s_.cluster.SetAttributes(MemberId(request.member_id()), attributes.name(),
+                                              {urls.begin(), urls.end()}, batch_)};
+  }
+
+  Reply SetDowngradeInfo(const membershippb::DowngradeInfoSetRequest& request) {
+    membership::DowngradeInfo info;
+    info.enabled = request.enabled();
+    if (request.enabled()) {
+      info.target_version = request.ver();
+      MS_LOG(kInfo, "The server is ready to downgrade").Str("target-version", info.target_version);
+    }
+    s_.cluster.SetDowngrade(std::move(info), batch_);
+    return {};
+  }
+
+  Reply Migrate(const migrationpb::StepRequest& step) {
+    const Operation admin{.access = Access::kAdmin};
+    if (const Error error = Authorize({&admin, 1}); error != Error::kOk) {
+      return {.error = error};
+    }
+    const bool was_migrating = s_.cluster.migrating();
+    MigrationOutcome outcome = ApplyMigrationStep(s_, step, context_);
+    ReattachLeasedKeys();
+    effects_.migration_step = outcome.result.refusal.empty();
+    effects_.cluster_changed = was_migrating != s_.cluster.migrating();
+    // With the source's version, that etcd can come back member by member.
+    if (!outcome.cluster_version.empty()) {
+      membershippb::ClusterVersionSetRequest version;
+      version.set_ver(outcome.cluster_version);
+      SetClusterVersion(version);
+    }
+    return {.body = std::move(outcome.result)};
+  }
+
+  Reply LogIn(const etcdserverpb::InternalAuthenticateRequest& request) {
+    return ReplyOf(s_.logins.Apply(request.name(), request.simple_token(), index_));
+  }
+
+  Reply ChangeUsers() {
+    etcdserverpb::InternalRaftRequest request;
+    if (!wire::Parse(EncodeEntry({}, entry_.kind, entry_.request).view(), &request)) {
+      return SkipMalformed(entry_, index_);
+    }
+    const Operation admin{.access = Access::kAdmin};
+    if (const Error error = Authorize({&admin, 1}); error != Error::kOk) {
+      return {.error = error};
+    }
+    const auto kind = static_cast<RequestKind>(entry_.kind);
+    return {.error = ChangeAuth(kind, request, s_.users, s_.logins, batch_)};
+  }
+
+  const StateMachine& s_;
+  const DecodedEntry& entry_;
+  const Index index_;
+  const MonoTime now_;
+  backend::WriteBatch& batch_;
+  ApplyEffects& effects_;
+  std::vector<mvcc::LeaseChange> lease_changes_;
+  mvcc::WriteContext context_{batch_, *this, lease_changes_};
+};
+
+// Refuses a change of keys or leases that an alarm forbids.
+Error ForbiddenBy(const Alarms& alarms, const DecodedEntry& entry) {
+  if (alarms.corrupt()) {
+    return Error::kCorrupt;
+  }
+  return alarms.no_space() && RequestCost(entry.kind, entry.request) > 0 ? Error::kNoSpace
+                                                                         : Error::kOk;
+}
+
+}  // namespace
+
+Reply StateMachine::Apply(const DecodedEntry& entry,
+                          Index index,
+                          MonoTime now,
+                          backend::WriteBatch& batch,
+                          ApplyEffects* effects) const {
+  MS_CHECK(entry.supported);
+  const RequestScope scope = FindRequestKind(entry.kind)->scope;
+  // Until the hand-over only the source's changes count, not even this cluster's auto-compaction.
+  if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
+      entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
+    return {.error = Error::kUnhealthy, .revision = store.revision()};
+  }
+  const Error forbidden = scope == RequestScope::kKeys ? ForbiddenBy(alarms, entry) : Error::kOk;
+  if (forbidden != Error::kOk) {
+    return {.error = forbidden, .revision = store.revision()};
+  }
+  const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
+  Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
+  // A request over the quota is still applied, because quotas may differ among members, but it is
+  // answered with kNoSpace. The alarm then stops later ones everywhere (etcd:
+  // server/etcdserver/apply/quota.go).
+  if (over && reply.error == Error::kOk) {
+    effects->over_quota = true;
+    reply = {.error = Error::kNoSpace};
+  }
+  reply.revision = store.revision();
+  return reply;
+}
+
+Reply SkipMalformed(const DecodedEntry& entry, Index index) {
+  MS_LOG(kError, "skipped a malformed log entry")
+      .Unsigned("index", index.value())
+      .Str("request", RequestTypeName(entry.kind));
+  return {.error = Error::kInternal};
+}
+
+}  // namespace mainstay::server

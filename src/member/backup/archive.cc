@@ -1,0 +1,429 @@
+#include "member/backup/archive.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/text.h"
+#include "member/backup/crypto.h"
+#include "member/request/entry_codec.h"
+#include "raft/codec.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr uint64_t kFormat = 1;
+constexpr uint64_t kPieceEntriesMax = 1 << 20;
+// Escaping can make a text six times as long.
+constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
+// A field of InternalRaftRequest that only archived entries have. The state machine ignores it.
+constexpr uint32_t kFingerprintField = 20100;
+constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
+
+std::string FormatWallTime(const char* format, WallTime time) {
+  return absl::FormatTime(format, absl::FromUnixNanos(time.count()), absl::UTCTimeZone());
+}
+
+std::optional<WallTime> ParseWallTime(const char* format, const std::string& text) {
+  absl::Time time;
+  if (!absl::ParseTime(format, text, &time, nullptr) || time < absl::UnixEpoch() ||
+      time > absl::FromCivil(absl::CivilYear(2201), absl::UTCTimeZone())) {
+    return std::nullopt;
+  }
+  return WallTime(absl::ToUnixNanos(time));
+}
+
+std::optional<Label> LabelOf(std::string_view name, std::string_view suffix) {
+  return name.ends_with(suffix) ? Label::Parse(name.substr(0, name.size() - suffix.size()))
+                                : std::nullopt;
+}
+
+Status CheckFormat(const std::string& name, const Json& json) {
+  if (json["format"].Unsigned() > kFormat) {
+    return absl::UnimplementedError(name + " has the format of a newer version of Mainstay");
+  }
+  return absl::OkStatus();
+}
+
+// Fingerprints are not encrypted, so they must not help to guess a key or a value.
+std::string IdentityOf(const raft::Entry& entry) {
+  server::DecodedEntry decoded;
+  if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
+      decoded.header.id != 0) {
+    return fmt::format("{} {} {}", decoded.header.id, decoded.header.wall_time_ns,
+                       entry.data.size());
+  }
+  return std::string(entry.data.view());
+}
+
+// The fingerprint of the point after a request entry. It does not depend on earlier entries.
+std::string FingerprintOfRequest(const raft::Entry& entry) {
+  for (WireReader reader(entry.data.view()); reader.Next();) {
+    if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kDigestBytes) {
+      return std::string(reader.bytes());
+    }
+  }
+  return Sha256Of(
+      fmt::format(" {} {} {}", entry.index.value(), entry.term.value(), IdentityOf(entry)));
+}
+
+bool DecodeEntries(const Buffer& bytes, LogPiece* piece) {
+  const char* at = bytes.data();
+  const char* const end = at + bytes.size();
+  uint64_t index = piece->before.index;
+  while (at != end && piece->entries.size() < kPieceEntriesMax) {
+    uint64_t size = 0;
+    if (!ConsumeVarint(&at, end, &size) || size > static_cast<uint64_t>(end - at)) {
+      return false;
+    }
+    StatusOr<raft::Entry> entry =
+        raft::DecodeEntry(bytes.Slice(static_cast<size_t>(at - bytes.data()), size));
+    if (!entry.ok() || entry->index.value() != ++index) {
+      return false;
+    }
+    piece->entries.push_back(*std::move(entry));
+    at += size;
+  }
+  return at == end && index == piece->label.index;
+}
+
+}  // namespace
+
+std::string TimeText(WallTime time) {
+  return FormatWallTime("%Y-%m-%dT%H:%M:%E3SZ", time);
+}
+
+std::optional<WallTime> ParseTimeText(const std::string& text) {
+  return ParseWallTime(absl::RFC3339_full, text);
+}
+
+bool IsBadObject(const Status& status) {
+  return absl::IsDataLoss(status) || absl::IsNotFound(status) || absl::IsUnauthenticated(status) ||
+         absl::IsUnimplemented(status);
+}
+
+bool IsRequest(const raft::Entry& entry) {
+  return !entry.is_conf_change() && !entry.data.empty();
+}
+
+LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries) {
+  size_t from = entries.size();
+  while (from > 0 && !IsRequest(entries[--from])) {
+  }
+  for (const raft::Entry& entry : entries.subspan(from)) {
+    point.index = entry.index.value();
+    if (IsRequest(entry)) {
+      point.fingerprint = Hex(FingerprintOfRequest(entry));
+    } else if (!point.fingerprint.empty()) {
+      point.fingerprint = Hex(Sha256Of(fmt::format("{} {} {} {}", point.fingerprint, point.index,
+                                                   entry.term.value(), IdentityOf(entry))));
+    }
+  }
+  return point;
+}
+
+void ReplaceRequest(std::string_view payload, raft::Entry* entry) {
+  std::string data(payload);
+  AppendBytesField(&data, kFingerprintField, FingerprintOfRequest(*entry));
+  entry->data = Buffer::Copy(data);
+}
+
+std::string Label::Text() const {
+  return fmt::format("{:08x}-{:016x}-{}-{}{}", series, index, FormatWallTime(kLabelTime, time),
+                     revision, first == 0 ? "" : fmt::format("-{:x}", first));
+}
+
+std::optional<Label> Label::Parse(std::string_view text) {
+  std::vector<std::string> parts = Split(text, '-');
+  parts.resize(5);
+  const Label out{.series = ToInteger<uint32_t>(parts[0], 16).value_or(0),
+                  .index = static_cast<uint64_t>(ToInteger<int64_t>(parts[1], 16).value_or(0)),
+                  .time = ParseWallTime("%E4Y%m%dT%H%M%E*SZ", parts[2]).value_or(WallTime(0)),
+                  .revision = ToInteger<int64_t>(parts[3]).value_or(0),
+                  .first = ToInteger<uint64_t>(parts[4], 16).value_or(0)};
+  // A part that did not parse does not print the same.
+  return out.Text() == text && out.series > 0 && out.index > 0 && out.first <= out.index
+             ? std::optional(out)
+             : std::nullopt;
+}
+
+std::string HistoryDir::Path() const {
+  return suffix == 0 ? fmt::format("{:016x}/", cluster.value())
+                     : fmt::format("{:016x}-{:016x}/", cluster.value(), suffix);
+}
+
+void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
+  if (!earlier || (history.id != 0 && earlier->history.id != history.id)) {
+    return;
+  }
+  history.id = earlier->history.id;
+  if (history.parent == 0) {
+    history.parent = earlier->history.parent;
+  }
+  if (history.first_revision == 0) {
+    history.first_revision = earlier->history.first_revision;
+  }
+  if (earlier->parent_seen != WallTime(0)) {
+    parent_seen = earlier->parent_seen;
+    replaced = earlier->replaced;
+    replaced_seen = earlier->replaced_seen;
+  }
+}
+
+std::string HistoryToJson(const std::optional<HistoryRecord>& record) {
+  if (!record) {
+    return "null";
+  }
+  const History& history = record->history;
+  return fmt::format(
+      R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
+      R"("replaced":"{:016x}","replaced_seen":"{}","origin":{},"members":{}}})",
+      history.id, history.parent, TimeText(record->parent_seen), NameOf(history.start),
+      history.first_revision, record->replaced, TimeText(record->replaced_seen),
+      JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
+      JsonString(record->members.substr(0, kHistoryTextBytesMax)));
+}
+
+std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
+  if (!json.exists() || json.is_null()) {
+    return std::nullopt;
+  }
+  HistoryRecord out{
+      .history = {.id = ToInteger<uint64_t>(json["id"].String(), 16).value_or(0),
+                  .parent = ToInteger<uint64_t>(json["parent"].String(), 16).value_or(0),
+                  .first_revision = json["first_revision"].Signed(),
+                  .origin = json["origin"].String()},
+      .members = json["members"].String(),
+      .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0)),
+      .replaced = ToInteger<uint64_t>(json["replaced"].String(), 16).value_or(0),
+      .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0))};
+  for (const HistoryStart start :
+       {HistoryStart::kBootstrapped, HistoryStart::kRestored, HistoryStart::kForced}) {
+    if (json["start"].String() == NameOf(start)) {
+      out.history.start = start;
+    }
+  }
+  return out;
+}
+
+Archive::Archive(Target& target, const Packer& packer, HistoryDir dir)
+    : target_(target), packer_(packer), dir_(dir), folder_(dir.Path()) {}
+
+StatusOr<std::vector<HistoryDir>> Archive::ListDirs(Target& target) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, target.List("", ""));
+  std::vector<HistoryDir> out;
+  for (const std::string& name : names) {
+    std::vector<std::string> parts = Split(name, '-');
+    parts.resize(2);
+    const HistoryDir dir{ClusterId(ToInteger<uint64_t>(parts[0], 16).value_or(0)),
+                         ToInteger<uint64_t>(parts[1], 16).value_or(0)};
+    if (dir.Path() == name + "/") {
+      out.push_back(dir);
+    }
+  }
+  return out;
+}
+
+std::string Archive::SnapshotName(const Label& backup) const {
+  return folder_ + "snapshots/" + backup.Text() + (packer_.encrypts() ? ".db.enc" : ".db.zst");
+}
+
+std::string Archive::ManifestName(const Label& backup) const {
+  return folder_ + "snapshots/" + backup.Text() + ".json";
+}
+
+std::string Archive::PieceName(const Label& label) const {
+  return folder_ + "log/" + label.Text() + ".log";
+}
+
+Status Archive::PutAndCompare(const std::string& name, const std::string& bytes) {
+  MS_RETURN_IF_ERROR(target_.Put(name, bytes));
+  MS_ASSIGN_OR_RETURN(const std::string stored, target_.Get(name, 0, bytes.size() + 1));
+  if (stored != bytes) {
+    MS_RETURN_IF_ERROR(target_.Remove(name));
+    return DataLoss(name + " reads back with other bytes than were written");
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
+                      target_.List(folder_ + "snapshots/", ""));
+  std::vector<Label> out;
+  for (const std::string& name : names) {
+    if (const auto label = LabelOf(name, ".json"); label && label->first == 0) {
+      out.push_back(*label);
+    }
+    const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
+    if (label && orphans != nullptr &&
+        !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
+      // A listing may be stale, and the caller removes what is named here.
+      const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
+      if (absl::IsNotFound(manifest)) {
+        orphans->push_back(*label);
+      } else {
+        MS_RETURN_IF_ERROR(manifest);
+      }
+    }
+  }
+  return out;
+}
+
+Status Archive::WriteManifest(const Manifest& m) {
+  const std::string json = fmt::format(
+      R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
+      R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
+      R"("fingerprint":"{}","auth_enabled":{},"history":{}}})",
+      kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
+      TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history));
+  const std::string name = ManifestName(m.label);
+  return PutAndCompare(name, packer_.Sign(name, json));
+}
+
+StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
+  const std::string name = ManifestName(backup);
+  MS_ASSIGN_OR_RETURN(const std::string document, target_.Get(name, 0, kDocumentBytesMax));
+  MS_ASSIGN_OR_RETURN(const Json json, packer_.Verify(name, document));
+  MS_RETURN_IF_ERROR(CheckFormat(name, json));
+  Manifest out{.label = backup,
+               .fingerprint = json["fingerprint"].String(),
+               .member = json["member"].String(),
+               .version = json["version"].String(),
+               .compact_revision = json["compact_revision"].Signed(),
+               .hash = static_cast<uint32_t>(json["hash"].Unsigned()),
+               .keys = json["keys"].Signed(),
+               .size = json["size"].Unsigned(),
+               .packed_size = json["packed_size"].Unsigned(),
+               .sha256 = json["sha256"].String(),
+               .auth_enabled = json["auth_enabled"].Bool(),
+               .history = HistoryFromJson(json["history"])};
+  if (!json.ok() || out.packed_size == 0) {
+    return DataLoss(name + " is damaged: it is no manifest");
+  }
+  MS_ASSIGN_OR_RETURN(const std::string end,
+                      target_.Get(SnapshotName(backup), out.packed_size - 1, 2));
+  if (end.size() != 1) {
+    return DataLoss(fmt::format("{} is damaged: it does not have {} bytes", SnapshotName(backup),
+                                out.packed_size));
+  }
+  return out;
+}
+
+Status Archive::ReadSnapshot(const Manifest& manifest,
+                             const std::function<Status(std::string_view)>& sink) {
+  const std::string name = SnapshotName(manifest.label);
+  RunningSha256 sha;
+  uint64_t offset = 0;
+  MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeadBytes));
+  for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeadBytes;
+       ++number) {
+    // Each request also fetches the head of the next frame.
+    const size_t size = std::min(Packer::FrameBytes(head), PackedBytesMax(kFrameBytes));
+    MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeadBytes));
+    MS_ASSIGN_OR_RETURN(
+        const std::string plain,
+        packer_.Unpack(name, number, std::string_view(bytes).substr(0, size), kFrameBytes));
+    sha.Add(plain);
+    MS_RETURN_IF_ERROR(sink(plain));
+    head = bytes.substr(std::min(size, bytes.size()));
+    offset += size;
+  }
+  return Hex(sha.Digest()) == manifest.sha256
+             ? absl::OkStatus()
+             : DataLoss(name + " is damaged: its SHA-256 is not the manifest's");
+}
+
+Status Archive::RemoveBackup(const Label& backup) {
+  MS_RETURN_IF_ERROR(target_.Remove(ManifestName(backup)));
+  return target_.Remove(SnapshotName(backup));
+}
+
+StatusOr<std::vector<Label>> Archive::ListPieces(const Label& after) {
+  MS_ASSIGN_OR_RETURN(
+      const std::vector<std::string> names,
+      target_.List(folder_ + "log/", fmt::format("{:08x}-{:016x}", after.series, after.index + 1)));
+  std::vector<Label> out;
+  for (const std::string& name : names) {
+    if (const auto label = LabelOf(name, ".log"); label && label->first != 0) {
+      out.push_back(*label);
+    }
+  }
+  return out;
+}
+
+StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
+  // The pieces before the last backup of the oldest series cannot be the end of anything.
+  Label after;
+  for (size_t i = 0; i < backups.size() && backups[i].series == backups.front().series; ++i) {
+    after = backups[i];
+  }
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, ListPieces(after));
+  all.insert(all.end(), backups.begin(), backups.end());
+  std::sort(all.begin(), all.end());
+  std::vector<TimelineEnd> out;
+  for (const Label& label : all) {
+    if (out.empty() || out.back().last.series != label.series) {
+      out.emplace_back();
+    }
+    out.back() = {label, std::max(out.back().revision, label.revision)};
+  }
+  return out;
+}
+
+Status Archive::WritePiece(const LogPiece& piece) {
+  MS_CHECK(piece.label.first == piece.before.index + 1 &&
+           piece.label.index == piece.before.index + piece.entries.size());
+  const std::string name = PieceName(piece.label);
+  std::string plain = fmt::format(
+      R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{},)"
+      R"("auth_enabled":{}}})",
+      kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.as_of.count(),
+      piece.keys, piece.auth_enabled);
+  plain += '\n';
+  for (const raft::Entry& entry : piece.entries) {
+    const size_t size = raft::EntrySize(entry);
+    AppendVarint(&plain, size);
+    plain.resize(plain.size() + size);
+    raft::PutEntry(&plain[plain.size() - size], entry);
+  }
+  return PutAndCompare(name, packer_.Pack(name, 0, plain));
+}
+
+StatusOr<LogPiece> Archive::ReadPiece(const Label& label, size_t bytes_max) {
+  const std::string name = PieceName(label);
+  MS_ASSIGN_OR_RETURN(const std::string frame, target_.Get(name, 0, PackedBytesMax(bytes_max)));
+  MS_ASSIGN_OR_RETURN(const std::string plain, packer_.Unpack(name, 0, frame, bytes_max));
+  const std::string_view text = plain;
+  const std::string_view head = text.substr(0, std::min(text.find('\n'), kDocumentBytesMax));
+  const Json json(head);
+  MS_RETURN_IF_ERROR(CheckFormat(name, json));
+  LogPiece out{.label = label,
+               .before = {label.first - 1, json["follows"].String()},
+               .not_before = WallTime(json["not_before"].Signed()),
+               .as_of = WallTime(json["as_of"].Signed()),
+               .keys = json["keys"].Signed(),
+               .auth_enabled = json["auth_enabled"].Bool()};
+  if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
+      !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
+    return DataLoss(name + " is damaged: it does not hold the entries that its name says");
+  }
+  return out;
+}
+
+Status Archive::RemovePiece(const Label& label) {
+  return target_.Remove(PieceName(label));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,136 @@
+#include "member/backup/backup_lease.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/text.h"
+#include "base/env/random.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr int kPatienceRounds = 3;
+constexpr std::chrono::seconds kPatienceExtra{1};
+// A member that would offer the duty at once lets the others go first.
+constexpr int kReluctantRounds = 2;
+// After an installed snapshot a member does not recognise its own history for a moment.
+constexpr int kForeignChangesMax = 3;
+
+// Older versions do not record --backup-log-every. This is its default.
+constexpr int64_t kAssumedLogEveryMs = 5000;
+
+// The member with the lowest rank should hold the lease.
+int RankOf(const DutyRecord& record) {
+  return record.gap ? 2 : record.offered ? 1 : 0;
+}
+
+std::string DutyName(const Archive& archive) {
+  return archive.folder() + "duty.json";
+}
+
+StatusOr<DutyRecord> ParseDutyRecord(const Archive& archive, std::string_view document) {
+  MS_ASSIGN_OR_RETURN(const Json json, archive.packer().Verify(DutyName(archive), document));
+  DutyRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
+                 .offered = json["offered"].Bool(),
+                 .point = {json["index"].Unsigned(), json["fingerprint"].String()},
+                 .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
+                 .series = static_cast<uint32_t>(json["series"].Unsigned()),
+                 .saved = json["saved"].Unsigned(),
+                 .log_failing = json["log_failing"].Bool(),
+                 .gap = json["gap"].Bool(),
+                 .revision = json["revision"].Signed(),
+                 .keys = json["keys"].Signed(),
+                 .log_every = std::chrono::milliseconds(json["log_every_ms"].exists()
+                                                            ? json["log_every_ms"].Signed()
+                                                            : kAssumedLogEveryMs),
+                 .history = HistoryFromJson(json["history"])};
+  if (!json.ok()) {
+    return DataLoss(DutyName(archive) + " is damaged");
+  }
+  return out;
+}
+
+}  // namespace
+
+StatusOr<DutyRecord> ReadDutyRecord(Archive& archive) {
+  MS_ASSIGN_OR_RETURN(const std::string document,
+                      archive.target().Get(DutyName(archive), 0, kDocumentBytesMax));
+  return ParseDutyRecord(archive, document);
+}
+
+Duty::Duty(Archive& archive, const Clock& clock, std::chrono::nanoseconds round)
+    : archive_(archive), clock_(clock), round_(round) {}
+
+Status Duty::Read() {
+  read_began_ = clock_.Now();
+  StatusOr<std::string> document = archive_.target().Get(DutyName(archive_), 0, kDocumentBytesMax);
+  if (absl::IsNotFound(document.status())) {
+    document = std::string();
+  }
+  if (!document.ok()) {
+    seen_.reset();  // the holder could probably not write meanwhile, so the wait starts again
+    return document.status();
+  }
+  // Our last write may have failed, so an unchanged object is still ours.
+  held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
+  last_held_ = held_ ? *document : "";
+  changed_ = seen_ != *document;
+  if (changed_) {
+    seen_ = *std::move(document);
+    seen_since_ = clock_.Now();
+    const StatusOr<DutyRecord> parsed = ParseDutyRecord(archive_, *seen_);
+    record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
+  }
+  // The holder's round has four requests, which are as slow as this one.
+  patience_ = kPatienceRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kPatienceExtra;
+  return absl::OkStatus();
+}
+
+Status Duty::Write(const DutyRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
+  MS_CHECK(seen_.has_value());
+  if (clock_.Now() - read_began_ > patience_) {
+    return absl::OkStatus();  // another member may have taken over since the read
+  }
+  if (!held_) {
+    const bool known = record_ && is_own(record_->point);
+    foreign_changes_ = known || seen_->empty()
+                           ? 0
+                           : std::min(foreign_changes_ + (changed_ ? 1 : 0), kForeignChangesMax);
+    const auto wait =
+        (seen_->empty() ? MonoTime(0) : patience_) + RankOf(own) * kReluctantRounds * round_;
+    const bool invited = known && (record_->member == own.member || RankOf(own) < RankOf(*record_));
+    if (!invited && std::max(read_began_ - seen_since_, MonoTime(0)) < wait) {
+      return foreign_changes_ < kForeignChangesMax ? absl::OkStatus()
+                                                   : absl::AlreadyExistsError(
+                                                         "a member with another key, or a copy of "
+                                                         "this cluster, writes to the target");
+    }
+  }
+  foreign_changes_ = 0;
+  const std::string name = DutyName(archive_);
+  last_written_ = archive_.packer().Sign(
+      name,
+      fmt::format(R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
+                  R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
+                  R"("log_every_ms":{},"history":{},"nonce":{}}})",
+                  own.member.value(), own.offered, own.point.index, own.point.fingerprint,
+                  TimeText(own.as_of), own.series, own.saved, own.log_failing, own.gap,
+                  own.revision, own.keys, own.log_every.count(), HistoryToJson(own.history),
+                  SystemRandom().Next64()));
+  Status status = archive_.target().Put(name, last_written_);
+  if (absl::IsResourceExhausted(status) && !held_) {
+    // The upload of a member that died may be what fills the target.
+    status.Update(archive_.target().AbortUploads(archive_.folder()));
+  }
+  return status;
+}
+
+}  // namespace mainstay::backup

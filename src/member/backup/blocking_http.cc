@@ -1,0 +1,90 @@
+#include "member/backup/blocking_http.h"
+
+#include <chrono>
+#include <csignal>
+#include <future>
+#include <memory>
+#include <string_view>
+#include <utility>
+
+#include "fmt/format.h"
+
+namespace mainstay::backup {
+
+BlockingHttp::~BlockingHttp() {
+  if (loop_ == nullptr) {
+    return;
+  }
+  std::promise<Status> closed;
+  const std::future<Status> result = closed.get_future();
+  loop_->Post([&] {
+    client_.reset();
+    closed.set_value(absl::OkStatus());
+  });
+  result.wait();
+  loop_->Stop();
+}
+
+StatusOr<HttpAnswer> BlockingHttp::Call(net::ClientRequest request,
+                                        size_t body_bytes_max,
+                                        const Proceed& proceed) {
+  MS_RETURN_IF_ERROR(proceed());
+  if (loop_ == nullptr) {
+    std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes to its socket without MSG_NOSIGNAL
+    auto loop = std::make_unique<net::Loop>("backup-io", SystemClock());
+    MS_RETURN_IF_ERROR(loop->Start());
+    loop_ = std::move(loop);
+  }
+  std::promise<Status> done;
+  std::future<Status> result = done.get_future();
+  loop_->Post([&] {
+    if (client_ == nullptr) {
+      constexpr std::chrono::seconds kWait(10);
+      client_ =
+          std::make_unique<net::Client>(*loop_, net::ClientOptions{.tls = tls_.get(),
+                                                                   .dial_timeout = kWait,
+                                                                   .handshake_timeout = kWait,
+                                                                   .idle_timeout = kWait,
+                                                                   .unacked_timeout = 3 * kWait});
+    }
+    done_ = std::move(done);
+    answer_ = {};
+    body_bytes_max_ = body_bytes_max;
+    client_->ResetBackoff(url_);  // the caller sets the pace of retries
+    exchange_ = client_->Start(url_, std::move(request), *this);
+  });
+  while (result.wait_for(kProceedPeriod) != std::future_status::ready) {
+    if (const Status wanted = proceed(); !wanted.ok()) {
+      loop_->Post([this, wanted] { End(wanted); });
+      break;
+    }
+  }
+  MS_RETURN_IF_ERROR(result.get());
+  return std::move(answer_);
+}
+
+void BlockingHttp::OnHead(int status, const net::Headers& headers) {
+  answer_.status = status;
+  answer_.etag = headers.Get("etag");
+}
+
+void BlockingHttp::OnBody(std::string_view bytes) {
+  if (answer_.body.size() + bytes.size() > body_bytes_max_) {
+    return End(
+        Unavailable(fmt::format("{} answers with more than {} bytes", url_.text, body_bytes_max_)));
+  }
+  answer_.body += bytes;
+}
+
+void BlockingHttp::OnEnd(const net::Ended& ended) {
+  End(ended.ok() ? absl::OkStatus() : Unavailable(url_.text + ": " + ended.reason));
+}
+
+void BlockingHttp::End(Status status) {
+  if (exchange_ != nullptr) {
+    exchange_.reset();
+    done_.set_value(std::move(status));
+  }
+}
+
+}  // namespace mainstay::backup

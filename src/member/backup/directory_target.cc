@@ -1,0 +1,233 @@
+// A directory as a Target. A system call on a network file system can hang and cannot be
+// interrupted, so each call runs on a thread that the caller can abandon.
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdint>
+#include <ctime>
+#include <functional>
+#include <future>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/cleanup/cleanup.h"
+#include "fmt/format.h"
+
+#include "base/env/clock.h"
+#include "base/env/file_system.h"
+#include "base/env/random.h"
+#include "member/backup/target.h"
+#include "net/io/detached_thread.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr long kHangingCallsMax = 4;
+constexpr size_t kFileWriteBytes = 256 << 10;
+// A small object's temporary file of this age belongs to no running call.
+constexpr time_t kStalePartSeconds = 3600;
+
+std::string ParentOf(const std::string& path) {
+  return path.substr(0, path.rfind('/'));
+}
+
+// Makes the folders of `path` below `root`, and never `root` itself.
+Status MakeFolders(const std::string& root, const std::string& path) {
+  for (size_t at = path.find('/', root.size()); at != std::string::npos;
+       at = path.find('/', at + 1)) {
+    const std::string folder = path.substr(0, at);
+    if (::mkdir(folder.c_str(), 0700) == 0) {
+      MS_RETURN_IF_ERROR(PosixFileSystem().SyncDir(ParentOf(folder)));
+    } else if (errno != EEXIST) {
+      return ErrnoStatus("create directory " + folder, errno);
+    }
+  }
+  return absl::OkStatus();
+}
+
+// It follows no link, so the target's owner cannot direct the bytes into another file.
+Status WritePart(const std::string& root,
+                 const std::string& part,
+                 uint64_t offset,
+                 std::string_view bytes) {
+  MS_RETURN_IF_ERROR(MakeFolders(root, part));
+  const int fd = ::open(
+      part.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (offset == 0 ? O_CREAT | O_EXCL : 0), 0600);
+  if (fd < 0) {
+    return ErrnoStatus("open " + part, errno);
+  }
+  const auto closer = absl::MakeCleanup([fd] { ::close(fd); });
+  for (size_t at = 0; at < bytes.size();) {
+    const ssize_t n = ::pwrite(fd, &bytes[at], std::min(kFileWriteBytes, bytes.size() - at),
+                               static_cast<off_t>(offset + at));
+    if (n < 0 && errno == EINTR) {
+      continue;
+    }
+    // Small steps keep a sync of the log fast if it is on the same disk.
+    if (n < 0 ||
+        ::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0) {
+      return ErrnoStatus("write " + part, errno);
+    }
+    at += static_cast<size_t>(n);
+  }
+  if (::fdatasync(fd) != 0) {
+    return ErrnoStatus("sync " + part, errno);
+  }
+  // This is a hint: reading back should test the disk, and the cache belongs to the store.
+  ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+  return absl::OkStatus();
+}
+
+Status PublishPart(const std::string& root, const std::string& part, const std::string& path) {
+  FileSystem& files = PosixFileSystem();
+  MS_RETURN_IF_ERROR(MakeFolders(root, path));
+  MS_RETURN_IF_ERROR(files.Rename(part, path));
+  return files.SyncDir(ParentOf(path));
+}
+
+Status RemoveIfPresent(const std::string& path) {
+  const Status status = PosixFileSystem().Remove(path);
+  return absl::IsNotFound(status) ? absl::OkStatus() : status;
+}
+
+class DirectoryTarget : public Target {
+ public:
+  DirectoryTarget(std::string directory, Proceed proceed)
+      : root_(std::make_shared<std::string>(std::move(directory) + "/")),
+        proceed_(std::move(proceed)) {}
+
+  Status Put(const std::string& name, std::string bytes) override {
+    return Run([root = *root_, part = NewPart(name, "put"), path = *root_ + name,
+                bytes = std::move(bytes)] {
+      Status status = WritePart(root, part, 0, bytes);
+      if (status.ok()) {
+        status = PublishPart(root, part, path);
+      }
+      status.Update(RemoveIfPresent(part));
+      return status;
+    });
+  }
+
+  StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name, uint64_t) override {
+    return std::make_unique<FileUpload>(*this, name);
+  }
+
+  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
+    const auto out = std::make_shared<std::string>();
+    MS_RETURN_IF_ERROR(Run([out, path = *root_ + name, offset, length]() -> Status {
+      MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                          PosixFileSystem().Open(path, OpenMode::kRead));
+      MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+      return file->ReadAt(offset, std::min<uint64_t>(length, size - std::min(size, offset)),
+                          out.get());
+    }));
+    return std::move(*out);
+  }
+
+  StatusOr<std::vector<std::string>> List(const std::string& folder,
+                                          const std::string& after) override {
+    const auto out = std::make_shared<std::vector<std::string>>();
+    const Status status = Run([out, path = *root_ + folder]() -> Status {
+      MS_ASSIGN_OR_RETURN(*out, PosixFileSystem().List(path));
+      return absl::OkStatus();
+    });
+    if (!status.ok() && !absl::IsNotFound(status)) {
+      return status;
+    }
+    std::erase_if(*out, [&after](const std::string& name) { return name <= after; });
+    if (out->size() > kNamesMax) {
+      return FailedPrecondition(fmt::format("{} has more than {} files", folder, kNamesMax));
+    }
+    return std::move(*out);
+  }
+
+  Status Remove(const std::string& name) override {
+    return Run([path = *root_ + name] { return RemoveIfPresent(path); });
+  }
+
+  Status AbortUploads(const std::string& folder) override {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(folder + "tmp/", ""));
+    for (const std::string& name : names) {
+      MS_RETURN_IF_ERROR(Run([path = *root_ + folder + "tmp/" + name] {
+        struct stat info{};
+        const bool stale = path.ends_with(".put") && ::stat(path.c_str(), &info) == 0 &&
+                           info.st_mtime < std::time(nullptr) - kStalePartSeconds;
+        return stale || path.ends_with(".upload") ? RemoveIfPresent(path) : absl::OkStatus();
+      }));
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  // It keeps no file open between calls, because close() can hang too.
+  class FileUpload : public Upload {
+   public:
+    FileUpload(DirectoryTarget& target, const std::string& name)
+        : target_(target), part_(target.NewPart(name, "upload")), path_(*target.root_ + name) {}
+    Status Append(std::string bytes) override {
+      const uint64_t offset = std::exchange(size_, size_ + bytes.size());
+      return target_.Run([root = *target_.root_, part = part_, offset, bytes = std::move(bytes)] {
+        return WritePart(root, part, offset, bytes);
+      });
+    }
+    Status Finish() override {
+      return target_.Run([root = *target_.root_, part = part_, path = path_] {
+        return PublishPart(root, part, path);
+      });
+    }
+
+   private:
+    DirectoryTarget& target_;
+    const std::string part_, path_;
+    uint64_t size_ = 0;
+  };
+
+  std::string NewPart(const std::string& name, std::string_view suffix) const {
+    return fmt::format("{}{}/tmp/{:016x}.{}", *root_, name.substr(0, name.find('/')),
+                       SystemRandom().Next64(), suffix);
+  }
+
+  // `work` must own all that it touches.
+  Status Run(std::function<Status()> work) {
+    MS_RETURN_IF_ERROR(proceed_());
+    if (root_.use_count() > kHangingCallsMax) {
+      return Unavailable(fmt::format("earlier calls to {} still hang", *root_));
+    }
+    std::promise<Status> promise;
+    std::future<Status> result = promise.get_future();
+    MS_RETURN_IF_ERROR(net::RunDetached("backup-io", [root = root_, work = std::move(work),
+                                                      promise = std::move(promise)]() mutable {
+      // The directory is never made here: its volume may just not be mounted.
+      Status status = ::access(root->c_str(), X_OK) == 0
+                          ? work()
+                          : Unavailable(Message(ErrnoStatus("open " + *root, errno)));
+      root.reset();
+      promise.set_value(std::move(status));
+    }));
+    const MonoTime end = SystemClock().Now() + kCallTimeMax;
+    while (result.wait_for(kProceedPeriod) != std::future_status::ready) {
+      MS_RETURN_IF_ERROR(proceed_());
+      if (SystemClock().Now() > end) {
+        return Unavailable(fmt::format("{} does not answer", *root_));
+      }
+    }
+    return result.get();
+  }
+
+  const std::shared_ptr<const std::string> root_;  // each running call holds a reference
+  const Proceed proceed_;
+};
+
+}  // namespace
+
+std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, Proceed proceed) {
+  return std::make_unique<DirectoryTarget>(std::move(directory), std::move(proceed));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,164 @@
+#include "member/backup/frame_codec.h"
+
+#include <zstd.h>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/text.h"
+#include "base/env/file_system.h"
+#include "member/backup/crypto.h"
+
+namespace mainstay::backup {
+namespace {
+
+using namespace std::string_view_literals;
+
+// A skippable zstd frame whose four bytes are the size of the next frame, as pzstd writes it.
+constexpr std::string_view kPlainHead = "\x50\x2A\x4D\x18\x04\0\0\0"sv;
+constexpr std::string_view kEncryptedMagic = "MSE1";
+constexpr size_t kKeyIdBytes = 4;
+constexpr size_t kKeyBytes = 32;
+constexpr size_t kKeyFileBytesMax = 64 << 10;
+constexpr int kZstdLevel = 1;
+constexpr std::string_view kContentField = ",\"content\":";
+constexpr std::string_view kDocumentEnd = "}\n";
+
+std::string KeyId(std::string_view key) {
+  return key.empty() ? "" : HmacSha256(key, "id").substr(0, kKeyIdBytes);
+}
+
+std::string SignedDocument(std::string_view key, std::string_view name, std::string_view json) {
+  const std::string statement = fmt::format("document\n{}\n{}", name, json);
+  return fmt::format(R"({{"key":"{}","check":"{}"{}{}{})", Hex(KeyId(key)),
+                     Hex(key.empty() ? Sha256Of(statement) : HmacSha256(key, statement)),
+                     kContentField, json, kDocumentEnd);
+}
+
+std::string Compress(std::string_view plain) {
+  std::string out(ZSTD_compressBound(plain.size()), '\0');
+  ZSTD_CCtx* const context = ZSTD_createCCtx();
+  MS_CHECK(context != nullptr);
+  ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, kZstdLevel);
+  ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1);
+  const size_t size = ZSTD_compress2(context, out.data(), out.size(), plain.data(), plain.size());
+  ZSTD_freeCCtx(context);
+  MS_CHECK(!ZSTD_isError(size));
+  out.resize(size);
+  return out;
+}
+
+}  // namespace
+
+StatusOr<Packer> Packer::Load(const std::string& key_file) {
+  Packer out;
+  if (key_file.empty()) {
+    return out;
+  }
+  MS_ASSIGN_OR_RETURN(const std::string text,
+                      ReadWholeFile(PosixFileSystem(), key_file, kKeyFileBytesMax));
+  for (const std::string& line : Split(Trim(text), '\n')) {
+    if (out.keys_.emplace_back(Unhex(Trim(line)).value_or("")).size() != kKeyBytes) {
+      return InvalidArgument(fmt::format(
+          "each line of the key file {} must be 64 hex digits, as from `openssl rand -hex 32`",
+          key_file));
+    }
+  }
+  return out;
+}
+
+StatusOr<std::string> Packer::FindKey(std::string_view name, std::string_view id) const {
+  if (id.empty() && !encrypts()) {
+    return std::string();
+  }
+  for (const std::string& key : keys_) {
+    if (KeyId(key) == id) {
+      return key;
+    }
+  }
+  return absl::UnauthenticatedError(
+      fmt::format("{} {}", name,
+                  id.empty()   ? "is not encrypted, so the key cannot prove that it is genuine"
+                  : encrypts() ? "needs a key that is not in the key file"
+                               : "is encrypted and needs --backup-key-file"));
+}
+
+std::string Packer::Pack(std::string_view name, uint64_t number, std::string_view plain) const {
+  std::string body = Compress(plain);
+  std::string head(kPlainHead);
+  if (encrypts()) {
+    body = Encrypt(keys_.front(), fmt::format("{}\n{}", name, number), body);
+    head = std::string(kEncryptedMagic) + KeyId(keys_.front());
+  }
+  head.resize(kFrameHeadBytes);
+  StoreLE(&head[kPlainHead.size()], static_cast<uint32_t>(body.size()));
+  return head + body;
+}
+
+size_t Packer::FrameBytes(std::string_view head) {
+  MS_CHECK(head.size() >= kFrameHeadBytes);
+  return kFrameHeadBytes + LoadLE<uint32_t>(&head[kPlainHead.size()]);
+}
+
+StatusOr<std::string> Packer::Unpack(std::string_view name,
+                                     uint64_t number,
+                                     std::string_view frame,
+                                     size_t plain_bytes_max) const {
+  const auto damaged = [&](std::string_view how) {
+    return DataLoss(fmt::format("{} is damaged: frame {} {}", name, number, how));
+  };
+  const bool encrypted = frame.starts_with(kEncryptedMagic);
+  if (frame.size() < kFrameHeadBytes || frame.size() != FrameBytes(frame) ||
+      (!encrypted && !frame.starts_with(kPlainHead))) {
+    return damaged("has a wrong head or size");
+  }
+  MS_ASSIGN_OR_RETURN(
+      const std::string key,
+      FindKey(name, frame.substr(kEncryptedMagic.size(), encrypted ? kKeyIdBytes : 0)));
+  std::string_view body = frame.substr(kFrameHeadBytes);
+  std::optional<std::string> decrypted;
+  if (encrypted) {
+    decrypted = Decrypt(key, fmt::format("{}\n{}", name, number), body);
+    if (!decrypted) {
+      return damaged("fails authentication");
+    }
+    body = *decrypted;
+  }
+  // The codes for an invalid frame and an unknown size are huge numbers too.
+  const uint64_t size = ZSTD_getFrameContentSize(body.data(), body.size());
+  if (size > plain_bytes_max) {
+    return damaged("has no acceptable size");
+  }
+  std::string plain(size, '\0');
+  if (ZSTD_decompress(plain.data(), plain.size(), body.data(), body.size()) != size) {
+    return damaged("does not decompress");
+  }
+  return plain;
+}
+
+std::string Packer::Sign(std::string_view name, std::string_view json) const {
+  return SignedDocument(encrypts() ? keys_.front() : "", name, json);
+}
+
+StatusOr<Json> Packer::Verify(std::string_view name, std::string_view document) const {
+  const Json outer(document);
+  const std::optional<std::string> id = Unhex(outer["key"].String());
+  const size_t field = document.find(kContentField);
+  if (outer.ok() && id && field != std::string_view::npos && document.ends_with(kDocumentEnd)) {
+    MS_ASSIGN_OR_RETURN(const std::string key, FindKey(name, *id));
+    std::string_view json = document.substr(field + kContentField.size());
+    json.remove_suffix(kDocumentEnd.size());
+    if (SameDigest(SignedDocument(key, name, json), document)) {
+      return Json(json);
+    }
+  }
+  return DataLoss(fmt::format("{} is damaged: it fails its check", name));
+}
+
+}  // namespace mainstay::backup

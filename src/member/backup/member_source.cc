@@ -1,0 +1,141 @@
+#include "member/backup/member_source.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <vector>
+
+namespace mainstay::backup {
+namespace {
+
+constexpr size_t kEntriesWithoutRequestMax = 1000;
+constexpr int kLogWaitsMax = 100;
+// A piece holds 4 MiB or one larger entry. The target cannot make a member allocate more than this
+// beyond the size of its own entry at that index.
+constexpr size_t kEndPieceBytesMax = 32 << 20;
+
+// Returns nothing if the WAL does not have the entry.
+StatusOr<std::optional<raft::Entry>> EntryAt(const MemberSource& member, uint64_t index) {
+  const auto entries = member.ReadLog(Index(index), Index(index + 1), 0);
+  if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
+    return std::nullopt;
+  }
+  MS_RETURN_IF_ERROR(entries.status());
+  return entries->front();
+}
+
+}  // namespace
+
+StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index) {
+  // It goes back to the newest request and then forward again, holding one entry at a time.
+  LogPoint point;
+  for (uint64_t at = index; at > 0 && index - at < kEntriesWithoutRequestMax; --at) {
+    MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, at));
+    if (!entry) {
+      break;
+    }
+    if (IsRequest(*entry)) {
+      point = Advance({}, {&*entry, 1});
+      break;
+    }
+  }
+  while (!point.fingerprint.empty() && point.index < index) {
+    MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, point.index + 1));
+    point = entry ? Advance(point, {&*entry, 1}) : LogPoint{};
+  }
+  point.index = index;
+  return point;
+}
+
+int64_t CountKeys(const mvcc::ReadView& view) {
+  constexpr std::string_view kZero("\0", 1);
+  return view.Count({kZero, kZero});
+}
+
+StatusOr<LogHead> FindLogHead(const MemberSource& member,
+                              const server::PinnedState& state,
+                              const LogHead& last,
+                              const Clock& clock,
+                              const Proceed& proceed) {
+  const uint64_t index = state.applied_index.value();
+  LogHead out{.point = {.index = index},
+              .revision = state.view.revision(),
+              .keys = CountKeys(state.view),
+              .time = std::chrono::ceil<std::chrono::milliseconds>(clock.WallNow())};
+  if (!ParseTimeText(TimeText(out.time))) {
+    return FailedPrecondition("the clock of this machine is not between 1970 and 2200");
+  }
+  std::string enabled;
+  MS_ASSIGN_OR_RETURN(
+      const bool has_row,
+      state.backend->Get(state.rows.get(), backend::StateKey("auth", "authEnabled"), &enabled));
+  out.auth_enabled = has_row && enabled == "\1";
+  if (index == last.point.index && last.in_log) {
+    out.point = last.point;
+    out.in_log = true;
+    return out;
+  }
+  for (int waits = 0; waits < (index == last.point.index ? 1 : kLogWaitsMax); ++waits) {
+    // The same term at the same index means the same entries up to there (Raft paper 5.3).
+    MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, index));
+    if (entry && entry->term == state.applied_term) {
+      MS_ASSIGN_OR_RETURN(out.point, PointAt(member, index));
+      out.in_log = true;
+      break;
+    }
+    MS_RETURN_IF_ERROR(proceed());
+    std::this_thread::sleep_for(kProceedPeriod);
+  }
+  return out;
+}
+
+StatusOr<Relation> RelationOf(const MemberSource& member,
+                              const LogHead& head,
+                              const LogPoint& point) {
+  if (point.fingerprint.empty()) {
+    return Relation::kUnknown;
+  }
+  if (point.index > head.point.index) {
+    return Relation::kForeign;
+  }
+  if (!head.in_log) {
+    return Relation::kUnknown;
+  }
+  LogPoint own = head.point;
+  if (point.index != own.index) {
+    MS_ASSIGN_OR_RETURN(own, PointAt(member, point.index));
+  }
+  if (own.fingerprint.empty()) {
+    return Relation::kUnknown;
+  }
+  return own == point ? Relation::kOwn : Relation::kForeign;
+}
+
+StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, const Label& label) {
+  Status status;
+  if (label.first == 0) {
+    const StatusOr<Manifest> manifest = archive.ReadManifest(label);
+    if (manifest.ok()) {
+      return ArchivedEnd{manifest->point(), manifest->auth_enabled};
+    }
+    status = manifest.status();
+  } else {
+    MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> own, EntryAt(member, label.index));
+    const StatusOr<LogPiece> piece =
+        archive.ReadPiece(label, kEndPieceBytesMax + (own ? own->data.size() : 0));
+    if (piece.ok()) {
+      return ArchivedEnd{Advance(piece->before, piece->entries), piece->auth_enabled};
+    }
+    status = piece.status();
+  }
+  if (!IsBadObject(status)) {
+    return status;
+  }
+  return ArchivedEnd{.point = {.index = label.index}, .damage = status};
+}
+
+}  // namespace mainstay::backup

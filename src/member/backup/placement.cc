@@ -1,0 +1,204 @@
+#include "member/backup/placement.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "member/backup/crypto.h"
+
+namespace mainstay::backup {
+namespace {
+
+// How many directories can have the same cluster ID and history ID.
+constexpr int kDirsPerIdMax = 64;
+constexpr std::chrono::seconds kHistoryIdWait{10};
+constexpr int kProofRounds = 6;
+constexpr std::chrono::seconds kProofWaitExtra{2};
+constexpr int kParentFailuresMax = 5;
+
+// The directories that histories with this ID may use, in the order in which they are begun.
+std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
+  std::vector<HistoryDir> out = {{cluster, id}};
+  for (int number = 2; number <= kDirsPerIdMax; ++number) {
+    const std::string seed = fmt::format("{:016x} {:016x} {}", cluster.value(), id, number);
+    out.push_back({cluster, LoadBE64(Sha256Of(seed).data())});
+  }
+  return out;
+}
+
+}  // namespace
+
+Placement::Placement(Target& target,
+                     const Packer& packer,
+                     MemberSource& member,
+                     ClusterId cluster,
+                     const Clock& clock,
+                     std::chrono::nanoseconds round)
+    : target_(target),
+      packer_(packer),
+      member_(member),
+      cluster_(cluster),
+      clock_(clock),
+      round_(round) {}
+
+StatusOr<std::optional<Place>> Placement::Find(const Proceed& proceed) {
+  const History history = member_.history();
+  MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
+  // The member catches up after the reading, so its own history cannot be ahead of it on the target.
+  if (!member_.CatchUp(proceed).ok()) {
+    return std::nullopt;
+  }
+  MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, clock_, proceed));
+  for (Candidate& candidate : candidates) {
+    MS_ASSIGN_OR_RETURN(candidate.relation, Judge(candidate, history));
+  }
+  Place place{.dir = {}, .record = {.history = history}};
+  if (const Candidate* const chosen = Choose(candidates, history)) {
+    place.dir = chosen->stored.dir;
+    place.record.Complete(chosen->stored.record);
+  } else if (ShouldWait(candidates, history)) {
+    return std::nullopt;
+  } else {
+    MS_ASSIGN_OR_RETURN(place.dir, NewDir(candidates, history));
+  }
+  MS_RETURN_IF_ERROR(ObserveParent(&place.record));
+  return place;
+}
+
+void Placement::Confirm(const HistoryDir& dir) {
+  confirmed_ = dir;
+  waiting_since_.reset();
+}
+
+StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const History& history) {
+  std::vector<HistoryDir> dirs = DirsFor(cluster_, history.id);
+  if (history.id != 0 && history.start == HistoryStart::kInherited) {
+    const std::vector<HistoryDir> without_id = DirsFor(cluster_, 0);
+    dirs.insert(dirs.end(), without_id.begin(), without_id.end());
+  }
+  MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
+  std::vector<Candidate> out;
+  for (const HistoryDir& dir : dirs) {
+    // The two usual directories are read even if the listing lacks them, since it may be stale.
+    if (dir.suffix != history.id && dir.suffix != 0 &&
+        std::find(listed.begin(), listed.end(), dir) == listed.end()) {
+      continue;
+    }
+    Archive archive(target_, packer_, dir);
+    Candidate candidate;
+    MS_ASSIGN_OR_RETURN(candidate.stored, ReadHistory(archive));
+    if (candidate.stored.end.series != 0) {
+      MS_ASSIGN_OR_RETURN(const ArchivedEnd end, ReadEnd(archive, member_, candidate.stored.end));
+      candidate.end = end.point;
+    }
+    if (!candidate.stored.empty()) {
+      out.push_back(std::move(candidate));
+    }
+  }
+  return out;
+}
+
+StatusOr<Relation> Placement::Judge(const Candidate& candidate, const History& history) const {
+  const StoredHistory& stored = candidate.stored;
+  if (stored.history_id() != 0 && history.id != 0 && stored.history_id() != history.id) {
+    return Relation::kForeign;
+  }
+  MS_ASSIGN_OR_RETURN(const Relation of_end, RelationOf(member_, head_, candidate.end));
+  MS_ASSIGN_OR_RETURN(const Relation of_lease,
+                      RelationOf(member_, head_, stored.lease ? stored.lease->point : LogPoint{}));
+  if (of_end == Relation::kForeign || of_lease == Relation::kForeign) {
+    return Relation::kForeign;
+  }
+  return of_end == Relation::kOwn ? of_end : of_lease;
+}
+
+const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& candidates,
+                                              const History& history) const {
+  std::vector<const Candidate*> with_own_id;
+  const Candidate* confirmed = nullptr;
+  for (const Candidate& candidate : candidates) {
+    const StoredHistory& stored = candidate.stored;
+    if (candidate.relation == Relation::kOwn) {
+      return &candidate;
+    }
+    if (candidate.relation == Relation::kForeign) {
+      continue;
+    }
+    if (stored.dir == confirmed_) {
+      confirmed = &candidate;
+    }
+    if (history.id != 0 && (stored.history_id() == history.id || stored.dir.suffix == history.id)) {
+      with_own_id.push_back(&candidate);
+    }
+  }
+  // The WAL does not reach back far enough for a proof, as after a long outage of the target.
+  return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
+}
+
+bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const History& history) {
+  const MonoTime now = clock_.Now();
+  waiting_since_ = waiting_since_.value_or(now);
+  std::chrono::nanoseconds wait = history.id == 0 ? kHistoryIdWait : std::chrono::seconds(0);
+  for (const Candidate& candidate : candidates) {
+    if (candidate.relation != Relation::kUnknown) {
+      continue;
+    }
+    wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
+    // A member whose WAL has no request yet cannot recognize even a live member of its own cluster.
+    if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
+      others_seen_ = candidate.stored.last_seen;
+      waiting_since_ = now;
+    }
+  }
+  return now - *waiting_since_ < wait;
+}
+
+StatusOr<HistoryDir> Placement::NewDir(const std::vector<Candidate>& candidates,
+                                       const History& history) {
+  for (const HistoryDir& dir : DirsFor(cluster_, history.id)) {
+    if (std::none_of(candidates.begin(), candidates.end(),
+                     [&dir](const Candidate& used) { return used.stored.dir == dir; })) {
+      return dir;
+    }
+  }
+  return FailedPrecondition(fmt::format(
+      "the target has {} diverged copies of history {}; remove those that are no longer needed",
+      kDirsPerIdMax, HistoryName(history.id)));
+}
+
+Status Placement::ObserveParent(HistoryRecord* record) {
+  if (record->history.parent == 0 || record->parent_seen != WallTime(0)) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, packer_));
+  // Another member of this history may have written already. A history does not replace itself.
+  std::erase_if(catalog, [record](const StoredHistory& other) {
+    return other.history_id() != 0 && other.history_id() == record->history.id;
+  });
+  const StoredHistory* const parent = FindHistory(catalog, record->history.parent);
+  if (parent != nullptr && parent->error.ok()) {
+    record->parent_seen = parent->last_seen;
+    if (const StoredHistory* const replaced = NewestSuccessor(catalog, *parent)) {
+      record->replaced = replaced->id;
+      record->replaced_seen = replaced->last_seen;
+    }
+    return absl::OkStatus();
+  }
+  // The parent may be in a directory that failed to be read. That must not prevent backups for
+  // long: without the time, the tools only ask for --history.
+  for (const StoredHistory& history : catalog) {
+    if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
+      ++parent_failures_;
+      return history.error;
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::backup

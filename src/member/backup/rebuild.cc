@@ -1,0 +1,411 @@
+#include "member/backup/rebuild.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <iterator>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/env/file_system.h"
+#include "member/backup/backup_lease.h"
+#include "member/backup/member_source.h"
+#include "member/backup/replay.h"
+#include "member/backup/retention.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/request/entry_codec.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr std::chrono::seconds kClockSkewMax{5};
+constexpr std::chrono::minutes kTimeDoubtMax{1};
+// How long to wait for entries that the backup lease has announced.
+constexpr int kAnnouncedRounds = 3;
+constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
+constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
+constexpr std::chrono::milliseconds kAnnouncedPollPeriod{100};
+
+Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
+  return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
+                                        why, one.Text(), other.Text()));
+}
+
+// A restored cluster gives out revisions again, so an earlier series may also have this one.
+Status CheckRevisionIsUnique(Archive& archive,
+                             const std::vector<Label>& backups,
+                             const Label& base,
+                             int64_t revision) {
+  std::map<uint32_t, Label> rivals;  // of each earlier series, the backup that it would begin with
+  for (const Label& backup : backups) {
+    if (backup.series < base.series && backup.revision <= revision) {
+      rivals[backup.series] = backup;
+    }
+  }
+  if (rivals.empty()) {
+    return absl::OkStatus();
+  }
+  const Label& first = *std::lower_bound(backups.begin(), backups.end(), Label{base.series});
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListPieces(rivals.begin()->second));
+  all.insert(all.end(), backups.begin(), backups.end());
+  for (const Label& label : all) {
+    if (rivals.contains(label.series) && label.revision >= revision && WentBack(label, first)) {
+      return Ambiguous(
+          fmt::format("the cluster went back, so revision {} may be in two histories", revision),
+          rivals[label.series], base);
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Older versions put all histories with one cluster ID into one directory, each as a series.
+// `identified` says that a member with a history ID has since proven the last series to be its own.
+Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
+  const Label& base = backups.back();
+  if (backups.front().series == base.series) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const std::vector<TimelineEnd> ends, archive.ListTimelineEnds(backups));
+  for (const TimelineEnd& end : ends) {
+    if (end.last.series >= base.series) {
+      break;
+    }
+    const auto next = std::lower_bound(backups.begin(), backups.end(), Label{end.last.series + 1});
+    const bool went_back = end.revision > next->revision || end.last.index > next->index;
+    if (end.revision > base.revision || (went_back && !identified)) {
+      return FailedPrecondition(fmt::format(
+          "the cluster was restored or started empty after it had reached revision {}; add --at "
+          "latest for the later history, or --backup {} --at latest for the earlier one",
+          end.revision, (next == backups.begin() ? next : std::prev(next))->Text()));
+    }
+  }
+  if (!identified) {
+    MS_LOG(kWarn, "the backups have a gap and no history ID; earlier ones may be another cluster's")
+        .Str("chosen-backup", base.Text());
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<Label> ChooseBase(Archive& archive,
+                           const std::vector<Label>& backups,
+                           const Moment& moment) {
+  if (backups.empty()) {
+    return NotFound("the target has no backup");
+  }
+  const auto base = std::find_if(backups.rbegin(), backups.rend(), [&moment](const Label& backup) {
+    return (!moment.backup || backup == *moment.backup) &&
+           (moment.revision == 0 || backup.revision <= moment.revision) &&
+           (!moment.time || backup.time <= *moment.time);
+  });
+  if (base == backups.rend()) {
+    return absl::OutOfRangeError(
+        moment.backup
+            ? "that backup is not on the target, or is later than the moment that was asked for"
+            : fmt::format("the oldest backup is of revision {} and {}", backups.front().revision,
+                          TimeText(backups.front().time)));
+  }
+  if (moment.backup) {
+    return *base;
+  }
+  if (moment.revision != 0) {
+    MS_RETURN_IF_ERROR(CheckRevisionIsUnique(archive, backups, *base, moment.revision));
+  }
+  for (auto earlier = std::next(base); earlier != backups.rend(); ++earlier) {
+    if (moment.time && earlier->time > *moment.time) {
+      return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
+    }
+  }
+  return *base;
+}
+
+// The proposer's clock says when a request was made, within the bounds that the piece proves.
+// Requests of an etcd member have no time.
+std::optional<WallTime> TimeOfRequest(const LogPiece& piece, const raft::Entry& entry) {
+  server::DecodedEntry decoded;
+  if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
+    return std::nullopt;
+  }
+  return std::min(std::max(WallTime(decoded.header.wall_time_ns), piece.not_before),
+                  piece.label.time);
+}
+
+class Rebuilder {
+ public:
+  Rebuilder(Archive& archive, const Moment& moment, const std::string& path)
+      : archive_(archive), moment_(moment), path_(path) {}
+
+  bool base_is_gone() const { return base_is_gone_; }
+  StatusOr<Rebuilt> Run() {
+    // This comes before the listing, so that it is not ahead of the pieces by more than a round.
+    const StatusOr<DutyRecord> duty = ReadDutyRecord(archive_);
+    MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
+    MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
+    MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
+    if (wants_newest() && !moment_.backup && !moment_.confirmed) {
+      MS_RETURN_IF_ERROR(CheckNewestTimeline(archive_, backups, duty.ok() && duty->history));
+    }
+    if (const Status status = Download(base);
+        absl::IsDataLoss(status) || absl::IsNotFound(status)) {
+      base_is_gone_ = absl::IsNotFound(status);
+      return DataLoss(
+          fmt::format("{}; an older backup may do: see `snapshot ls --backups`, and use --backup "
+                      "NAME --at latest",
+                      Message(status)));
+    } else {
+      MS_RETURN_IF_ERROR(status);
+    }
+    arrived_ = moment_.backup_only || base.revision == moment_.revision;
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    if (wants_newest()) {
+      MS_RETURN_IF_ERROR(duty.ok() ? AwaitAnnouncedEntries(*duty) : absl::OkStatus());
+      out_.doubt = DoubtAboutEnd(duty);
+    }
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(DutyRecord{})));
+    }
+    if (replay_ != nullptr) {
+      MS_RETURN_IF_ERROR(Measure());
+      MS_RETURN_IF_ERROR(replay_->Export(path_));
+      replay_.reset();
+      MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path_ + ".store"));
+    }
+    return out_;
+  }
+
+ private:
+  bool wants_newest() const {
+    return !moment_.time && moment_.revision == 0 && !moment_.backup_only;
+  }
+
+  Status Download(const Label& base) {
+    MS_ASSIGN_OR_RETURN(const Manifest manifest, archive_.ReadManifest(base));
+    out_ = {manifest, base.index, base.revision, base.time, manifest.hash, manifest.keys};
+    point_ = manifest.point();
+    known_until_ = base.time;
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                        PosixFileSystem().Open(path_, OpenMode::kCreate));
+    uint64_t size = 0;
+    return archive_.ReadSnapshot(manifest, [&](std::string_view bytes) {
+      return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
+    });
+  }
+
+  Status FollowLog() {
+    const Label& base = out_.base.label;
+    MS_ASSIGN_OR_RETURN(std::vector<Label> pieces,
+                        archive_.ListPieces({base.series, point_.index}));
+    later_series_ = !pieces.empty() && pieces.back().series != base.series;
+    // They are sorted by their last index, so one that cannot be used is never needed later.
+    for (size_t i = 0; i < pieces.size() && pieces[i].series == base.series && !arrived_; ++i) {
+      if (pieces[i].index <= point_.index) {
+        continue;
+      }
+      const StatusOr<LogPiece> piece = ReadContinuation(pieces[i]);
+      if (piece.ok()) {
+        obstacle_ = absl::OkStatus();
+        MS_RETURN_IF_ERROR(ApplyPiece(*piece));
+      } else if (IsBadObject(piece.status())) {
+        obstacle_.Update(piece.status());
+      } else {
+        return piece.status();
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // True if the lease reports writes after the state so far, and the cluster archives its WAL.
+  bool Lacks(const DutyRecord& lease) const {
+    return lease.log_every.count() > 0 && lease.point.index > point_.index &&
+           lease.revision != out_.revision;
+  }
+
+  // The lease holder announces its position first and archives the entries afterwards.
+  Status AwaitAnnouncedEntries(const DutyRecord& lease) {
+    const Clock& clock = SystemClock();
+    const auto wait =
+        kAnnouncedRounds * std::min(lease.log_every, kAnnouncedRoundMax) + kAnnouncedWaitExtra;
+    const bool may_come = !lease.log_failing && lease.saved <= point_.index &&
+                          lease.as_of + wait + kTimeDoubtMax > clock.WallNow();
+    const MonoTime end = clock.Now() + wait;
+    while (may_come && Lacks(lease) && obstacle_.ok() && !later_series_ && clock.Now() < end) {
+      std::this_thread::sleep_for(kAnnouncedPollPeriod);
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    return absl::OkStatus();
+  }
+
+  std::string DoubtAboutEnd(const StatusOr<DutyRecord>& lease) const {
+    if (later_series_) {
+      return "the target has later WAL segments, but no backup that they follow";
+    }
+    if (!lease.ok()) {
+      return fmt::format(
+          "the backup lease, which says how far the cluster came, is unreadable ({})",
+          Message(lease.status()));
+    }
+    if (lease->log_failing) {
+      return "the cluster fails to archive its WAL";
+    }
+    if (Lacks(*lease)) {
+      return fmt::format("{} Raft entries that the cluster had applied by {} are not on the target",
+                         lease->point.index - point_.index, TimeText(lease->as_of));
+    }
+    return "";
+  }
+
+  // Returns the piece without the entries that were applied already.
+  StatusOr<LogPiece> ReadContinuation(const Label& label) {
+    if (label.first > point_.index + 1) {
+      return DataLoss(fmt::format("the log has a gap before {}", label.Text()));
+    }
+    MS_ASSIGN_OR_RETURN(LogPiece piece, archive_.ReadPiece(label));
+    const auto rest =
+        piece.entries.begin() + static_cast<ptrdiff_t>(point_.index - piece.before.index);
+    piece.before = Advance(piece.before, {piece.entries.begin(), rest});
+    if (piece.before != point_ && !piece.before.fingerprint.empty() &&
+        !point_.fingerprint.empty()) {
+      return DataLoss(fmt::format("{} belongs to another history", label.Text()));
+    }
+    piece.entries.erase(piece.entries.begin(), rest);
+    return piece;
+  }
+
+  Status ApplyPiece(const LogPiece& piece) {
+    if (moment_.time && piece.label.time + kClockSkewMax < known_until_) {
+      return FailedPrecondition(fmt::format(
+          "a clock went back after revision {}, so that time is ambiguous; use --revision",
+          out_.revision));
+    }
+    for (const raft::Entry& entry : piece.entries) {
+      if (arrived_) {
+        return absl::OkStatus();
+      }
+      const std::optional<WallTime> stamp =
+          IsRequest(entry) ? TimeOfRequest(piece, entry) : out_.time;
+      const WallTime time = stamp.value_or(piece.label.time);
+      if (moment_.time && time > *moment_.time) {
+        arrived_ = true;
+        if (!stamp &&
+            *moment_.time - kTimeDoubtMax > std::max({piece.not_before, known_until_, out_.time})) {
+          return FailedPrecondition(fmt::format(
+              "the request after revision {} has no time and was saved late; use --revision",
+              out_.revision));
+        }
+        return absl::OkStatus();
+      }
+      MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
+      MS_RETURN_IF_ERROR(replay_->Apply(entry));
+      out_.index = entry.index.value();
+      out_.revision = replay_->revision();
+      out_.time = std::max(out_.time, time);
+      arrived_ = out_.revision == moment_.revision;
+    }
+    point_ = Advance(piece.before, piece.entries);
+    if (piece.label.revision == 0) {
+      return absl::OkStatus();
+    }
+    known_until_ = std::max(known_until_, piece.as_of);
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    if (view.revision() != piece.label.revision || CountKeys(view) != piece.keys) {
+      return DataLoss(fmt::format(
+          "replaying {} gives revision {} with {} keys, but the cluster had revision {} with {}",
+          piece.label.Text(), view.revision(), CountKeys(view), piece.label.revision, piece.keys));
+    }
+    return absl::OkStatus();
+  }
+
+  Status OpenReplay() {
+    MS_ASSIGN_OR_RETURN(replay_, Replay::Open(path_, path_ + ".store"));
+    MS_RETURN_IF_ERROR(Measure());
+    if (out_.hash != out_.base.hash || replay_->applied().value() != out_.index ||
+        replay_->revision() != out_.revision) {
+      return DataLoss(fmt::format("backup {} does not hold the state that its manifest says",
+                                  out_.base.label.Text()));
+    }
+    return PosixFileSystem().Remove(path_);
+  }
+
+  Status Measure() {
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    MS_ASSIGN_OR_RETURN(const auto hash, view.HashKv(0));
+    MS_CHECK(hash.ok());
+    out_.hash = hash->hash;
+    out_.keys = CountKeys(view);
+    return absl::OkStatus();
+  }
+
+  // The log has run out. An idle cluster writes no pieces, so its state may have held for longer.
+  Status CheckEndIsWanted(const std::vector<Label>& backups, const DutyRecord& duty) {
+    if (duty.point == point_) {
+      known_until_ = std::max(known_until_, duty.as_of);
+    }
+    for (const Label& backup : backups) {
+      if (backup.series == out_.base.label.series && backup.index == point_.index) {
+        known_until_ = std::max(known_until_, backup.time);
+      } else if (backup.series == out_.base.label.series && backup.index > point_.index) {
+        obstacle_.Update(
+            DataLoss(fmt::format("the log does not reach the backup {}", backup.Text())));
+      }
+    }
+    const Label end{out_.base.label.series, out_.index, out_.time, out_.revision};
+    const auto next = std::find_if(backups.begin(), backups.end(), [&end](const Label& backup) {
+      return backup.series > end.series;
+    });
+    if (next != backups.end() && next->revision > end.revision && !WentBack(end, *next)) {
+      obstacle_.Update(DataLoss(fmt::format("the log does not reach the backup {}", next->Text())));
+    }
+    if (duty.series == end.series && duty.saved > end.index) {
+      obstacle_.Update(DataLoss("the last pieces of the log were saved, but are gone"));
+    }
+    if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
+      if (!moment_.time && duty.point.index > point_.index && out_.doubt.empty()) {
+        MS_LOG(kWarn, "the cluster had later entries that are not on the target")
+            .Unsigned("entries", duty.point.index - point_.index)
+            .Str("as-of", TimeText(duty.as_of));
+      }
+      return absl::OkStatus();
+    }
+    return absl::OutOfRangeError(
+        fmt::format("{}; the last state before that is --revision {}, of {}",
+                    obstacle_.ok() ? "the saved log ends too early" : Message(obstacle_),
+                    out_.revision, TimeText(std::max(known_until_, out_.time))));
+  }
+
+  Archive& archive_;
+  const Moment& moment_;
+  const std::string& path_;
+  std::unique_ptr<Replay> replay_;  // null until an entry has to be applied
+  Rebuilt out_;
+  LogPoint point_;  // after the last whole piece
+  WallTime known_until_{0};
+  Status obstacle_;            // why the pieces after `point_` cannot be used
+  bool later_series_ = false;  // The target has pieces of a series after the backup's.
+  bool arrived_ = false;
+  bool base_is_gone_ = false;
+};
+
+}  // namespace
+
+StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path) {
+  Rebuilder first(archive, moment, path);
+  if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
+    return rebuilt;
+  }
+  // A running cluster may have pruned it since the listing. An older one then reaches the moment.
+  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path));
+  return Rebuilder(archive, moment, path).Run();
+}
+
+}  // namespace mainstay::backup

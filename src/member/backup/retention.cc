@@ -1,0 +1,216 @@
+#include "member/backup/retention.h"
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <cstdint>
+#include <iterator>
+#include <map>
+#include <optional>
+#include <set>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+
+namespace mainstay::backup {
+namespace {
+
+// The kept log has a backup in each of so many parts. That bounds a replay, and lets the oldest
+// part go.
+constexpr int kLogParts = 7;
+constexpr size_t kAbandonedHistoriesMax = 8;
+constexpr uint32_t kPeriodsMax = 1000;
+
+std::optional<Retention::Rule> ParseRule(std::string_view text) {
+  constexpr std::string_view kUnits = "smhdw";
+  constexpr std::array<int, 5> kSeconds = {1, 60, 3600, 86400, 604800};
+  const size_t unit = text.empty() ? kUnits.size() : kUnits.find(text.back());
+  const uint32_t count = ToInteger<uint32_t>(text.substr(0, text.size() - 1)).value_or(0);
+  if (unit >= kUnits.size() || count == 0 || count > kPeriodsMax) {
+    return std::nullopt;
+  }
+  return Retention::Rule{count, std::chrono::seconds(kSeconds[unit])};
+}
+
+void KeepLastOfPeriods(std::span<const Label> backups,
+                       WallTime period,
+                       size_t count,
+                       std::set<Label>* kept) {
+  constexpr std::chrono::hours kMondayToEpoch(72);
+  std::set<int64_t> seen;
+  for (auto it = backups.rbegin(); it != backups.rend() && seen.size() < count; ++it) {
+    if (seen.insert((it->time + kMondayToEpoch) / period).second) {
+      kept->insert(*it);
+    }
+  }
+}
+
+// The place in `backups` of the one at which the kept log begins.
+size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::set<Label>& all) {
+  auto it = all.rbegin();
+  for (WallTime age(0); age < span && std::next(it) != all.rend(); ++it) {
+    age += std::clamp(it->time - std::next(it)->time, WallTime(0), span / kLogParts);
+  }
+  const auto after = std::upper_bound(backups.begin(), backups.end(), *it);
+  return after == backups.begin() ? 0 : static_cast<size_t>(after - backups.begin()) - 1;
+}
+
+}  // namespace
+
+StatusOr<Retention> ParseRetention(std::string_view keep, std::string_view keep_log) {
+  Retention out;
+  for (const std::string& word : Split(Trim(keep), ' ')) {
+    const std::optional<Retention::Rule> rule = ParseRule(word);
+    if (!rule) {
+      return InvalidArgument(
+          "--backup-keep must be like \"24h 7d 4w\": numbers from 1 to 1000, each with s, m, h, d "
+          "or w");
+    }
+    out.rules.push_back(*rule);
+  }
+  if (const std::optional<Retention::Rule> rule = ParseRule(keep_log)) {
+    out.log = rule->period * rule->count;
+  } else if (keep_log != "0") {
+    return InvalidArgument(
+        "--backup-keep-log must be 0, or a number from 1 to 1000 with s, m, h, d or w");
+  }
+  return out;
+}
+
+bool WentBack(const Label& earlier, const Label& later) {
+  return later.index < earlier.index || later.revision < earlier.revision;
+}
+
+Expired FindExpired(const Retention& retention,
+                    const std::vector<Label>& backups,
+                    const std::vector<Label>& pieces) {
+  MS_CHECK(!backups.empty());
+  std::set<Label> all(pieces.begin(), pieces.end());
+  all.insert(backups.begin(), backups.end());
+  std::set<Label> kept(backups.end() - (backups.size() > 1 ? 2 : 1), backups.end());
+  for (const Retention::Rule& rule : retention.rules) {
+    KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
+  }
+  // A cluster that was started empty by mistake must not push out the data that it replaced: the
+  // last backup and the WAL after it. The first backup of the new history stays as the evidence.
+  std::map<uint32_t, uint64_t> abandoned;  // the index of each such timeline's last backup
+  for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
+    const Label& last = backups[i - 1];
+    const bool ends_series = last.series != backups[i].series;
+    const Label& end = ends_series ? *std::prev(all.lower_bound(Label{last.series + 1})) : last;
+    if (WentBack(last, backups[i]) || WentBack(end, backups[i])) {
+      kept.insert({last, backups[i]});
+      if (ends_series) {
+        abandoned[last.series] = last.index;
+      }
+      ++found;
+    }
+  }
+  // The second newest backup keeps its log, in case the newest one is damaged later.
+  const auto bases = std::span(backups).subspan(
+      std::min(OldestBase(retention.log, backups, all), std::max<size_t>(backups.size(), 2) - 2));
+  if (retention.log.count() > 0) {
+    KeepLastOfPeriods(bases, WallTime(retention.log) / kLogParts, bases.size(), &kept);
+  }
+  Expired out;
+  Label reached;  // by replaying the kept pieces so far
+  for (const Label& piece : pieces) {
+    if (const auto it = abandoned.find(piece.series);
+        it != abandoned.end() && piece.index > it->second && piece < bases.front()) {
+      continue;
+    }
+    if (piece.series != reached.series || piece.first > reached.index + 1) {
+      // The log begins here, or continues after a gap. It needs a backup that it can follow.
+      const auto base =
+          std::lower_bound(bases.begin(), bases.end(), Label{piece.series, piece.first - 1});
+      if (base != bases.end() && base->series == piece.series && base->index < piece.index) {
+        kept.insert(*base);
+      } else if (piece.series != reached.series && piece < backups.back()) {
+        out.pieces.push_back(piece);
+        continue;
+      } else {
+        continue;  // a longer piece may still close the gap
+      }
+    }
+    reached = piece;
+  }
+  for (const Label& backup : backups) {
+    if (!kept.contains(backup)) {
+      out.backups.push_back(backup);
+    }
+  }
+  return out;
+}
+
+namespace {
+
+// Removes from `expired` what `other` does not name too. All lists are sorted.
+void KeepCommon(const Expired& other, Expired* expired) {
+  std::erase_if(expired->backups, [&other](const Label& label) {
+    return !std::binary_search(other.backups.begin(), other.backups.end(), label);
+  });
+  std::erase_if(expired->pieces, [&other](const Label& label) {
+    return !std::binary_search(other.pieces.begin(), other.pieces.end(), label);
+  });
+}
+
+// Lists the archive, reads every manifest, and returns what has expired according to them.
+StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups());
+  if (!listed.empty() && listed.back().series > verified.series) {
+    return absl::AbortedError("another member has begun a later series");
+  }
+  std::vector<Label> backups;
+  std::set<uint32_t> foreign_series;
+  for (const Label& label : listed) {
+    const Status status = archive.ReadManifest(label).status();
+    if (status.ok()) {
+      backups.push_back(label);
+    } else if (!IsBadObject(status) || label == verified) {
+      return status;
+    } else {
+      foreign_series.insert(label.series);
+      MS_LOG(kWarn, "an old backup cannot be read; remove it by hand when it is no longer needed")
+          .Error(Message(status));
+    }
+  }
+  if (std::find(backups.begin(), backups.end(), verified) == backups.end()) {
+    return DataLoss("the target does not list the backup that was just written");
+  }
+  for (const Label& label : backups) {
+    foreign_series.erase(label.series);
+  }
+  MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive.ListPieces({}));
+  std::erase_if(pieces, [&](const Label& piece) { return foreign_series.contains(piece.series); });
+  Expired expired = FindExpired(retention, backups, pieces);
+  if (backups.size() != listed.size()) {
+    // An unreadable backup may become readable again, so the WAL that follows it must stay.
+    KeepCommon(FindExpired(retention, listed, pieces), &expired);
+  }
+  return expired;
+}
+
+}  // namespace
+
+Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
+  MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
+  if (!expired.backups.empty() || !expired.pieces.empty()) {
+    // One incomplete listing would make objects look useless that others depend on.
+    MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
+    KeepCommon(again, &expired);
+  }
+  for (const Label& label : expired.backups) {
+    MS_RETURN_IF_ERROR(label == verified ? absl::OkStatus() : archive.RemoveBackup(label));
+  }
+  for (const Label& label : expired.pieces) {
+    MS_RETURN_IF_ERROR(archive.RemovePiece(label));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::backup

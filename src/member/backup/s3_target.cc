@@ -1,0 +1,330 @@
+// A bucket of an S3-compatible server as a Target.
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/go_text.h"
+#include "base/common/http_status.h"
+#include "member/backup/blocking_http.h"
+#include "member/backup/crypto.h"
+#include "member/backup/s3_protocol.h"
+#include "member/backup/target.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr int kAttemptsMax = 5;
+// After a success a failure is likely to pass, and may lose much work. This bridges 20 seconds.
+constexpr int kAttemptsMidwayMax = 10;
+constexpr size_t kXmlBytesMax = 4 << 20;
+// S3 takes at most 10,000 parts, of at least 5 MiB.
+constexpr uint64_t kPartBytesMin = 5 << 20;
+constexpr uint64_t kPartsMax = 9000;
+constexpr size_t kEtagBytesMax = 256;
+constexpr size_t kListedNameBytesMax = 95;  // ours are shorter
+constexpr size_t kPagesMax = kNamesMax / 100;
+// A request that moves little data fails sooner than kCallTimeMax.
+constexpr size_t kSmallCallBytes = 64 << 10;
+constexpr std::chrono::seconds kSmallCallTimeMax{30};
+constexpr int kPartialContent = 206;
+constexpr int kRangeNotSatisfiable = 416;
+constexpr int kTooManyRequests = 429;
+constexpr int kInsufficientStorage = 507;
+
+// Only the error's code is shown. Its message may quote the request, and so the credentials.
+Status S3Error(const S3Request& request,
+               const HttpAnswer& answer,
+               const S3Credentials& credentials) {
+  StatusOr<XmlTexts> xml = ParseXml(std::string_view(answer.body).substr(0, kXmlBytesMax));
+  std::string code = xml.ok() ? xml->First("/Error/Code") : "";
+  const auto names = [&code](std::string_view word) {
+    return !word.empty() && code.find(word) != std::string::npos;
+  };
+  const std::string_view shown = !IsPlainName(code) || names(credentials.key_id) ||
+                                         names(credentials.secret) ||
+                                         names(credentials.session_token)
+                                     ? std::string_view()
+                                     : code;
+  const std::string text =
+      fmt::format("{} {}: HTTP {} {}", request.method, request.path, answer.status, shown);
+  if (answer.status == kInsufficientStorage || names("Quota") || names("StorageFull")) {
+    return ResourceExhausted(text);
+  }
+  if (code == "NoSuchKey" || code == "NoSuchUpload") {
+    return NotFound(text);
+  }
+  if (answer.status == kHttpForbidden || names("Token") || names("Authorization")) {
+    return absl::PermissionDeniedError(text);
+  }
+  const bool passing = answer.status >= kHttpInternalError || answer.status == kHttpOk ||
+                       answer.status == kTooManyRequests || code == "RequestTimeout" ||
+                       code == "BadDigest";
+  return passing ? Unavailable(text) : absl::UnknownError(text);
+}
+
+class S3Target : public Target {
+ public:
+  S3Target(TargetUrl url,
+           std::string credentials_file,
+           const net::Url& server,
+           std::unique_ptr<net::TlsDialler> tls,
+           Proceed proceed)
+      : url_(std::move(url)),
+        credentials_file_(std::move(credentials_file)),
+        host_(server.authority()),
+        proceed_(std::move(proceed)),
+        http_(server, std::move(tls)) {
+    if (server.port == (server.tls ? 443 : 80)) {
+      host_.resize(host_.rfind(':'));  // a proxy would drop the port, and the signature covers it
+    }
+  }
+
+  Status Put(const std::string& name, std::string bytes) override {
+    return Call({.method = "PUT", .path = PathOf(name), .body = bytes}).status();
+  }
+
+  StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name,
+                                                uint64_t expected_bytes) override {
+    return std::make_unique<MultipartUpload>(*this, name,
+                                             std::max(kPartBytesMin, expected_bytes / kPartsMax));
+  }
+
+  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
+    S3Request request{.path = PathOf(name)};
+    request.headers["range"] = fmt::format("bytes={}-{}", offset, offset + length - 1);
+    MS_ASSIGN_OR_RETURN(HttpAnswer answer, Call(request, length));
+    if (answer.status == kRangeNotSatisfiable) {
+      return std::string();
+    }
+    if (answer.body.size() > length || (offset > 0 && answer.status != kPartialContent)) {
+      return Unavailable(fmt::format("GET {}: the server ignores the range", request.path));
+    }
+    return std::move(answer.body);
+  }
+
+  StatusOr<std::vector<std::string>> List(const std::string& folder,
+                                          const std::string& after) override {
+    const std::string prefix = url_.prefix + folder;
+    S3Request request{.path = BucketPath(),
+                      .query = {{"list-type", "2"}, {"delimiter", "/"}, {"prefix", prefix}}};
+    if (!after.empty()) {
+      request.query["start-after"] = prefix + after;
+    }
+    std::vector<std::string> names;
+    for (size_t page = 0; page < kPagesMax && names.size() <= kNamesMax; ++page) {
+      MS_ASSIGN_OR_RETURN(XmlTexts xml, CallForXml(request, "/ListBucketResult"));
+      for (const char* path :
+           {"/ListBucketResult/Contents/Key", "/ListBucketResult/CommonPrefixes/Prefix"}) {
+        for (const std::string& key : xml.All(path)) {
+          std::string name = key.starts_with(prefix) ? key.substr(prefix.size()) : "";
+          name = name.substr(0, name.find('/'));
+          if (name > after && name.size() <= kListedNameBytesMax) {
+            names.push_back(std::move(name));
+          }
+        }
+      }
+      if (xml.First("/ListBucketResult/IsTruncated") != "true") {
+        std::sort(names.begin(), names.end());
+        names.erase(std::unique(names.begin(), names.end()), names.end());
+        return names;
+      }
+      const std::string next = xml.First("/ListBucketResult/NextContinuationToken");
+      if (std::exchange(request.query["continuation-token"], next) == next) {
+        break;
+      }
+    }
+    return FailedPrecondition(
+        fmt::format("the listing of {} does not end within {} names", PathOf(folder), kNamesMax));
+  }
+
+  Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
+
+  // One page is enough: this runs before each upload.
+  Status AbortUploads(const std::string& folder) override {
+    const std::string prefix = url_.prefix + folder;
+    const std::string root = "/ListMultipartUploadsResult";
+    MS_ASSIGN_OR_RETURN(
+        XmlTexts xml,
+        CallForXml({.path = BucketPath(), .query = {{"uploads", ""}, {"prefix", prefix}}}, root));
+    const std::vector<std::string>& keys = xml.All(root + "/Upload/Key");
+    const std::vector<std::string>& ids = xml.All(root + "/Upload/UploadId");
+    for (size_t i = 0; i < std::min(keys.size(), ids.size()); ++i) {
+      if (keys[i].starts_with(prefix) && !ids[i].empty()) {
+        MS_RETURN_IF_ERROR(
+            Delete({.path = BucketPath() + keys[i], .query = {{"uploadId", ids[i]}}}));
+      }
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  class MultipartUpload : public Upload {
+   public:
+    MultipartUpload(S3Target& target, const std::string& name, uint64_t part_bytes)
+        : target_(target), path_(target.PathOf(name)), part_bytes_(part_bytes) {}
+
+    // Some servers demand that all parts but the last have the same size.
+    Status Append(std::string bytes) override {
+      pending_ += bytes;
+      while (pending_.size() > part_bytes_) {
+        MS_RETURN_IF_ERROR(SendPart());
+      }
+      return absl::OkStatus();
+    }
+
+    Status Finish() override {
+      if (parts_ == 0) {
+        return target_.Call({.method = "PUT", .path = path_, .body = pending_}).status();
+      }
+      MS_RETURN_IF_ERROR(SendPart());
+      const std::string body =
+          "<CompleteMultipartUpload>" + part_list_ + "</CompleteMultipartUpload>";
+      const Status status =
+          target_
+              .CallForXml(
+                  {.method = "POST", .path = path_, .query = {{"uploadId", id_}}, .body = body},
+                  "/CompleteMultipartUploadResult")
+              .status();
+      if (absl::IsNotFound(status)) {
+        // An earlier attempt may have succeeded and lost its answer.
+        return target_.Call({.path = path_, .headers = {{"range", "bytes=0-0"}}}).status();
+      }
+      return status;
+    }
+
+   private:
+    Status SendPart() {
+      if (parts_++ == 0) {
+        const std::string path = "/InitiateMultipartUploadResult/UploadId";
+        MS_ASSIGN_OR_RETURN(
+            XmlTexts xml, target_.CallForXml(
+                              {.method = "POST", .path = path_, .query = {{"uploads", ""}}}, path));
+        id_ = xml.First(path);
+      }
+      const S3Request request{.method = "PUT",
+                              .path = path_,
+                              .query = {{"partNumber", std::to_string(parts_)}, {"uploadId", id_}},
+                              .body = std::string_view(pending_).substr(0, part_bytes_)};
+      MS_ASSIGN_OR_RETURN(const HttpAnswer answer, target_.Call(request));
+      if (answer.etag.empty() || answer.etag.size() > kEtagBytesMax ||
+          answer.etag.find_first_of("<>&") != std::string::npos) {
+        return Unavailable(fmt::format("PUT {}: the answer has no valid ETag", path_));
+      }
+      part_list_ += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_,
+                                answer.etag);
+      pending_.erase(0, part_bytes_);
+      return absl::OkStatus();
+    }
+
+    S3Target& target_;
+    const std::string path_;
+    const uint64_t part_bytes_;
+    uint64_t parts_ = 0;
+    std::string id_, pending_, part_list_;
+  };
+
+  std::string BucketPath() const { return url_.bucket.empty() ? "/" : "/" + url_.bucket + "/"; }
+  std::string PathOf(const std::string& name) const { return BucketPath() + url_.prefix + name; }
+
+  Status Delete(S3Request request) {
+    request.method = "DELETE";
+    const Status status = Call(request).status();
+    return absl::IsNotFound(status) ? absl::OkStatus() : status;
+  }
+
+  StatusOr<XmlTexts> CallForXml(const S3Request& request, const std::string& required) {
+    MS_ASSIGN_OR_RETURN(const HttpAnswer answer, Call(request, kXmlBytesMax));
+    MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(answer.body));
+    if (xml.All(required).empty()) {
+      return Unavailable(
+          fmt::format("{} {}: the answer lacks {}", request.method, request.path, required));
+    }
+    return xml;
+  }
+
+  // Every request is safe to repeat. The pauses double.
+  StatusOr<HttpAnswer> Call(const S3Request& request, size_t answer_bytes = 0) {
+    const int attempts = last_call_answered_ ? kAttemptsMidwayMax : kAttemptsMax;
+    for (int attempt = 1;; ++attempt) {
+      StatusOr<HttpAnswer> answer = CallOnce(request, answer_bytes);
+      last_call_answered_ = !absl::IsUnavailable(answer.status());
+      if (last_call_answered_ || attempt == attempts) {
+        return answer;
+      }
+      for (int i = 0; i < 1 << attempt; ++i) {
+        MS_RETURN_IF_ERROR(proceed_());
+        std::this_thread::sleep_for(kProceedPeriod);
+      }
+    }
+  }
+
+  StatusOr<HttpAnswer> CallOnce(S3Request request, size_t answer_bytes) {
+    MS_ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials(credentials_file_));
+    request.headers["host"] = host_;
+    if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
+      request.headers["content-md5"] = ToBase64(md5);  // buckets with Object Lock require it
+    }
+    net::ClientRequest http{.method = request.method, .timeout = kCallTimeMax, .reuse = true};
+    http.path = SignS3Request(credentials, url_.region, SystemClock().WallNow(), &request);
+    http.headers.assign(request.headers.begin(), request.headers.end());
+    if (!request.body.empty()) {
+      http.body.Append(Buffer::Copy(request.body));
+    }
+    if (request.body.size() + answer_bytes <= kSmallCallBytes) {
+      http.timeout = kSmallCallTimeMax;
+    }
+    MS_ASSIGN_OR_RETURN(
+        HttpAnswer answer,
+        http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), proceed_));
+    // The completion of an upload may fail after its status line was sent.
+    const bool failed_late =
+        request.method == "POST" && answer.body.find("<Error>") != std::string::npos;
+    const bool past_end =
+        answer.status == kRangeNotSatisfiable && request.headers.contains("range");
+    if ((answer.status / 100 == 2 && !failed_late) || past_end) {
+      return answer;
+    }
+    return S3Error(request, answer, credentials);
+  }
+
+  const TargetUrl url_;  // its bucket is empty if the host name has it
+  const std::string credentials_file_;
+  std::string host_;
+  const Proceed proceed_;
+  BlockingHttp http_;
+  bool last_call_answered_ = false;
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
+                                               std::string credentials_file,
+                                               Proceed proceed) {
+  if (url.region.empty()) {
+    url.region = DefaultS3Region();
+  }
+  if (!IsPlainName(url.region)) {
+    return InvalidArgument("AWS_REGION is not the name of a region");
+  }
+  if (url.endpoint.empty()) {
+    // Amazon's certificate does not cover a bucket name with dots.
+    const bool in_host = url.bucket.find('.') == std::string::npos;
+    url.endpoint = fmt::format("https://{}s3.{}.amazonaws.com",
+                               in_host ? std::exchange(url.bucket, "") + "." : "", url.region);
+  }
+  MS_ASSIGN_OR_RETURN(const net::Url server, net::ParseUrl(url.endpoint));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<net::TlsDialler> tls,
+                      net::NewTlsDialler({.ca_file = url.ca_file}));
+  return std::make_unique<S3Target>(std::move(url), std::move(credentials_file), server,
+                                    std::move(tls), std::move(proceed));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,639 @@
+#include "member/backup/scheduler.h"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <limits>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "base/env/this_thread.h"
+#include "member/backup/backup_lease.h"
+#include "member/backup/full_backup.h"
+#include "member/backup/placement.h"
+#include "member/backup/retention.h"
+#include "member/backup/wal_archiver.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr int kLogNice = 5;
+constexpr int kBackupNice = 10;
+constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
+constexpr std::chrono::minutes kRepeatedErrorPause{1};
+constexpr size_t kShippedBytesMin = 256 << 10;
+constexpr size_t kShippedBytesMax = 4 << 20;
+constexpr std::chrono::milliseconds kFastPieceTime{200};
+constexpr int kRoundsPerRecheck = 12;
+// After so many failures in a row the member offers the duty to the others.
+constexpr int kFailuresBeforeOffer = 2;
+
+std::string_view AdviceFor(const Status& status) {
+  switch (status.code()) {
+    case absl::StatusCode::kResourceExhausted:
+      return "make room on the target, then lower --backup-keep or --backup-keep-log";
+    case absl::StatusCode::kPermissionDenied:
+      return "check the credentials, the region, the bucket's policy and quota, and this machine's "
+             "clock";
+    case absl::StatusCode::kDeadlineExceeded:
+      return "use a faster target or link, or raise --backup-timeout";
+    case absl::StatusCode::kDataLoss:
+      return "check the disks of the target and of this member, then run mainstayutl drill";
+    case absl::StatusCode::kAlreadyExists:
+      return "stop the other cluster or give this one its own --backup-to; all members need the "
+             "same key file";
+    case absl::StatusCode::kOutOfRange:
+      return "another member continues if its WAL has the entries, or a full backup follows; raise "
+             "--max-wals to bridge longer outages of the target";
+    case absl::StatusCode::kFailedPrecondition:
+      return "repair what the error names; backups then go on by themselves";
+    default:
+      return "check that the target of --backup-to exists, can be reached and written, and has "
+             "room";
+  }
+}
+
+// A gauge of the seconds since something last happened. It is infinite before that.
+class AgeGauge {
+ public:
+  AgeGauge(const SchedulerParams& p, std::string_view name, std::string_view help) {
+    p.metrics.AddGaugeFn(name, help, [&clock = p.clock, at = at_] {
+      const MonoTime then = at->load();
+      return then == kNever ? std::numeric_limits<double>::infinity() : Seconds(clock.Now() - then);
+    });
+  }
+  void Set(MonoTime at) { at_->store(at); }
+
+ private:
+  const std::shared_ptr<std::atomic<MonoTime>> at_ =
+      std::make_shared<std::atomic<MonoTime>>(kNever);
+};
+
+struct BackupMetrics {
+  explicit BackupMetrics(const SchedulerParams& p)
+      : interval(p.metrics.AddGauge("mainstay_backup_interval_seconds",
+                                    "The value of --backup-every; 0 without backups.")),
+        log_interval(
+            p.metrics.AddGauge("mainstay_backup_log_interval_seconds",
+                               "The value of --backup-log-every; 0 if the log is not saved.")),
+        on_duty(
+            p.metrics.AddGauge("mainstay_backup_on_duty", "1 if this member writes the backups.")),
+        size(p.metrics.AddGauge("mainstay_backup_size_bytes",
+                                "What the newest backup takes on the target.")),
+        revision(
+            p.metrics.AddGauge("mainstay_backup_revision", "The revision of the newest backup.")),
+        log_revision(p.metrics.AddGauge("mainstay_backup_log_revision",
+                                        "The revision up to which the log is on the target.")),
+        duration(p.metrics.AddGauge("mainstay_backup_duration_seconds",
+                                    "How long the last backup took to write and verify.")),
+        successes(p.metrics.AddCounter("mainstay_backup_successes_total",
+                                       "Backups that were written and verified.")),
+        backup_failures(Failures(p, "backup")),
+        log_failures(Failures(p, "log")),
+        prune_failures(Failures(p, "prune")),
+        age(p,
+            "mainstay_backup_age_seconds",
+            "The age of the newest verified backup that this member knows."),
+        log_age(p,
+                "mainstay_backup_log_age_seconds",
+                "The time since this member last saw the whole log on the target.") {}
+
+  static Counter& Failures(const SchedulerParams& p, const char* step) {
+    return p.metrics.AddCounter("mainstay_backup_failures_total", "Steps of backups that failed.",
+                                {{"step", step}});
+  }
+  void Show(const Manifest& backup, MonoTime taken) {
+    size.Set(static_cast<double>(backup.packed_size));
+    revision.Set(static_cast<double>(backup.label.revision));
+    age.Set(taken);
+  }
+
+  Gauge &interval, &log_interval, &on_duty, &size, &revision, &log_revision, &duration;
+  Counter &successes, &backup_failures, &log_failures, &prune_failures;
+  AgeGauge age, log_age;
+};
+
+// What the thread "backup-log" needs to write to one directory of the target.
+struct Session {
+  Session(Target& target, const Packer& packer, const SchedulerParams& p, const Place& place)
+      : archive(target, packer, place.dir),
+        duty(archive, p.clock, p.settings.log_every),
+        shipper(archive, *p.member),
+        history(place.record) {}
+
+  Archive archive;
+  Duty duty;
+  LogShipper shipper;
+  HistoryRecord history;
+  uint64_t gap_index = 0;  // the saved index from which this member last failed to continue
+  std::optional<MonoTime> gap_since;  // set while it holds the lease and cannot continue
+};
+
+class RunningScheduler : public Scheduler {
+ public:
+  RunningScheduler(SchedulerParams params,
+                   const BackupMetrics& metrics,
+                   Packer packer,
+                   Retention retention)
+      : p_(std::move(params)),
+        packer_(std::move(packer)),
+        retention_(std::move(retention)),
+        metrics_(metrics) {
+    metrics_.interval.Set(Seconds(p_.settings.every));
+    metrics_.log_interval.Set(saves_log() ? Seconds(p_.settings.log_every) : 0);
+  }
+
+  ~RunningScheduler() override {
+    {
+      MutexLock lock(mu_);
+      stop_at_ =
+          p_.clock.Now() + (series_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
+      stops_ = true;
+      wake_.notify_all();
+    }
+    for (std::thread& thread : threads_) {
+      thread.join();
+    }
+  }
+
+  Status OpenTargets() {
+    const Settings& s = p_.settings;
+    MS_ASSIGN_OR_RETURN(log_target_, OpenTarget(s.url, s.credentials_file, log_proceed_));
+    MS_ASSIGN_OR_RETURN(backup_target_, OpenTarget(s.url, s.credentials_file, backup_proceed_));
+    return absl::OkStatus();
+  }
+
+  void Start() override {
+    threads_.emplace_back([this] { RunLog(); });
+    threads_.emplace_back([this] { RunBackups(); });
+  }
+
+ private:
+  bool saves_log() const { return retention_.log.count() > 0; }
+  bool stopping() const { return stops_; }
+
+  void LogFailure(std::string_view message, const Status& status) const {
+    MS_LOG(kError, message)
+        .Str("target", p_.settings.url)
+        .Error(Message(status))
+        .Str("advice", AdviceFor(status));
+  }
+
+  // ---- "backup-log"
+
+  void RunLog() {
+    NameThisThread("backup-log");
+    SetNice(kLogNice);
+    Placement placement(*log_target_, packer_, *p_.member, p_.cluster, p_.clock,
+                        p_.settings.log_every);
+    uint64_t rounds = 0;
+    Status logged;
+    MonoTime logged_at(0);
+    for (bool last = false; !last;) {
+      last = stopping();
+      const MonoTime began = p_.clock.Now();
+      Status status = Round(placement);
+      if (status.ok() && session_ && ++rounds % kRoundsPerRecheck == 0) {
+        status = RecheckNewest(session_->archive);
+      }
+      round_succeeded_ = status.ok();
+      if (!status.ok() && !absl::IsCancelled(status)) {
+        metrics_.log_failures.Add();
+        if (status.code() != logged.code() || began > logged_at + kRepeatedErrorPause) {
+          LogFailure("failed to update the backup target", status);
+          logged = status;
+          logged_at = began;
+        }
+      }
+      // A claim must stand for a whole round, however long it took to write.
+      const bool held = session_ && session_->duty.held();
+      const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
+      MutexLock lock(mu_);
+      wake_.wait_for(mu_, next - p_.clock.Now(), [this] { return stopping(); });
+    }
+  }
+
+  Status Round(Placement& placement) {
+    if (!session_) {
+      MS_RETURN_IF_ERROR(FindPlace(placement));
+      if (!session_) {
+        return absl::OkStatus();
+      }
+    }
+    MS_RETURN_IF_ERROR(session_->duty.Read());
+    const MemberSource::Condition condition = p_.member->condition();
+    if (!session_->duty.held() || !condition.sound) {
+      LeaveDuty();
+    }
+    if (!condition.sound || condition.disk_stalled) {
+      return absl::OkStatus();
+    }
+    const MonoTime began = p_.clock.Now();
+    const WallTime as_of = p_.clock.WallNow();
+    // A member without a quorum lets the duty lapse, but still ships what it has applied.
+    const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
+    MS_ASSIGN_OR_RETURN(head_,
+                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_proceed_));
+    if (current) {
+      MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
+      if (!stays) {
+        return absl::OkStatus();
+      }
+      MS_RETURN_IF_ERROR(UpdateLease(condition, as_of));
+      if (session_->duty.held() && series_ == 0) {
+        MS_RETURN_IF_ERROR(ResumeArchive());
+      }
+    }
+    return series_ != 0 && saves_log() ? ShipRound(began, as_of, current) : absl::OkStatus();
+  }
+
+  // Sets `session_` to the directory of this member's history, or clears it while that is unknown.
+  Status FindPlace(Placement& placement) {
+    if (stopping() || !p_.member->condition().sound) {
+      return absl::OkStatus();
+    }
+    const uint64_t history_id = p_.member->history().id;
+    MS_ASSIGN_OR_RETURN(const std::optional<Place> place, placement.Find(until_stop_));
+    placed_history_id_ = history_id;
+    if (place && session_ && place->dir == session_->archive.dir()) {
+      HistoryRecord record = place->record;
+      record.Complete(session_->history);
+      session_->history = record;
+      return absl::OkStatus();
+    }
+    LeaveDuty();
+    ++session_number_;
+    session_.reset();
+    if (place) {
+      session_.emplace(*log_target_, packer_, p_, *place);
+      MS_LOG(kInfo, "found the directory for the backups of this history")
+          .Str("directory", place->dir.Path())
+          .Str("history-id", HistoryName(place->record.history.id));
+    }
+    return absl::OkStatus();
+  }
+
+  // Looks for the directory again unless its lease shows that it belongs to this history. Returns
+  // false if the session has ended.
+  StatusOr<bool> CheckPlace(Placement& placement) {
+    const std::optional<DutyRecord>& lease = session_->duty.record();
+    MS_ASSIGN_OR_RETURN(lease_relation_,
+                        RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
+    const uint64_t history_id = p_.member->history().id;
+    const uint64_t leased_id = lease && lease->history ? lease->history->history.id : 0;
+    const bool recognized =
+        lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == history_id);
+    if ((session_->duty.held() || recognized) && history_id == placed_history_id_) {
+      placement.Confirm(session_->archive.dir());
+      return true;
+    }
+    const uint64_t number = session_number_;
+    MS_RETURN_IF_ERROR(FindPlace(placement));
+    return number == session_number_ && !stopping() && p_.member->condition().sound;
+  }
+
+  // Renews the backup lease, or claims it if that is this member's turn.
+  Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
+    Session& s = *session_;
+    const DutyRecord previous = s.duty.record().value_or(DutyRecord{});
+    s.history.Complete(previous.history);
+    s.history.members = p_.member->member_names();
+    if (MutexLock lock(mu_); series_ != 0) {
+      place_.record = s.history;
+    }
+    MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
+    // Until this member has looked at the archive, the last holder's report remains the best one.
+    const bool looked = series_ != 0 || s.gap_since;
+    const DutyRecord own{.member = p_.self,
+                         .offered = gap || (condition.leads_others && backup_series_ == 0) ||
+                                    p_.clock.Now() < troubled_until_.load(),
+                         .point = head_.point,
+                         .as_of = as_of,
+                         .series = looked ? s.shipper.series() : previous.series,
+                         .saved = looked ? s.shipper.shipped_index() : previous.saved,
+                         .log_failing = failed_pieces_ == kFailuresBeforeOffer,
+                         .gap = gap,
+                         .revision = head_.revision,
+                         .keys = head_.keys,
+                         .log_every = std::chrono::ceil<std::chrono::milliseconds>(
+                             saves_log() ? p_.settings.log_every : MonoTime(0)),
+                         .history = s.history};
+    return s.duty.Write(own, [this](const LogPoint& point) {
+      const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
+      return unprovable ? point.index <= head_.point.index : lease_relation_ == Relation::kOwn;
+    });
+  }
+
+  // Returns true if this member's WAL cannot continue an archive that ends at index `saved`.
+  StatusOr<bool> WouldLeaveGap(uint64_t saved) const {
+    if (!saves_log() || series_ != 0 || session_->gap_since || saved == 0) {
+      return session_->gap_since.has_value();
+    }
+    if (saved == session_->gap_index || !head_.in_log) {
+      return true;
+    }
+    MS_ASSIGN_OR_RETURN(const LogPoint point, PointAt(*p_.member, saved));
+    return point.fingerprint.empty();
+  }
+
+  // Continues the archive as the new lease holder. A gap cannot be repaired later. So a holder that
+  // would leave one first offers the lease to the others, and tries again in each round.
+  Status ResumeArchive() {
+    Session& s = *session_;
+    const MonoTime now = p_.clock.Now();
+    const bool accept_gap =
+        !saves_log() || (s.gap_since && now - *s.gap_since > 2 * s.duty.patience());
+    const DutyRecord lease = s.duty.record().value_or(DutyRecord{});
+    MS_ASSIGN_OR_RETURN(const LogShipper::Resumed resumed,
+                        s.shipper.Resume(head_, {lease.series, lease.saved}, accept_gap));
+    if (resumed.ready) {
+      s.gap_since.reset();
+      s.gap_index = 0;
+      EnterDuty(s.shipper.series(), resumed.newest);
+      return absl::OkStatus();
+    }
+    s.gap_index = s.shipper.shipped_index();
+    if (!s.gap_since) {
+      s.gap_since = now;
+      MS_LOG(kInfo, "this member cannot continue the archived WAL and offers the backup lease")
+          .Unsigned("archived-index", s.gap_index);
+    }
+    return absl::OkStatus();
+  }
+
+  // Archives the WAL up to `head_`, for at most one round. `current` says that the member had
+  // caught up with the cluster at `as_of`.
+  Status ShipRound(MonoTime began, WallTime as_of, bool current) {
+    const StatusOr<bool> complete =
+        ShipUntil(began + p_.settings.log_every, session_->shipper, current ? as_of : WallTime(0));
+    failed_pieces_ = complete.ok() ? 0 : std::min(failed_pieces_ + 1, kFailuresBeforeOffer);
+    if (absl::IsOutOfRange(complete.status())) {
+      series_ = 0;  // the next round looks at the target again, and a running backup goes on
+    } else if (failed_pieces_ == kFailuresBeforeOffer) {
+      troubled_until_ = p_.clock.Now() + kRepeatedErrorPause;
+    } else if (complete.value_or(false) && current) {
+      metrics_.log_revision.Set(static_cast<double>(head_.revision));
+      metrics_.log_age.Set(began);
+    }
+    return complete.status();
+  }
+
+  // The size of the pieces follows the link's speed. If one took several rounds, the duty would
+  // lapse, and each change of the member on duty abandons the running backup.
+  StatusOr<bool> ShipUntil(MonoTime end, LogShipper& shipper, WallTime as_of) {
+    while (true) {
+      const MonoTime began = p_.clock.Now();
+      StatusOr<bool> complete = shipper.Ship(head_, as_of, piece_bytes_);
+      const bool more = complete.ok() && !*complete;
+      if (p_.clock.Now() - began > kFastPieceTime + p_.settings.log_every / 2) {
+        piece_bytes_ = std::max(piece_bytes_ / 4, kShippedBytesMin);
+      } else if (more) {
+        piece_bytes_ = std::min(piece_bytes_ * 2, kShippedBytesMax);
+      }
+      if (!more || p_.clock.Now() >= end) {
+        return complete;
+      }
+    }
+  }
+
+  // The log is useless without a backup, so the loss of one must not wait for the schedule.
+  Status RecheckNewest(Archive& archive) {
+    std::optional<Label> checked;
+    if (MutexLock lock(mu_); series_ != 0) {
+      checked = newest_;
+    }
+    Status status = checked ? archive.ReadManifest(*checked).status() : absl::OkStatus();
+    MutexLock lock(mu_);
+    if (checked != newest_) {
+      return absl::OkStatus();  // it may have expired meanwhile
+    }
+    if (IsBadObject(status)) {
+      metrics_.age.Set(kNever);
+      series_ = 0;
+    }
+    return status;
+  }
+
+  void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
+    MS_LOG(kInfo, "this member writes the backups")
+        .Str("target", p_.settings.url)
+        .Str("directory", session_->archive.folder())
+        .Bool("encrypted", packer_.encrypts())
+        .Unsigned("series", series);
+    MutexLock lock(mu_);
+    place_ = {session_->archive.dir(), session_->history};
+    newest_ = newest ? std::optional(newest->label) : std::nullopt;
+    due_ = p_.clock.Now();
+    // A backup from the future tells nothing of its age.
+    if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
+      const MonoTime taken = due_ - (now - newest->label.time);
+      metrics_.Show(*newest, taken);
+      due_ = taken + p_.settings.every;
+    }
+    series_ = series;
+    on_duty_ = true;
+    metrics_.on_duty.Set(1);
+    wake_.notify_all();
+  }
+
+  void LeaveDuty() {
+    if (session_) {
+      session_->gap_since.reset();
+    }
+    series_ = 0;
+    on_duty_ = false;
+    metrics_.on_duty.Set(0);
+  }
+
+  // ---- "backup"
+
+  void RunBackups() {
+    NameThisThread("backup");
+    SetNice(kBackupNice);
+    // The pause doubles with each attempt that the schedule did not ask for. So neither failures
+    // nor gaps in the log keep the member busy with backups.
+    MonoTime pause = p_.settings.log_every;
+    MonoTime earliest(0);
+    int failures = 0;
+    while (const std::optional<Place> place = AwaitTurn(earliest)) {
+      Archive archive(*backup_target_, packer_, place->dir);
+      const MonoTime began = p_.clock.Now();
+      if (failures == 0 && began >= last_began_ + p_.settings.every) {
+        pause = p_.settings.log_every;
+      }
+      last_began_ = began;
+      const Status status = BackUp(archive, place->record);
+      if (status.ok()) {
+        failures = 0;
+      } else if (!absl::IsCancelled(status)) {
+        metrics_.backup_failures.Add();
+        LogFailure("failed to make a backup", status);
+        failures = std::min(failures + 1, kFailuresBeforeOffer);
+        if (failures == kFailuresBeforeOffer) {
+          troubled_until_ = p_.clock.Now() + p_.settings.every;
+        }
+        Tidy([&] { return RemoveLeftovers(archive, attempted_); });
+      } else if (!stopping()) {
+        metrics_.backup_failures.Add();
+        MS_LOG(kWarn,
+               "gave up a backup, because the duty has moved; if this repeats, raise "
+               "--backup-log-every");
+      }
+      backup_series_ = 0;
+      earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
+      pause = std::min(2 * pause, p_.settings.every);
+    }
+  }
+
+  // Returns where the next backup goes, or nothing when the member stops.
+  std::optional<Place> AwaitTurn(MonoTime earliest) {
+    MutexLock lock(mu_);
+    while (!stopping()) {
+      const MonoTime left = std::max(due_, earliest) - p_.clock.Now();
+      backup_session_number_ = session_number_;
+      if (const uint32_t series = series_; series == 0) {
+        wake_.wait(mu_);
+      } else if (left > MonoTime(0)) {
+        wake_.wait_for(mu_, left);
+      } else {
+        backup_series_ = series;
+        return place_;
+      }
+    }
+    return std::nullopt;
+  }
+
+  Status BackupMayProceed() const {
+    if (stopping() || !on_duty_ || backup_session_number_ != session_number_) {
+      return absl::CancelledError("this member is no longer on duty");
+    }
+    return p_.clock.Now() < deadline_
+               ? absl::OkStatus()
+               : absl::DeadlineExceededError("it took longer than --backup-timeout");
+  }
+
+  Status BackUp(Archive& archive, const HistoryRecord& history) {
+    Tidy([&] { return RemoveLeftovers(archive, attempted_); });
+    const MonoTime began = p_.clock.Now();
+    deadline_ = began + p_.settings.timeout;
+    MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_proceed_));
+    server::PinnedState state = p_.member->Pin();
+    if (const auto condition = p_.member->condition();
+        condition.corrupt_alarm || !condition.sound) {
+      return FailedPrecondition(
+          "the store is in doubt, because it is faulty or the CORRUPT alarm is raised");
+    }
+    MS_ASSIGN_OR_RETURN(const LogHead head,
+                        FindLogHead(*p_.member, state, {}, p_.clock, backup_proceed_));
+    Manifest manifest{.label = {backup_series_, head.point.index, head.time, head.revision},
+                      .fingerprint = head.point.fingerprint,
+                      .member = HexId(p_.self.value()),
+                      .version = p_.version,
+                      .keys = head.keys,
+                      .auth_enabled = head.auth_enabled,
+                      .history = history};
+    attempted_ = manifest.label;
+    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, stops_, &manifest));
+    attempted_ = {};
+    const MonoTime took = p_.clock.Now() - began;
+    MS_LOG(kInfo, "made and verified a backup")
+        .Str("name", manifest.label.Text())
+        .Num("revision", head.revision)
+        .Unsigned("hash", manifest.hash)
+        .Unsigned("size-bytes", manifest.packed_size)
+        .Duration("took", took);
+    metrics_.Show(manifest, began);
+    metrics_.duration.Set(Seconds(took));
+    metrics_.successes.Add();
+    if (MutexLock lock(mu_); series_ == backup_series_) {
+      newest_ = manifest.label;
+      due_ = began + p_.settings.every;
+    }
+    Tidy([&] { return Prune(archive, retention_, manifest.label); });
+    return absl::OkStatus();
+  }
+
+  // A target that forbids removal still gets its backups.
+  void Tidy(const std::function<Status()>& work) {
+    deadline_ = p_.clock.Now() + p_.settings.timeout;
+    const Status status = work();
+    if (absl::IsAborted(status)) {
+      series_ = 0;  // the next round looks at the target again
+    } else if (!status.ok() && !absl::IsCancelled(status)) {
+      metrics_.prune_failures.Add();
+      LogFailure("failed to remove old or unfinished backups", status);
+    }
+  }
+
+  // ---- constant after Start()
+  const SchedulerParams p_;
+  const Packer packer_;
+  const Retention retention_;
+  const Proceed log_proceed_ = [this] {
+    return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
+  };
+  const Proceed until_stop_ = [this] {
+    return stopping() ? absl::CancelledError() : absl::OkStatus();
+  };
+  const Proceed backup_proceed_ = [this] { return BackupMayProceed(); };
+  BackupMetrics metrics_;
+  std::vector<std::thread> threads_;
+
+  // ---- "backup-log"
+  std::unique_ptr<Target> log_target_;
+  std::optional<Session> session_;
+  uint64_t placed_history_id_ = 0;  // the member's history ID when it last looked for its directory
+  Relation lease_relation_ = Relation::kUnknown;  // of the lease that this round has read
+  LogHead head_;
+  int failed_pieces_ = 0;  // in a row
+  size_t piece_bytes_ = kShippedBytesMin;
+
+  // ---- "backup"
+  std::unique_ptr<Target> backup_target_;
+  MonoTime deadline_{0};
+  MonoTime last_began_{0};
+  uint64_t backup_session_number_ = 0;
+  Label attempted_;  // the last backup, if it failed
+
+  // ---- shared
+  Mutex mu_;
+  CondVar wake_;
+  Place place_ ABSL_GUARDED_BY(mu_);
+  std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
+  MonoTime due_ ABSL_GUARDED_BY(mu_){0};
+  std::atomic<MonoTime> stop_at_{kNever};
+  std::atomic<MonoTime> troubled_until_{MonoTime(0)};  // until then others should have the duty
+  std::atomic<uint64_t> session_number_{0};            // A backup ends when its session does.
+  std::atomic<bool> on_duty_{false};
+  std::atomic<uint32_t> series_{0};         // 0 until the member on duty has looked at the target
+  std::atomic<uint32_t> backup_series_{0};  // of the running backup; 0 if none runs
+  std::atomic<bool> round_succeeded_{false};
+  std::atomic<bool> stops_{false};
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
+  const BackupMetrics metrics(params);
+  if (params.settings.url.empty()) {
+    return std::unique_ptr<Scheduler>();
+  }
+  MS_ASSIGN_OR_RETURN(Packer packer, Packer::Load(params.settings.key_file));
+  MS_ASSIGN_OR_RETURN(Retention retention,
+                      ParseRetention(params.settings.keep, params.settings.keep_log));
+  auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(packer),
+                                                      std::move(retention));
+  MS_RETURN_IF_ERROR(scheduler->OpenTargets());
+  return scheduler;
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,47 @@
+#include "member/backup/settings.h"
+
+#include <chrono>
+#include <string>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "member/backup/frame_codec.h"
+#include "member/backup/retention.h"
+#include "member/backup/target.h"
+
+namespace mainstay::backup {
+
+std::string CheckSettings(const Settings& settings) {
+  if (const auto where = ParseTargetUrl(settings.url); !settings.url.empty() && !where.ok()) {
+    return fmt::format("--backup-to: {}", Message(where.status()));
+  }
+  for (const auto& [flag, value] :
+       {std::pair("every", settings.every), std::pair("timeout", settings.timeout),
+        std::pair("log-every", settings.log_every)}) {
+    if (value < std::chrono::milliseconds(10) || value > std::chrono::hours(8760)) {
+      return fmt::format("--backup-{} must be between 10ms and 8760h", flag);
+    }
+  }
+  const StatusOr<Retention> retention = ParseRetention(settings.keep, settings.keep_log);
+  if (retention.ok() && static_cast<size_t>(retention->log / settings.log_every) > kNamesMax / 2) {
+    return fmt::format(
+        "--backup-keep-log must not span more than {} pieces; raise --backup-log-every",
+        kNamesMax / 2);
+  }
+  return std::string(Message(retention.status()));
+}
+
+Status CheckFiles(const Settings& settings) {
+  if (settings.url.empty()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(Packer::Load(settings.key_file).status());
+  return OpenTarget(settings.url, settings.credentials_file, [] { return Status(); }).status();
+}
+
+std::string PrintableUrl(const Settings& settings) {
+  return settings.url.empty() || ParseTargetUrl(settings.url).ok() ? settings.url : "(hidden)";
+}
+
+}  // namespace mainstay::backup

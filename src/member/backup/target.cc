@@ -1,0 +1,85 @@
+#include "member/backup/target.h"
+
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/common/text.h"
+#include "member/backup/s3_protocol.h"
+#include "net/http/url.h"
+
+namespace mainstay::backup {
+namespace {
+
+Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
+  const size_t equals = parameter.find('=');
+  const std::string name = parameter.substr(0, equals);
+  const std::string value = equals == std::string::npos ? "" : parameter.substr(equals + 1);
+  if (name == "endpoint") {
+    const StatusOr<net::Url> url = net::ParseUrl(value);
+    if (!url.ok() || url->unix_socket || url->path.size() > 1) {
+      return InvalidArgument("the endpoint must be http://host:port or https://host:port");
+    }
+    out->endpoint = value;
+  } else if (name == "region" && IsPlainName(value)) {
+    out->region = value;
+  } else if (name == "ca-file" && !value.empty()) {
+    out->ca_file = value;
+  } else {
+    return InvalidArgument(
+        "the URL takes only the parameters endpoint=URL, region=NAME and ca-file=PATH");
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
+  constexpr std::string_view kFile = "file://";
+  constexpr std::string_view kS3 = "s3://";
+  TargetUrl out;
+  if (url.starts_with("file:///")) {
+    out.directory = url.substr(kFile.size());
+    return out;
+  }
+  if (!url.starts_with(kS3)) {
+    return InvalidArgument("the URL must be file:///directory or s3://bucket/prefix");
+  }
+  if (url.find('@') != std::string_view::npos) {
+    return InvalidArgument(
+        "the URL must not hold credentials: use --backup-credentials-file or the environment");
+  }
+  url.remove_prefix(kS3.size());
+  const size_t query = url.find('?');
+  const std::vector<std::string> path = Split(url.substr(0, query), '/');
+  out.bucket = path.front();
+  if (!IsPlainName(out.bucket)) {
+    return InvalidArgument("the URL has no valid bucket name");
+  }
+  for (size_t i = 1; i < path.size(); ++i) {
+    if (path[i] == "." || path[i] == "..") {
+      return InvalidArgument("the URL's prefix must not have the folders . or ..");
+    }
+    out.prefix += path[i].empty() ? "" : path[i] + "/";
+  }
+  if (query != std::string_view::npos) {
+    for (const std::string& parameter : Split(url.substr(query + 1), '&')) {
+      MS_RETURN_IF_ERROR(ReadUrlParameter(parameter, &out));
+    }
+  }
+  return out;
+}
+
+StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
+                                             const std::string& credentials_file,
+                                             Proceed proceed) {
+  MS_ASSIGN_OR_RETURN(TargetUrl parsed, ParseTargetUrl(url));
+  if (!parsed.directory.empty()) {
+    return OpenDirectoryTarget(parsed.directory, std::move(proceed));
+  }
+  return OpenS3Target(std::move(parsed), credentials_file, std::move(proceed));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,131 @@
+#include "member/backup/wal_archiver.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "member/backup/redact.h"
+
+namespace mainstay::backup {
+
+StatusOr<std::optional<ArchivedEnd>> LogShipper::FindStart(const LogHead& head,
+                                                           const Label& log_end,
+                                                           const Label& end) {
+  obstacle_ = absl::OkStatus();
+  std::optional<ArchivedEnd> start;
+  if (end.series == 0 || end.index > head.point.index) {
+    return start;
+  }
+  for (const Label& label : {end, log_end}) {
+    MS_ASSIGN_OR_RETURN(const ArchivedEnd archived, ReadEnd(archive_, member_, label));
+    obstacle_.Update(archived.damage);
+    MS_ASSIGN_OR_RETURN(const Relation relation, RelationOf(member_, head, archived.point));
+    if (relation == Relation::kOwn && archived.point.index >= unreadable_) {
+      start = archived;
+    }
+    if (relation == Relation::kForeign || end == log_end) {
+      break;
+    }
+  }
+  return start;
+}
+
+Status LogShipper::RetryFailedRead(const LogHead& head) {
+  if (unreadable_ == 0 || unreadable_ > head.point.index) {
+    return absl::OkStatus();
+  }
+  const Status status =
+      member_.ReadLog(Index(unreadable_), Index(head.point.index + 1), unreadable_bytes_).status();
+  if (status.ok()) {
+    unreadable_ = 0;
+  }
+  return absl::IsNotFound(status) || absl::IsDataLoss(status) ? absl::OkStatus() : status;
+}
+
+StatusOr<LogShipper::Resumed> LogShipper::Resume(const LogHead& head,
+                                                 const Label& leased,
+                                                 bool accept_gap) {
+  MS_RETURN_IF_ERROR(RetryFailedRead(head));
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
+  const Label newest = backups.empty() ? Label{} : backups.back();
+  // The log may end before the newest backup, and should go on from there if it can.
+  const bool has_two = backups.size() > 1 && backups[backups.size() - 2].series == newest.series;
+  const Label older = has_two ? backups[backups.size() - 2] : newest;
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> pieces, archive_.ListPieces(older));
+  const Label log_end = pieces.empty() ? older : pieces.back();
+  const Label end = std::max(newest, log_end);
+  MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
+  // If the listing is empty although the lease reports saved entries, the listing may be wrong.
+  const Label& wanted = end.series != 0 ? log_end : leased;
+  if (!accept_gap && wanted.series != 0 && (!from || from->point.index != wanted.index)) {
+    series_ = wanted.series;
+    shipped_ = {.point = {.index = wanted.index}};
+    return Resumed{};
+  }
+  const uint32_t last_series = std::max(end.series, leased.series);
+  if (!from && last_series == UINT32_MAX) {
+    return DataLoss(fmt::format("no series can follow {}; remove it", end.Text()));
+  }
+  series_ = from ? end.series : last_series + 1;
+  shipped_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});
+  complete_as_of_ = WallTime(0);
+  if (!from && end.series != 0) {
+    MS_LOG(kWarn,
+           "this member's log does not continue the backups on the target; a new series begins")
+        .Str("last-saved", end.Text())
+        .Num("revision", head.revision)
+        .Str("reason", obstacle_.ok() ? "no member with the missing entries took the backup lease"
+                                      : Message(obstacle_));
+  }
+  if (newest.series == series_) {
+    const StatusOr<Manifest> manifest = archive_.ReadManifest(newest);
+    if (manifest.ok()) {
+      return Resumed{true, *manifest};
+    }
+    MS_RETURN_IF_ERROR(IsBadObject(manifest.status()) ? absl::OkStatus() : manifest.status());
+  }
+  return Resumed{.ready = true};
+}
+
+StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
+  MS_CHECK(series_ != 0);
+  if (shipped_.point.index < head.point.index) {
+    const uint64_t first = shipped_.point.index + 1;
+    if (!head.in_log) {
+      return absl::OutOfRangeError("the member's log does not have the entries that it applied");
+    }
+    auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), bytes_max);
+    if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
+      unreadable_ = first;
+      unreadable_bytes_ = bytes_max;
+      return absl::OutOfRangeError(entries.status().message());
+    }
+    MS_RETURN_IF_ERROR(entries.status());
+    const LogPoint end = Advance(shipped_.point, *entries);
+    const bool at_head = end.index == head.point.index;
+    const bool still_enabled = RedactEntries(*entries, shipped_.auth_enabled);
+    const bool auth_enabled = at_head ? head.auth_enabled : still_enabled;
+    MS_RETURN_IF_ERROR(archive_.WritePiece(
+        {.label = {series_, end.index, head.time, at_head ? head.revision : 0, first},
+         .before = shipped_.point,
+         .not_before = complete_as_of_,
+         .as_of = at_head ? as_of : WallTime(0),
+         .keys = at_head ? head.keys : 0,
+         .auth_enabled = auth_enabled,
+         .entries = *std::move(entries)}));
+    shipped_ = {end, auth_enabled};
+    if (!at_head) {
+      return false;
+    }
+  }
+  complete_as_of_ = as_of;
+  return true;
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,499 @@
+#include "member/datadir/data_dir.h"
+
+#include <algorithm>
+#include <charconv>
+#include <string_view>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/env/disk_errors.h"
+#include "member/datadir/etcd_guard.h"
+#include "store/backend/value_log_segment.h"
+#include "store/membership/member.h"
+#include "store/wal/wal.h"
+
+namespace mainstay::server {
+namespace {
+
+// One line: the directory's name, index and term, with single spaces.
+constexpr char kCurrentFile[] = "/store.current";
+constexpr uint64_t kCurrentBytesMax = 4096;
+// The directory's name, a space, and what is wrong with it.
+constexpr char kFaultyFile[] = "/store.faulty";
+// A line for each member: "members", its id in hex and its JSON, or "members_removed" and the id;
+// single spaces.
+constexpr char kMembersFile[] = "/members.copy";
+constexpr uint64_t kMembersBytesMax = 16 << 20;
+constexpr char kIncompleteFile[] = "/log.incomplete";
+
+using Names = std::vector<std::string>;
+
+// A folder that does not exist is empty. One that cannot be listed is not.
+StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
+  StatusOr<Names> names = files.List(dir);
+  if (absl::IsNotFound(names.status())) {
+    return Names();
+  }
+  if (!names.ok()) {
+    return Internal(fmt::format("{} cannot be listed ({}); mend its owner, permissions or disk",
+                                dir, Message(names.status())));
+  }
+  return names;
+}
+
+// The paths of the files that hold a store's values, which are nearly all of it; oldest first.
+StatusOr<Names> RecordFilesIn(FileSystem& files, const std::string& store_dir) {
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
+  Names paths;
+  for (const std::string& name : names) {
+    if (backend::RecordFile::ParseName(name)) {
+      paths.push_back(store_dir + "/" + name);
+    }
+  }
+  return paths;
+}
+
+bool HasFile(const Names& names, std::string_view path) {
+  return std::binary_search(names.begin(), names.end(), path.substr(path.rfind('/') + 1));
+}
+
+std::string StoreDirName(uint64_t index, unsigned number) {
+  return fmt::format("store-{:016x}-{}", index, number);
+}
+
+// Only the names that are made here, since such folders are removed: an operator's copy has another.
+bool IsStoreName(std::string_view name) {
+  const std::vector<std::string> parts = Split(name, '-');
+  return name == "store" ||
+         (parts.size() == 3 && name == StoreDirName(ToInteger<uint64_t>(parts[1], 16).value_or(0),
+                                                    ToInteger<unsigned>(parts[2]).value_or(0)));
+}
+
+std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
+  uint64_t out = 0;
+  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), out);
+  if (error != std::errc() || end == text->data() + text->size()) {
+    return std::nullopt;
+  }
+  text->remove_prefix(static_cast<size_t>(end - text->data()) + 1);  // with the space or newline
+  return out;
+}
+
+Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
+  const std::string path = dir->member + kCurrentFile;
+  const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
+  if (absl::IsNotFound(content.status())) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(content.status());
+  std::string_view rest = *content;
+  const std::string name(rest.substr(0, rest.find(' ')));
+  rest.remove_prefix(std::min(rest.size(), name.size() + 1));
+  const std::optional<uint64_t> index = ConsumeNumber(&rest);
+  const std::optional<uint64_t> term = index ? ConsumeNumber(&rest) : std::nullopt;
+  if (!IsStoreName(name) || !term || !rest.empty()) {
+    return DataLoss(path + " does not name a store");
+  }
+  dir->store = dir->member + "/" + name;
+  dir->installed = raft::EntryId{Term(*term), Index(*index)};
+  return absl::OkStatus();
+}
+
+struct FaultyStore {
+  std::string name;  // empty: there is none
+  std::string fault{};
+  Status disk_error{};  // not OK: it is not known whether there is one
+};
+// Without this note a fault is found again the way it was found the first time.
+FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
+  const std::string path = member_dir + kFaultyFile;
+  const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
+  if (absl::IsNotFound(content.status())) {
+    return {};
+  }
+  if (IsTransientDiskError(Message(content.status()))) {
+    return {.name = "", .disk_error = content.status()};
+  }
+  const size_t space = content.ok() ? content->find(' ') : std::string::npos;
+  if (space == std::string::npos || !IsStoreName(content->substr(0, space))) {
+    MS_LOG(kWarn, "ignoring a damaged note about a faulty store").Str("path", path);
+    return {};
+  }
+  return {content->substr(0, space), content->substr(space + 1)};
+}
+
+// A store with an identity was once in use. It may be the right one until the one that
+// store.current names is `confirmed`.
+Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
+  const FaultyStore kept = ReadFaultyStore(files, dir.member);
+  MS_RETURN_IF_ERROR(kept.disk_error);
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
+  for (const std::string& name : names) {
+    const std::string path = dir.member + "/" + name;
+    if (IsStoreName(name) && path != dir.store && name != kept.name &&
+        (confirmed || !CheckExists(files, path + kMemberIdFile).value_or(true))) {
+      MS_LOG(kInfo, "removing a store that is not in use").Str("path", path);
+      MS_RETURN_IF_ERROR(files.RemoveTree(path));
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Comes before the first write of a start, since the disk may be full. Unlike Remove(), RemoveTree()
+// gives the space back at once.
+Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
+  for (const std::string& folder : {dir.wal, dir.member, dir.store}) {
+    const StatusOr<Names> names = NamesIn(files, folder);
+    if (!names.ok() && folder != dir.store) {  // which is reported when it is opened
+      return names.status();
+    }
+    for (const std::string& name : names.value_or(Names())) {
+      if (name.ends_with(".tmp")) {
+        MS_RETURN_IF_ERROR(files.RemoveTree(folder + "/" + name));
+      }
+    }
+  }
+  if (const Status removed = files.RemoveTree(dir.spool); !removed.ok()) {
+    MS_LOG(kWarn, "failed to empty the spool; a snapshot of an etcd may not fit")
+        .Error(Message(removed));
+  }
+  return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
+}
+
+// NFS cannot lock a folder. That must not keep a member from starting.
+Status LockLog(FileSystem& files, DataDir* dir) {
+  if (!CheckExists(files, dir->wal).value_or(true)) {
+    return absl::OkStatus();
+  }
+  StatusOr<std::unique_ptr<FileLock>> lock = files.Lock(dir->wal);
+  if (absl::IsUnavailable(lock.status())) {
+    return FailedPrecondition("the log in " + dir->wal +
+                              " is in use by another process; give each member its own --wal-dir");
+  }
+  if (lock.ok()) {
+    dir->log_lock = *std::move(lock);
+  } else {
+    MS_LOG(kWarn, "failed to lock the log's folder").Error(Message(lock.status()));
+  }
+  return absl::OkStatus();
+}
+
+Status TestWritable(FileSystem& files, const std::string& dir) {
+  const std::string probe = dir + "/.touch";
+  {
+    StatusOr<std::unique_ptr<File>> file = files.Open(probe, OpenMode::kCreateOrOpen);
+    if (!file.ok()) {
+      return file.status();
+    }
+  }
+  return files.Remove(probe);
+}
+
+void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
+  StatusOr<std::vector<std::string>> names = files.List(data_dir);
+  if (!names.ok()) {
+    return;
+  }
+  for (const std::string& name : *names) {
+    if (name != "member" && name != "lost+found" && name != "fixtures") {
+      MS_LOG(kWarn, "found invalid file under data directory")
+          .Str("filename", name)
+          .Str("data-dir", data_dir);
+    }
+  }
+}
+
+// Whether the log is that of a first start that ended before it made its store.
+bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
+  return log.ok() && log->damage.empty() && log->entries.empty() && log->hard_state.term == Term(0);
+}
+
+// Which store is in use, whose it is, and whether it may be opened.
+Status FindStore(FileSystem& files, DataDir* dir) {
+  MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
+  if (const Status named = ReadCurrentStore(files, dir); !named.ok()) {
+    dir->fault = Message(named);
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir->member));
+  dir->has_store = HasFile(names, dir->store);
+  if (!dir->has_store) {
+    if (dir->is_new || (!dir->identity && LogIsBlank(files, dir->wal))) {
+      return absl::OkStatus();
+    }
+    dir->fault = "database file (" + dir->store + ") of the backend is missing";
+    // Without an identity the log may be that of another member, which may be running.
+    return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
+  }
+  const FaultyStore faulty = ReadFaultyStore(files, dir->member);
+  MS_RETURN_IF_ERROR(faulty.disk_error);
+  if (dir->store == dir->member + "/" + faulty.name) {
+    dir->fault = faulty.fault;
+    dir->fault_may_have_passed = !faulty.fault.starts_with(kDivergedFaultPrefix);
+  }
+  MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
+  if (owner) {
+    MS_RETURN_IF_ERROR(CheckIdentity(*dir, dir->store, *owner));
+    dir->identity = owner;
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+// Starting empty beside anything that is refused here would look like losing everything (I1).
+StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
+  const std::string& root = options.data_dir;
+  DataDir dir;
+  dir.member = root + "/member";
+  dir.wal = options.wal_dir.empty() ? dir.member + "/wal" : options.wal_dir;
+  dir.store = dir.member + "/store";
+  dir.spool = dir.member + "/spool";
+  MS_ASSIGN_OR_RETURN(const Names top, NamesIn(files, root));
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
+  MS_ASSIGN_OR_RETURN(const Names log, NamesIn(files, dir.wal));
+  const bool any_store = std::any_of(names.begin(), names.end(), IsStoreName);
+  if (HasFile(top, kRestoringDir)) {
+    return FailedPrecondition(root + kRestoringDir +
+                              " is a snapshot restore that was interrupted or still runs; run "
+                              "`mainstayutl snapshot restore` again");
+  }
+  if (HasFile(names, kExportedDir)) {
+    return FailedPrecondition(
+        root +
+        " is being handed back to etcd; run `mainstayutl export --in-place` again to finish that");
+  }
+  if (HasFile(top, "proxy")) {
+    return FailedPrecondition(
+        "data directory " + root +
+        " holds a proxy of etcd v2, which is not supported; remove it or point --data-dir "
+        "elsewhere");
+  }
+  if (HasFile(top, kLockFile)) {
+    return FailedPrecondition(root +
+                              " is the folder `member` of a data directory; point "
+                              "--data-dir at the directory above it");
+  }
+  dir.has_log = std::any_of(log.begin(), log.end(),
+                            [](const std::string& name) { return name.ends_with(".wal"); });
+  dir.log_incomplete = HasFile(names, kIncompleteFile);
+  bool is_ours = any_store;
+  for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
+    is_ours = is_ours || HasFile(names, trace);
+  }
+  dir.made_by_etcd = HasFile(names, kSnapDir) && !is_ours;
+  dir.in_takeover = HasFile(names, kTakeoverDir);
+  dir.is_new = !dir.has_log && !is_ours && !dir.made_by_etcd && !dir.in_takeover;
+  return dir;
+}
+
+bool HasMember(FileSystem& files, const Options& options) {
+  const StatusOr<DataDir> dir = SurveyDataDir(files, options);
+  return !dir.ok() || !dir->is_new;  // OpenDataDir() reports the error
+}
+
+StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
+  // Once so that a refused directory stays as it is, and again when no process can change it.
+  MS_ASSIGN_OR_RETURN(const DataDir unlocked, SurveyDataDir(files, options));
+  if (unlocked.made_by_etcd || unlocked.in_takeover) {
+    return FailedPrecondition(
+        "data directory " + options.data_dir +
+        " was made by etcd, and its takeover is not finished (docs/migration.md)");
+  }
+  MS_RETURN_IF_ERROR(files.MakeDirs(unlocked.member));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(unlocked.member + kLockFile));
+  MS_ASSIGN_OR_RETURN(DataDir dir, SurveyDataDir(files, options));
+  dir.lock = std::move(lock);
+  if (const uint32_t mode = files.Permissions(options.data_dir); (mode & 077) != 0) {
+    MS_LOG(kWarn, "check file permission")
+        .Str("error",
+             "directory \"" + options.data_dir +
+                 "\" exists, but the permission is wider than 0700; the recommended permission is "
+                 "\"drwx------\" to prevent possible unprivileged access to the data");
+  }
+  MS_RETURN_IF_ERROR(FindStore(files, &dir));
+  if (dir.is_new) {
+    MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
+  }
+  MS_RETURN_IF_ERROR(LockLog(files, &dir));
+  MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
+  MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
+  WarnOfStrangers(files, options.data_dir);
+  MS_RETURN_IF_ERROR(files.SyncDir(options.data_dir));
+  MS_RETURN_IF_ERROR(files.SyncDir(dir.member));
+  return dir;
+}
+
+Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity) {
+  MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
+  for (const std::string& folder : {dir.store, dir.member}) {
+    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, folder));
+    if (!found) {
+      MS_RETURN_IF_ERROR(WriteMemberId(files, folder, identity));
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status CheckIdentity(const DataDir& dir, const std::string& path, const LogIdentity& found) {
+  if (!dir.identity || *dir.identity == found) {
+    return absl::OkStatus();
+  }
+  return FailedPrecondition(
+      fmt::format("{} is foreign: it belongs to {}, but {} to {}; check --wal-dir and --data-dir",
+                  path, found.ToString(), dir.member, dir.identity->ToString()));
+}
+
+Status MarkLogIncomplete(FileSystem& files,
+                         const std::string& member_dir,
+                         std::string_view reason) {
+  return WriteFileAtomically(files, member_dir + kIncompleteFile, std::string(reason) + "\n");
+}
+
+Status MarkLogComplete(FileSystem& files, const std::string& member_dir) {
+  MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + kIncompleteFile));
+  return files.SyncDir(member_dir);
+}
+
+Status MarkStoreFaulty(FileSystem& files,
+                       const std::string& member_dir,
+                       const std::string& store_dir,
+                       std::string_view fault) {
+  const FaultyStore before = ReadFaultyStore(files, member_dir);
+  const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  MS_RETURN_IF_ERROR(WriteFileAtomically(
+      files, member_dir + kFaultyFile,
+      name + " " + std::string(fault.substr(0, kCurrentBytesMax - name.size() - 1))));
+  return before.name.empty() || before.name == name
+             ? absl::OkStatus()
+             : RemoveStore(files, member_dir + "/" + before.name);
+}
+
+Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
+  MS_RETURN_IF_ERROR(files.Remove(member_dir + kFaultyFile));
+  return files.SyncDir(member_dir);
+}
+
+// Truncation frees the space although the engine may still have the files open.
+StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
+                                     const std::string& member_dir,
+                                     const std::string& spared_dir,
+                                     ShrinkGoal goal) {
+  const std::string name = ReadFaultyStore(files, member_dir).name;
+  const std::string dir = member_dir + "/" + name;
+  if (name.empty() || dir == spared_dir) {
+    return 0;
+  }
+  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, dir));
+  std::vector<uint64_t> sizes;
+  uint64_t kept = 0;
+  for (const std::string& path : paths) {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(sizes.emplace_back(), file->Size());
+    kept += sizes.back();
+  }
+  const auto met = [&] {
+    return kept <= goal.kept_bytes_max && CheckRoom(files, member_dir, goal.room_bytes).ok();
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (sizes[i] > 0 && !met()) {
+      MS_LOG(kWarn, "emptying a file of the faulty store to make room").Str("path", paths[i]);
+      MS_ASSIGN_OR_RETURN(const auto file, files.Open(paths[i], OpenMode::kReadWrite));
+      MS_RETURN_IF_ERROR(file->Truncate(0));
+      MS_RETURN_IF_ERROR(file->DataSync());  // some file systems count the blocks as free only then
+      kept -= sizes[i];
+    }
+  }
+  return kept;
+}
+
+Status RemoveStore(FileSystem& files, const std::string& store_dir) {
+  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, store_dir));
+  for (const std::string& path : paths) {
+    MS_RETURN_IF_ERROR(files.Remove(path));
+  }
+  return files.RemoveTree(store_dir);
+}
+
+std::string HowToMendStore(FileSystem& files, const DataDir& dir) {
+  const std::string faulty = ReadFaultyStore(files, dir.member).name;
+  for (const std::string& name : NamesIn(files, dir.member).value_or(Names())) {
+    const std::string path = dir.member + "/" + name;
+    if (!dir.installed && IsStoreName(name) && path != dir.store && name != faulty &&
+        files.Exists(path + kMemberIdFile)) {
+      return fmt::format("if {} is the store in use, write the line \"{} 0 0\" to {}{}", path, name,
+                         dir.member, kCurrentFile);
+    }
+  }
+  // A start removes store.faulty by itself if the files turn out to be intact.
+  const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
+  return fmt::format("make {} whole and readable again{}", dir.store,
+                     diverged ? " and remove " + dir.member + kFaultyFile : "");
+}
+
+Status WriteMembersCopy(FileSystem& files,
+                        const std::string& member_dir,
+                        const membership::View& members) {
+  std::string out;
+  for (const auto& [id, member] : members.members) {
+    out += fmt::format("members {} {}\n", HexId(id.value()), membership::MemberToJson(member));
+  }
+  for (const MemberId id : members.removed) {
+    out += fmt::format("members_removed {}\n", HexId(id.value()));
+  }
+  return WriteFileAtomically(files, member_dir + kMembersFile, out);
+}
+
+Status LoadMembersCopy(FileSystem& files,
+                       const std::string& member_dir,
+                       membership::Cluster* cluster) {
+  MS_ASSIGN_OR_RETURN(const std::string content,
+                      ReadWholeFile(files, member_dir + kMembersFile, kMembersBytesMax));
+  for (std::string_view rest = content; !rest.empty();) {
+    std::string_view line = rest.substr(0, rest.find('\n'));
+    rest.remove_prefix(std::min(rest.size(), line.size() + 1));
+    const auto word = [&line] {
+      const std::string_view out = line.substr(0, line.find(' '));
+      line.remove_prefix(std::min(line.size(), out.size() + 1));
+      return out;
+    };
+    const std::string_view bucket = word();
+    const std::string_view id = word();
+    MS_RETURN_IF_ERROR(cluster->LoadRow(bucket, id, line));
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
+  const FaultyStore faulty = ReadFaultyStore(files, member_dir);
+  MS_RETURN_IF_ERROR(faulty.disk_error);
+  for (unsigned n = 1;; ++n) {
+    const std::string name = StoreDirName(index.value(), n);
+    std::string path = member_dir + "/" + name;
+    // The caller removes the directory if it fails, so this must never be the store in use.
+    MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
+    if (!exists && name != faulty.name) {
+      return path;
+    }
+  }
+}
+
+Status SetCurrentStore(FileSystem& files,
+                       const std::string& member_dir,
+                       const std::string& store_dir,
+                       raft::EntryId at) {
+  const std::string name = store_dir.substr(store_dir.rfind('/') + 1);
+  MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> identity, ReadMemberId(files, member_dir));
+  if (identity) {
+    MS_RETURN_IF_ERROR(WriteMemberId(files, store_dir, *identity));
+  }
+  return WriteFileAtomically(files, member_dir + kCurrentFile,
+                             fmt::format("{} {} {}\n", name, at.index.value(), at.term.value()));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,165 @@
+#include "member/datadir/durable_log.h"
+
+#include <utility>
+
+#include "base/common/check.h"
+#include "member/state/tracked_pool.h"
+#include "store/wal/wal.h"
+
+namespace mainstay::server {
+namespace {
+
+class WalLog : public DurableLog {
+ public:
+  WalLog(std::unique_ptr<wal::Writer> writer, FileSystem& files, WorkPool& pool)
+      : writer_(std::move(writer)), files_(files), pool_(pool) {}
+  Status Append(std::span<const raft::Entry> entries,
+                const std::optional<raft::HardState>& state) override {
+    return writer_->Append(entries, state);
+  }
+  Status Write() override { return writer_->Write(); }
+  Status Sync() override {
+    const Status status = writer_->Sync();
+    Prepare();
+    Evict();
+    return status;
+  }
+  Status MarkSnapshot(const raft::SnapshotMeta& meta) override {
+    return writer_->SaveSnapshot(meta);
+  }
+  Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) override {
+    return writer_->Restart(meta, state);
+  }
+  Status Release(Index index) override { return writer_->Release(index); }
+  StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
+    StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
+    // A read can return wrong bytes once. Zeros look like the end of the WAL.
+    if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
+      return writer_->Read(from, to, bytes_max);
+    }
+    return entries;
+  }
+  Status Close() override {
+    pool_.Close();
+    return writer_->Sync();
+  }
+
+ private:
+  // Zeroing the next segment takes long: elsewhere, and not before the member has started, which
+  // needs the cores.
+  void Prepare() {
+    if (writer_->wants_next()) {
+      // Not taken: the next sync asks again, and the cut makes the file itself if it must.
+      (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
+    }
+  }
+  void Evict() {
+    if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
+      // Not taken: the kernel drops these pages when it needs them.
+      (void)pool_.TrySubmit([this, path = std::move(path)] { files_.Evict(path); });
+    }
+  }
+
+  const std::unique_ptr<wal::Writer> writer_;
+  FileSystem& files_;
+  TrackedPool pool_;  // last: its jobs end before what they use
+};
+
+class LazyLog : public DurableLog {
+ public:
+  explicit LazyLog(std::function<StatusOr<RecoveredLog>()> open) : open_(std::move(open)) {}
+  Status Append(std::span<const raft::Entry> entries,
+                const std::optional<raft::HardState>& state) override {
+    MS_RETURN_IF_ERROR(Open());
+    return log_->Append(entries, state);
+  }
+  Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) override {
+    MS_RETURN_IF_ERROR(Open());
+    return log_->Restart(meta, state);
+  }
+  Status Write() override { return log_ ? log_->Write() : Status(); }
+  Status Sync() override { return log_ ? log_->Sync() : Status(); }
+  Status MarkSnapshot(const raft::SnapshotMeta& meta) override {
+    return log_ ? log_->MarkSnapshot(meta) : Status();
+  }
+  Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
+  StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
+    MS_CHECK(log_ != nullptr);  // only synced entries are asked for
+    return log_->Read(from, to, bytes_max);
+  }
+  Status Close() override { return log_ ? log_->Close() : Status(); }
+
+ private:
+  Status Open() {
+    if (log_ == nullptr) {
+      MS_ASSIGN_OR_RETURN(RecoveredLog opened, open_());
+      log_ = std::move(opened.log);
+    }
+    return absl::OkStatus();
+  }
+
+  const std::function<StatusOr<RecoveredLog>()> open_;
+  std::unique_ptr<DurableLog> log_;
+};
+
+wal::LogOptions WalOptions(const Options& options) {
+  wal::LogOptions out;
+  out.segment_bytes = options.wal_segment_bytes;
+  out.unsafe_no_fsync = options.unsafe_no_fsync;
+  out.segments_kept = options.max_wals;
+  out.marks_dir = options.data_dir + "/member";
+  return out;
+}
+
+wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
+  const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
+  wal::LogOptions out = WalOptions(options);
+  out.sync_seconds =
+      &metrics.AddHistogram("etcd_disk_wal_fsync_duration_seconds",
+                            "The latency distributions of fsync called by WAL.", bounds);
+  out.write_seconds =
+      &metrics.AddHistogram("etcd_disk_wal_write_duration_seconds",
+                            "The latency distributions of write called by WAL.", bounds);
+  out.bytes_written =
+      &metrics.AddGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.");
+  return out;
+}
+
+}  // namespace
+
+LogOpener WalOpener(const Options& options, const Environment& env) {
+  const wal::LogOptions wal_options = WalOptions(options, env.metrics);
+  FileSystem& files = env.files;
+  WorkPool& pool = env.pool;
+  return [=, &files, &pool](const std::string& dir, std::optional<LogIdentity> create,
+                            raft::EntryId applied) -> StatusOr<RecoveredLog> {
+    RecoveredLog out;
+    if (create) {
+      MS_ASSIGN_OR_RETURN(std::unique_ptr<wal::Writer> writer,
+                          wal::Writer::Create(files, dir, *create, wal_options));
+      out.identity = *create;
+      out.log = std::make_unique<WalLog>(std::move(writer), files, pool);
+      return out;
+    }
+    MS_ASSIGN_OR_RETURN(wal::Recovered found, wal::Recover(files, dir, applied.index, wal_options));
+    out.identity = found.metadata;
+    out.stored = found.snapshot.index;
+    out.hard_state = found.hard_state;
+    out.compacted = found.before;
+    out.entries = std::move(found.entries);
+    out.has_surplus_segments =
+        wal_options.segments_kept != 0 && found.writer->segment_count() > wal_options.segments_kept;
+    out.log = std::make_unique<WalLog>(std::move(found.writer), files, pool);
+    return out;
+  };
+}
+
+Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed) {
+  return wal::Shrink(files, dir, flushed, WalOptions(options));
+}
+
+std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open) {
+  return std::make_unique<LazyLog>(std::move(open));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,188 @@
+#include "member/datadir/first_entries.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "base/common/log.h"
+#include "raft/codec.h"
+#include "store/membership/member.h"
+
+namespace mainstay::server {
+namespace {
+
+// What etcd gives a member that its own log does not know.
+constexpr char kDefaultPeerUrl[] = "http://localhost:2380";
+
+raft::Entry ConfEntry(raft::EntryId at,
+                      raft::ConfChangeType type,
+                      MemberId member,
+                      const std::string& context) {
+  raft::ConfChange change;
+  change.type = type;
+  change.node_id = member;
+  change.context = Buffer::Copy(context);
+  raft::Entry entry;
+  entry.term = at.term;
+  entry.index = at.index;
+  entry.type = raft::EntryType::kConfChange;
+  entry.data = raft::EncodeConfChange(change);
+  return entry;
+}
+
+enum class Standing : uint8_t { kVoter, kLearner, kRemoved };
+
+// Who belongs to the cluster once the committed entries are applied.
+StatusOr<std::map<MemberId, Standing>> StandingsAfter(const membership::View& members,
+                                                      const std::vector<raft::Entry>& entries) {
+  std::map<MemberId, Standing> out;
+  for (const auto& [id, member] : members.members) {
+    out[id] = member.is_learner ? Standing::kLearner : Standing::kVoter;
+  }
+  for (const MemberId id : members.removed) {
+    out[id] = Standing::kRemoved;
+  }
+  for (const raft::Entry& entry : entries) {
+    if (entry.type != raft::EntryType::kConfChange) {
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data));
+    if (change.type == raft::ConfChangeType::kRemoveNode) {
+      out[change.node_id] = Standing::kRemoved;
+    } else if (change.type == raft::ConfChangeType::kAddNode) {
+      out[change.node_id] = Standing::kVoter;
+    } else if (change.type == raft::ConfChangeType::kAddLearnerNode) {
+      out.try_emplace(change.node_id, Standing::kLearner);
+    }
+  }
+  return out;
+}
+
+std::string OwnContext(MemberId self, bool is_learner, const Options& options) {
+  membership::ChangeContext context;
+  context.member.id = self;
+  if (is_learner) {
+    context.is_promote = true;
+    return membership::ChangeContextToJson(context);
+  }
+  context.member.peer_urls = {kDefaultPeerUrl};
+  for (const InitialMember& initial : options.initial_cluster) {
+    if (initial.name == options.name) {
+      context.member.peer_urls = initial.peer_urls;
+    }
+  }
+  return membership::MemberToJson(context.member);
+}
+
+}  // namespace
+
+StatusOr<NewMember> NewMemberFrom(const Options& options) {
+  NewMember out;
+  if (options.join) {
+    out.ids = {options.join->self, options.join->id};
+    return out;
+  }
+  std::vector<MemberId> ids;
+  for (const InitialMember& initial : options.initial_cluster) {
+    membership::Member member;
+    MS_ASSIGN_OR_RETURN(member.peer_urls, membership::ParseUrls(initial.peer_urls));
+    member.id = membership::ComputeMemberId(member.peer_urls, options.initial_cluster_token);
+    member.name = initial.name;
+    ids.push_back(member.id);
+    if (initial.name == options.name) {
+      out.ids.member = member.id;
+    }
+    out.founders.push_back(std::move(member));
+  }
+  if (out.ids.member == MemberId(0)) {
+    return InvalidArgument("couldn't find local name \"" + options.name +
+                           "\" in the initial cluster configuration");
+  }
+  out.ids.cluster = membership::ComputeClusterId(ids);
+  return out;
+}
+
+std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders) {
+  std::sort(founders.begin(), founders.end(),
+            [](const auto& a, const auto& b) { return a.id < b.id; });
+  std::vector<raft::Entry> entries;
+  for (const membership::Member& member : founders) {
+    entries.push_back(ConfEntry({Term(1), Index(entries.size() + 1)},
+                                raft::ConfChangeType::kAddNode, member.id,
+                                membership::MemberToJson(member)));
+  }
+  return entries;
+}
+
+Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
+  log.hard_state = {Term(1), raft::kNoMember, entries.back().index};
+  MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
+  MS_RETURN_IF_ERROR(log.log->Sync());
+  log.entries = std::move(entries);
+  return absl::OkStatus();
+}
+
+Status WriteLastMember(const membership::View& members,
+                       Index applied,
+                       const Options& options,
+                       RecoveredLog& log) {
+  // A move of the commit index alone is not synced: the store may know better.
+  const Index commit = std::max(log.hard_state.commit, applied);
+  std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
+  MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
+  const auto self = standings.find(log.identity.member);
+  if (self != standings.end() && self->second == Standing::kRemoved) {
+    return FailedPrecondition(
+        "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
+        "instead");
+  }
+  // The others may still run and hold other entries at these indexes in the present term.
+  log.hard_state.term = log.hard_state.term.Next();
+  log.hard_state.vote = log.identity.member;
+  std::vector<raft::Entry> entries;
+  const auto next = [&] { return raft::EntryId{log.hard_state.term, commit + entries.size() + 1}; };
+  // Itself first: there is always a voter.
+  if (self == standings.end() || self->second == Standing::kLearner) {
+    entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.identity.member,
+                                OwnContext(log.identity.member, self != standings.end(), options)));
+  }
+  for (const auto& [id, standing] : standings) {
+    if (id != log.identity.member && standing != Standing::kRemoved) {
+      entries.push_back(ConfEntry(next(), raft::ConfChangeType::kRemoveNode, id, ""));
+    }
+  }
+  if (entries.empty()) {
+    // Stands where a dropped entry may still be on disk, which a later start would take up again.
+    raft::Entry& blank = entries.emplace_back();
+    blank.term = log.hard_state.term;
+    blank.index = commit.Next();
+  }
+  const Index before = log.hard_state.commit;
+  log.hard_state.commit = entries.back().index;
+  MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
+  MS_RETURN_IF_ERROR(log.log->Sync());
+  log.entries.insert(log.entries.end(), entries.begin(), entries.end());
+  MS_LOG(kInfo, "forcing restart member")
+      .Hex("cluster-id", log.identity.cluster.value())
+      .Hex("local-member-id", log.identity.member.value())
+      .Unsigned("wal-commit-index", before.value())
+      .Unsigned("commit-index", log.hard_state.commit.value());
+  return absl::OkStatus();
+}
+
+std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit) {
+  std::vector<MemberId> out;
+  for (const raft::Entry& entry : entries) {
+    if (entry.type != raft::EntryType::kConfChange || entry.index > commit) {
+      continue;
+    }
+    // A removal that was proposed has a request id. Apply reports an entry that does not decode.
+    const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+    if (change.ok() && change->type == raft::ConfChangeType::kRemoveNode && change->id == 0) {
+      out.push_back(change->node_id);
+    }
+  }
+  return out;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,154 @@
+#include "member/datadir/initial_cluster.h"
+
+#include <algorithm>
+#include <chrono>
+#include <iterator>
+#include <set>
+
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+
+namespace mainstay::server {
+namespace {
+
+// A member may start before its name is in DNS.
+constexpr std::chrono::nanoseconds kResolveTimeout = std::chrono::seconds(30);
+
+// ["a" "b"], as Go prints a list.
+std::string Quoted(const std::vector<std::string>& urls) {
+  return urls.empty() ? "[]" : fmt::format("[\"{}\"]", fmt::join(urls, "\" \""));
+}
+
+// The URL with its host as an address. Sockets and "localhost" stay as they are.
+StatusOr<std::string> Resolve(const std::string& url, NameService& names) {
+  const size_t mark = url.find("://");
+  if (url.starts_with("unix") || mark == std::string::npos) {
+    return url;
+  }
+  const std::string host_port = url.substr(mark + 3);
+  if (host_port.starts_with("localhost:")) {
+    return url;
+  }
+  const StatusOr<std::string> address = names.Address(host_port, kResolveTimeout);
+  if (!address.ok()) {
+    return InvalidArgument(
+        fmt::format("failed to resolve \"{}\" ({})", url, Message(address.status())));
+  }
+  return url.substr(0, mark + 3) + *address;
+}
+
+StatusOr<std::vector<std::string>> ResolveAll(const std::vector<std::string>& urls,
+                                              NameService& names) {
+  std::vector<std::string> out;
+  for (const std::string& url : urls) {
+    MS_ASSIGN_OR_RETURN(out.emplace_back(), Resolve(url, names));
+  }
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+std::vector<std::string> Without(std::vector<std::string> urls,
+                                 const std::vector<std::string>& others) {
+  std::erase_if(urls, [&](const std::string& url) {
+    return std::find(others.begin(), others.end(), url) != others.end();
+  });
+  return urls;
+}
+
+Status CheckHasMember(const std::string& name, const UrlsByName& cluster) {
+  return cluster.contains(name)
+             ? absl::OkStatus()
+             : InvalidArgument(fmt::format(
+                   "couldn't find local name \"{}\" in the initial cluster configuration", name));
+}
+
+Status CheckNoUrlTwice(const UrlsByName& cluster) {
+  std::set<std::string> seen;
+  for (const auto& [name, urls] : cluster) {
+    for (const std::string& url : urls) {
+      if (!seen.insert(url).second) {
+        return InvalidArgument(
+            fmt::format("initial cluster {} has duplicate url", InitialClusterText(cluster)));
+      }
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status CheckAdvertised(const std::string& name,
+                       std::vector<std::string> advertised,
+                       const std::vector<std::string>& named,
+                       NameService& names) {
+  std::sort(advertised.begin(), advertised.end());
+  const Status same = CompareUrls(advertised, named, names);
+  if (same.ok()) {
+    return same;
+  }
+  const std::string flag = fmt::format("{}", fmt::join(advertised, ","));
+  const std::string as_cluster = InitialClusterText({{name, advertised}});
+  if (const auto missing = Without(named, advertised); !missing.empty()) {
+    return InvalidArgument(fmt::format(
+        "--initial-cluster has {} but missing from --initial-advertise-peer-urls={} ({})",
+        InitialClusterText({{name, missing}}), flag, Message(same)));
+  }
+  if (const auto missing = Without(advertised, named); !missing.empty()) {
+    return InvalidArgument(
+        fmt::format("--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
+                    fmt::join(missing, ","), as_cluster));
+  }
+  return InvalidArgument(fmt::format("failed to resolve {} to match --initial-cluster={} ({})",
+                                     flag, as_cluster, Message(same)));
+}
+
+}  // namespace
+
+std::string InitialClusterText(const UrlsByName& cluster) {
+  std::vector<std::string> pairs;
+  for (const auto& [name, urls] : cluster) {
+    for (const std::string& url : urls) {
+      pairs.push_back(name + "=" + url);
+    }
+  }
+  std::sort(pairs.begin(), pairs.end());
+  return fmt::format("{}", fmt::join(pairs, ","));
+}
+
+std::vector<InitialMember> InitialMembers(const UrlsByName& cluster) {
+  std::vector<InitialMember> out;
+  std::transform(cluster.begin(), cluster.end(), std::back_inserter(out),
+                 [](const auto& member) { return InitialMember{member.first, member.second}; });
+  return out;
+}
+
+Status CheckNewCluster(const std::string& name,
+                       const std::vector<std::string>& advertised,
+                       const UrlsByName& cluster,
+                       NameService& names) {
+  MS_RETURN_IF_ERROR(CheckHasMember(name, cluster));
+  MS_RETURN_IF_ERROR(CheckAdvertised(name, advertised, cluster.at(name), names));
+  return CheckNoUrlTwice(cluster);
+}
+
+Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster) {
+  MS_RETURN_IF_ERROR(CheckHasMember(name, cluster));
+  return CheckNoUrlTwice(cluster);
+}
+
+Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameService& names) {
+  if (a.size() != b.size()) {
+    return InvalidArgument(fmt::format("len({}) != len({})", Quoted(a), Quoted(b)));
+  }
+  std::sort(a.begin(), a.end());
+  std::sort(b.begin(), b.end());
+  if (a == b) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(a, ResolveAll(a, names));
+  MS_ASSIGN_OR_RETURN(b, ResolveAll(b, names));
+  const auto [left, right] = std::mismatch(a.begin(), a.end(), b.begin());
+  return left == a.end()
+             ? absl::OkStatus()
+             : InvalidArgument(fmt::format("resolved urls: \"{}\" != \"{}\"", *left, *right));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,119 @@
+#include "member/datadir/log_salvage.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "member/datadir/side_state.h"
+
+namespace mainstay::server {
+
+Status CheckLogFitsStore(raft::EntryId before,
+                         const std::vector<raft::Entry>& entries,
+                         Index commit,
+                         raft::EntryId applied) {
+  const Index last = entries.empty() ? before.index : entries.back().index;
+  const std::string store =
+      fmt::format("the store holds the log up to index {}", applied.index.value());
+  if (applied.index < before.index) {
+    return DataLoss(
+        fmt::format("{} but the log begins after index {}: entries between them are missing", store,
+                    before.index.value()));
+  }
+  if (applied.index > last) {
+    return DataLoss(
+        fmt::format("{} but the log ends at index {}: the log lost its end", store, last.value()));
+  }
+  const Term term =
+      applied.index == before.index ? before.term : entries[applied.index - before.index - 1].term;
+  if (term != applied.term && term != Term(0)) {
+    return DataLoss(fmt::format("{}, of term {}, but that entry has term {} in the log", store,
+                                applied.term.value(), term.value()));
+  }
+  if (commit > last) {
+    return DataLoss(fmt::format("index {} is committed but the log ends at index {}",
+                                commit.value(), last.value()));
+  }
+  return absl::OkStatus();
+}
+
+bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit) {
+  return dir.installed == applied && commit < applied.index && before <= applied.index;
+}
+
+StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& files,
+                                                                   const DataDir& dir,
+                                                                   const backend::Backend& store) {
+  membership::Cluster copy(membership::Cluster::Options{});
+  if (LoadMembersCopy(files, dir.member, &copy).ok() && !copy.view()->members.empty()) {
+    return copy.view();
+  }
+  MS_ASSIGN_OR_RETURN(const auto stored, LoadCluster(store, ClusterId(0), {}));
+  return stored->view();
+}
+
+StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
+                                    const DataDir& dir,
+                                    const backend::Backend& store) {
+  const raft::EntryId applied{store.applied().term, store.applied().index};
+  MS_ASSIGN_OR_RETURN(wal::Salvaged log,
+                      wal::Salvage(files, dir.wal, applied.index, {.marks_dir = dir.member}));
+  LogSalvage plan;
+  plan.member_dir = dir.member;
+  plan.wal_dir = dir.wal;
+  wal::Contents& kept = plan.kept;
+  if (log.metadata.member != MemberId(0)) {
+    MS_RETURN_IF_ERROR(CheckIdentity(dir, dir.wal, log.metadata));
+  } else if (!dir.identity) {
+    return DataLoss(log.damage +
+                    "; no other file says which member this is: put the log back "
+                    "(check --wal-dir), or restore a snapshot into a new --data-dir");
+  }
+  kept.metadata = dir.identity.value_or(log.metadata);
+  plan.damage = log.damage;
+  if (plan.damage.empty() &&  // a start finishes an installation
+      !PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)) {
+    plan.damage =
+        Message(CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied));
+  }
+  MS_ASSIGN_OR_RETURN(kept.snapshot.conf_state, LoadConfState(store));
+  kept.snapshot.index = applied.index;
+  kept.snapshot.term = applied.term;
+  const Index commit = std::max(log.hard_state.commit, applied.index);
+  // Entries that found a cluster count only together with the hard state that commits them.
+  if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
+    kept.entries = std::move(log.entries);
+  }
+  const raft::EntryId last = kept.entries.empty() ? applied : kept.entries.back().id();
+  plan.last_kept = last.index;
+  Term term = std::max(log.hard_state.term, last.term);
+  if (log.synced) {
+    plan.last_synced = log.synced->last;
+    term = std::max(term, log.synced->term);
+  }
+  MS_ASSIGN_OR_RETURN(plan.members, LastKnownMembers(files, dir, store));
+  const std::vector<MemberId> voters = plan.members->Voters();
+  plan.has_other_voters = std::any_of(voters.begin(), voters.end(),
+                                      [&](MemberId id) { return id != kept.metadata.member; });
+  // The vote is lost, so it counts as given. With no state at all a start founds the cluster again.
+  if (plan.has_other_voters || last.index > Index(0)) {
+    kept.hard_state = {term, kept.metadata.member, std::min(commit, last.index)};
+  }
+  return plan;
+}
+
+Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& plan) {
+  if (plan.has_other_voters) {
+    MS_RETURN_IF_ERROR(MarkLogIncomplete(files, plan.member_dir, plan.damage));
+  }
+  MS_RETURN_IF_ERROR(wal::Writer::Rebuild(
+      files, plan.wal_dir, plan.kept,
+      {.segment_bytes = options.wal_segment_bytes, .marks_dir = plan.member_dir}));
+  MS_LOG(kWarn, "replaced the damaged log; its segments are kept as *.damaged")
+      .Str("wal-dir", plan.wal_dir);
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::server

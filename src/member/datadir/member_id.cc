@@ -1,0 +1,69 @@
+#include "member/datadir/member_id.h"
+
+#include <sstream>
+
+#include "fmt/format.h"
+
+#include "base/common/crc32c.h"
+#include "base/common/log.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr uint64_t kMemberIdBytesMax = 4096;
+
+std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
+  return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
+}
+
+}  // namespace
+
+StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
+  const std::string path = dir + kMemberIdFile;
+  const StatusOr<std::string> text = ReadWholeFile(files, path, kMemberIdBytesMax);
+  if (absl::IsNotFound(text.status())) {
+    return std::nullopt;
+  }
+  std::istringstream words(text.value_or(""));
+  std::string label;
+  unsigned format = 0;
+  const bool newer = words >> label >> format && label == "format" && format > kDataDirFormat;
+  uint64_t cluster = 0, member = 0, instance = 0;
+  words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
+  const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
+  // If the checksum is that of this format, the number is what was damaged.
+  const std::string own = MemberIdText(identity);
+  if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
+    return FailedPrecondition(
+        fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
+                    "the newer version that wrote it",
+                    path, format, kDataDirFormat));
+  }
+  if (text.ok() && *text == MemberIdText(identity, format)) {
+    return identity;
+  }
+  MS_LOG(kWarn, "ignoring a damaged copy of the member's identity")
+      .Str("path", path)
+      .Error(text.ok() ? "checksum mismatch" : Message(text.status()));
+  return std::nullopt;
+}
+
+Status RaiseFormat(FileSystem& files,
+                   const std::string& dir,
+                   const std::optional<LogIdentity>& identity) {
+  // A copy that is missing or damaged is written by ConfirmDataDir().
+  const std::string text =
+      ReadWholeFile(files, dir + kMemberIdFile, kMemberIdBytesMax).value_or("");
+  return identity && text == MemberIdText(*identity, 2) ? WriteMemberId(files, dir, *identity)
+                                                        : absl::OkStatus();
+}
+
+Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {
+  return WriteFileAtomically(files, dir + kMemberIdFile, MemberIdText(identity));
+}
+
+std::string LineWithChecksum(std::string_view text) {
+  return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
+}
+
+}  // namespace mainstay::server

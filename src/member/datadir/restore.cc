@@ -1,0 +1,239 @@
+#include "member/datadir/restore.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/data_dir.h"
+#include "member/datadir/etcd_guard.h"
+#include "member/datadir/first_entries.h"
+#include "member/datadir/history_file.h"
+#include "store/backend/backend.h"
+#include "store/membership/rows.h"
+#include "store/snapshot/import.h"
+#include "store/wal/wal.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr Term kFirstTerm{1};
+
+struct Places {
+  std::string data_dir;
+  std::string member;  // appears whole, at the end
+  std::string part;
+  std::string wal;  // where the log is written
+  bool own_wal_dir = false;
+  wal::LogOptions log_options;
+  std::vector<std::string> new_dirs;  // that this restore makes, deepest first
+};
+
+// True if `dir` is absent or holds nothing but what a new volume does, and perhaps `allowed`.
+bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::string>& allowed) {
+  const StatusOr<std::vector<std::string>> names = files.List(dir);
+  if (!names.ok()) {
+    return absl::IsNotFound(names.status());
+  }
+  return std::all_of(names->begin(), names->end(), [&](const std::string& name) {
+    return name == "lost+found" || std::count(allowed.begin(), allowed.end(), dir + "/" + name) > 0;
+  });
+}
+
+// Whether the log folder holds only what an interrupted restore into `places.part` wrote.
+bool HoldsOwnLog(FileSystem& files, const Places& places) {
+  const auto own = ReadMemberId(files, places.part);
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, places.wal, Index(0), {});
+  return own.ok() && own->has_value() && log.ok() &&
+         (log->metadata == **own || IsFree(files, places.wal, {places.wal + "/0.tmp"}));
+}
+
+StatusOr<Places> FindPlaces(FileSystem& files, const Options& member) {
+  Places out;
+  out.data_dir = member.data_dir;
+  out.member = member.data_dir + "/member";
+  out.part = member.data_dir + kRestoringDir;
+  out.own_wal_dir = !member.wal_dir.empty() && member.wal_dir != out.member + "/wal";
+  out.wal = out.own_wal_dir ? member.wal_dir : out.part + "/wal";
+  out.log_options = {.segment_bytes = member.wal_segment_bytes, .marks_dir = out.part};
+  if (!IsFree(files, out.data_dir, {out.part, out.wal})) {
+    return FailedPrecondition(
+        fmt::format("data-dir \"{}\" not empty or could not be read", member.data_dir));
+  }
+  if (out.own_wal_dir && !IsFree(files, out.wal, {}) && !HoldsOwnLog(files, out)) {
+    return FailedPrecondition(fmt::format("wal-dir \"{}\" exists", member.wal_dir));
+  }
+  for (std::string dir : {out.wal, out.data_dir}) {
+    while (!dir.empty() && absl::IsNotFound(files.List(dir).status())) {
+      out.new_dirs.push_back(dir);
+      dir.resize(dir.find('/') == std::string::npos ? 0 : dir.rfind('/'));
+    }
+  }
+  return out;
+}
+
+// member.part itself stays, so that no server takes the directory for a new one meanwhile.
+Status ClearAttempt(FileSystem& files, const Places& places) {
+  if (files.Exists(places.wal)) {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(places.wal));
+    for (const std::string& name : names) {
+      if (name.ends_with(".wal") || name.ends_with(".tmp")) {
+        MS_RETURN_IF_ERROR(files.RemoveTree(places.wal + "/" + name));
+      }
+    }
+    MS_RETURN_IF_ERROR(files.SyncDir(places.wal));
+  }
+  return files.RemoveTree(places.part + "/store");
+}
+
+// Leaves the places as they were before the first attempt.
+Status UndoRestore(FileSystem& files, const Places& places) {
+  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
+  MS_RETURN_IF_ERROR(files.RemoveTree(places.part));
+  for (const std::string& dir : places.new_dirs) {
+    if (const auto names = files.List(dir); names.ok() && names->empty()) {
+      MS_RETURN_IF_ERROR(files.RemoveTree(dir));
+    }
+  }
+  return absl::OkStatus();
+}
+
+raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMember& who) {
+  raft::SnapshotMeta meta;
+  meta.index = entries.back().index;
+  meta.term = kFirstTerm;
+  for (const membership::Member& member : who.founders) {
+    meta.conf_state.voters.push_back(member.id);
+  }
+  std::sort(meta.conf_state.voters.begin(), meta.conf_state.voters.end());
+  return meta;
+}
+
+StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
+                                       const BackendFactory& open_backend,
+                                       const RestoreOptions& options,
+                                       const NewMember& who,
+                                       const raft::SnapshotMeta& meta,
+                                       const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, open_backend(dir));
+  snapshot::ImportOptions import;
+  import.mark = {meta.index, meta.term};
+  import.digest =
+      options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
+  import.with_membership = false;
+  import.bump_revision = options.bump_revision;
+  for (const membership::Member& member : who.founders) {
+    import.rows.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
+                           membership::MemberToJson(member)});
+  }
+  import.rows.push_back(
+      {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
+  if (options.disable_auth) {
+    import.rows.push_back({"auth", "authEnabled", std::string(1, '\0')});
+  }
+  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
+                      snapshot::ImportImage(files, options.snapshot, *store, import));
+  if (options.bump_revision > 0) {
+    MS_LOG(kInfo, "bumping latest revision")
+        .Num("latest-revision", imported.image_revision)
+        .Unsigned("bump-amount", options.bump_revision)
+        .Num("new-latest-revision", imported.revision);
+    MS_LOG(kInfo, "marking revision compacted").Num("revision", imported.compact_revision);
+  }
+  return imported;
+}
+
+Status MakeLog(FileSystem& files,
+               const NewMember& who,
+               const std::vector<raft::Entry>& entries,
+               const raft::SnapshotMeta& meta,
+               const Places& places) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
+                      wal::Writer::Create(files, places.wal, who.ids, places.log_options));
+  // All have voted for the same member in term 1, so that none of them wins it twice.
+  const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
+  MS_RETURN_IF_ERROR(log->Append(entries, state));
+  MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
+  return log->Sync();
+}
+
+Status MakeMember(FileSystem& files,
+                  const BackendFactory& open_backend,
+                  const RestoreOptions& options,
+                  const NewMember& who,
+                  const Places& places) {
+  const std::vector<raft::Entry> entries = FirstEntries(who.founders);
+  const raft::SnapshotMeta meta = MetaOf(entries, who);
+  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part, who.ids));
+  if (options.make_snapshot) {
+    MS_RETURN_IF_ERROR(options.make_snapshot());
+  }
+  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
+                      MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
+  const History history{.parent = options.parent_history,
+                        .start = HistoryStart::kRestored,
+                        .first_revision = imported.revision,
+                        .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
+                                              imported.revision, imported.content_crc)};
+  MS_RETURN_IF_ERROR(WriteHistory(files, places.part, {history, /*unused=*/true}));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
+  MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
+  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));
+  MS_RETURN_IF_ERROR(KeepEtcdOut(files, places.part));
+  MS_RETURN_IF_ERROR(files.SyncDir(places.part));
+  return files.Rename(places.part, places.member);
+}
+
+void LogFounders(const NewMember& who) {
+  for (const membership::Member& member : who.founders) {
+    std::string urls;
+    for (const std::string& url : member.peer_urls) {
+      urls += urls.empty() ? "" : ",";
+      AppendJsonString(&urls, url);
+    }
+    MS_LOG(kInfo, "added member")
+        .Hex("cluster-id", who.ids.cluster.value())
+        .Hex("added-peer-id", member.id.value())
+        .Raw("added-peer-peer-urls", "[" + urls + "]")
+        .Bool("added-peer-is-learner", member.is_learner);
+  }
+}
+
+void LogPlaces(std::string_view message, const RestoreOptions& options, const Places& places) {
+  MS_LOG(kInfo, message)
+      .Str("path", options.snapshot)
+      .Str("wal-dir", places.own_wal_dir ? places.wal : places.member + "/wal")
+      .Str("data-dir", places.data_dir);
+}
+
+}  // namespace
+
+Status RestoreMember(FileSystem& files,
+                     const BackendFactory& open_backend,
+                     const RestoreOptions& options) {
+  MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
+  who.ids.instance = SystemRandom().Next64();
+  MS_ASSIGN_OR_RETURN(const Places places, FindPlaces(files, options.member));
+  MS_RETURN_IF_ERROR(files.MakeDirs(places.part));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(places.part + kLockFile));
+  LogPlaces("restoring snapshot", options, places);
+  if (Status made = MakeMember(files, open_backend, options, who, places); !made.ok()) {
+    if (const Status removed = UndoRestore(files, places); !removed.ok()) {
+      MS_LOG(kWarn, "failed to remove what was restored in part").Error(Message(removed));
+    }
+    return made;
+  }
+  MS_RETURN_IF_ERROR(files.SyncDir(places.data_dir));
+  LogFounders(who);
+  LogPlaces("restored snapshot", options, places);
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::server

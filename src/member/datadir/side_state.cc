@@ -1,0 +1,135 @@
+#include "member/datadir/side_state.h"
+
+#include <utility>
+
+#include "base/common/coding.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/request/alarms.h"
+#include "store/auth/store.h"
+#include "store/membership/rows.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::string_view kLeaseBucket = "lease";
+constexpr std::string_view kMembershipBuckets[] = {"members", "members_removed", "cluster"};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
+                                                           ClusterId cluster,
+                                                           const Options& options,
+                                                           const backend::Snapshot* at) {
+  auto out = std::make_unique<membership::Cluster>(
+      membership::Cluster::Options{.learners_max = options.learners_max});
+  out->SetClusterId(cluster);
+  for (const std::string_view bucket : kMembershipBuckets) {
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+          return out->LoadRow(bucket, key, value);
+        }));
+  }
+  return out;
+}
+
+StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
+                                                    const mvcc::Store& store,
+                                                    const Options& options,
+                                                    MetricRegistry& metrics) {
+  lease::LessorOptions lessor;
+  lessor.min_ttl_seconds = lease::MinTtlSeconds(
+      static_cast<int>(options.election_timeout / options.heartbeat), options.heartbeat);
+  lessor.revoke_retry = options.request_timeout();
+  lessor.checkpoints = options.lease_checkpoint;
+  auto out = std::make_unique<lease::Lessor>(lessor, metrics);
+  MS_RETURN_IF_ERROR(backend::ForEachRow(
+      backend, nullptr, kLeaseBucket,
+      [&](std::string_view key, std::string_view value) { return out->LoadRow(key, value); }));
+  store.ForEachLeasedKey([&](std::string_view key, LeaseId id) { out->LoadAttachment(key, id); });
+  return out;
+}
+
+StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend) {
+  std::vector<std::string> out;
+  // They are checked here, while a store that has just arrived can still be refused.
+  MetricRegistry unused;
+  Alarms checked(unused);
+  MS_RETURN_IF_ERROR(backend::ForEachRow(
+      backend, nullptr, kAlarmBucket,
+      [&](std::string_view key, std::string_view) { return checked.Load(out.emplace_back(key)); }));
+  return out;
+}
+
+StatusOr<auth::View> LoadUsers(const backend::Backend& backend) {
+  auth::View out;
+  for (const std::string_view bucket : auth::kBuckets) {
+    MS_RETURN_IF_ERROR(backend::ForEachRow(backend, nullptr, bucket,
+                                           [&](std::string_view key, std::string_view value) {
+                                             return auth::LoadRow(bucket, key, value, &out);
+                                           }));
+  }
+  return out;
+}
+
+StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
+  std::string json;
+  MS_ASSIGN_OR_RETURN(const bool found,
+                      backend.Get(nullptr, backend::StateKey(kMetaBucket, kConfStateKey), &json));
+  if (found) {
+    return ConfStateFromJson(json);
+  }
+  if (const Index at = backend.applied().index; at != Index(0)) {
+    return DataLoss("the store is at index " + std::to_string(at.value()) +
+                    " but holds no configuration");
+  }
+  return raft::ConfState{};
+}
+
+StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
+                                             const backend::Snapshot* at,
+                                             raft::EntryId applied) {
+  snapshot::BucketRows rows;
+  for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
+                                        "lease", "members", "members_removed", "meta"}) {
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+          rows[std::string(bucket)].emplace(key, value);
+          return absl::OkStatus();
+        }));
+  }
+  std::string index;
+  AppendBE64(&index, applied.index.value());
+  std::string term;
+  AppendBE64(&term, applied.term.value());
+  rows["meta"]["consistent_index"] = index;
+  rows["meta"]["term"] = term;
+  // Mainstay's own marks are nothing that etcd's tools know.
+  std::erase_if(rows["meta"], [](const auto& row) { return row.first.starts_with("mainstay"); });
+  return rows;
+}
+
+Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster) {
+  backend::WriteBatch batch;
+  for (const std::string_view bucket : {membership::kMembersBucket, membership::kRemovedBucket}) {
+    MS_RETURN_IF_ERROR(
+        backend::ForEachRow(backend, nullptr, bucket, [&](std::string_view key, std::string_view) {
+          backend::DeleteRow(batch, bucket, key);
+          return absl::OkStatus();
+        }));
+  }
+  for (const auto& [id, member] : cluster.members) {
+    backend::PutRow(batch, membership::kMembersBucket, HexId(id.value()),
+                    membership::MemberToJson(member));
+  }
+  for (const MemberId id : cluster.removed) {
+    backend::PutRow(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
+  }
+  if (!cluster.cluster_version.empty()) {
+    backend::PutRow(batch, membership::kClusterBucket, membership::kClusterVersionKey,
+                    cluster.cluster_version);
+  }
+  MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
+  return backend.Flush();
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,4 @@
+mainstay_library(repair
+  SRCS query_members.cc corruption.cc history_claim.cc history_guard.cc log_repair.cc store_repair.cc
+  DEPS common env mvcc membership transport request state datadir apply
+  LIBS absl::any_invocable absl::flat_hash_map absl::inlined_vector)

@@ -1,0 +1,380 @@
+#include "member/repair/corruption.h"
+
+#include <algorithm>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "base/common/fault_injection.h"
+#include "base/common/http_status.h"
+#include "base/common/json.h"
+#include "base/common/log.h"
+#include "member/datadir/data_dir.h"
+#include "member/repair/query_members.h"
+
+namespace mainstay::server {
+namespace {
+
+bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
+  return a.compact_revision == b.compact_revision;
+}
+
+}  // namespace
+
+std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
+  HashAnswer out;
+  if (answer.status == kHttpBadRequest) {
+    // etcd tells the two apart by their texts alone.
+    if (answer.body.find("required revision has been compacted") != std::string::npos) {
+      out.error = Error::kCompacted;
+      return out;
+    }
+    if (answer.body.find("required revision is a future revision") != std::string::npos) {
+      out.error = Error::kFutureRev;
+      return out;
+    }
+    return std::nullopt;
+  }
+  if (answer.status != kHttpOk) {
+    return std::nullopt;
+  }
+  // {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
+  //  "compact_revision":6,"hash_revision":7}, zeros left out.
+  const Json json(answer.body);
+  out.revision = json["header"]["revision"].Signed();
+  out.hash.hash = static_cast<uint32_t>(json["hash"].Unsigned());
+  out.hash.compact_revision = json["compact_revision"].Signed();
+  out.hash.hash_revision = json["hash_revision"].Signed();
+  return json.ok() && json["header"].exists() ? std::optional(out) : std::nullopt;
+}
+
+CorruptionMonitor::CorruptionMonitor(Params params)
+    : p_(std::move(params)),
+      start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialised ||
+                     p_.cluster.migrating() || p_.peers == nullptr),
+      next_periodic_(p_.clock.Now() + p_.options.corrupt_check_time),
+      next_compaction_(p_.clock.Now() + p_.options.compact_hash_check_time) {}
+
+bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const {
+  if (every.count() <= 0 || now < *at) {
+    return false;
+  }
+  *at = now + every;
+  // During a migration two members may hold different parts of one revision.
+  return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
+}
+
+void CorruptionMonitor::Tick(MonoTime now) {
+  if (!start_checked() && !start_running_.exchange(true)) {
+    CheckAtStart();
+  }
+  if (Due(&next_periodic_, p_.options.corrupt_check_time, now) &&
+      !periodic_running_.exchange(true)) {
+    CheckPeriodically();
+  }
+  const auto every = p_.options.compact_hash_check ? p_.options.compact_hash_check_time
+                                                   : std::chrono::nanoseconds(0);
+  if (Due(&next_compaction_, every, now) && !compaction_running_.exchange(true)) {
+    CheckCompactions();
+  }
+}
+
+// ---- questions
+
+void CorruptionMonitor::AskPeers(int64_t revision,
+                                 std::chrono::nanoseconds own_hash_took,
+                                 absl::AnyInvocable<void(Answers)> then) {
+  std::vector<MemberId> others;
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  for (const auto& [id, member] : view->members) {
+    if (id != p_.self) {
+      others.push_back(id);
+    }
+  }
+  transport::Call call;
+  call.path = transport::kHashKvPath;
+  call.content_type = "application/json";
+  call.body =
+      "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
+  AskMembers(
+      *p_.peers, others, call, kAskTimeout + kPeerSlowness * own_hash_took,
+      [then = std::move(then)](std::vector<MemberAnswer> answers) mutable {
+        Answers all;
+        for (const MemberAnswer& one : answers) {
+          const HashAnswer none{.error = Error::kTimeout};
+          all.push_back(
+              {one.member, one.answer.ok() ? ParseHashAnswer(*one.answer).value_or(none) : none});
+        }
+        then(std::move(all));
+      });
+}
+
+// At the revision of a compaction, a member that ran the compaction responds with the hash from
+// before it. So the peers are asked for their newest hash instead, which is never a stored one.
+void CorruptionMonitor::AskPeersAbout(const HashAnswer& own,
+                                      std::chrono::nanoseconds own_hash_took,
+                                      absl::AnyInvocable<void(Answers)> then) {
+  const int64_t revision = own.hash.hash_revision;
+  if (revision != own.hash.compact_revision) {
+    return AskPeers(revision, own_hash_took, std::move(then));
+  }
+  AskPeers(0, own_hash_took, [revision, then = std::move(then)](Answers peers) mutable {
+    for (PeerAnswer& peer : peers) {
+      HashAnswer& theirs = peer.answer;
+      if (theirs.error == Error::kOk && theirs.revision != revision) {
+        theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
+      }
+    }
+    then(std::move(peers));
+  });
+}
+
+// ---- at start
+
+// The store lacks what is only in the WAL, and what happened while this member was down. If that
+// includes a compaction, no peer has a hash to compare. So the barrier comes first.
+void CorruptionMonitor::CheckAtStart() {
+  p_.barrier([this](bool reached) {
+    if (!reached) {
+      start_running_.store(false);  // the next tick tries again
+      return;
+    }
+    MS_LOG(kInfo, "starting initial corruption check")
+        .Hex("local-member-id", p_.self.value())
+        .Duration("timeout", kAskTimeout);
+    p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& own) {
+      if (own.error != Error::kOk) {
+        start_running_.store(false);
+        return;
+      }
+      AskPeersAbout(own, p_.clock.Now() - began,
+                    [this, own](const Answers& peers) { JudgeStart(own, peers); });
+    });
+  });
+}
+
+CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const HashAnswer& own,
+                                                       const Answers& peers) const {
+  Tally out;
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  std::map<uint32_t, size_t> voters_by_hash;
+  const auto count = [&](MemberId id, uint32_t hash) {
+    const membership::Member* const member = cluster->Find(id);
+    voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
+  };
+  count(p_.self, own.hash.hash);
+  for (const PeerAnswer& peer : peers) {
+    const HashAnswer& theirs = peer.answer;
+    if (theirs.error != Error::kOk) {
+      MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
+                                                      : "cannot fetch hash from remote peer")
+          .Hex("local-member-id", p_.self.value())
+          .Hex("remote-peer-id", peer.id.value())
+          .Num("local-member-revision", own.hash.hash_revision);
+      continue;
+    }
+    const bool equal = theirs.hash.hash == own.hash.hash;
+    const bool comparable = equal || SameBase(theirs.hash, own.hash);
+    if (comparable) {
+      ++out.compared;
+      out.mismatches += equal ? 0 : 1;
+      count(peer.id, theirs.hash.hash);
+    }
+    if (equal) {
+      continue;
+    }
+    MS_LOG(kWarn, comparable ? "found different hash values from remote peer"
+                             : "found different compact revision values from remote peer")
+        .Hex("local-member-id", p_.self.value())
+        .Num("local-member-revision", own.hash.hash_revision)
+        .Num("local-member-compact-revision", own.hash.compact_revision)
+        .Unsigned("local-member-hash", own.hash.hash)
+        .Hex("remote-peer-id", peer.id.value())
+        .Num("remote-peer-compact-revision", theirs.hash.compact_revision)
+        .Unsigned("remote-peer-hash", theirs.hash.hash);
+  }
+  for (const auto& [hash, voters] : voters_by_hash) {
+    if (voters > cluster->Voters().size() / 2) {
+      (hash == own.hash.hash ? out.confirmed : out.outvoted) = true;
+    }
+  }
+  return out;
+}
+
+void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) {
+  const Tally tally = TallyStart(own, peers);
+  const bool disputed = tally.mismatches > 0 && !tally.confirmed && !tally.outvoted;
+  const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
+  if ((disputed || compared_nothing) && tally.compared < peers.size() &&
+      ++start_rounds_ < kStartRoundsMax) {
+    start_running_.store(false);  // the other peers may be comparable at the next tick
+    return;
+  }
+  if (disputed) {
+    p_.shared.fatal.Raise(DataLoss("checkInitialHashKV failed: " + p_.options.name +
+                                   " found data inconsistency with peers"));
+    return;
+  }
+  if (tally.outvoted) {
+    p_.diverged(std::string(kDivergedFaultPrefix) + "history than the majority's at revision " +
+                std::to_string(own.hash.hash_revision));
+  } else if (compared_nothing) {
+    MS_LOG(kWarn,
+           "the initial corruption check could not compare this member with any peer; compare "
+           "them with `mainstayctl endpoint hashkv --cluster`")
+        .Hex("local-member-id", p_.self.value());
+  } else {
+    MS_LOG(kInfo, "initial corruption checking passed; no corruption")
+        .Hex("local-member-id", p_.self.value())
+        .Unsigned("number-of-peers-checked", tally.compared);
+  }
+  start_checked_.store(true, std::memory_order_release);
+  p_.shared.timer.Wake();
+}
+
+// ---- periodic
+
+void CorruptionMonitor::CheckPeriodically() {
+  // Twice around a barrier: what the peers had at the first revision is in the second hash's past.
+  p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& before) {
+    if (before.error != Error::kOk) {
+      periodic_running_.store(false);
+      return;
+    }
+    AskPeersAbout(before, p_.clock.Now() - began, [this, before](Answers peers) {
+      p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
+        if (!reached) {
+          periodic_running_.store(false);
+          return;
+        }
+        p_.hash(0, [this, before, peers = std::move(peers)](const HashAnswer& after) {
+          if (after.error == Error::kOk) {
+            JudgePeriodic(before, after, peers);
+          }
+          periodic_running_.store(false);
+        });
+      });
+    });
+  });
+}
+
+void CorruptionMonitor::JudgePeriodic(const HashAnswer& before,
+                                      const HashAnswer& after,
+                                      const Answers& peers) {
+  std::optional<MemberId> wrong;  // the first one found: an alarm stops all writes as it is
+  const auto found = [&](MemberId id, std::string_view what) {
+    MS_LOG(kWarn, what)
+        .Hex("corrupted-member-id", id.value())
+        .Num("revision", before.hash.hash_revision)
+        .Num("compact-revision", before.hash.compact_revision)
+        .Unsigned("hash", before.hash.hash);
+    wrong = wrong.value_or(id);
+  };
+  if (after.hash.hash_revision == before.hash.hash_revision && SameBase(after.hash, before.hash) &&
+      after.hash.hash != before.hash.hash) {
+    found(p_.self, "found hash mismatch");
+  }
+  int checked = 0;
+  for (const PeerAnswer& peer : peers) {
+    const HashAnswer& theirs = peer.answer;
+    if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
+      MS_LOG(kWarn, "skipped checking hash of a peer")
+          .Num("revision", before.hash.hash_revision)
+          .Num("leader-compact-revision", before.hash.compact_revision)
+          .Hex("follower-peer-id", peer.id.value())
+          .Num("follower-compact-revision", theirs.hash.compact_revision);
+    } else {
+      ++checked;
+    }
+    if (theirs.error != Error::kOk) {
+      continue;
+    }
+    if (theirs.revision > after.revision) {
+      found(peer.id, "revision from follower must be less than or equal to leader's");
+    } else if (theirs.hash.compact_revision > after.hash.compact_revision) {
+      found(peer.id, "compact revision from follower must be less than or equal to leader's");
+    } else if (SameBase(theirs.hash, before.hash) && theirs.hash.hash != before.hash.hash) {
+      found(peer.id, "same compact revision then hashes must match");
+    }
+  }
+  if (wrong) {
+    p_.raise_alarm(*wrong);
+  }
+  MS_LOG(kInfo, "finished peer corruption check").Num("number-of-peers-checked", checked);
+}
+
+// ---- compactions
+
+void CorruptionMonitor::CheckCompactions() {
+  std::vector<mvcc::ReadView::KvHash> hashes = p_.compactions();
+  std::erase_if(hashes, [this](const auto& hash) {
+    return hash.hash_revision <= compaction_checked_.load();
+  });
+  CheckCompaction(std::move(hashes), 0);
+}
+
+// From the newest down to one that every member still knows.
+void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
+  if (at >= hashes.size() || !p_.shared.accepting.load()) {
+    MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);
+    compaction_running_.store(false);
+    return;
+  }
+  const int64_t revision = hashes[at].hash_revision;
+  AskPeers(revision, {}, [this, hashes = std::move(hashes), at](const Answers& peers) mutable {
+    if (JudgeCompaction(hashes[at], peers)) {
+      compaction_checked_.store(hashes[at].hash_revision);
+      MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at + 1);
+      compaction_running_.store(false);
+      return;
+    }
+    CheckCompaction(std::move(hashes), at + 1);
+  });
+}
+
+bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own, const Answers& peers) {
+  std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {p_.self}}};
+  size_t compared = 0;
+  for (const PeerAnswer& peer : peers) {
+    if (peer.answer.error != Error::kOk || !SameBase(peer.answer.hash, own)) {
+      MS_LOG(kWarn, "skipped checking hash of a peer")
+          .Num("revision", own.hash_revision)
+          .Num("leader-compact-revision", own.compact_revision)
+          .Hex("follower-peer-id", peer.id.value())
+          .Num("follower-compact-revision", peer.answer.hash.compact_revision);
+      continue;
+    }
+    ++compared;
+    by_hash[peer.answer.hash.hash].push_back(peer.id);
+  }
+  if (by_hash.size() == 1) {
+    return compared == peers.size();
+  }
+  const size_t quorum = (peers.size() + 1) / 2 + 1;
+  const auto right = std::find_if(by_hash.begin(), by_hash.end(),
+                                  [&](const auto& one) { return one.second.size() >= quorum; });
+  if (right == by_hash.end()) {
+    MS_LOG(kError, "Detected compaction hash mismatch but cannot identify the corrupted members")
+        .Num("revision", own.hash_revision)
+        .Num("compact-revision", own.compact_revision);
+    p_.raise_alarm(MemberId(0));
+    return true;
+  }
+  for (const auto& [hash, members] : by_hash) {
+    if (hash == right->first) {
+      continue;
+    }
+    for (const MemberId id : members) {
+      MS_LOG(kError, "Detected compaction hash mismatch")
+          .Num("revision", own.hash_revision)
+          .Num("compact-revision", own.compact_revision)
+          .Unsigned("quorum-hash", right->first)
+          .Unsigned("member-hash", hash)
+          .Hex("corrupted-member-id", id.value());
+      p_.raise_alarm(id);
+    }
+  }
+  return true;
+}
+
+}  // namespace mainstay::server

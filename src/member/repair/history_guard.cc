@@ -1,0 +1,526 @@
+#include "member/repair/history_guard.h"
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/fault_injection.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "member/repair/store_repair.h"
+#include "store/membership/member.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::chrono::seconds kHistoryRound{1};
+constexpr std::chrono::seconds kHistoryRequestTimeout{1};
+constexpr std::chrono::seconds kRefusalWarningInterval{30};
+// A peer that is not a member is forgotten after this long without a request or a response.
+constexpr std::chrono::seconds kStrangerSilenceMax{60};
+constexpr char kOlderStore[] =
+    "the second sent a snapshot with a lower revision than the first has";
+
+bool HasServed(const membership::Member& member) {
+  return !member.client_urls.empty();
+}
+
+size_t ServedVoters(const membership::View& view) {
+  return static_cast<size_t>(std::ranges::count_if(view.members, [](const auto& entry) {
+    return !entry.second.is_learner && HasServed(entry.second);
+  }));
+}
+
+// Returns the member list in a response to GET /members. It is empty if the request failed.
+std::vector<membership::Member> MemberListOf(const MemberAnswer& response) {
+  if (!response.answer.ok() || response.answer->status != kHttpOk) {
+    return {};
+  }
+  return membership::MembersFromJson(response.answer->body)
+      .value_or(std::vector<membership::Member>());
+}
+
+// Builds the claim of `peer`, which sends none, from its member list.
+HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
+                              MemberId peer,
+                              MemberId self) {
+  // A member that is missing from the list was removed.
+  HistoryClaim out{.history = {}, .receiver = Service::kServed};
+  for (const membership::Member& member : members) {
+    if (member.id == peer) {
+      out.served = HasServed(member);
+    } else if (member.id == self && !HasServed(member)) {
+      out.receiver = Service::kUnknown;
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+HistoryGuard::HistoryGuard(Params params)
+    : p_(std::move(params)),
+      drawn_id_(p_.random.Next64() | 1),
+      refused_gauge_(p_.metrics.AddGauge(
+          "mainstay_history_refused_peers",
+          "The number of peers that this member refuses because they belong to another history.")),
+      stored_(p_.stored),
+      saved_(p_.stored) {
+  MutexLock lock(mu_);
+  began_here_ = AwaitsId(*p_.cluster.view());
+  if (stored_.history.id != 0) {
+    ShowHistory();
+  }
+}
+
+History HistoryGuard::history() const {
+  MutexLock lock(mu_);
+  return stored_.history;
+}
+
+// ---- Learning the ID
+
+bool HistoryGuard::AwaitsId(const membership::View& view) const {
+  return stored_.history.id == 0 && stored_.history.start != HistoryStart::kInherited &&
+         view.removed.empty() &&
+         std::ranges::none_of(view.members, [](const auto& m) { return HasServed(m.second); });
+}
+
+void HistoryGuard::BeforePublishEntry(std::string_view entry) {
+  {
+    MutexLock lock(mu_);
+    if (!AwaitsId(*p_.cluster.view())) {
+      return;
+    }
+    // An initial member may arrive late in a cluster that etcd began, which has drawn its ID.
+    if (const History* offered = OfferedHistory();
+        offered != nullptr && offered->start == HistoryStart::kInherited) {
+      SetHistory(*offered);
+    } else {
+      History history = stored_.history;
+      history.id = HistoryIdOfEntry(entry);
+      SetHistory(std::move(history));
+    }
+  }
+  Save();
+}
+
+const History* HistoryGuard::OfferedHistory() const {
+  const History* out = nullptr;
+  for (const auto& [id, peer] : peers_) {
+    if (!peer.sends_claims || !peer.verdict.ok()) {
+      continue;
+    }
+    // A member without data admits peers of any history, but only one of them has a leader.
+    if (id == p_.shared.leadership.leader()) {
+      return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
+    }
+    if (peer.claim->history.id != 0) {
+      out = &peer.claim->history;
+    }
+  }
+  return out;
+}
+
+void HistoryGuard::SetHistory(History history) {
+  if (history.parent == 0) {
+    history.parent = stored_.history.parent;
+  }
+  stored_ = {std::move(history)};
+  ShowHistory();
+  // Links that were admitted without an ID may lead to another history.
+  for (auto& [id, peer] : peers_) {
+    if (peer.sends_claims && peer.claim->history.id != 0) {
+      SetVerdict(id, peer, Judge(id, peer));
+    }
+  }
+}
+
+void HistoryGuard::ShowHistory() {
+  const History& history = stored_.history;
+  const std::string id = fmt::format("{:016x}", history.id);
+  MS_LOG(kInfo, "this member belongs to a history")
+      .Str("history-id", id)
+      .Str("history-start", NameOf(history.start))
+      .Str("history-origin", history.origin);
+  p_.metrics
+      .AddGauge("mainstay_history_info", "The history that this member belongs to. Always 1.",
+                {{"history_id", id}, {"start", std::string(NameOf(history.start))}})
+      .Set(1);
+}
+
+bool HistoryGuard::MayPublish() {
+  {
+    MutexLock lock(mu_);
+    publishing_ = true;
+    const bool first_call = std::exchange(stored_.unused, false);
+    if (!first_call) {
+      return !saved_.unused;  // Tick() repeats a write that failed.
+    }
+  }
+  SaveLater();
+  return false;
+}
+
+void HistoryGuard::Tick(MonoTime now, bool ready) {
+  std::vector<MemberId> peers;
+  bool save = false, ask_claims = false, ask_members = false, may_draw = false;
+  {
+    MutexLock lock(mu_);
+    const bool needs_id = stored_.history.id == 0 && !AwaitsId(*p_.cluster.view());
+    if (needs_id && p_.shared.leadership.has_leader() && OfferedHistory() != nullptr) {
+      SetHistory(*OfferedHistory());
+      next_round_ = now;
+    }
+    if (std::exchange(was_ready_, ready) == ready && now < next_round_) {
+      return;
+    }
+    peers = ReviewPeers(now, ready);
+    next_round_ = now + kHistoryRound;
+    const bool doubts = refused_count_.load() > 0;
+    save = stored_ != saved_;
+    may_draw = ready && needs_id && stored_.history.id == 0 && p_.shared.repair.store_ok();
+    ask_claims = (may_draw || doubts) && !std::exchange(asking_claims_, true);
+    ask_members = doubts && !std::exchange(asking_members_, true);
+    outranked_ = outranked_ && !ask_claims;
+  }
+  if (save) {
+    SaveLater();
+  }
+  if (ask_claims) {
+    Ask(peers, transport::kHistoryPath,
+        [this, may_draw](std::vector<MemberAnswer> responses) { OnClaims(responses, may_draw); });
+  }
+  if (ask_members) {
+    Ask(peers, "/members",
+        [this](std::vector<MemberAnswer> responses) { OnMemberLists(responses); });
+  }
+}
+
+std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  std::erase_if(peers_, [&](const auto& entry) {
+    return view->Find(entry.first) == nullptr && now - entry.second.heard_at > kStrangerSilenceMax;
+  });
+  CountRefusals();
+  std::vector<MemberId> out;
+  for (auto& [id, peer] : peers_) {
+    // A member that was catching up may have admitted the peer only because it knew too little.
+    if (ready && peer.verdict.ok() && !peer.vouched) {
+      SetVerdict(id, peer, Judge(id, peer));
+    }
+    out.push_back(id);
+  }
+  // A member that was added, but has never started or made contact, cannot have an ID.
+  for (const auto& [id, member] : view->members) {
+    if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
+      out.push_back(id);
+    }
+  }
+  return out;
+}
+
+void HistoryGuard::Ask(const std::vector<MemberId>& peers,
+                       const char* path,
+                       absl::AnyInvocable<void(std::vector<MemberAnswer>)> then) {
+  if (p_.peers == nullptr) {
+    return then({});
+  }
+  AskMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
+}
+
+// At most one member draws an ID. It has heard from all others that they have none and will not
+// derive one, and it has the lowest member ID of those that could draw. If a member with a lower ID
+// replaces an etcd during this round, its own request sets `outranked_` before it can draw.
+void HistoryGuard::OnClaims(const std::vector<MemberAnswer>& responses, bool may_draw) {
+  std::vector<MemberId> without_claim;
+  {
+    MutexLock lock(mu_);
+    for (const auto& [id, response] : responses) {
+      const int status = response.ok() ? response->status : 0;
+      if (status == kHttpNotFound) {
+        may_draw = AdmitLocked(id, "").ok() && may_draw;
+        without_claim.push_back(id);
+      } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
+        const std::optional<HistoryClaim>& claim = Remember(id).claim;
+        may_draw = may_draw && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
+      } else {
+        may_draw = false;
+      }
+    }
+    asking_claims_ = may_draw;
+  }
+  if (!may_draw) {
+    return p_.shared.timer.Wake();  // A response may offer an ID.
+  }
+  // An older Mainstay may be running on a directory that holds an ID from before a rollback. etcd
+  // cannot, because `mainstayutl export` removes the ID. Only etcd lacks the state hash.
+  Ask(without_claim, kStateHashPath, [this](std::vector<MemberAnswer> all) {
+    DrawIf(std::ranges::all_of(all, [](const MemberAnswer& one) {
+      return one.answer.ok() && one.answer->status == kHttpNotFound;
+    }));
+  });
+}
+
+void HistoryGuard::DrawIf(bool nobody_has_one) {
+  MutexLock lock(mu_);
+  asking_claims_ = false;
+  if (nobody_has_one && !outranked_ && stored_.history.id == 0) {
+    History history = stored_.history;
+    history.id = drawn_id_;
+    history.start = HistoryStart::kInherited;
+    SetHistory(std::move(history));
+    next_round_ = MonoTime{0};
+    p_.shared.timer.Wake();
+  }
+}
+
+std::string HistoryGuard::Respond(MemberId peer) {
+  MutexLock lock(mu_);
+  if (peer != raft::kNoMember && peer != p_.self) {
+    // The peer may draw an ID on this response. It must be asked before this member draws one,
+    // even if this member has not yet applied the entry that added it.
+    Remember(peer);
+    outranked_ = outranked_ || peer < p_.self;
+  }
+  return EncodeClaim(OwnClaim(peer));
+}
+
+void HistoryGuard::SaveLater() {
+  if (saving_.exchange(true)) {
+    return;
+  }
+  const bool taken = p_.pool.TrySubmit([this] {
+    Save();
+    saving_.store(false);
+    p_.shared.timer.Wake();
+  });
+  if (!taken) {
+    saving_.store(false);
+  }
+}
+
+void HistoryGuard::Save() {
+  MutexLock file_lock(file_mu_);
+  StoredHistory stored;
+  {
+    MutexLock lock(mu_);
+    stored = stored_;
+  }
+  if (const Status status = WriteHistory(p_.files, p_.member_dir, stored); !status.ok()) {
+    MS_LOG(kWarn, "failed to write the history file; trying again in a second")
+        .Error(Message(status));
+    return;
+  }
+  MutexLock lock(mu_);
+  saved_ = std::move(stored);
+}
+
+// ---- Admitting peers
+
+Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) const {
+  const membership::Member* const member = view.Find(peer);
+  if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
+    return Service::kServed;
+  }
+  // Only the IDs of initial members recur in other histories, and those members have names from the
+  // start. After a restore, members that the old history added are unknown here.
+  const bool suspect =
+      member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
+  const bool well_informed =
+      ServedVoters(view) > view.Voters().size() / 2 || (began_here_ && publishing_);
+  const auto known = peers_.find(peer);
+  const bool vouched =
+      peer == p_.shared.leadership.leader() || (known != peers_.end() && known->second.vouched);
+  return suspect && well_informed && !vouched ? Service::kNever : Service::kUnknown;
+}
+
+HistoryClaim HistoryGuard::OwnClaim(MemberId peer) const {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const membership::Member* const self = view->Find(p_.self);
+  return {.history = stored_.history,
+          .unused = stored_.unused,
+          .awaits_id = AwaitsId(*view),
+          .served = self != nullptr && HasServed(*self),
+          .receiver = ServiceOf(peer, *view),
+          .revision = p_.shared.repair.store_ok() ? p_.shared.revision.load() : 0};
+}
+
+std::string HistoryGuard::ClaimFor(MemberId peer) const {
+  MutexLock lock(mu_);
+  return EncodeClaim(OwnClaim(peer));
+}
+
+HistoryGuard::Peer& HistoryGuard::Remember(MemberId id) {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  if (!peers_.contains(id) && peers_.size() >= view->members.size() + kPeersMax) {
+    const auto stranger = std::ranges::find_if(
+        peers_, [&](const auto& entry) { return view->Find(entry.first) == nullptr; });
+    peers_.erase(stranger);
+    CountRefusals();
+  }
+  Peer& peer = peers_[id];
+  peer.heard_at = p_.clock.Now();
+  return peer;
+}
+
+void HistoryGuard::CountRefusals() {
+  size_t refused = 0, foreign = 0;
+  for (const auto& [id, peer] : peers_) {
+    refused += peer.verdict.ok() ? 0 : 1;
+    foreign += absl::IsFailedPrecondition(peer.verdict) ? 1 : 0;
+  }
+  refused_count_.store(refused, std::memory_order_release);
+  refused_gauge_.Set(static_cast<double>(foreign));
+}
+
+Status HistoryGuard::Admit(MemberId peer, std::string_view claim) {
+  MutexLock lock(mu_);
+  return AdmitLocked(peer, claim);
+}
+
+Status HistoryGuard::AdmitLocked(MemberId id, std::string_view claim) {
+  std::optional<HistoryClaim> decoded;
+  if (!claim.empty() && !(decoded = DecodeClaim(claim))) {
+    return FailedPrecondition(fmt::format("{}: the claim of member {:x} is malformed",
+                                          transport::kHistoryMismatch, id.value()));
+  }
+  Peer& peer = Remember(id);
+  if (decoded || peer.sends_claims) {
+    peer.sends_claims = decoded.has_value();
+    peer.claim = std::move(decoded);
+  }
+  SetVerdict(id, peer, Judge(id, peer));
+  return peer.verdict;
+}
+
+Status HistoryGuard::Judge(MemberId id, Peer& peer) {
+  if (MS_FAULT(kAdmitAnyHistory)) {
+    return absl::OkStatus();
+  }
+  const HistoryClaim own = OwnClaim(id);
+  const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
+  // A peer that has emptied its directory, or has proved the same ID, gets another chance.
+  if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
+    peer.sent_older_store = false;
+  }
+  if (peer.sent_older_store) {
+    return Refusal(id, peer, kOlderStore);
+  }
+  if (!peer.claim) {
+    return own.unused || own.receiver == Service::kNever
+               ? Unavailable("the history of the member is being checked")
+               : absl::OkStatus();
+  }
+  if (const std::string_view conflict = HistoryConflict(own, *peer.claim); !conflict.empty()) {
+    peer.foreign_id = own.unused ? their_id : peer.foreign_id;
+    return Refusal(id, peer, conflict);
+  }
+  if (own.history.id == 0 && their_id != 0 && their_id == peer.foreign_id) {
+    return Refusal(id, peer, "the second has seen the first serve before the first was restored");
+  }
+  return absl::OkStatus();
+}
+
+Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const auto name = [&view](MemberId member_id) {
+    const membership::Member* const member = view->Find(member_id);
+    return member != nullptr && member->IsStarted()
+               ? fmt::format("{} ({:x})", member->name, member_id.value())
+               : fmt::format("{:x}", member_id.value());
+  };
+  return FailedPrecondition(fmt::format(
+      "{}: members {} and {} belong to different histories, because {}. The first has {}. The "
+      "second has {}. If the cluster was restored or forced, stop the member that was left out, "
+      "move its data directory away, and start it with --initial-cluster-state existing (after "
+      "`mainstayctl member add`, if it is no longer a member)",
+      transport::kHistoryMismatch, name(p_.self), name(id), reason,
+      DescribeHistory(stored_.history),
+      peer.sends_claims ? DescribeHistory(peer.claim->history)
+                        : "no history ID, because it runs etcd or an older Mainstay"));
+}
+
+void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
+  const MonoTime now = p_.clock.Now();
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const membership::Member* const member = view->Find(id);
+  MonoTime& next_warning = member != nullptr ? peer.next_warning : next_stranger_warning_;
+  if (absl::IsFailedPrecondition(verdict) && now >= next_warning) {
+    next_warning = now + kRefusalWarningInterval;
+    MS_LOG(kError, "refusing a member of another history")
+        .Hex("local-member-id", p_.self.value())
+        .Hex("remote-peer-id", id.value())
+        .Error(Message(verdict));
+  }
+  if (verdict.ok() != peer.verdict.ok()) {
+    next_round_ = MonoTime{0};
+    p_.shared.timer.Wake();
+  }
+  // A peer that has not served yet can only begin to serve in this history.
+  const bool proved = (member != nullptr && HasServed(*member)) ||
+                      id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
+  peer.vouched = peer.vouched || (verdict.ok() && proved);
+  peer.verdict = std::move(verdict);
+  CountRefusals();
+}
+
+bool HistoryGuard::Refuses(MemberId peer) const {
+  if (refused_count_.load(std::memory_order_acquire) == 0) {
+    return false;
+  }
+  MutexLock lock(mu_);
+  const auto found = peers_.find(peer);
+  return found != peers_.end() && !found->second.verdict.ok();
+}
+
+// A peer may have served in this history while this member was down. Then the member lists of
+// trusted peers show it.
+void HistoryGuard::OnMemberLists(const std::vector<MemberAnswer>& responses) {
+  MutexLock lock(mu_);
+  asking_members_ = false;
+  for (const MemberAnswer& response : responses) {
+    const std::vector<membership::Member> members = MemberListOf(response);
+    const auto sender = peers_.find(response.member);
+    if (members.empty() || sender == peers_.end()) {
+      continue;
+    }
+    if (!sender->second.sends_claims) {
+      sender->second.claim = ClaimFromMembers(members, response.member, p_.self);
+    }
+    for (const membership::Member& member : members) {
+      const auto peer = peers_.find(member.id);
+      if (sender->second.verdict.ok() && sender->second.vouched && HasServed(member) &&
+          peer != peers_.end()) {
+        peer->second.vouched = true;
+      }
+    }
+  }
+  for (auto& [id, peer] : peers_) {
+    if (!peer.verdict.ok() && !peer.sends_claims) {
+      SetVerdict(id, peer, Judge(id, peer));
+    }
+  }
+}
+
+Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
+  // If the commit index has passed the snapshot while it was loaded, Raft ignores the snapshot.
+  if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
+      index.value() <= p_.shared.commit_index.load()) {
+    return absl::OkStatus();
+  }
+  MutexLock lock(mu_);
+  Peer& peer = Remember(id);
+  if (peer.sends_claims && peer.claim->history.id != 0 &&
+      peer.claim->history.id == stored_.history.id) {
+    return absl::OkStatus();  // This store has diverged, and the leader's replaces it.
+  }
+  peer.sent_older_store = true;
+  SetVerdict(id, peer, Refusal(id, peer, kOlderStore));
+  return peer.verdict;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,54 @@
+#include "member/repair/query_members.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "base/common/mutex.h"
+
+namespace mainstay::server {
+namespace {
+
+struct Gather {
+  Mutex mu;
+  size_t open ABSL_GUARDED_BY(mu) = 0;
+  std::vector<MemberAnswer> answers ABSL_GUARDED_BY(mu);
+  absl::AnyInvocable<void(std::vector<MemberAnswer>)> then;
+};
+
+}  // namespace
+
+void AskMembers(transport::Peers& peers,
+                const std::vector<MemberId>& members,
+                const transport::Call& call,
+                std::chrono::nanoseconds timeout,
+                absl::AnyInvocable<void(std::vector<MemberAnswer>)> then) {
+  if (members.empty()) {
+    return then({});
+  }
+  auto gather = std::make_shared<Gather>();
+  gather->then = std::move(then);
+  {
+    MutexLock lock(gather->mu);
+    gather->open = members.size();
+  }
+  for (const MemberId member : members) {
+    peers.Ask(member, call, timeout, [gather, member](StatusOr<transport::CallAnswer> answer) {
+      std::vector<MemberAnswer> all;
+      {
+        MutexLock lock(gather->mu);
+        gather->answers.push_back({member, std::move(answer)});
+        if (--gather->open > 0) {
+          return;
+        }
+        all.swap(gather->answers);
+      }
+      // Answers come in any order; what is decided from them must not depend on it.
+      std::sort(all.begin(), all.end(),
+                [](const auto& a, const auto& b) { return a.member < b.member; });
+      gather->then(std::move(all));
+    });
+  }
+}
+
+}  // namespace mainstay::server

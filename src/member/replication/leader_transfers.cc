@@ -1,0 +1,104 @@
+#include "member/replication/leader_transfers.h"
+
+#include <tuple>
+#include <utility>
+
+#include "base/common/log.h"
+
+namespace mainstay::server {
+
+void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder) {
+  Transfer transfer{to, std::move(responder), c_.clock.Now() + timeout};
+  if (!inbox_.TryPost(std::move(transfer))) {
+    transfer.responder.Send(Error::kTooManyRequests);
+  }
+}
+
+bool LeaderTransfers::Run() {
+  return inbox_.Drain([this](Transfer& transfer) { Begin(transfer); });
+}
+
+void LeaderTransfers::Begin(Transfer& transfer) {
+  const MemberId wanted = transfer.to;
+  // A follower may only ask for itself.
+  if (c_.core.role() != raft::Role::kLeader &&
+      (transfer.to != c_.self || c_.core.leader() == raft::kNoMember)) {
+    return c_.replies.Add(transfer.responder, Error::kNotLeader);
+  }
+  if (transfer.to == raft::kNoMember) {
+    transfer.to = FittestSuccessor();
+  }
+  if (transfer.to == raft::kNoMember) {
+    return c_.replies.Add(transfer.responder, Error::kUnhealthy);
+  }
+  if (transfer.to == c_.core.leader()) {
+    return c_.replies.Add(transfer.responder, Error::kOk);
+  }
+  // This ends a running transfer to another successor.
+  c_.core.TransferLeader(transfer.to);
+  if (c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to) {
+    return c_.replies.Add(transfer.responder, Error::kBadLeaderTransferee);
+  }
+  MS_LOG(kInfo, "leadership transfer starting")
+      .Hex("local-member-id", c_.self.value())
+      .Hex("current-leader-member-id", c_.core.leader().value())
+      .Hex("transferee-member-id", transfer.to.value())
+      .Bool("chosen-here", wanted == raft::kNoMember);
+  transfer.from = c_.core.leader();
+  running_.push_back(std::move(transfer));
+}
+
+// etcd waits for the caller's deadline even when Raft has given the transfer up; here the caller
+// gets the error at once.
+bool LeaderTransfers::Settle(MonoTime now) {
+  const size_t settled = std::erase_if(running_, [&](Transfer& transfer) {
+    // Uses the published leader, so that a status request after the answer shows the new one.
+    const bool done = c_.shared.leadership.leader() == transfer.to;
+    const bool given_up =
+        c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;
+    const bool other = c_.shared.leadership.leader() != raft::kNoMember &&
+                       c_.shared.leadership.leader() != transfer.from;
+    if (!done && !given_up && !other && now < transfer.deadline) {
+      return false;
+    }
+    MS_LOG(kInfo, done ? "leadership transfer finished" : "leadership transfer failed")
+        .Hex("local-member-id", c_.self.value())
+        .Hex("old-leader-member-id", transfer.from.value())
+        .Hex("new-leader-member-id", c_.shared.leadership.leader().value());
+    c_.replies.Add(transfer.responder, done ? Error::kOk : Error::kLeaderTransferTimeout);
+    return true;
+  });
+  return settled > 0;
+}
+
+// The voter that lacks the fewest entries. Among equals, the one that has been connected longest.
+MemberId LeaderTransfers::FittestSuccessor() const {
+  MemberId best = raft::kNoMember;
+  std::tuple<uint64_t, MonoTime> best_rank{};
+  const raft::CoreStatus status = c_.core.GetStatus();
+  for (const raft::PeerStatus& peer : status.peers) {
+    if (peer.id == c_.self || peer.is_learner || !peer.recent_active || c_.peers == nullptr) {
+      continue;
+    }
+    const MonoTime since = c_.peers->ActiveSince(peer.id);
+    if (since == kNever) {
+      continue;
+    }
+    const std::tuple rank{status.last.index.value() - peer.match.value(), since};
+    if (best == raft::kNoMember || rank < best_rank) {
+      best = peer.id;
+      best_rank = rank;
+    }
+  }
+  return best;
+}
+
+void LeaderTransfers::FailAll(Error error) {
+  inbox_.Close();
+  inbox_.Drain([this](Transfer& transfer) { running_.push_back(std::move(transfer)); });
+  for (Transfer& transfer : std::exchange(running_, {})) {
+    c_.replies.Add(transfer.responder, error);
+  }
+}
+
+}  // namespace mainstay::server

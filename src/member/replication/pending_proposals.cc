@@ -1,0 +1,212 @@
+#include "member/replication/pending_proposals.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "member/request/entry_codec.h"
+#include "raft/codec.h"
+
+namespace mainstay::server {
+namespace {
+
+// Enough to fill a sync, and few enough to keep a round short.
+constexpr size_t kProposeBatchMax = 8192;
+constexpr size_t kForwardedHeldMax = 4096;
+constexpr size_t kForwardedHeldBytesMax = 64 << 20;
+
+}  // namespace
+
+PendingProposals::PendingProposals(DriverContext& context, MetricRegistry& metrics)
+    : c_(context),
+      failed_total_(metrics.AddCounter("etcd_server_proposals_failed_total",
+                                       "The total number of failed proposals seen.")) {}
+
+void PendingProposals::Submit(std::span<PendingProposal> proposals) {
+  bool first = false;
+  const size_t taken = inbox_.TryPushSome(proposals, &first);
+  if (taken > 0 && first) {
+    c_.shared.raft.Wake();
+  }
+  for (PendingProposal& refused : proposals.subspan(taken)) {
+    refused.waiter.responder.Send(Error::kTooManyRequests);
+  }
+}
+
+void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
+  const MonoTime deadline = c_.clock.Now() + c_.options.request_timeout();
+  if (held_.size() >= kForwardedHeldMax) {
+    return;
+  }
+  size_t bytes = 0;
+  for (const PendingProposal& held : held_) {
+    bytes += held.data.size();
+  }
+  for (const raft::Entry& entry : entries) {
+    if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
+      bytes += entry.data.size();
+      // A copy, because the entry's buffer keeps the whole message alive.
+      held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
+    }
+  }
+}
+
+bool PendingProposals::Run() {
+  // While the core takes nothing, new proposals stay in the inbox, which bounds them.
+  if (held_.empty()) {
+    retry_ = inbox_.PopAll(&held_);
+  }
+  if (!std::exchange(retry_, false)) {
+    return false;
+  }
+  RefuseFenced();
+  std::span<PendingProposal> rest = held_;
+  while (!rest.empty()) {
+    const std::span<PendingProposal> next = rest.first(std::min(rest.size(), kProposeBatchMax));
+    std::vector<raft::Proposal> batch;
+    batch.reserve(next.size());
+    for (const PendingProposal& proposal : next) {
+      batch.push_back({proposal.type, proposal.data});
+    }
+    const raft::ProposeOutcome outcome = c_.core.Propose(std::move(batch)).outcome;
+    if (outcome != raft::ProposeOutcome::kAccepted && outcome != raft::ProposeOutcome::kForwarded) {
+      break;
+    }
+    const MonoTime now = c_.clock.Now();
+    for (PendingProposal& proposal : next) {
+      proposal.waiter.appended = now;
+      Await(proposal);
+    }
+    rest = rest.subspan(next.size());
+  }
+  held_.erase(held_.begin(), held_.end() - std::ssize(rest));
+  return true;
+}
+
+void PendingProposals::RefuseFenced() {
+  std::erase_if(held_, [&](PendingProposal& p) {
+    const bool fits = p.only_term == Term(0) ||
+                      (c_.core.role() == raft::Role::kLeader && c_.core.term() == p.only_term);
+    if (!fits) {
+      c_.replies.Add(p.waiter.responder, Error::kNotLeader);
+    }
+    return !fits;
+  });
+}
+
+void PendingProposals::Await(PendingProposal& proposal) {
+  if (proposal.waiter.id == 0) {
+    return;
+  }
+  if (proposal.type == raft::EntryType::kConfChange) {
+    conf_changes_.push_back({proposal.waiter.id, proposal.data, proposal.waiter.deadline});
+  }
+  waiters_.Add(std::move(proposal.waiter));
+}
+
+std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
+  const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
+  if (entry.data.empty()) {
+    // A leader turns a configuration change into an empty entry while another one is not applied.
+    // etcd never answers that client; we propose again at the next tick. If the entry was another
+    // member's, ours is in the log twice, and the second has no effect.
+    repeat_conf_change_ = repeat_conf_change_ || (!opens_term && !conf_changes_.empty());
+    return std::nullopt;
+  }
+  if (waiters_.size() == 0) {
+    return std::nullopt;
+  }
+  if (entry.type == raft::EntryType::kNormal) {
+    return waiters_.Take(PeekRequestId(entry.data.view()));
+  }
+  const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+  if (entry.type != raft::EntryType::kConfChange || !change.ok()) {
+    return std::nullopt;
+  }
+  ForgetConfChange(change->id);
+  return waiters_.Take(change->id);
+}
+
+void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
+  FailLostWithLeader(now);
+  std::vector<Waiter> expired;
+  // An entry that is in the log may still be committed, so it gets the time of one more election.
+  if (leaderless >= 2 * c_.options.election_timeout) {
+    waiters_.TakeAll(&expired);
+  } else {
+    waiters_.TakeExpired(now, &expired);
+  }
+  for (Waiter& waiter : expired) {
+    Fail(waiter, TimeoutError(waiter));
+  }
+  const bool cut_off = leaderless >= c_.options.election_timeout;
+  std::erase_if(held_, [&](PendingProposal& p) {
+    if (p.waiter.deadline > now && !cut_off) {
+      return false;
+    }
+    Fail(p.waiter, cut_off ? Error::kNoLeader : Error::kContextDeadlineExceeded);
+    return true;
+  });
+  if (std::exchange(repeat_conf_change_, false) && !conf_changes_.empty()) {
+    const ProposedConfChange& oldest = conf_changes_.front();
+    held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
+    std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
+  }
+  Retry();  // a transfer that another member began may have ended
+}
+
+// A proposal that was forwarded to the old leader may be lost without notice. If it is in the log,
+// it stands before the first entry of the new term. An election timeout after the change, once that
+// entry is committed, the proposal fails as timed out, since it may still arrive.
+void PendingProposals::FailLostWithLeader(MonoTime now) {
+  const Leadership& leadership = c_.shared.leadership;
+  if (!unsettled_leader_since_ || !leadership.has_leader() ||
+      last_committed_term_ != leadership.term() ||
+      now - *unsettled_leader_since_ < c_.options.election_timeout) {
+    return;
+  }
+  std::vector<Waiter> lost;
+  waiters_.TakeStartedBefore(*std::exchange(unsettled_leader_since_, std::nullopt), &lost);
+  for (Waiter& waiter : lost) {
+    Fail(waiter, Error::kTimeoutDueToLeaderFail);
+  }
+}
+
+// The checks are in etcd's order (server/etcdserver/server.go, parseProposeCtxErr).
+Error PendingProposals::TimeoutError(const Waiter& waiter) const {
+  if (waiter.started > elected_at_ - 2 * c_.options.election_timeout &&
+      waiter.started < elected_at_) {
+    return Error::kTimeoutDueToLeaderFail;
+  }
+  const Leadership& leadership = c_.shared.leadership;
+  const bool connected =
+      c_.peers == nullptr ||
+      (leadership.leads() ? c_.QuorumConnectedSince(waiter.started)
+                          : c_.peers->ActiveSince(leadership.leader()) <= waiter.started);
+  return connected ? Error::kTimeout : Error::kTimeoutDueToConnectionLost;
+}
+
+void PendingProposals::Fail(Waiter& waiter, Error error) {
+  failed_total_.Add();
+  ForgetConfChange(waiter.id);
+  c_.replies.Add(waiter.responder, error);
+}
+
+void PendingProposals::ForgetConfChange(uint64_t id) {
+  std::erase_if(conf_changes_, [id](const ProposedConfChange& change) { return change.id == id; });
+}
+
+void PendingProposals::FailAll(Error error) {
+  inbox_.Close();
+  std::vector<Waiter> waiting;
+  waiters_.TakeAll(&waiting);
+  do {
+    for (PendingProposal& proposal : held_) {
+      waiting.push_back(std::move(proposal.waiter));
+    }
+  } while (inbox_.PopAll(&held_));
+  for (Waiter& waiter : waiting) {
+    Fail(waiter, error);
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,99 @@
+#include "member/replication/pending_reads.h"
+
+#include <memory>
+#include <utility>
+
+namespace mainstay::server {
+
+PendingReads::PendingReads(DriverContext& context, MetricRegistry& metrics)
+    : c_(context),
+      slow_total_(metrics.AddCounter(
+          "etcd_server_slow_read_indexes_total",
+          "The total number of pending read indexes not in sync with leader's or "
+          "timed out read index requests.")),
+      failed_total_(metrics.AddCounter("etcd_server_read_indexes_failed_total",
+                                       "The total number of failed read indexes seen.")) {}
+
+void PendingReads::Submit(Responder responder) {
+  PendingRead read{std::move(responder), c_.clock.Now() + c_.options.request_timeout()};
+  if (c_.shared.reads_pending.fetch_add(1) >= kReadsPendingMax ||
+      !inbox_.TryPost(std::move(read))) {
+    c_.shared.reads_pending.fetch_sub(1);
+    read.responder.Send(Error::kTooManyRequests);
+  }
+}
+
+bool PendingReads::Run() {
+  Group group;
+  if (!inbox_.PopAll(&group.reads)) {
+    return false;
+  }
+  groups_.emplace(next_token_++, std::move(group));
+  AskLeader();
+  return true;
+}
+
+void PendingReads::AskLeader() {
+  if (c_.core.leader() == raft::kNoMember) {
+    return;
+  }
+  for (auto& [token, group] : groups_) {
+    if (!std::exchange(group.asked, true)) {
+      c_.core.ReadIndex(token);
+    }
+  }
+}
+
+void PendingReads::OnResult(const raft::ReadResult& result) {
+  const auto found = groups_.find(result.token);
+  if (found == groups_.end()) {
+    return;  // all of its reads have timed out
+  }
+  Group& group = found->second;
+  if (result.outcome == raft::ReadOutcome::kNoLeader) {
+    group.asked = false;
+    return;
+  }
+  if (result.outcome == raft::ReadOutcome::kLeaderChanged) {
+    for (PendingRead& read : group.reads) {
+      Fail(read, Error::kLeaderChanged, failed_total_);
+    }
+  } else {
+    ApplyItem& item = c_.to_apply.emplace_back();
+    item.kind = ApplyItem::Kind::kReads;
+    item.reads = std::make_unique<ReadBatch>(ReadBatch{result.index, std::move(group.reads)});
+  }
+  groups_.erase(found);
+}
+
+void PendingReads::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
+  const bool cut_off = leaderless >= c_.options.election_timeout;
+  for (auto it = groups_.begin(); it != groups_.end();) {
+    std::erase_if(it->second.reads, [&](PendingRead& read) {
+      if (read.deadline > now && !cut_off) {
+        return false;
+      }
+      Fail(read, cut_off ? Error::kNoLeader : Error::kTimeout, slow_total_);
+      return true;
+    });
+    it = it->second.reads.empty() ? groups_.erase(it) : std::next(it);
+  }
+}
+
+void PendingReads::Fail(PendingRead& read, Error error, Counter& counter) {
+  counter.Add();
+  MS_CHECK_GT(c_.shared.reads_pending.fetch_sub(1), 0u);
+  c_.replies.Add(read.responder, error);
+}
+
+void PendingReads::FailAll(Error error) {
+  inbox_.Close();
+  Run();
+  for (auto& [token, group] : std::exchange(groups_, {})) {
+    for (PendingRead& read : group.reads) {
+      Fail(read, error, failed_total_);
+    }
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,173 @@
+#include "member/replication/proposer.h"
+
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
+
+#include "base/common/limits.h"
+#include "base/common/log.h"
+#include "base/common/utf8.h"
+#include "base/wire/parse.h"
+#include "member/request/alarms.h"
+#include "member/request/entry_codec.h"
+#include "member/request/etcd_limits.h"
+#include "member/request/quota.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "raft/codec.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
+
+}  // namespace
+
+Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
+  if (!RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(),
+                        static_cast<uint32_t>(kind), request)) {
+    return Error::kOk;
+  }
+  RaiseNoSpace();
+  return Error::kNoSpace;
+}
+
+void Proposer::RaiseNoSpace() {
+  const int64_t now = p_.clock.Now().count();
+  int64_t last = alarm_raised_ns_.load();
+  if (last >= 0 && now - last < kAlarmAgain.count()) {
+    return;
+  }
+  if (!alarm_raised_ns_.compare_exchange_strong(last, now)) {
+    return;
+  }
+  MS_LOG(kWarn, "alarm raised: the store is over its quota")
+      .Hex("local-member-id", p_.self.value())
+      .Num("quota-size-bytes", p_.options.quota_bytes())
+      .Num("store-used-bytes", p_.shared.store_used_bytes.load());
+  // If this fails, the next request over the quota tries again.
+  ProposeOwn(RequestKind::kAlarm,
+             EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
+}
+
+Error Proposer::Serving() const {
+  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+    return Error::kStopped;
+  }
+  return p_.shared.repair.store_ok() ? Error::kOk : Error::kStoreFault;
+}
+
+Error Proposer::Admit(const Proposal& proposal) {
+  if (const Error error = Serving(); error != Error::kOk) {
+    return error;
+  }
+  // Applied first: read in this order, the difference is never too large.
+  const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
+  const uint64_t committed = p_.shared.commit_index.load(std::memory_order_acquire);
+  if (committed > applied + kApplyLagMax) {
+    return Error::kTooManyRequests;
+  }
+  return CheckQuota(proposal.kind, proposal.request.view());
+}
+
+ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
+  // No user has such a name, and an etcd member would stop at the entry.
+  if (!ValidUtf8(proposal.info.username)) {
+    return Error::kPermissionDenied;
+  }
+  if (const Error error = CheckEtcdLimits(proposal.kind, proposal.request.view());
+      error != Error::kOk) {
+    return error;
+  }
+  if (proposal.kind == RequestKind::kLeaseGrant) {
+    etcdserverpb::LeaseGrantRequest grant;
+    MS_CHECK(wire::Parse(proposal.request.view(), &grant));
+    if (grant.id() == 0) {
+      grant.set_id(ids_.NextLease().value());
+      proposal.request = wire::Serialize(grant);
+    }
+  }
+  PendingProposal out;
+  out.waiter.id = ids_.Next();
+  out.waiter.kind = static_cast<uint32_t>(proposal.kind);
+  out.waiter.started = now;
+  out.waiter.deadline = now + p_.options.request_timeout();
+  EntryHeader header;
+  header.id = out.waiter.id;
+  header.username = proposal.info.username;
+  header.auth_revision = proposal.info.auth_revision;
+  // Measured as etcd would measure it: without the fields that only we write. A step of a migration
+  // wraps the largest put in a few more bytes; the limit on a gRPC message bounds it.
+  if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
+          p_.options.max_request_bytes &&
+      proposal.kind != RequestKind::kMigrate) {
+    return Error::kRequestTooLarge;
+  }
+  header.client_address = proposal.info.client_address;
+  header.wall_time_ns = p_.clock.WallNow().count();
+  header.proposer = p_.self.value();
+  out.data = EncodeEntry(header, out.waiter.kind, proposal.request.view());
+  out.waiter.responder = std::move(proposal.responder);
+  return out;
+}
+
+void Proposer::Propose(std::span<Proposal> batch) {
+  const MonoTime now = p_.clock.Now();
+  absl::InlinedVector<PendingProposal, 8> ready;
+  for (Proposal& proposal : batch) {
+    if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
+      proposal.responder.Send(refusal);
+    } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
+      proposal.responder.Send(prepared.error());
+    } else {
+      ready.push_back(*std::move(prepared));
+    }
+  }
+  p_.driver.proposals().Submit({ready.data(), ready.size()});
+}
+
+void Proposer::ReadBarrier(Responder responder) {
+  if (const Error error = Serving(); error != Error::kOk) {
+    return responder.Send(error);
+  }
+  p_.driver.reads().Submit(std::move(responder));
+}
+
+void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) {
+  Proposal proposal{.kind = kind, .request = std::move(request), .responder = std::move(responder)};
+  if (p_.authorizer.enabled()) {
+    proposal.info.username = auth::kRoot;
+    proposal.info.auth_revision = p_.authorizer.revision();
+  }
+  ErrorOr<PendingProposal> prepared = Prepare(proposal, p_.clock.Now());
+  if (!prepared.ok()) {
+    return proposal.responder.Send(prepared.error());
+  }
+  prepared->only_term = only_term;
+  SubmitOwn(*std::move(prepared));
+}
+
+void Proposer::ProposeConfChange(raft::ConfChange change, Responder responder) {
+  change.id = ids_.Next();
+  const MonoTime now = p_.clock.Now();
+  SubmitOwn({raft::EntryType::kConfChange,
+             raft::EncodeConfChange(change),
+             {.id = change.id,
+              .started = now,
+              .deadline = now + kMemberChangeTimeMax,
+              .responder = std::move(responder)}});
+}
+
+void Proposer::SubmitOwn(PendingProposal proposal) {
+  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+    return proposal.waiter.responder.Send(Error::kStopped);
+  }
+  p_.driver.proposals().Submit({&proposal, 1});
+}
+
+void Proposer::TransferLeadership(MemberId to,
+                                  std::chrono::nanoseconds timeout,
+                                  Responder responder) {
+  p_.driver.transfers().Submit(to, timeout, std::move(responder));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,436 @@
+#include "member/replication/raft_driver.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+
+namespace mainstay::server {
+namespace {
+
+// If the driver is late by more ticks than this, it skips them: after a pause of the whole process,
+// a burst of ticks would end leader leases that could not be renewed.
+constexpr int kRaftTicksLateMax = 1;
+// So many requests and messages take some microseconds.
+constexpr size_t kShortMax = 8;
+
+size_t EntryBytesOf(const raft::Message& message) {
+  size_t bytes = 0;
+  for (const raft::Entry& entry : message.entries) {
+    bytes += entry.cost_bytes();
+  }
+  return bytes;
+}
+
+}  // namespace
+
+RaftDriver::RaftDriver(Params params)
+    : need_snapshot_(std::move(params.need_snapshot)),
+      on_conflict_(std::move(params.on_conflict)),
+      log_(params.log),
+      pool_(params.pool),
+      metrics_{
+          params.metrics.AddGauge("etcd_server_has_leader",
+                                  "Whether or not a leader exists. 1 is existence, 0 is not."),
+          params.metrics.AddGauge("etcd_server_is_leader",
+                                  "Whether or not this member is a leader. 1 if is, 0 otherwise."),
+          params.metrics.AddCounter("etcd_server_leader_changes_seen_total",
+                                    "The number of leader changes seen."),
+          params.metrics.AddGauge("etcd_server_proposals_committed_total",
+                                  "The total number of consensus proposals committed."),
+          params.metrics.AddGauge("etcd_server_proposals_pending",
+                                  "The current number of pending proposals to commit.")},
+      c_{.options = params.options,
+         .clock = params.clock,
+         .shared = params.shared,
+         .peers = params.peers,
+         .self = params.core.id,
+         .core = raft::Core(params.core, params.initial),
+         .conf_state = params.initial.conf_state},
+      proposals_(c_, params.metrics),
+      reads_(c_, params.metrics),
+      snapshots_(c_, [this] { HandleAllOutput(); }),
+      next_tick_(params.clock.Now()),
+      last_applied_(params.initial.applied.value()),
+      compacted_to_(params.initial.compacted.index.value()) {
+  c_.shared.leadership.Set(raft::kNoMember, params.initial.hard_state.term, false, next_tick_);
+  c_.shared.commit_index.store(c_.core.commit_index().value());
+}
+
+// ---- other threads
+
+void RaftDriver::Configure(ConfRequest request) {
+  MS_CHECK(conf_requests_.TryPost(std::move(request)));
+}
+
+void RaftDriver::CompactLog(Index index) {
+  compact_to_.store(index.value());
+  c_.shared.raft.Wake();
+}
+
+bool RaftDriver::Step(raft::Message message) {
+  if (message.type == raft::MessageType::kSnap) {
+    MS_LOG(kWarn, "dropping a snapshot that came without its image")
+        .Hex("from", message.from.value());
+    return true;
+  }
+  // A message without entries, such as a heartbeat or a vote, is never refused for its size.
+  const size_t bytes = EntryBytesOf(message);
+  const bool fits = bytes == 0 || message_bytes_.fetch_add(bytes) < kMessageBytesPendingMax;
+  if (fits && messages_.TryPost(std::move(message))) {
+    return true;
+  }
+  message_bytes_ -= bytes;
+  return false;
+}
+
+void RaftDriver::Report(PeerReport report) {
+  if (report.kind == PeerReport::Kind::kUnreachable) {
+    reports_.TryPost(std::move(report));
+  } else {
+    reports_.Post(std::move(report));
+  }
+}
+
+Cost RaftDriver::cost() const {
+  const size_t waiting = proposals_.inbox_size() + reads_.inbox_size() + messages_.size();
+  return waiting <= kShortMax ? Cost::kCpuOnly : Cost::kUnbounded;
+}
+
+// ---- input to the core
+
+bool RaftDriver::RunOnce() {
+  if (c_.shared.fatal.raised()) {
+    return false;
+  }
+  c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
+  if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
+    c_.core.BeginRecovery();
+  }
+  bool any = Tick(c_.clock.Now());
+  any |= PollPersisted();
+  any |= snapshots_.FinishSwitch();
+  any |= PollApplied();
+  any |= reports_.Drain([this](const PeerReport& report) { OnReport(report); });
+  any |= messages_.Drain([this](raft::Message& message) { OnMessage(message); });
+  any |= snapshots_.RunIncoming();
+  any |= snapshots_.RunOutgoing(Index(last_applied_));
+  any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
+  any |= transfers_.Run();
+  if (transfers_.Settle(c_.clock.Now())) {
+    proposals_.Retry();
+    any = true;
+  }
+  any |= proposals_.Run();
+  any |= reads_.Run();
+  any |= HandleAllOutput();
+  FlushToApply();
+  snapshots_.EndRound();
+  if (any) {
+    c_.replies.Flush();
+    disk_stalled_.store(c_.core.disk_stalled());
+    metrics_.pending.Set(static_cast<double>(proposals_.size()));
+  }
+  return any;
+}
+
+bool RaftDriver::Tick(MonoTime now) {
+  if (now < next_tick_) {
+    return false;
+  }
+  const auto late = (now - next_tick_) / c_.options.heartbeat;
+  if (late > kRaftTicksLateMax) {
+    next_tick_ = now;
+    c_.shared.leadership.DoubtUntil(now + c_.options.deposed_leader_max());
+  }
+  next_tick_ += c_.options.heartbeat;
+  c_.shared.leadership.OnTick(now, c_.options.heartbeat);
+  c_.core.Tick();
+  if (std::exchange(wal_is_behind_, false)) {
+    c_.shared.wal.Wake();
+  }
+  CampaignIfAlone();
+  for (const raft::LogRequest& request : std::exchange(log_reads_refused_, {})) {
+    ReadLog(request);
+  }
+  // A member that has lost its leader is probably cut off, and soon fails requests so that clients
+  // try another one. Before the first leader is seen, all requests wait.
+  const auto leaderless =
+      seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
+  proposals_.Tick(now, leaderless);
+  reads_.Tick(now, leaderless);
+  snapshots_.Tick(now);
+  return true;
+}
+
+bool RaftDriver::SoleVoter() const {
+  return c_.conf_state.voters.size() == 1 && c_.conf_state.voters.front() == c_.self &&
+         c_.conf_state.voters_outgoing.empty();
+}
+
+// A sole voter need not wait for an election timeout (etcd forwards its ticks instead). For
+// clusters see MaybeShortenElectionTimeout().
+void RaftDriver::CampaignIfAlone() {
+  if (c_.options.initial_election_tick_advance && SoleVoter() &&
+      c_.core.role() == raft::Role::kFollower) {
+    c_.core.Campaign();
+  }
+}
+
+// A cluster that starts has no leader. Once a majority is connected there is no reason to wait for
+// a whole election timeout; a live leader's heartbeat would arrive first.
+void RaftDriver::MaybeShortenElectionTimeout() {
+  if (c_.options.initial_election_tick_advance && !seen_leader_ &&
+      c_.QuorumConnectedSince(c_.clock.Now())) {
+    c_.core.ShortenElectionTimeout();
+  }
+}
+
+bool RaftDriver::PollPersisted() {
+  const uint64_t seq = c_.shared.persisted_seq.load(std::memory_order_acquire);
+  if (seq == last_persisted_seq_) {
+    return false;
+  }
+  MS_CHECK_GT(seq, last_persisted_seq_);
+  last_persisted_seq_ = seq;
+  snapshots_.OnPersisted(seq);  // before the entries that follow a snapshot
+  c_.core.Persisted(seq);
+  return true;
+}
+
+bool RaftDriver::PollApplied() {
+  bool any = conf_requests_.Drain([this](const ConfRequest& request) {
+    // A second voter may soon decide without us, so reads need a barrier again.
+    c_.shared.leadership.SetSoleVoterFrom(Index(0));
+    // "apply" finds out by itself if the change does not fit, and reports it.
+    if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
+      c_.conf_state = *std::move(state);
+    }
+    configured_.store(true);
+    c_.shared.apply.Wake();
+  });
+  const uint64_t applied = c_.shared.applied_index.load(std::memory_order_acquire);
+  MS_CHECK_GE(applied, last_applied_);
+  if (applied > last_applied_) {
+    last_applied_ = applied;
+    const bool was_recovering = c_.core.recovering();
+    c_.core.AppliedTo(Index(applied));
+    if (was_recovering && !c_.core.recovering()) {
+      c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
+    }
+    // Possible now, if a configuration change was all that stood in the way (the first start of a
+    // member).
+    CampaignIfAlone();
+    MaybeShortenElectionTimeout();
+    any = true;
+  }
+  const uint64_t compact = compact_to_.load(std::memory_order_acquire);
+  if (compact > compacted_to_ && compact <= last_applied_) {
+    compacted_to_ = compact;
+    c_.core.CompactLog(Index(compact));
+    any = true;
+  }
+  return any;
+}
+
+// The core drops proposals while it hands over or knows no leader. Their clients on other members
+// would wait for a timeout, so the proposals are held instead.
+void RaftDriver::OnMessage(raft::Message& message) {
+  if (!message.entries.empty()) {
+    message_bytes_ -= EntryBytesOf(message);
+  }
+  if (message.type == raft::MessageType::kProp &&
+      (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember)) {
+    proposals_.HoldForwarded(std::move(message.entries));
+  } else {
+    c_.core.Step(std::move(message));
+  }
+}
+
+void RaftDriver::OnReport(const PeerReport& report) {
+  using enum PeerReport::Kind;
+  switch (report.kind) {
+    case kUnreachable:
+      c_.core.ReportUnreachable(report.peer);
+      break;
+    case kConnected:
+      c_.core.ReportConnected(report.peer);
+      MaybeShortenElectionTimeout();
+      break;
+    case kDisconnected:
+      c_.core.ReportDisconnected(report.peer);
+      break;
+    case kSnapshotSent:
+    case kSnapshotFailed:
+      c_.core.ReportSnapshot(report.peer, report.kind == kSnapshotSent);
+      break;
+  }
+}
+
+void RaftDriver::OnLogRead(LogRead& read) {
+  if (read.entries.ok()) {
+    c_.core.LogRead(read.request, *std::move(read.entries));
+  } else if (read.request.reader == c_.self &&
+             read.request.first <= c_.core.GetStatus().compacted.index) {
+    c_.core.LogRead(read.request, {});  // a snapshot has replaced the log meanwhile
+  } else if (read.request.reader == c_.self) {
+    // Committed, persisted and not there: this member cannot go on.
+    const Status& why = read.entries.status();
+    c_.shared.fatal.Raise(IsTransientDiskError(Message(why)) ? RestartNeeded(Message(why)) : why);
+  } else {
+    snapshots_.OnLogUnreadable(read.request.reader);
+    c_.core.LogRead(read.request, {});  // the follower gets a snapshot instead
+  }
+}
+
+// ---- output of the core
+
+bool RaftDriver::HandleAllOutput() {
+  const bool any = c_.core.HasOutput();
+  while (c_.core.HasOutput()) {
+    HandleOutput(c_.core.TakeOutput());
+  }
+  return any;
+}
+
+void RaftDriver::HandleOutput(raft::Output output) {
+  if (output.conflict) {
+    c_.shared.fatal.Raise(on_conflict_(*output.conflict));
+  }
+  if (c_.shared.fatal.raised()) {
+    return;
+  }
+  // This comes before any message leaves. Other members can commit and answer an entry long before
+  // this member's own disk lets it be applied here.
+  c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
+  if (output.soft_state) {
+    HandleSoftState(*output.soft_state);
+  }
+  snapshots_.SendImages(&output.messages);
+  if (!output.messages.empty() && c_.peers != nullptr) {
+    c_.peers->Send(std::move(output.messages));
+  }
+  if (output.persist_seq != 0) {
+    HandlePersist(output);
+  }
+  if (!output.committed.empty()) {
+    HandleCommitted(output.committed);
+  }
+  for (const raft::ReadResult& result : output.reads) {
+    reads_.OnResult(result);
+  }
+  for (const raft::LogRequest& request : output.log_requests) {
+    ReadLog(request);
+  }
+  for (const MemberId peer : output.snapshot_requests) {
+    if (need_snapshot_) {
+      need_snapshot_(peer);
+    } else {
+      c_.core.ReportSnapshot(peer, false);
+    }
+  }
+  FlushToApply();
+}
+
+void RaftDriver::HandleSoftState(const raft::SoftState& state) {
+  Leadership& leadership = c_.shared.leadership;
+  const MonoTime now = c_.clock.Now();
+  const bool leads = state.role == raft::Role::kLeader;
+  const bool has_leader = state.leader != raft::kNoMember;
+  if (state.leader != leadership.leader()) {
+    MS_LOG(kInfo, has_leader ? "raft.node: elected leader" : "raft.node: lost leader")
+        .Hex("local-member-id", c_.self.value())
+        .Hex("leader", state.leader.value())
+        .Unsigned("term", state.term.value());
+    if (has_leader) {
+      seen_leader_ = true;
+      metrics_.leader_changes.Add();
+      proposals_.OnNewLeader(now);
+    }
+  }
+  if (leads != leadership.leads() || (leads && state.term != leadership.term())) {
+    if (leads) {
+      proposals_.OnElected(now);
+    }
+    ApplyItem& item = c_.to_apply.emplace_back();
+    item.kind = ApplyItem::Kind::kLeadership;
+    item.leads = leads;
+    item.term = state.term;
+  }
+  leadership.Set(state.leader, state.term, leads, now);
+  metrics_.has_leader.Set(has_leader ? 1 : 0);
+  metrics_.is_leader.Set(leads ? 1 : 0);
+  c_.shared.timer.Wake();
+  proposals_.Retry();
+  reads_.AskLeader();
+}
+
+void RaftDriver::HandlePersist(raft::Output& output) {
+  if (output.hard_state) {
+    metrics_.committed.Set(static_cast<double>(output.hard_state->commit.value()));
+  }
+  WalItem item;
+  item.seq = output.persist_seq;
+  item.entries = std::move(output.entries);
+  item.hard_state = output.hard_state;
+  item.must_sync = output.must_sync;
+  if (output.snapshot) {
+    item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
+  }
+  const size_t entries = item.entries.size();
+  c_.shared.wal_queue.Push(std::move(item));
+  // A write that needs no sync waits for one that does, or for the next tick.
+  wal_is_behind_ = !output.must_sync;
+  if (output.must_sync) {
+    // "wal" asks whether this write is alone. Other members' proposals have no waiters here.
+    c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
+    c_.shared.wal.Wake();
+  }
+}
+
+void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
+  Leadership& leadership = c_.shared.leadership;
+  const bool leads_alone = leadership.leads() && SoleVoter();
+  const MonoTime now = c_.clock.Now();
+  for (raft::Entry& entry : committed) {
+    if (leads_alone && leadership.sole_voter_from() == Index(0) &&
+        entry.term == leadership.term()) {
+      leadership.SetSoleVoterFrom(entry.index);
+    }
+    ApplyItem& item = c_.to_apply.emplace_back();
+    item.waiter = proposals_.OnCommitted(entry);
+    if (item.waiter) {
+      item.waiter->committed = now;
+    }
+    item.entry = std::move(entry);
+  }
+  proposals_.Retry();
+}
+
+void RaftDriver::ReadLog(const raft::LogRequest& request) {
+  const bool taken = pool_.TrySubmit([this, request] {
+    log_reads_.Post({request, log_.Read(request.first, request.end, request.bytes_max)});
+  });
+  if (!taken) {
+    log_reads_refused_.push_back(request);
+  }
+}
+
+void RaftDriver::FlushToApply() {
+  if (!c_.to_apply.empty()) {
+    c_.shared.proposals_waiting.store(proposals_.size());
+    c_.shared.apply_queue.PushAll(&c_.to_apply);
+    c_.shared.apply.Wake();
+  }
+}
+
+void RaftDriver::FailAll(Error error) {
+  proposals_.FailAll(error);
+  transfers_.FailAll(error);
+  reads_.FailAll(error);
+  c_.replies.Flush();
+}
+
+}  // namespace mainstay::server

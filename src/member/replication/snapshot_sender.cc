@@ -1,0 +1,175 @@
+#include "member/replication/snapshot_sender.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/log.h"
+#include "member/replication/snapshot_file.h"
+
+namespace mainstay::server {
+namespace {
+
+// A member ignores a snapshot whose configuration does not contain it, as etcd's members do.
+bool Names(const raft::ConfState& conf, MemberId peer) {
+  const auto in = [peer](const std::vector<MemberId>& ids) {
+    return std::find(ids.begin(), ids.end(), peer) != ids.end();
+  };
+  return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
+}
+
+// Lives as long as the image, wherever that is dropped.
+class ImageOnWay {
+ public:
+  ImageOnWay(Clock& clock, std::shared_ptr<FollowerNeed> need)
+      : clock_(clock), need_(std::move(need)) {
+    Moved();
+  }
+  ImageOnWay(const ImageOnWay&) = delete;
+  ImageOnWay& operator=(const ImageOnWay&) = delete;
+  ~ImageOnWay() {
+    Moved();
+    need_->on_way.store(false);
+  }
+  void Moved() { need_->moved_at.store(clock_.Now()); }
+
+ private:
+  Clock& clock_;
+  const std::shared_ptr<FollowerNeed> need_;
+};
+
+}  // namespace
+
+void SnapshotSender::Enqueue(ImageOrder order) {
+  std::vector<ImageOrder> refused;
+  {
+    MutexLock lock(mu_);
+    const auto retry = retries_.find(order.peer);
+    const bool on_way = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
+      return hold.peer == order.peer && hold.need->on_way.load();
+    });
+    if ((retry != retries_.end() && p_.clock.Now() < retry->second.at) ||
+        (order.store_only && on_way)) {
+      refused.push_back(order);
+    } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
+      orders_.push_back(order);
+      if (orders_.size() == 1) {
+        StartNext(&refused);
+      }
+    }
+  }
+  Refuse(refused);
+}
+
+void SnapshotSender::StartNext(std::vector<ImageOrder>* refused) {
+  while (!orders_.empty() && !p_.pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
+    MS_LOG(kWarn, "no snapshot is made for a follower now: the pool is full");
+    PutOff(orders_.front().peer);
+    refused->push_back(orders_.front());
+    orders_.pop_front();
+  }
+}
+
+void SnapshotSender::Refuse(const std::vector<ImageOrder>& orders) {
+  for (const ImageOrder& order : orders) {
+    if (!order.store_only) {
+      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});  // the core asks again
+    }
+  }
+}
+
+void SnapshotSender::Sent(MemberId peer, bool ok) {
+  MutexLock lock(mu_);
+  if (ok) {
+    retries_.erase(peer);
+  } else {
+    PutOff(peer);
+  }
+}
+
+void SnapshotSender::PutOff(MemberId peer) {
+  Retry& retry = retries_[peer];
+  retry.delay = std::clamp(2 * retry.delay, p_.limits.retry_min, p_.limits.retry_max);
+  retry.at = p_.clock.Now() + retry.delay;
+}
+
+void SnapshotSender::Make(ImageOrder order) {
+  StatusOr<OutgoingSnapshot> made = Open(order);
+  std::vector<ImageOrder> refused;
+  {
+    MutexLock lock(mu_);
+    if (!made.ok()) {
+      PutOff(order.peer);
+    }
+    orders_.pop_front();
+    StartNext(&refused);
+  }
+  if (made.ok()) {
+    p_.driver.snapshots().Send(*std::move(made));
+  } else {
+    MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again")
+        .Error(Message(made.status()));
+    refused.push_back(order);
+  }
+  Refuse(refused);
+}
+
+StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
+  const MonoTime start = p_.clock.Now();
+  const uint64_t withdrawn = withdrawals_->load();
+  PinnedState state = p_.pin();
+  OutgoingSnapshot out{.peer = order.peer,
+                       .meta = {state.conf_state, state.applied_index, state.applied_term},
+                       .store_only = order.store_only,
+                       .need = std::make_shared<FollowerNeed>()};
+  if (!order.store_only && !Names(out.meta.conf_state, order.peer)) {
+    return FailedPrecondition("the state does not name the follower yet");
+  }
+  out.need->log_from.store(out.meta.index.value());
+  const auto on_way = std::make_shared<ImageOnWay>(p_.clock, out.need);
+  {
+    MutexLock lock(mu_);
+    DropOldHolds();
+    holds_.push_back({order.peer, out.need, p_.log_bytes()});
+  }
+  MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
+  const auto on_read = [on_way, withdrawals = withdrawals_, withdrawn] {
+    on_way->Moved();
+    return withdrawals->load() == withdrawn
+               ? absl::OkStatus()
+               : Unavailable("the snapshot was made of a store that has diverged");
+  };
+  MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.running, on_read));
+  out.need->image_bytes.store(out.image.rows->size());
+  MS_LOG(kInfo, "made a snapshot for a follower that lags too far behind")
+      .Unsigned("snapshot-index", out.meta.index.value())
+      .Unsigned("snapshot-term", out.meta.term.value())
+      .Duration("took", p_.clock.Now() - start);
+  return out;
+}
+
+void SnapshotSender::DropOldHolds() {
+  std::erase_if(holds_, [this](const LogHold& hold) {
+    const FollowerNeed& need = *hold.need;
+    const auto patience = need.on_way.load() ? p_.limits.stalled_max : p_.limits.after_sent;
+    const uint64_t image_bytes = need.image_bytes.load();  // 0 until it has been measured
+    uint64_t bytes_max = std::max(p_.limits.log_bytes_max, image_bytes);
+    if (image_bytes > 0) {
+      bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * image_bytes);
+    }
+    return p_.clock.Now() - need.moved_at.load() >= patience ||
+           p_.log_bytes() - hold.log_bytes >= bytes_max;
+  });
+}
+
+std::optional<Index> SnapshotSender::HoldFrom() {
+  MutexLock lock(mu_);
+  DropOldHolds();
+  std::optional<Index> out;
+  for (const LogHold& hold : holds_) {
+    const Index from(hold.need->log_from.load());
+    out = std::min(out.value_or(from), from);
+  }
+  return out;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,177 @@
+#include "member/replication/snapshot_traffic.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "member/replication/snapshot_file.h"
+
+namespace mainstay::server {
+namespace {
+
+// Null: not a member any more, or this one does not lead any more.
+const raft::PeerStatus* FindFollower(const raft::CoreStatus& status, MemberId peer) {
+  const auto at = std::find_if(status.peers.begin(), status.peers.end(),
+                               [&](const raft::PeerStatus& p) { return p.id == peer; });
+  return at == status.peers.end() ? nullptr : &*at;
+}
+
+}  // namespace
+
+bool SnapshotTraffic::RunOutgoing(Index applied) {
+  outgoing_.Drain([this](OutgoingSnapshot& snapshot) { early_.push_back(std::move(snapshot)); });
+  const size_t waiting = early_.size();
+  for (OutgoingSnapshot& snapshot : std::exchange(early_, {})) {
+    if (snapshot.meta.index <= applied) {
+      Offer(std::move(snapshot));
+    } else {
+      early_.push_back(std::move(snapshot));
+    }
+  }
+  return early_.size() < waiting;
+}
+
+// A member that lost only its store lacks nothing as far as Raft knows (member/repair/store_repair.h).
+void SnapshotTraffic::SendBesideLog(OutgoingSnapshot snapshot) {
+  raft::Message message;
+  message.type = raft::MessageType::kSnap;
+  message.to = snapshot.peer;
+  message.from = c_.self;  // without a term: the sender need not be the leader
+  message.snapshot = raft::Snapshot{.meta = snapshot.meta};
+  MS_LOG(kInfo, "sending a store to a member that lost its own")
+      .Hex("to", snapshot.peer.value())
+      .Unsigned("snapshot-index", snapshot.meta.index.value());
+  c_.peers->SendSnapshot(std::move(message), std::move(snapshot.image));
+}
+
+void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
+  if (snapshot.store_only) {
+    return SendBesideLog(std::move(snapshot));
+  }
+  const MemberId peer = snapshot.peer;
+  const raft::CoreStatus status = c_.core.GetStatus();
+  const raft::PeerStatus* const at = FindFollower(status, peer);
+  if (at == nullptr || images_.contains(peer)) {
+    return;  // a second image in one round must not go out with the first one's message
+  }
+  if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
+    return c_.core.ReportSnapshot(peer, false);  // it caught up while the image was measured
+  }
+  images_[peer] = std::move(snapshot.image);
+  catching_up_[peer] = std::move(snapshot.need);
+  commit_at_last_tick_ = status.commit;
+  c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
+}
+
+void SnapshotTraffic::Tick(MonoTime now) {
+  if (catching_up_.empty()) {
+    return;
+  }
+  const raft::CoreStatus status = c_.core.GetStatus();
+  std::erase_if(catching_up_, [&](const auto& follower) {
+    const raft::PeerStatus* const at = FindFollower(status, follower.first);
+    FollowerNeed& need = *follower.second;
+    if (at != nullptr && at->match.value() > need.log_from.load()) {
+      need.log_from.store(at->match.value());
+      need.moved_at.store(now);
+    }
+    return at == nullptr || at->match >= commit_at_last_tick_;
+  });
+  commit_at_last_tick_ = status.commit;
+}
+
+void SnapshotTraffic::SendImages(std::vector<raft::Message>* messages) {
+  std::erase_if(*messages, [this](raft::Message& message) {
+    if (message.type != raft::MessageType::kSnap) {
+      return false;
+    }
+    const auto image = images_.find(message.to);
+    MS_CHECK(image != images_.end());
+    MS_LOG(kInfo, "sending a snapshot")
+        .Hex("to", message.to.value())
+        .Unsigned("snapshot-index", message.snapshot->meta.index.value());
+    c_.peers->SendSnapshot(std::move(message), std::move(image->second));
+    images_.erase(image);
+    return true;
+  });
+}
+
+bool SnapshotTraffic::RunIncoming() {
+  return incoming_.Drain([this](IncomingSnapshot& incoming) { Step(incoming); });
+}
+
+void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
+  // What came before must not go out together with the snapshot.
+  handle_output_();
+  raft::Message& message = incoming.message;
+  // Loading took a while, and the sender may have been replaced. What it sent is committed all the
+  // same: it is taken as if the present leader had sent it.
+  if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
+      c_.core.leader() != c_.self) {
+    message.term = c_.core.term();
+    message.from = c_.core.leader();
+  }
+  offered_ = std::move(incoming.prepared);
+  c_.core.Step(std::move(message));
+  handle_output_();
+  incoming.prepared = std::exchange(offered_, nullptr);
+  if (!SwitchStore(incoming)) {
+    incoming.decided(std::move(incoming.prepared));
+  }
+}
+
+WalItem::Install SnapshotTraffic::OnAccepted(const raft::SnapshotMeta& meta, uint64_t seq) {
+  MS_CHECK(offered_ != nullptr && offered_->meta.id() == meta.id());
+  c_.conf_state = meta.conf_state;
+  WalItem::Install install{offered_->meta, offered_->dir};
+  installing_.push_back({seq, std::move(offered_)});
+  return install;
+}
+
+void SnapshotTraffic::OnPersisted(uint64_t seq) {
+  while (!installing_.empty() && installing_.front().seq <= seq) {
+    PassToApply(std::move(installing_.front().prepared));
+    installing_.pop_front();
+  }
+}
+
+// The core does not need this snapshot, but "apply" may be waiting for a store.
+bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
+  const bool another_comes =
+      !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
+  if (incoming.prepared == nullptr || another_comes ||
+      c_.shared.repair.store() != StorePhase::kParked ||
+      !c_.core.FitsStore(incoming.prepared->meta)) {
+    return false;
+  }
+  WalItem item;
+  item.install = WalItem::Install{incoming.prepared->meta, incoming.prepared->dir, true};
+  c_.shared.repair.Advance(RepairEvent::kStoreLoaded);
+  switching_ = std::move(incoming);
+  c_.shared.wal_queue.Push(std::move(item));
+  c_.shared.wal.Wake();
+  return true;
+}
+
+bool SnapshotTraffic::FinishSwitch() {
+  if (!switching_ || c_.shared.repair.store() != StorePhase::kSwitched) {
+    return false;
+  }
+  IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
+  const raft::SnapshotMeta& meta = done.prepared->meta;
+  // It still fits, because "apply" is parked and no other snapshot came meanwhile.
+  c_.core.AdoptStore(meta);
+  c_.conf_state = meta.conf_state;
+  PassToApply(std::move(done.prepared));
+  done.decided(nullptr);
+  return true;
+}
+
+void SnapshotTraffic::PassToApply(std::shared_ptr<PreparedStore> prepared) {
+  ApplyItem& item = c_.to_apply.emplace_back();
+  item.kind = ApplyItem::Kind::kInstall;
+  item.prepared = std::move(prepared);
+  ++installs_sent_;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,95 @@
+#include "member/replication/wal_task.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+#include "member/datadir/data_dir.h"
+
+namespace mainstay::server {
+namespace {
+
+// An entry, and a commit index that was left for it to take along.
+constexpr size_t kFewItems = 2;
+
+}  // namespace
+
+Status WalTask::Write(const WalItem& item, bool* must_sync) {
+  *must_sync = *must_sync || item.must_sync;
+  if (item.install && item.install->keeps_log) {
+    MS_RETURN_IF_ERROR(
+        SetCurrentStore(p_.files, p_.member_dir, item.install->store_dir, item.install->meta.id()));
+    p_.shared.repair.Advance(RepairEvent::kStoreSwitched);
+    p_.shared.raft.Wake();
+  } else if (item.install) {
+    MS_CHECK(item.hard_state);  // the commit index moved
+    MS_RETURN_IF_ERROR(Install(*item.install, *item.hard_state));
+  }
+  if (!item.entries.empty() || item.hard_state) {
+    MS_RETURN_IF_ERROR(p_.log.Append(item.entries, item.hard_state));
+  }
+  if (item.snapshot_mark) {
+    MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_mark));
+  }
+  if (item.release_below != Index(0)) {
+    MS_RETURN_IF_ERROR(p_.log.Release(item.release_below));
+  }
+  return absl::OkStatus();
+}
+
+// A crash in between is noticed at the next start, by what SetCurrentStore() noted (boot.cc).
+Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
+  MS_RETURN_IF_ERROR(
+      SetCurrentStore(p_.files, p_.member_dir, install.store_dir, install.meta.id()));
+  return p_.log.Restart(install.meta, state);
+}
+
+// With one write in flight, syncing on the calling thread saves a wake-up.
+Cost WalTask::cost() const {
+  return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
+             ? Cost::kMayBlock
+             : Cost::kUnbounded;
+}
+
+bool WalTask::RunOnce() {
+  if (p_.shared.fatal.raised() || !p_.shared.wal_queue.PopAll(&popped_)) {
+    return false;
+  }
+  uint64_t seq = 0;
+  uint64_t bytes = 0;
+  Index last = last_index();
+  bool must_sync = false;
+  Status status;
+  for (const WalItem& item : popped_) {
+    status = Write(item, &must_sync);
+    if (!status.ok()) {
+      break;
+    }
+    seq = std::max(seq, item.seq);
+    for (const raft::Entry& entry : item.entries) {
+      bytes += entry.cost_bytes();
+      last = entry.index;
+    }
+  }
+  if (status.ok()) {
+    // A commit index that survives a kill is what --force-new-cluster goes by.
+    status = must_sync ? p_.log.Sync() : p_.log.Write();
+  }
+  popped_.clear();
+  if (!status.ok()) {
+    p_.shared.fatal.Raise(status);
+    return false;
+  }
+  log_bytes_.fetch_add(bytes, std::memory_order_relaxed);
+  last_index_.store(last.value(), std::memory_order_release);
+  if (unreported_bytes_ += bytes; unreported_bytes_ >= p_.growth_bytes) {
+    unreported_bytes_ = 0;
+    p_.on_growth();
+  }
+  if (seq != 0) {
+    p_.shared.persisted_seq.store(seq, std::memory_order_release);
+    p_.shared.raft.Wake();
+  }
+  return true;
+}
+
+}  // namespace mainstay::server

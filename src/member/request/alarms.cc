@@ -1,0 +1,128 @@
+#include "member/request/alarms.h"
+
+#include "base/common/coding.h"
+#include "base/wire/parse.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "store/backend/backend.h"
+
+namespace mainstay::server {
+namespace {
+
+std::string EncodeAlarm(AlarmMember alarm) {
+  etcdserverpb::AlarmMember row;
+  row.set_memberid(alarm.member.value());
+  row.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  return row.SerializeAsString();
+}
+
+}  // namespace
+
+std::string AlarmName(AlarmType type) {
+  const auto number = static_cast<int>(type);
+  return etcdserverpb::AlarmType_IsValid(number) ? etcdserverpb::AlarmType_Name(number)
+                                                 : std::to_string(number);
+}
+
+Buffer EncodeAlarmRequest(AlarmMember alarm, bool active) {
+  etcdserverpb::AlarmRequest request;
+  request.set_action(active ? etcdserverpb::AlarmRequest::ACTIVATE
+                            : etcdserverpb::AlarmRequest::DEACTIVATE);
+  request.set_memberid(alarm.member.value());
+  request.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  return wire::Serialize(request);
+}
+
+void Alarms::Count(AlarmMember alarm, int by) {
+  if (alarm.type == AlarmType::kNoSpace) {
+    no_space_.fetch_add(by);
+  } else if (alarm.type == AlarmType::kCorrupt) {
+    corrupt_.fetch_add(by);
+  }
+  metrics_
+      .AddGauge("etcd_debugging_server_alarms",
+                "Alarms for every member in cluster. 1 for 'server_id' server with current ID. 2 "
+                "for 'alarm_type' type of this alarm",
+                {{"server_id", HexId(alarm.member.value())}, {"alarm_type", AlarmName(alarm.type)}})
+      .Set(by > 0 ? 1 : 0);
+}
+
+void Alarms::Clear() {
+  std::set<AlarmMember> old;
+  {
+    MutexLock lock(mu_);
+    old.swap(alarms_);
+  }
+  for (const AlarmMember& alarm : old) {
+    Count(alarm, -1);
+  }
+}
+
+Status Alarms::Load(std::string_view key) {
+  etcdserverpb::AlarmMember row;
+  if (!wire::Parse(key, &row)) {
+    return DataLoss("alarm row is no AlarmMember");
+  }
+  const AlarmMember alarm{MemberId(row.memberid()), static_cast<AlarmType>(row.alarm())};
+  bool added = false;
+  {
+    MutexLock lock(mu_);
+    added = alarms_.insert(alarm).second;
+  }
+  if (added) {
+    Count(alarm, 1);
+  }
+  return absl::OkStatus();
+}
+
+bool Alarms::Activate(AlarmMember alarm, backend::WriteBatch& batch) {
+  if (alarm.type == AlarmType::kNone) {
+    return false;
+  }
+  {
+    MutexLock lock(mu_);
+    if (!alarms_.insert(alarm).second) {
+      return false;
+    }
+  }
+  backend::PutRow(batch, kAlarmBucket, EncodeAlarm(alarm), "");
+  Count(alarm, 1);
+  return true;
+}
+
+bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
+  {
+    MutexLock lock(mu_);
+    if (alarms_.erase(alarm) == 0) {
+      return false;
+    }
+  }
+  backend::DeleteRow(batch, kAlarmBucket, EncodeAlarm(alarm));
+  Count(alarm, -1);
+  return true;
+}
+
+void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
+  for (const AlarmMember& alarm : Get(AlarmType::kNone)) {
+    if (alarm.member == member) {
+      Deactivate(alarm, batch);
+    }
+  }
+}
+
+std::vector<AlarmMember> Alarms::Get(AlarmType type) const {
+  MutexLock lock(mu_);
+  std::vector<AlarmMember> out;
+  for (const AlarmMember& alarm : alarms_) {
+    if (type == AlarmType::kNone || alarm.type == type) {
+      out.push_back(alarm);
+    }
+  }
+  return out;
+}
+
+bool Alarms::Has(AlarmMember alarm) const {
+  MutexLock lock(mu_);
+  return alarms_.contains(alarm);
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,107 @@
+#include "member/request/authorize.h"
+
+#include <memory>
+#include <string>
+
+#include "store/lease/lessor.h"
+
+namespace mainstay::server {
+
+Error Authorizer::CheckOne(const auth::View& view,
+                           const Identity& who,
+                           const Operation& operation) const {
+  const auto may_use = [&](auth::Use use, std::string_view key, std::string_view range_end) {
+    return view.MayUse(who.username, who.auth_revision, use, key, range_end);
+  };
+  switch (operation.access) {
+    case Access::kRead:
+      return may_use(auth::Use::kRead, operation.key, operation.range_end);
+    case Access::kWrite:
+      return may_use(auth::Use::kWrite, operation.key, operation.range_end);
+    case Access::kReadLease:
+    case Access::kWriteLease: {
+      if (view.MayManage(who.username) == Error::kOk) {
+        return Error::kOk;  // whatever revision root knows
+      }
+      const bool reads = operation.access == Access::kReadLease;
+      for (const std::string& key : lessor_.Keys(operation.lease)) {
+        if (const Error error = may_use(reads ? auth::Use::kRead : auth::Use::kWrite, key, {});
+            error != Error::kOk) {
+          return error;
+        }
+      }
+      return Error::kOk;
+    }
+    case Access::kAdmin:
+      return view.MayManage(who.username);
+    case Access::kAuthenticated:
+      return who.auth_revision == 0 ? Error::kUserEmpty : Error::kOk;
+  }
+  return Error::kPermissionDenied;
+}
+
+Error Authorizer::Check(const Identity& who, std::span<const Operation> operations) const {
+  if (!enabled()) {
+    return Error::kOk;
+  }
+  const std::shared_ptr<const auth::View> view = users_.view();
+  if (!view->enabled) {
+    return Error::kOk;  // since a moment
+  }
+  for (const Operation& operation : operations) {
+    if (const Error error = CheckOne(*view, who, operation); error != Error::kOk) {
+      return error;
+    }
+  }
+  return Error::kOk;
+}
+
+void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out) {
+  out->push_back({Access::kRead, request.key, request.range_end});
+}
+
+void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
+  out->push_back({Access::kWrite, request.key, {}});
+  if (request.lease != LeaseId(0)) {
+    // A user that may not write a lease's keys could not revoke it, and must not attach to it.
+    out->push_back({.access = Access::kWriteLease, .lease = request.lease});
+  }
+  if (request.prev_kv) {
+    out->push_back({Access::kRead, request.key, {}});
+  }
+}
+
+void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out) {
+  out->push_back({Access::kWrite, request.key, request.range_end});
+  if (request.prev_kv) {
+    out->push_back({Access::kRead, request.key, request.range_end});
+  }
+}
+
+namespace {
+
+void FlattenOps(const std::vector<mvcc::Op>& ops, std::vector<Operation>* out) {
+  for (const mvcc::Op& op : ops) {
+    if (const auto* range = std::get_if<mvcc::RangeRequest>(&op.request)) {
+      Flatten(*range, out);
+    } else if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
+      Flatten(*put, out);
+    } else if (const auto* erase = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
+      Flatten(*erase, out);
+    } else if (const auto* txn = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+      Flatten(**txn, out);
+    }
+  }
+}
+
+}  // namespace
+
+void Flatten(const mvcc::TxnRequest& request, std::vector<Operation>* out) {
+  for (const mvcc::Compare& compare : request.compare) {
+    out->push_back({Access::kRead, compare.key, compare.range_end});
+  }
+  FlattenOps(request.success, out);
+  FlattenOps(request.failure, out);
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,206 @@
+#include "member/request/entry_codec.h"
+
+#include <cstring>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/field_numbers.h"
+#include "base/wire/parse.h"
+#include "member/request/request_kinds.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
+#include "store/mvcc/request.h"
+
+namespace mainstay::server {
+namespace {
+
+static_assert(wire::kDepthMax == 2 + 2 * mvcc::kTxnDepthMax + 2);
+
+size_t HeaderBodySize(const EntryHeader& h) {
+  return VarintFieldSize(field::request_header::kId, h.id) +
+         BytesFieldSize(field::request_header::kUsername, h.username.size()) +
+         VarintFieldSize(field::request_header::kAuthRevision, h.auth_revision);
+}
+
+size_t SubmessageSize(uint32_t field, size_t length) {
+  return VarintSize(WireTag(field, WireType::kBytes)) + VarintSize(length) + length;
+}
+
+char* PutSubmessage(char* to, uint32_t field, std::string_view bytes) {
+  to = PutBytesHead(to, field, bytes.size());
+  if (!bytes.empty()) {
+    std::memcpy(to, bytes.data(), bytes.size());
+  }
+  return to + bytes.size();
+}
+
+void DecodeHeader(std::string_view bytes, EntryHeader* out, bool* ok) {
+  WireReader r(bytes);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::request_header::kId):
+        out->id = r.varint();
+        break;
+      case BytesTag(field::request_header::kUsername):
+        out->username = r.bytes();
+        break;
+      case VarintTag(field::request_header::kAuthRevision):
+        out->auth_revision = r.varint();
+        break;
+      default:
+        break;
+    }
+  }
+  *ok = *ok && r.ok();
+}
+
+char* PutHeader(char* to, const EntryHeader& h) {
+  to = PutBytesHead(to, field::log_request::kHeader, HeaderBodySize(h));
+  to = PutVarintField(to, field::request_header::kId, h.id);
+  to = PutBytesField(to, field::request_header::kUsername, h.username);
+  return PutVarintField(to, field::request_header::kAuthRevision, h.auth_revision);
+}
+
+// Reads the top level of an entry. `known` counts the fields that are requests of a known kind.
+bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
+  *out = DecodedEntry{};
+  const RequestKindInfo* chosen = nullptr;
+  bool ok = true;
+  uint64_t legacy_id = 0;
+  WireReader r(data);
+  while (r.Next()) {
+    switch (r.tag()) {
+      case VarintTag(field::log_request::kId):
+        legacy_id = r.varint();
+        break;
+      case BytesTag(field::log_request::kHeader):
+        DecodeHeader(r.bytes(), &out->header, &ok);
+        break;
+      case BytesTag(field::log_request::kClientAddress):
+        out->header.client_address = r.bytes();
+        break;
+      case VarintTag(field::log_request::kWallTime):
+        out->header.wall_time_ns = r.i64();
+        break;
+      case VarintTag(field::log_request::kProposer):
+        out->header.proposer = r.varint();
+        break;
+      default:
+        if (r.type() == WireType::kBytes &&
+            r.field() >= static_cast<uint32_t>(RequestKind::kRange) &&
+            r.field() < field::log_request::kClientAddress) {
+          const RequestKindInfo* const info = FindRequestKind(r.field());
+          *known += info != nullptr ? 1 : 0;
+          if (chosen == nullptr || (info != nullptr && info < chosen)) {
+            chosen = info;
+            out->kind = r.field();
+            out->request = r.bytes();
+          }
+        }
+        break;
+    }
+  }
+  if (legacy_id != 0) {
+    out->header.id = legacy_id;
+  }
+  return ok && r.ok();
+}
+
+bool CanonicalizeRequest(DecodedEntry* entry) {
+  const wire::Schema& schema = *EntrySchema().Child(entry->kind);
+  const wire::Form form = schema.Inspect(entry->request);
+  if (form == wire::Form::kCanonical || form == wire::Form::kTooComplex) {
+    entry->supported = form == wire::Form::kCanonical;
+    return true;
+  }
+  // Only Mainstay writes the proposer, and only its old versions logged other than canonical bytes.
+  std::optional<Buffer> request;
+  if (entry->header.proposer != 0) {
+    request = wire::CanonicalizeLegacy(schema, entry->request);
+  }
+  if (!request && form == wire::Form::kIrregular) {
+    request = wire::Canonicalize(schema, entry->request);
+  }
+  if (!request) {
+    return false;
+  }
+  entry->rewritten = *std::move(request);
+  entry->request = entry->rewritten.view();
+  return true;
+}
+
+}  // namespace
+
+size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_view request) {
+  return SubmessageSize(kind, request.size()) +
+         SubmessageSize(field::log_request::kHeader, HeaderBodySize(header)) +
+         BytesFieldSize(field::log_request::kClientAddress, header.client_address.size()) +
+         VarintFieldSize(field::log_request::kWallTime,
+                         static_cast<uint64_t>(header.wall_time_ns)) +
+         VarintFieldSize(field::log_request::kProposer, header.proposer);
+}
+
+Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request) {
+  MutableBuffer out(EncodedEntrySize(header, kind, request));
+  char* at = out.data();
+  // Fields in ascending order, as every protobuf library writes them.
+  if (kind < field::log_request::kHeader) {
+    at = PutSubmessage(at, kind, request);
+    at = PutHeader(at, header);
+  } else {
+    at = PutHeader(at, header);
+    at = PutSubmessage(at, kind, request);
+  }
+  at = PutBytesField(at, field::log_request::kClientAddress, header.client_address);
+  at =
+      PutVarintField(at, field::log_request::kWallTime, static_cast<uint64_t>(header.wall_time_ns));
+  at = PutVarintField(at, field::log_request::kProposer, header.proposer);
+  const auto size = static_cast<size_t>(at - out.data());
+  MS_CHECK_EQ(size, out.size());
+  return std::move(out).Finish(size);
+}
+
+const wire::Schema& EntrySchema() {
+  static const wire::Schema& schema =
+      wire::Schema::Of(*etcdserverpb::InternalRaftRequest::descriptor());
+  return schema;
+}
+
+bool DecodeEntry(std::string_view data, DecodedEntry* out) {
+  size_t known = 0;
+  if (!ScanEntry(data, out, &known) || out->kind == 0) {
+    return false;
+  }
+  if (known == 0) {
+    out->supported = false;
+    return true;
+  }
+  if (known == 1) {
+    return CanonicalizeRequest(out);
+  }
+  // Parts of one request are merged, and the requests that lose must be well-formed too.
+  if (!wire::Readable(EntrySchema().Inspect(data))) {
+    return false;
+  }
+  Buffer merged = wire::Canonicalize(EntrySchema(), data);
+  MS_CHECK(ScanEntry(merged.view(), out, &known));
+  out->rewritten = std::move(merged);
+  return true;
+}
+
+uint64_t PeekRequestId(std::string_view data) {
+  WireReader r(data);
+  while (r.Next()) {
+    if (r.tag() == BytesTag(field::log_request::kHeader)) {
+      EntryHeader header;
+      bool ok = true;
+      DecodeHeader(r.bytes(), &header, &ok);
+      return ok ? header.id : 0;
+    }
+    if (r.tag() == VarintTag(field::log_request::kId) && r.varint() != 0) {
+      return r.varint();
+    }
+  }
+  return 0;
+}
+
+}  // namespace mainstay::server

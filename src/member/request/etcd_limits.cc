@@ -1,0 +1,29 @@
+#include "member/request/etcd_limits.h"
+
+#include "base/wire/parse.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+template <class Request>
+Error CheckNameOf(std::string_view bytes) {
+  Request request;
+  const bool too_long = wire::Parse(bytes, &request) && request.name().size() > kAuthNameBytesMax;
+  return too_long ? Error::kNameTooLong : Error::kOk;
+}
+
+}  // namespace
+
+Error CheckEtcdLimits(RequestKind kind, std::string_view request) {
+  switch (kind) {
+    case RequestKind::kAuthUserAdd:
+      return CheckNameOf<etcdserverpb::AuthUserAddRequest>(request);
+    case RequestKind::kAuthRoleAdd:
+      return CheckNameOf<etcdserverpb::AuthRoleAddRequest>(request);
+    default:
+      return Error::kOk;
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,66 @@
+#include "member/request/responder.h"
+
+#include <algorithm>
+#include <memory>
+
+#include "base/common/check.h"
+#include "member/request/reply.h"
+
+namespace mainstay::server {
+namespace {
+
+using ReplyCallback = absl::AnyInvocable<void(Reply&&)>;
+
+// The slot is the address of a callback, which its answer frees.
+class CallbackSink : public ReplySink {
+ public:
+  void Deliver(uint64_t slot, Reply&& reply) override {
+    const std::unique_ptr<ReplyCallback> then(reinterpret_cast<ReplyCallback*>(slot));
+    (*then)(std::move(reply));
+  }
+  void Flush() override {}
+};
+
+}  // namespace
+
+Responder Responder::Calling(ReplyCallback then) {
+  static CallbackSink sink;
+  return {&sink, reinterpret_cast<uintptr_t>(new ReplyCallback(std::move(then)))};
+}
+
+void Responder::Send(Reply&& reply) {
+  if (ReplySink* const sink = std::exchange(sink_, nullptr)) {
+    sink->Deliver(slot_, std::move(reply));
+    sink->Flush();
+  }
+}
+
+void Responder::Send(Error outcome) {
+  Send(Reply{.error = outcome});
+}
+
+void Responder::NeverAnswered() {
+  CheckFailed(__FILE__, __LINE__, "every request is answered", {});
+}
+
+void ReplyBatch::Add(Responder& responder, Reply&& reply) {
+  if (ReplySink* const sink = std::exchange(responder.sink_, nullptr)) {
+    sink->Deliver(responder.slot_, std::move(reply));
+    if (std::find(sinks_.begin(), sinks_.end(), sink) == sinks_.end()) {
+      sinks_.push_back(sink);
+    }
+  }
+}
+
+void ReplyBatch::Add(Responder& responder, Error outcome) {
+  Add(responder, Reply{.error = outcome});
+}
+
+void ReplyBatch::Flush() {
+  for (ReplySink* sink : sinks_) {
+    sink->Flush();
+  }
+  sinks_.clear();
+}
+
+}  // namespace mainstay::server

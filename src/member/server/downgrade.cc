@@ -1,0 +1,60 @@
+#include "member/server/downgrade.h"
+
+#include <optional>
+
+#include "base/common/log.h"
+#include "base/wire/parse.h"
+#include "member/state/version.h"
+#include "proto/membershippb/membership.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+Error CheckDowngrade(const membership::View& cluster, const Version& target) {
+  const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
+  if (!current) {
+    return Error::kClusterVersionUnavailable;
+  }
+  if (target.Full() != Version{current->major, current->minor - 1}.Full()) {
+    return Error::kInvalidDowngradeTargetVersion;
+  }
+  return cluster.downgrade.enabled ? Error::kDowngradeInProcess : Error::kOk;
+}
+
+}  // namespace
+
+Sequence RunDowngrade(const membership::Cluster& cluster,
+                      Consensus& consensus,
+                      Server::DowngradeAction action,
+                      std::string version,
+                      Responder responder) {
+  using enum Server::DowngradeAction;
+  Step step;
+  Error error = Error::kOk;
+  membershippb::DowngradeInfoSetRequest request;
+  if (action != kCancel) {
+    const std::optional<Version> target = ParseDowngradeTarget(version);
+    if (!target) {
+      co_return responder.Send(Error::kWrongDowngradeVersionFormat);
+    }
+    consensus.ReadBarrier(step.responder());
+    error = (co_await step).error;
+    error = error == Error::kOk ? CheckDowngrade(*cluster.view(), *target) : error;
+    request.set_enabled(true);
+    request.set_ver(target->Full());
+  }
+  if (action == kCancel && !cluster.view()->downgrade.enabled) {
+    MS_LOG(kWarn, "failed to cancel downgrade").Error("etcdserver: no inflight downgrade job");
+  } else if (action != kValidate && error == Error::kOk) {
+    consensus.ProposeOwn(RequestKind::kDowngradeInfoSet, wire::Serialize(request), Term(0),
+                         step.responder());
+    error = (co_await step).error;
+  }
+  const std::optional<Version> current = ParseServerVersion(cluster.view()->cluster_version);
+  if (error != Error::kOk || !current) {
+    co_return responder.Send(error != Error::kOk ? error : Error::kClusterVersionUnavailable);
+  }
+  responder.Send(Reply{.body = DowngradeResult{current->Short()}});
+}
+
+}  // namespace mainstay::server

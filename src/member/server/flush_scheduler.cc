@@ -1,0 +1,138 @@
+#include "member/server/flush_scheduler.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+namespace mainstay::server {
+namespace {
+
+// A flush is asked for when this much would have to be replayed, or after this time at the latest.
+constexpr uint64_t kUnflushedBytesMax = 64 << 20;
+constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
+// A start that replayed more than so many entries is followed by a flush: a member that is killed
+// again and again must not replay a log that grows with each start.
+constexpr uint64_t kReplayedUnflushedMax = 1000;
+// A start and a snapshot take longer the larger the store is, so the log that is kept for followers
+// grows with it. A store below the minimum is sent in seconds.
+constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
+constexpr uint64_t kLogPartOfStore = 16;
+constexpr uint64_t kSamplesPerSegment = 8;
+// Stands for --max-wals=0, which keeps all segments.
+constexpr uint64_t kSegmentsMax = 1024;
+
+}  // namespace
+
+StoreUpkeep::StoreUpkeep(Params params, const raft::InitialState& log, MonoTime now)
+    : p_(std::move(params)),
+      marked_(p_.release_at_start ? Index(0) : log.compacted.index),
+      released_(marked_),
+      flush_asked_(log.applied),
+      flush_at_(now),
+      samples_{{log.compacted.index, 0}} {
+  if (!log.entries.empty() && log.entries.back().index > log.applied + kReplayedUnflushedMax) {
+    long_replay_end_ = log.entries.back().index;
+  }
+  for (const raft::Entry& entry : log.entries) {
+    recovered_bytes_ += entry.cost_bytes();
+    Sample({entry.index, recovered_bytes_});
+  }
+}
+
+void StoreUpkeep::Tick(MonoTime now) {
+  const Index last = p_.last_index();
+  Sample({last, recovered_bytes_ + p_.log_bytes()});
+  MaybeFlush(now);
+  MaybeReleaseLog();
+}
+
+void StoreUpkeep::Sample(LogPosition end) {
+  bytes_ = end.bytes;
+  if (bytes_ - samples_.back().bytes > p_.options.wal_segment_bytes / kSamplesPerSegment) {
+    samples_.push_back(end);
+  }
+  while (samples_.size() > 1 && bytes_ - samples_[1].bytes >= CatchUpBytesMax()) {
+    samples_.pop_front();
+  }
+}
+
+// Returns the newest sampled index that is followed by at least `bytes` of the WAL. If there is
+// none, returns the oldest one.
+Index StoreUpkeep::IndexBefore(uint64_t bytes) const {
+  const auto too_new =
+      std::partition_point(samples_.begin() + 1, samples_.end(),
+                           [&](const LogPosition& at) { return bytes_ - at.bytes >= bytes; });
+  return std::prev(too_new)->index;
+}
+
+// How much of the WAL is kept for slow followers at least, whatever --snapshot-catchup-entries says.
+uint64_t StoreUpkeep::CatchUpBytesMin() const {
+  const int64_t store_bytes = p_.shared.store_used_bytes.load();
+  return store_bytes < kLargeStoreBytesMin ? 0
+                                           : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
+}
+
+// How much is kept at most. Half of the --max-wals segments leaves the other half for the entries
+// that arrive until the next release.
+uint64_t StoreUpkeep::CatchUpBytesMax() const {
+  const uint64_t segments =
+      p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
+  return std::max(CatchUpBytesMin(), segments * p_.options.wal_segment_bytes / 2);
+}
+
+void StoreUpkeep::MaybeFlush(MonoTime now) {
+  const Index applied(p_.shared.applied_index.load());
+  const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
+  const Index flushed = backend->flushed_applied_index();
+  if (applied <= flushed) {
+    flush_at_ = now;
+    return;
+  }
+  const bool replayed = long_replay_end_ && applied >= *long_replay_end_;
+  if (replayed) {
+    long_replay_end_.reset();
+  }
+  // A refused request, or one without effect, fills the WAL and writes nothing to the store.
+  const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
+                    IndexBefore(p_.options.wal_segment_bytes) > flushed;
+  if ((much && flush_asked_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
+    flush_at_ = now;
+    flush_asked_ = applied;
+    backend->RequestFlush();
+  }
+}
+
+// Writes a snapshot record for the flushed index, and releases what no follower should ask for.
+void StoreUpkeep::MaybeReleaseLog() {
+  const Options& options = p_.options;
+  const Index flushed = p_.stores.backend()->flushed_applied_index();
+  // A follower that installs a snapshot continues from the snapshot's index.
+  const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
+  const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
+  const bool due = flushed >= marked_ + options.snapshot_count || by_bytes > released_ ||
+                   bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
+  if (!due) {
+    return;
+  }
+  WalItem item;
+  if (flushed > marked_) {
+    item.snapshot_mark = p_.meta_at(flushed);
+    if (!item.snapshot_mark) {
+      return;  // a snapshot has just taken the store's place
+    }
+    item.must_sync = true;
+  }
+  Index by_count = flushed - std::min(flushed.value(), options.snapshot_catchup_entries);
+  if (const uint64_t bytes_min = CatchUpBytesMin(); bytes_min > 0) {
+    by_count = std::min(by_count, IndexBefore(bytes_min));
+  }
+  item.release_below = std::max(by_bytes, std::min(releasable, by_count));
+  p_.compact_log(item.release_below);
+  marked_ = std::max(marked_, flushed);
+  released_ = item.release_below;
+  bytes_at_release_ = bytes_;
+  p_.shared.wal_queue.Push(std::move(item));
+  p_.shared.wal.Wake();
+}
+
+}  // namespace mainstay::server

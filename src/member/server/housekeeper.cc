@@ -1,0 +1,365 @@
+#include "member/server/housekeeper.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+#include "base/common/utf8.h"
+#include "base/wire/parse.h"
+#include "member/state/removal.h"
+#include "proto/etcdserverpb/raft_internal.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+constexpr std::chrono::nanoseconds kLeaseRound = milliseconds(500);
+constexpr std::chrono::nanoseconds kCheckpointRound = seconds(1);
+constexpr size_t kCheckpointsMax = 1000;
+constexpr std::chrono::nanoseconds kSpaceCheck = seconds(1);
+constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
+constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
+// Usage must stay this far below the quota, for this long, before a member takes its own alarm
+// back: long enough for an operator's compact, defragment, disarm to find the alarm that it is
+// about.
+constexpr int64_t kLowPercent = 90;
+constexpr std::chrono::nanoseconds kLowFor = seconds(60);
+constexpr size_t kAnswersMax = 65536;
+
+// What a removed member still does for the others: tell them that its removal is committed (etcd's
+// number).
+constexpr std::chrono::nanoseconds kLifeAfterRemoval = seconds(1);
+
+// A flag may hold any bytes, but a protobuf string must be UTF-8.
+std::string ReplaceInvalidUtf8(std::string_view text) {
+  std::string out;
+  while (!text.empty()) {
+    const size_t length = Utf8Length(text);
+    out += length > 0 ? text.substr(0, length) : "\uFFFD";
+    text.remove_prefix(std::max<size_t>(length, 1));
+  }
+  return out;
+}
+
+Buffer AttributesRequest(MemberId self, const Options& options) {
+  membershippb::ClusterMemberAttrSetRequest request;
+  request.set_member_id(self.value());
+  request.mutable_member_attributes()->set_name(ReplaceInvalidUtf8(options.name));
+  for (const std::string& url : options.advertise_client_urls) {
+    request.mutable_member_attributes()->add_client_urls(ReplaceInvalidUtf8(url));
+  }
+  return wire::Serialize(request);
+}
+
+}  // namespace
+
+Housekeeper::Housekeeper(Params params)
+    : p_(std::move(params)),
+      answers_(kAnswersMax),
+      compactor_(p_.options, p_.clock.Now()),
+      versions_({p_.options, p_.shared, p_.peers, p_.self}),
+      leases_expired_(p_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
+                                            "The total number of expired leases.")) {}
+
+// ---- answers
+
+bool Housekeeper::DrainAnswers(MonoTime now) {
+  if (!answers_.PopAll(&popped_)) {
+    return false;
+  }
+  for (const Answer& answer : popped_) {
+    OnDutyDone(answer, now);
+  }
+  return true;
+}
+
+void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
+  const auto slot = static_cast<size_t>(answer.duty);
+  if (answer.duty == Duty::kRevoke) {
+    leases_expired_.Add(answer.error == Error::kOk ? 1 : 0);
+    // The lessor gives a lease again after a while if it is still there.
+    return;
+  }
+  if (answer.duty == Duty::kPublish && answer.error != Error::kOk) {
+    publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
+  }
+  outstanding_[slot] = false;
+  retry_at_[slot] = answer.error == Error::kOk ? MonoTime{0} : now + kRetry;
+  if (answer.duty == Duty::kCompact) {
+    compactor_.Done(answer.revision,
+                    answer.error == Error::kOk || answer.error == Error::kCompacted, now);
+    MS_LOG(kInfo, "completed auto compaction")
+        .Num("revision", answer.revision)
+        .Bool("success", answer.error == Error::kOk);
+  }
+  if (answer.duty == Duty::kPublish && answer.error == Error::kOk && !ready()) {
+    MS_LOG(kInfo, "published local member to cluster through raft")
+        .Hex("local-member-id", p_.self.value())
+        .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
+        .Duration("publish-timeout", p_.options.request_timeout());
+    std::vector<absl::AnyInvocable<void()>> then;
+    {
+      MutexLock lock(mu_);
+      ready_.store(true, std::memory_order_release);
+      then.swap(on_ready_);
+    }
+    // At once, since the member may be killed within the second: what was replayed is flushed, and
+    // the members are noted beside the store.
+    Maintain();
+    for (auto& call : then) {
+      call();
+    }
+  }
+}
+
+void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
+  {
+    MutexLock lock(mu_);
+    if (!ready()) {
+      on_ready_.push_back(std::move(then));
+      return;
+    }
+  }
+  then();
+}
+
+bool Housekeeper::ProposeDuty(
+    Duty duty, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term) {
+  const auto slot = static_cast<size_t>(duty);
+  if (duty != Duty::kRevoke && duty != Duty::kPublish) {
+    if (outstanding_[slot] || now < retry_at_[slot]) {
+      return false;
+    }
+    outstanding_[slot] = true;
+  }
+  const auto done = [this, duty, revision](const Reply& reply) {
+    answers_.Push({duty, revision, reply.error});  // bounded by what is outstanding
+    p_.shared.timer.Wake();
+  };
+  p_.consensus.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
+                          Responder::Calling(done));
+  return true;
+}
+
+void Housekeeper::OnRemoved() {
+  MonoTime never = kNever;
+  if (ends_at_.compare_exchange_strong(never, p_.clock.Now() + kLifeAfterRemoval)) {
+    MS_LOG(kWarn, "this member was removed from the cluster; it ends in a moment")
+        .Hex("local-member-id", p_.self.value());
+  }
+}
+
+void Housekeeper::OnLogGrowth() {
+  log_grew_.store(true);
+  p_.shared.timer.Wake();
+}
+
+void Housekeeper::Maintain() {
+  p_.maintain();
+  const HealthInfo health = p_.health();
+  if (std::exchange(was_serving_, health.serving) && !health.serving) {
+    MS_LOG(kWarn, "this member cannot serve; its clients are told to go elsewhere")
+        .Bool("has-leader", health.has_leader)
+        .Bool("disk-stalled", health.disk_stalled)
+        .Bool("store-faulty", health.store_faulty);
+    if (not_serving_) {
+      not_serving_();
+    }
+  }
+}
+
+// ---- the round
+
+bool Housekeeper::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) {
+  if (now < *at) {
+    return false;
+  }
+  *at = now + every;
+  return true;
+}
+
+bool Housekeeper::LeadsFor(MonoTime now) const {
+  return p_.shared.leadership.leads() && p_.shared.leadership.Ticking(now);
+}
+
+bool Housekeeper::RunOnce() {
+  if (p_.shared.fatal.raised()) {
+    return false;
+  }
+  const MonoTime now = p_.clock.Now();
+  if (now >= ends_at_.load()) {
+    p_.shared.fatal.Raise(RemovedFromCluster());
+    return false;
+  }
+  bool any = DrainAnswers(now);
+  any = p_.leader_calls.Run(now) || any;
+  p_.history.Tick(now, ready());
+  Publish(now);
+  if (p_.shared.leadership.has_leader()) {
+    DecideVersion(now);
+  }
+  if (Due(&next_lease_round_, kLeaseRound, now)) {
+    EndLeases(now);
+    any = true;
+  }
+  if (p_.options.lease_checkpoint && Due(&next_checkpoint_, kCheckpointRound, now)) {
+    CheckpointLeases(now);
+    any = true;
+  }
+  if (now >= compactor_.next_tick()) {
+    Compact(now);
+    any = true;
+  }
+  if (Due(&next_space_check_, kSpaceCheck, now)) {
+    WatchSpace(now);
+    any = true;
+  }
+  if (Due(&next_maintenance_, kMaintenance, now)) {
+    Maintain();
+    any = true;
+  }
+  if (log_grew_.exchange(false)) {
+    p_.free_space();
+    any = true;
+  }
+  return any;
+}
+
+MonoTime Housekeeper::NextWake() const {
+  if (p_.shared.fatal.raised()) {
+    return kNever;
+  }
+  MonoTime next =
+      std::min({next_lease_round_, next_space_check_, next_maintenance_, compactor_.next_tick(),
+                p_.leader_calls.NextWake(), publish_.repeat_at});
+  if (p_.options.lease_checkpoint) {
+    next = std::min(next, next_checkpoint_);
+  }
+  return next;
+}
+
+// A forwarded proposal can be lost without notice: on a link, with its leader, or inside a snapshot.
+// Publishing twice is harmless, so a follower repeats it until one of the attempts is applied.
+void Housekeeper::Publish(MonoTime now) {
+  if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
+      !p_.history.MayPublish()) {
+    publish_ = {};
+    return;
+  }
+  const uint64_t term = p_.shared.leadership.term().value();
+  const uint64_t installs = p_.shared.installs.load(std::memory_order_acquire);
+  if (term != publish_.term || installs != publish_.installs) {
+    publish_ = {
+        .term = term, .installs = installs, .repeat_at = now, .pause = p_.options.heartbeat};
+  }
+  if (now < publish_.repeat_at) {
+    return;
+  }
+  ProposeDuty(Duty::kPublish, RequestKind::kClusterMemberAttrSet,
+              AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+  publish_.pause =
+      std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
+  publish_.repeat_at = p_.shared.leadership.leads() ? kNever : now + publish_.pause;
+}
+
+void Housekeeper::DecideVersion(MonoTime now) {
+  const uint64_t applied_term = p_.shared.applied_term.load();
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  versions_.Observe(*cluster);
+  // Until an entry of this term is applied, the log may hold a version that the store lacks.
+  if (!p_.shared.leadership.leads() || Outstanding(Duty::kVersion) ||
+      Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
+    return;
+  }
+  const std::optional<std::string> next = versions_.Next(*cluster, now);
+  if (!next) {
+    return;
+  }
+  membershippb::ClusterVersionSetRequest request;
+  request.set_ver(*next);
+  if (ProposeDuty(Duty::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
+                  p_.shared.leadership.term())) {
+    MS_LOG(kInfo, cluster->cluster_version.empty()
+                      ? "setting up initial cluster version using v3 API"
+                      : "updating cluster version using v3 API")
+        .Str("from", cluster->cluster_version)
+        .Str("cluster-version", *next);
+  }
+}
+
+void Housekeeper::EndLeases(MonoTime now) {
+  const std::optional<Term> term = p_.lessor.primary_term();
+  if (!term || !(LeadsFor(now) || MS_FAULT(kRevokeUnfenced))) {
+    return;
+  }
+  const std::vector<LeaseId> expired = p_.lessor.ExpiredLeases(now, p_.lessor.expired_batch_max());
+  for (const LeaseId id : expired) {
+    etcdserverpb::LeaseRevokeRequest request;
+    request.set_id(id.value());
+    ProposeDuty(Duty::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term);
+  }
+}
+
+void Housekeeper::CheckpointLeases(MonoTime now) {
+  const std::optional<Term> term = p_.lessor.primary_term();
+  if (!term || !LeadsFor(now) || Outstanding(Duty::kCheckpoint)) {
+    return;
+  }
+  const std::vector<lease::Checkpoint> due = p_.lessor.DueCheckpoints(now, kCheckpointsMax);
+  if (due.empty()) {
+    return;
+  }
+  etcdserverpb::LeaseCheckpointRequest request;
+  for (const lease::Checkpoint& checkpoint : due) {
+    etcdserverpb::LeaseCheckpoint* const to = request.add_checkpoints();
+    to->set_id(checkpoint.id.value());
+    to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
+  }
+  ProposeDuty(Duty::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now,
+              *term);
+  p_.lessor.OnCheckpointsProposed();
+}
+
+void Housekeeper::Compact(MonoTime now) {
+  const std::optional<int64_t> target =
+      compactor_.Tick(now, p_.shared.revision.load(), p_.shared.leadership.leads());
+  if (!target) {
+    return;
+  }
+  MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
+  etcdserverpb::CompactionRequest request;
+  request.set_revision(*target);
+  if (!ProposeDuty(Duty::kCompact, RequestKind::kCompaction, wire::Serialize(request), *target, now,
+                   Term(0))) {
+    compactor_.Done(*target, false, now);
+  }
+}
+
+// Mainstay gives space back by itself, so it also takes its alarm back by itself (case C53).
+void Housekeeper::WatchSpace(MonoTime now) {
+  const int64_t quota = p_.options.quota_bytes();
+  const AlarmMember own{p_.self, AlarmType::kNoSpace};
+  const int64_t used = p_.shared.store_used_bytes.load();
+  const bool low = quota < 0 || used < quota / 100 * kLowPercent;
+  if (!p_.alarms.Has(own) || !low) {
+    low_since_ = kNever;
+    return;
+  }
+  if (low_since_ == kNever) {
+    low_since_ = now;
+  }
+  if (now - low_since_ < kLowFor) {
+    return;
+  }
+  if (ProposeDuty(Duty::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
+                  0, now, Term(0))) {
+    MS_LOG(kInfo, "alarm taken back: the store is well below its quota")
+        .Num("quota-size-bytes", quota)
+        .Num("store-used-bytes", used);
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,146 @@
+#include "member/server/leader_calls.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "raft/types.h"
+
+namespace mainstay::server {
+namespace {
+
+// etcd's pause between two attempts.
+constexpr std::chrono::nanoseconds kPause = std::chrono::milliseconds(50);
+// A leader may wait so long for its store before it answers; then it says so.
+constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
+
+}  // namespace
+
+void LeaderCalls::Ask(Question question, Responder responder) {
+  if (!p_.shared.accepting.load() || p_.peers == nullptr) {
+    return responder.Send(p_.shared.accepting.load() ? Error::kNoLeader : Error::kStopped);
+  }
+  const MonoTime now = p_.clock.Now();
+  const MemberId leader = p_.shared.leadership.leader();
+  Due due{};
+  {
+    MutexLock lock(mu_);
+    if (open_.size() < kQuestionsMax) {
+      due.id = next_id_++;
+      Open& open = open_[due.id];
+      open.question = std::make_shared<Question>(std::move(question));
+      open.responder = std::move(responder);
+      open.deadline = now + p_.options.request_timeout();
+      if (leader != raft::kNoMember && leader != p_.self) {
+        due = MarkAsked(due.id, open, leader, now);
+      }
+    }
+  }
+  if (due.id == 0) {
+    responder.Send(Error::kTooManyRequests);
+  } else if (due.question != nullptr) {
+    Send(due, leader);
+  } else if (leader == p_.self) {
+    p_.shared.timer.Wake();
+  }
+}
+
+LeaderCalls::Due LeaderCalls::MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now) {
+  open.asked = leader;
+  open.again_at = now + kApplyWaitMax + p_.options.election_timeout;
+  return {id, open.question};
+}
+
+void LeaderCalls::Send(const Due& due, MemberId leader) {
+  p_.peers->Ask(leader, due.question->call, kApplyWaitMax + p_.options.election_timeout,
+                [this, id = due.id, leader](const StatusOr<transport::CallAnswer>& answer) {
+                  OnAnswer(id, leader, answer);
+                });
+}
+
+void LeaderCalls::OnAnswer(uint64_t id,
+                           MemberId from,
+                           const StatusOr<transport::CallAnswer>& answer) {
+  std::shared_ptr<Question> question;
+  {
+    MutexLock lock(mu_);
+    const auto at = open_.find(id);
+    if (at == open_.end()) {
+      return;  // answered by another leader, or too late
+    }
+    question = at->second.question;
+  }
+  std::optional<Reply> reply = answer.ok() ? question->read(*answer) : std::nullopt;
+  Responder responder;
+  {
+    MutexLock lock(mu_);
+    const auto at = open_.find(id);
+    if (at == open_.end()) {
+      return;
+    }
+    if (reply) {
+      responder = std::move(at->second.responder);
+      open_.erase(at);
+    } else if (at->second.asked == from) {
+      at->second.again_at = p_.clock.Now() + kPause;
+    }
+  }
+  if (reply) {
+    responder.Send(*std::move(reply));
+  } else {
+    p_.shared.timer.Wake();
+  }
+}
+
+bool LeaderCalls::Run(MonoTime now) {
+  const MemberId leader = p_.shared.leadership.leader();
+  std::vector<Due> to_send;
+  std::vector<Responder> ended;
+  {
+    MutexLock lock(mu_);
+    for (auto at = open_.begin(); at != open_.end();) {
+      Open& open = at->second;
+      if (open.deadline <= now || leader == p_.self) {
+        ended.push_back(std::move(open.responder));
+        at = open_.erase(at);
+        continue;
+      }
+      if (leader == raft::kNoMember) {
+        open.asked = raft::kNoMember;  // the next one is asked at once, also if it is the same
+      } else if (open.asked != leader || open.again_at <= now) {
+        to_send.push_back(MarkAsked(at->first, open, leader, now));
+      }
+      ++at;
+    }
+  }
+  for (const Due& due : to_send) {
+    Send(due, leader);
+  }
+  const Error late = leader == raft::kNoMember ? Error::kNoLeader : Error::kTimeout;
+  for (Responder& responder : ended) {
+    responder.Send(leader == p_.self ? Error::kLeaderChanged : late);
+  }
+  return !to_send.empty() || !ended.empty();
+}
+
+MonoTime LeaderCalls::NextWake() const {
+  const bool leader_known = p_.shared.leadership.has_leader();
+  MonoTime next = kNever;
+  MutexLock lock(mu_);
+  for (const auto& [id, open] : open_) {
+    next = std::min(next, leader_known ? std::min(open.deadline, open.again_at) : open.deadline);
+  }
+  return next;
+}
+
+void LeaderCalls::FailAll(Error error) {
+  std::map<uint64_t, Open> left;
+  {
+    MutexLock lock(mu_);
+    left.swap(open_);
+  }
+  for (auto& [id, open] : left) {
+    open.responder.Send(error);
+  }
+}
+
+}  // namespace mainstay::server

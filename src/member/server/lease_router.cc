@@ -1,0 +1,166 @@
+#include "member/server/lease_router.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/common/http_status.h"
+#include "base/wire/parse.h"
+#include "proto/leasepb/lease.pb.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr char kLeaseCallType[] = "application/protobuf";
+
+// Both questions are those that etcd's members send to each other.
+LeaderCalls::Question RenewQuestion(const SharedState& shared, LeaseId id) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(id.value());
+  const auto read = [&shared, id](const transport::CallAnswer& answer) -> std::optional<Reply> {
+    if (answer.status == kHttpNotFound) {
+      return CurrentReply(shared, LeaseRenewResult{0});
+    }
+    etcdserverpb::LeaseKeepAliveResponse response;
+    if (answer.status != kHttpOk || !wire::Parse(answer.body, &response) ||
+        response.id() != id.value()) {
+      return std::nullopt;
+    }
+    return CurrentReply(shared, LeaseRenewResult{response.ttl()});
+  };
+  return {{"POST", "/leases", kLeaseCallType, request.SerializeAsString()}, read};
+}
+
+LeaderCalls::Question TimeToLiveQuestion(const SharedState& shared, LeaseId id, bool keys) {
+  leasepb::LeaseInternalRequest request;
+  request.mutable_leasetimetoliverequest()->set_id(id.value());
+  request.mutable_leasetimetoliverequest()->set_keys(keys);
+  const auto read = [&shared, id](const transport::CallAnswer& answer) -> std::optional<Reply> {
+    if (answer.status == kHttpNotFound) {
+      return CurrentReply(shared, LeaseTimeToLiveResult{});
+    }
+    leasepb::LeaseInternalResponse outer;
+    if (answer.status != kHttpOk || !wire::Parse(answer.body, &outer) ||
+        outer.leasetimetoliveresponse().id() != id.value()) {
+      return std::nullopt;
+    }
+    const etcdserverpb::LeaseTimeToLiveResponse& r = outer.leasetimetoliveresponse();
+    return CurrentReply(
+        shared, LeaseTimeToLiveResult{r.ttl(), r.grantedttl(), {r.keys().begin(), r.keys().end()}});
+  };
+  return {{"POST", "/leases/internal", kLeaseCallType, request.SerializeAsString()}, read};
+}
+
+Buffer ClearCheckpointRequest(LeaseId id) {
+  etcdserverpb::LeaseCheckpointRequest request;
+  request.add_checkpoints()->set_id(id.value());
+  return wire::Serialize(request);
+}
+
+}  // namespace
+
+bool LeaseRouter::ApplyLags() const {
+  const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
+  return p_.shared.commit_index.load(std::memory_order_acquire) > applied;
+}
+
+// A member that was paused still takes itself for the leader, with leases that its successor may
+// have ended long ago.
+bool LeaseRouter::MustConfirmLeadership() const {
+  return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
+}
+
+// Each round answers, or waits for one step and tries again.
+Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
+  using enum lease::RenewResult::Outcome;
+  const Leadership& leadership = p_.shared.leadership;
+  Step step;
+  bool waited = false;
+  uint64_t cleared_round = 0;  // see lease::Lessor::Renew()
+  while (true) {
+    const bool leads = leadership.leads();
+    if (!leads && from == From::kClient) {
+      p_.leader_calls.Ask(RenewQuestion(p_.shared, id), step.responder());
+      Reply answer = co_await step;
+      if (answer.error != Error::kLeaderChanged) {
+        co_return responder.Send(std::move(answer));
+      }
+      waited = false;
+      cleared_round = 0;
+      continue;
+    }
+    // Taken first, so that a success never carries a revision at or after the lease's end.
+    Reply reply = CurrentReply(p_.shared);
+    lease::RenewResult result{kNotPrimary};
+    if (!leads || waited || !MustConfirmLeadership()) {
+      result = p_.lessor.Renew(id, p_.clock.Now(), cleared_round);
+    }
+    if (result.outcome == kRenewed || (result.outcome == kNotFound && (waited || !ApplyLags()))) {
+      reply.body = LeaseRenewResult{result.granted_ttl_seconds};
+      co_return responder.Send(std::move(reply));
+    }
+    if (result.outcome == kNotPrimary && (waited || !leads)) {
+      co_return responder.Send(Error::kNotPrimaryLessor);
+    }
+    if (result.outcome == kExpiredWaiting) {
+      // Its revocation is on the way. Either that is applied, or our leadership ends.
+      if (!p_.lessor.WaitSettled(id, [&step] { step.Complete({}); })) {
+        co_return responder.Send(Error::kTooManyRequests);
+      }
+    } else if (result.outcome == kClearCheckpoint) {
+      cleared_round = result.checkpoint_round;
+      p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
+                              leadership.term(), step.responder());
+    } else {
+      // Confirms the leadership, and applies the lease's grant or the first entry of the term.
+      p_.consensus.ReadBarrier(step.responder());
+    }
+    const Error error = (co_await step).error;
+    if (error == Error::kStopped || error == Error::kStoreFault ||
+        error == Error::kTooManyRequests) {
+      co_return responder.Send(error);
+    }
+    // Without a quorum, only the next leader can renew.
+    if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
+      co_return responder.Send(Error::kNotPrimaryLessor);
+    }
+    waited = error == Error::kOk;
+    cleared_round = waited ? cleared_round : 0;
+  }
+}
+
+Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder responder) {
+  Step step;
+  while (!p_.shared.leadership.leads()) {
+    if (from == From::kMember) {
+      co_return responder.Send(Error::kNotPrimaryLessor);
+    }
+    p_.leader_calls.Ask(TimeToLiveQuestion(p_.shared, id, keys), step.responder());
+    Reply answer = co_await step;
+    if (answer.error != Error::kLeaderChanged) {
+      co_return responder.Send(std::move(answer));
+    }
+  }
+  if (ApplyLags() || !p_.lessor.primary_term() || MustConfirmLeadership()) {
+    p_.consensus.ReadBarrier(step.responder());
+    const Error error = (co_await step).error;
+    if (error != Error::kOk) {
+      co_return responder.Send(error);
+    }
+  }
+  Reply reply = CurrentReply(p_.shared, LeaseTimeToLiveResult{});
+  bool primary = false;
+  std::optional<lease::TimeToLive> found =
+      p_.lessor.GetTimeToLive(id, keys, p_.clock.Now(), &primary);
+  // If leadership went meanwhile the client asks again, as with etcd.
+  if (!p_.shared.leadership.leads() || (found && !primary)) {
+    co_return responder.Send(Error::kLeaderChanged);
+  }
+  if (found) {
+    reply.body = LeaseTimeToLiveResult{found->remaining_ttl_seconds, found->granted_ttl_seconds,
+                                       std::move(found->keys)};
+  }
+  responder.Send(std::move(reply));
+}
+
+}  // namespace mainstay::server

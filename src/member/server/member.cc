@@ -1,0 +1,546 @@
+#include "member/server/member.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/limits.h"
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+#include "member/state/version.h"
+
+namespace mainstay::server {
+namespace {
+
+// As for streams with `hasleader` metadata.
+constexpr int kLeaderlessTimeouts = 3;
+// A member that could not read its files at startup waits this long for a leader to replace them.
+constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
+// Rounds that Stop() gives the tasks to finish what is under way.
+constexpr int kDrainRoundsMax = 10000;
+
+watch::HubOptions HubOptionsOf(const Options& options) {
+  watch::HubOptions out;
+  out.progress_interval = options.watch_progress_interval;
+  out.log_bytes_max = options.watch_log_bytes;
+  out.chunk_bytes_max = options.watch_chunk_bytes;
+  return out;
+}
+
+Responder AsHashAnswer(CorruptionMonitor::HashThen then) {
+  return Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
+    HashAnswer answer{.error = reply.error, .revision = reply.revision};
+    if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
+      answer.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
+    }
+    then(answer);
+  });
+}
+
+}  // namespace
+
+Member::Member(Options options, Environment env, BootResult boot)
+    : options_(std::move(options)),
+      env_(std::move(env)),
+      stores_(env_.files, {boot.dir.store, std::move(boot.backend), nullptr}),
+      boot_(std::move(boot)),
+      cluster_id_(boot_.cluster->view()->cluster_id),
+      logins_(options_, *boot_.users, env_.clock, env_.random),
+      authorizer_(*boot_.users, *boot_.lessor),
+      history_([this] { return boot_.store->View(); }),
+      pool_(env_.pool),
+      upkeep_pool_(env_.upkeep_pool),
+      history_guard_({.clock = env_.clock,
+                      .random = env_.random,
+                      .metrics = env_.metrics,
+                      .files = env_.files,
+                      .pool = pool_,
+                      .shared = shared_,
+                      .cluster = *boot_.cluster,
+                      .peers = env_.peers,
+                      .self = boot_.self,
+                      .member_dir = boot_.dir.member,
+                      .stored = boot_.history}),
+      hub_({.options = HubOptionsOf(options_),
+            .header = *this,
+            .history = history_,
+            .clock = env_.clock,
+            .random = env_.random,
+            .metrics = env_.metrics,
+            .pool = &pool_,
+            .revision = boot_.store->revision()}),
+      driver_(DriverParams()),
+      proposer_({.options = options_,
+                 .clock = env_.clock,
+                 .shared = shared_,
+                 .driver = driver_,
+                 .authorizer = authorizer_,
+                 .self = boot_.self}),
+      leader_calls_({.options = options_,
+                     .clock = env_.clock,
+                     .shared = shared_,
+                     .peers = env_.peers,
+                     .self = boot_.self}),
+      wal_task_({.shared = shared_,
+                 .log = *boot_.log,
+                 .files = env_.files,
+                 .member_dir = boot_.dir.member,
+                 .on_growth = [this] { housekeeper_.OnLogGrowth(); },
+                 .growth_bytes = options_.wal_segment_bytes / 4}),
+      applier_(ApplierParams()),
+      housekeeper_(HousekeeperParams()),
+      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, upkeep_pool_}),
+      upkeep_(UpkeepParams(), boot_.initial, env_.clock.Now()),
+      leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
+      membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
+                   env_.peers, boot_.self}),
+      snapshot_sender_(SenderParams()),
+      snapshot_receiver_(ReceiverParams()),
+      repairs_{LogRepair(LogRepairParams()), CorruptionMonitor(CorruptionParams()),
+               StoreRepair(StoreRepairParams())},
+      peer_host_({.driver = driver_,
+                  .snapshots_out = snapshot_sender_,
+                  .snapshots_in = snapshot_receiver_,
+                  .calls = PeerCalls(*this),
+                  .log_repair = repairs_.log,
+                  .history = history_guard_,
+                  .shared = shared_,
+                  .cluster = *boot_.cluster,
+                  .removed = [this] { housekeeper_.OnRemoved(); }}),
+      metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
+  // The driver has its own copy of the entries.
+  boot_.initial.entries.clear();
+}
+
+Member::~Member() {
+  Stop();
+  pool_.Close();
+  upkeep_pool_.Close();
+}
+
+// Called while members are made: what these name by reference is declared before its user.
+RaftDriver::Params Member::DriverParams() {
+  return {.options = options_,
+          .clock = env_.clock,
+          .metrics = env_.metrics,
+          .shared = shared_,
+          .log = *boot_.log,
+          .pool = pool_,
+          .peers = env_.peers,
+          .core = CoreOptions(),
+          .initial = boot_.initial,
+          .need_snapshot = [this](MemberId peer) { snapshot_sender_.Request(peer); },
+          .on_conflict = [this](raft::Conflict found) { return repairs_.log.OnConflict(found); }};
+}
+
+Housekeeper::Params Member::HousekeeperParams() {
+  return {.options = options_,
+          .clock = env_.clock,
+          .metrics = env_.metrics,
+          .shared = shared_,
+          .consensus = proposer_,
+          .lessor = *boot_.lessor,
+          .cluster = *boot_.cluster,
+          .alarms = *boot_.alarms,
+          .leader_calls = leader_calls_,
+          .history = history_guard_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .health = [this] { return GetHealth(); },
+          .maintain = [this] { Maintain(); },
+          .free_space = [this] { FreeSpace(); },
+          .may_publish =
+              [this] { return repairs_.corruption.start_checked() && !repairs_.log.looks_new(); }};
+}
+
+SnapshotSender::Params Member::SenderParams() {
+  return {.clock = env_.clock,
+          .pool = upkeep_pool_,
+          .driver = driver_,
+          .running = [this] { return shared_.accepting.load(); },
+          .pin = [this] { return PinState(); },
+          .log_bytes = [this] { return wal_task_.log_bytes(); },
+          .limits = {}};
+}
+
+SnapshotReceiver::Params Member::ReceiverParams() {
+  return {.prepare = {.options = options_,
+                      .files = env_.files,
+                      .metrics = env_.metrics,
+                      .open_backend = env_.open_backend,
+                      .member_dir = boot_.dir.member,
+                      .spool_dir = boot_.dir.spool},
+          .clock = env_.clock,
+          .pool = upkeep_pool_,
+          .shared = shared_,
+          .driver = driver_,
+          .stores = stores_,
+          .admit = [this](MemberId from, Index index, int64_t revision) {
+            return history_guard_.AdmitSnapshot(from, index, revision);
+          }};
+}
+
+Applier::Params Member::ApplierParams() {
+  return {
+      .options = options_,
+      .clock = env_.clock,
+      .metrics = env_.metrics,
+      .shared = shared_,
+      .driver = driver_,
+      .stores = stores_,
+      .state = {*boot_.store, *boot_.lessor, *boot_.cluster, *boot_.alarms, *boot_.users, logins_,
+                authorizer_, boot_.self, options_.quota_bytes()},
+      .hub = hub_,
+      .applied = boot_.applied,
+      .conf_state = boot_.initial.conf_state,
+      .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
+      .compaction_begun = [this](CompactionBegun begun) { jobs_.HashCompaction(std::move(begun)); },
+      .before_publish =
+          [this](std::string_view entry) { history_guard_.BeforePublishEntry(entry); },
+      .members_changed =
+          [this] {
+            if (env_.peers != nullptr) {
+              env_.peers->SetMembers(PeerMembers());
+            }
+            if (env_.cluster_changed) {
+              env_.cluster_changed();
+            }
+          },
+      .removed = [this] { housekeeper_.OnRemoved(); },
+      .store_failed = [this](const Status& status) { repairs_.store.MustEnd(status); },
+      .faulty_store_replaced = [this] { jobs_.compaction_hashes().Clear(); }};
+}
+
+StoreUpkeep::Params Member::UpkeepParams() {
+  return {.options = options_,
+          .shared = shared_,
+          .stores = stores_,
+          .meta_at = [this](Index index) { return applier_.MetaAt(index); },
+          .hold_from = [this] { return snapshot_sender_.HoldFrom(); },
+          .compact_log = [this](Index index) { driver_.CompactLog(index); },
+          .log_bytes = [this] { return wal_task_.log_bytes(); },
+          .last_index = [this] { return wal_task_.last_index(); },
+          .release_at_start = boot_.release_log_at_start};
+}
+
+CorruptionMonitor::Params Member::CorruptionParams() {
+  return {
+      .options = options_,
+      .clock = env_.clock,
+      .shared = shared_,
+      .cluster = *boot_.cluster,
+      .peers = env_.peers,
+      .self = boot_.self,
+      .was_initialised = boot_.was_initialised,
+      .hash =
+          [this](int64_t revision, CorruptionMonitor::HashThen then) {
+            HashKv(revision, AsHashAnswer(std::move(then)));
+          },
+      .compactions = [this] { return jobs_.compaction_hashes().All(); },
+      .barrier =
+          [this](absl::AnyInvocable<void(bool)> then) {
+            ReadBarrier(Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
+              then(reply.error == Error::kOk);
+            }));
+          },
+      .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); },
+      .diverged = [this](const std::string& reason) { repairs_.store.Diverged(reason); }};
+}
+
+LogRepair::Params Member::LogRepairParams() {
+  const raft::InitialState& log = boot_.initial;
+  const Term last = log.entries.empty() ? log.compacted.term : log.entries.back().term;
+  return {.metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .fault = boot_.log_fault,
+          .last_term = last,
+          .force_vote = options_.force_vote};
+}
+
+StoreRepair::Params Member::StoreRepairParams() {
+  return {.clock = env_.clock,
+          .metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .cluster = *boot_.cluster,
+          .stores = stores_,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .fault = boot_.store_fault,
+          .ready = [this] { return ready(); },
+          .facts = [this] { return Facts(); },
+          .receiving = [this] { return snapshot_receiver_.busy(); },
+          .hand_over = [this](absl::AnyInvocable<void(bool)> done) { HandOver(std::move(done)); },
+          .alarm_raised = [this] { return boot_.alarms->corrupt(); },
+          .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
+}
+
+transport::Members Member::PeerMembers() const {
+  const std::shared_ptr<const membership::View> view = boot_.cluster->view();
+  transport::Members out;
+  for (const auto& [id, member] : view->members) {
+    out.members.push_back({id, member.peer_urls});
+  }
+  out.removed.assign(view->removed.begin(), view->removed.end());
+  for (const JoinedCluster::Peer& peer : boot_.expected_peers) {
+    if (view->Find(peer.id) == nullptr && !view->removed.contains(peer.id)) {
+      out.members.push_back({peer.id, peer.peer_urls});
+    }
+  }
+  // From the first moment on, not only when their removal is applied: they may still have a leader.
+  for (const MemberId id : boot_.forced_out) {
+    std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
+    out.removed.push_back(id);
+  }
+  return out;
+}
+
+MemberMetrics::Sources Member::MetricSources() {
+  return {.db_size = [this] { return static_cast<double>(DbSize()); },
+          .db_size_in_use = [this] { return static_cast<double>(DbSizeInUse()); },
+          .revision = [this] { return static_cast<double>(shared_.revision.load()); },
+          .compact_revision = [this] { return static_cast<double>(View().compact_revision()); },
+          .open_views = [this] { return static_cast<double>(boot_.store->open_views()); },
+          .reader_costs = [this] { return boot_.store->reader_costs(); },
+          .auth_revision = [this] { return static_cast<double>(authorizer_.revision()); }};
+}
+
+raft::CoreOptions Member::CoreOptions() const {
+  raft::CoreOptions core;
+  core.id = boot_.self;
+  core.election_ticks =
+      std::max(2, static_cast<int>(options_.election_timeout /
+                                   std::max(options_.heartbeat, std::chrono::milliseconds(1))));
+  core.heartbeat_ticks = 1;
+  core.seed = env_.random.Next64();
+  core.pre_vote = options_.pre_vote;
+  core.message_bytes_max = options_.append_bytes_max;
+  core.disk_stall_ticks = core.election_ticks;
+  return core;
+}
+
+// ---- life
+
+void Member::Start() {
+  MS_CHECK(tasks_.empty() && !stopped_);
+  MS_LOG(kInfo, "starting etcd server")
+      .Hex("local-member-id", boot_.self.value())
+      .Str("local-server-version", kServerVersion)
+      .Hex("cluster-id", cluster_id_.value());
+  shared_.accepting.store(true, std::memory_order_release);
+  hub_.Start(env_.executor);
+  if (env_.peers != nullptr) {
+    env_.peers->Start(peer_host_, cluster_id_, boot_.self, PeerMembers());
+  }
+  shared_.apply.Open(*tasks_.emplace_back(env_.executor.Start("apply", applier_)));
+  shared_.wal.Open(*tasks_.emplace_back(env_.executor.Start("wal", wal_task_)));
+  shared_.raft.Open(*tasks_.emplace_back(env_.executor.Start("raft", driver_)));
+  shared_.timer.Open(*tasks_.emplace_back(env_.executor.Start("timer", housekeeper_)));
+  // Wake-ups from before a task had its handle were lost.
+  shared_.apply.Wake();
+  shared_.wal.Wake();
+  shared_.raft.Wake();
+  shared_.timer.Wake();
+}
+
+void Member::Stop() {
+  if (stopped_) {
+    return;
+  }
+  stopped_ = true;
+  shared_.accepting.store(false, std::memory_order_release);
+  const bool started = !tasks_.empty();
+  if (started && env_.peers != nullptr) {
+    env_.peers->Stop();
+  }
+  for (Waker* waker : {&shared_.timer, &shared_.raft, &shared_.wal, &shared_.apply}) {
+    waker->Close();
+  }
+  while (!tasks_.empty()) {
+    tasks_.pop_back();
+  }
+  // No thread runs the tasks now: this one finishes what was under way, in their place.
+  bool busy = started;
+  for (int round = 0; busy && round < kDrainRoundsMax; ++round) {
+    busy = driver_.RunOnce();
+    busy = wal_task_.RunOnce() || busy;
+    busy = applier_.RunOnce() || busy;
+  }
+  leader_calls_.FailAll(Error::kStopped);
+  boot_.lessor->Demote();  // answers the renewals that wait for a revocation
+  jobs_.Stop();
+  driver_.FailAll(Error::kStopped);
+  applier_.FailAll(Error::kStopped);
+  if (shared_.fatal.raised()) {
+    return;  // what is in memory is no better than what replay will give
+  }
+  const Status flushed = stores_.backend()->Flush();
+  if (!flushed.ok()) {
+    MS_LOG(kError, "the store could not be flushed; the next start replays the log")
+        .Error(Message(flushed));
+  }
+  if (const Status status = boot_.log->Close(); !status.ok()) {
+    MS_LOG(kError, "the log could not be closed").Error(Message(status));
+  }
+  if (flushed.ok() && store_ok()) {
+    jobs_.SaveIndexForStop();  // last, so that a supervisor's SIGKILL costs only this
+  }
+}
+
+// ---- upkeep and repair
+
+void Member::Maintain() {
+  const MonoTime now = env_.clock.Now();
+  stores_.Reap(upkeep_pool_);
+  repairs_.store.Tick(now);
+  repairs_.log.Tick(now);
+  RestartIfDiskErrorsMayHavePassed(now);
+  if (shared_.repair.store_diverged()) {
+    snapshot_sender_.WithdrawImages();
+  }
+  FreeSpace();
+  if (store_ok()) {
+    repairs_.corruption.Tick(now);
+  }
+}
+
+void Member::FreeSpace() {
+  const MonoTime now = env_.clock.Now();
+  jobs_.Tick(now);
+  // While the store is faulty, the WAL must reach back to the store that will replace it.
+  if (store_ok()) {
+    upkeep_.Tick(now);
+  }
+}
+
+// If the errors hit too many members, no leader will come. Nothing was changed on disk, so another
+// start succeeds once the errors have stopped.
+void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
+  if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
+    return;
+  }
+  for (const std::string* fault : {&boot_.store_fault, &boot_.log_fault}) {
+    if (IsTransientDiskError(*fault)) {
+      shared_.fatal.Raise(RestartNeeded(*fault));
+    }
+  }
+}
+
+void Member::RaiseCorruptAlarm(MemberId member) {
+  const auto done = [member](const Reply& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kError, "failed to raise the CORRUPT alarm; the next check will find it again")
+          .Hex("corrupted-member-id", member.value());
+    }
+  };
+  proposer_.ProposeOwn(RequestKind::kAlarm,
+                       EncodeAlarmRequest({member, AlarmType::kCorrupt}, /*active=*/true), Term(0),
+                       Responder::Calling(done));
+}
+
+bool Member::GiveStore(const StoreRequest& request) {
+  if (shared_.applied_index.load() < request.at.value()) {
+    return false;
+  }
+  snapshot_sender_.RequestStore(request.member);
+  return true;
+}
+
+// ---- what others see
+
+HeaderInfo Member::Header() const {
+  return {cluster_id_, boot_.self, shared_.applied_term.load(std::memory_order_acquire)};
+}
+
+StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t bytes_max) const {
+  // A log that replaces a damaged one is opened only by its first write.
+  if (shared_.persisted_seq.load(std::memory_order_acquire) == 0) {
+    return NotFound("nothing was written to the log yet");
+  }
+  return boot_.log->Read(from, to, bytes_max);
+}
+
+// Never less than what is in use: the engine keeps part of it in memory, compressed on disk.
+int64_t Member::DbSize() const {
+  return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());
+}
+
+// Approximates what the rows take in an etcd database file. The quota counts the keys' rows only.
+int64_t Member::DbSizeInUse() const {
+  constexpr size_t kEmptyFileBytes = 4 * 4096;  // includes the rows of members and versions
+  constexpr size_t kLeaseRowBytes = 40;
+  constexpr size_t kAuthRowBytes = 128;
+  const std::shared_ptr<const auth::View> users = Users();
+  const size_t other_rows = kEmptyFileBytes + kLeaseRowBytes * boot_.lessor->size() +
+                            kAuthRowBytes * (users->users.size() + users->roles.size());
+  return shared_.store_used_bytes.load() + static_cast<int64_t>(other_rows);
+}
+
+MemberStatus Member::GetStatus() const {
+  const std::shared_ptr<const membership::View> cluster = boot_.cluster->view();
+  MemberStatus status;
+  status.version = kServerVersion;
+  status.db_size_in_use_bytes = DbSizeInUse();
+  status.db_size_bytes = DbSize();
+  status.db_size_quota_bytes = options_.quota_bytes();
+  status.leader = shared_.leadership.leader();
+  status.raft_index = shared_.commit_index.load();
+  status.raft_applied_index = shared_.applied_index.load();
+  status.raft_term = shared_.applied_term.load();
+  status.is_learner = is_learner();
+  status.cluster_version = cluster->cluster_version;
+  // Both are set by the same entry, so that they never differ for long (member/apply/state_machine.cc).
+  status.storage_version = cluster->cluster_version;
+  status.downgrade_target = cluster->downgrade.enabled ? cluster->downgrade.target_version : "";
+  status.alarms = boot_.alarms->Get(AlarmType::kNone);
+  status.revision = shared_.revision.load();
+  return status;
+}
+
+HealthInfo Member::GetHealth() const {
+  HealthInfo health;
+  health.ready = ready();
+  health.has_leader = has_leader();
+  health.is_leader = shared_.leadership.leads();
+  health.is_learner = is_learner();
+  health.defragmenting = jobs_.defragmenting();
+  health.fatal = shared_.fatal.raised();
+  health.disk_stalled = driver_.disk_stalled();
+  health.migrating = boot_.cluster->migrating();
+  health.store_faulty = !store_ok();
+  health.log_incomplete = shared_.repair.log() != LogPhase::kWhole;
+  const std::chrono::nanoseconds leaderless = shared_.leadership.LeaderlessFor(env_.clock.Now());
+  health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
+                   leaderless < kLeaderlessTimeouts * options_.election_timeout;
+  health.alarms = boot_.alarms->Get(AlarmType::kNone);
+  return health;
+}
+
+void Member::CheckInvariants() const {
+  boot_.store->CheckInvariants();
+  boot_.lessor->CheckInvariants();
+  hub_.CheckInvariants();
+}
+
+// ---- opening
+
+StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
+                                              Environment env,
+                                              const LogOpener& open_log) {
+  MS_ASSIGN_OR_RETURN(BootResult boot, Boot(options, env, open_log));
+  return std::make_unique<Member>(std::move(options), std::move(env), std::move(boot));
+}
+
+StatusOr<std::unique_ptr<Server>> Server::Open(Options options, Environment env) {
+  const LogOpener opener = WalOpener(options, env);
+  return OpenWithLog(std::move(options), std::move(env), opener);
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,196 @@
+// server::Member: the Server of production and of the simulator. It builds the parts, starts and
+// stops them, and forwards each call to the part that owns it.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "member/apply/applier.h"
+#include "member/datadir/boot.h"
+#include "member/datadir/store_registry.h"
+#include "member/repair/corruption.h"
+#include "member/repair/history_guard.h"
+#include "member/repair/store_repair.h"
+#include "member/replication/proposer.h"
+#include "member/replication/raft_driver.h"
+#include "member/replication/snapshot_receiver.h"
+#include "member/replication/snapshot_sender.h"
+#include "member/replication/wal_task.h"
+#include "member/request/authorize.h"
+#include "member/server/downgrade.h"
+#include "member/server/flush_scheduler.h"
+#include "member/server/housekeeper.h"
+#include "member/server/leader_calls.h"
+#include "member/server/lease_router.h"
+#include "member/server/member_metrics.h"
+#include "member/server/membership_changes.h"
+#include "member/server/peer_calls.h"
+#include "member/server/peer_host.h"
+#include "member/server/server.h"
+#include "member/server/store_jobs.h"
+#include "member/state/logins.h"
+#include "member/state/tracked_pool.h"
+#include "store/watch/store_history.h"
+
+namespace mainstay::server {
+
+class Member : public Server, private watch::HeaderSource {
+ public:
+  Member(Options options, Environment env, BootResult boot);
+  ~Member() override;
+
+  void Start() override;
+  void Stop() override;
+
+  bool ready() const override { return housekeeper_.ready(); }
+  void OnReady(absl::AnyInvocable<void()> then) override { housekeeper_.OnReady(std::move(then)); }
+  void OnFatal(absl::AnyInvocable<void(const Status&)> then) override {
+    shared_.fatal.OnRaise(std::move(then));
+  }
+  void OnNotServing(absl::AnyInvocable<void()> then) override {
+    housekeeper_.OnNotServing(std::move(then));
+  }
+  HeaderInfo Header() const override;
+  MemberStatus GetStatus() const override;
+  HealthInfo GetHealth() const override;
+  bool has_leader() const override { return shared_.leadership.has_leader(); }
+  bool is_learner() const override { return applier_.is_learner(); }
+  bool store_ok() const override { return shared_.repair.store_ok(); }
+  // Returns false while reads of the store keep failing. Any thread.
+  bool store_readable() const { return stores_.backend()->read_error().ok(); }
+  uint64_t stores_installed() const override { return shared_.installs.load(); }
+  const Options& options() const override { return options_; }
+  void CheckInvariants() const override;
+
+  void Propose(std::span<Proposal> batch) override { proposer_.Propose(batch); }
+  Error CheckQuota(RequestKind kind, std::string_view request) override {
+    return proposer_.CheckQuota(kind, request);
+  }
+
+  mvcc::ReadView View() const override { return boot_.store->View(); }
+  bool ReadBarrierInline() const override { return shared_.ViewIsLinearizable(); }
+  void ReadBarrier(Responder responder) override { proposer_.ReadBarrier(std::move(responder)); }
+  const Authorizer& authorizer() const override { return authorizer_; }
+  Logins& logins() override { return logins_; }
+  std::shared_ptr<const auth::View> Users() const override { return boot_.users->view(); }
+
+  void LeaseRenew(LeaseId id, Responder responder) override {
+    leases_.Renew(id, LeaseRouter::From::kClient, std::move(responder));
+  }
+  void LeaseTimeToLive(LeaseId id, bool keys, Responder responder) override {
+    leases_.TimeToLive(id, keys, LeaseRouter::From::kClient, std::move(responder));
+  }
+  std::vector<LeaseId> Leases() const override { return boot_.lessor->Leases(); }
+  std::vector<std::string> LeaseKeys(LeaseId id) const override { return boot_.lessor->Keys(id); }
+
+  watch::Hub& hub() override { return hub_; }
+  std::shared_ptr<const membership::View> Members() const override { return boot_.cluster->view(); }
+  History history() const override { return history_guard_.history(); }
+  void ChangeMembers(MemberChange change, Responder responder) override {
+    membership_.Change(std::move(change), std::move(responder));
+  }
+
+  void Defragment(Responder responder) override { jobs_.Defragment(std::move(responder)); }
+  void Hash(Responder responder) override { jobs_.Hash(std::move(responder)); }
+  void HashKv(int64_t revision, Responder responder) override {
+    jobs_.HashKv(revision, std::move(responder));
+  }
+  PinnedState PinState() const override { return applier_.Pin(); }
+  StatusOr<std::vector<raft::Entry>> ReadLog(Index from, Index to, size_t bytes_max) const override;
+  void MoveLeader(MemberId target, Responder responder) override {
+    membership_.MoveLeader(target, std::move(responder));
+  }
+  void HandOver(absl::AnyInvocable<void(bool handed_over)> done) override {
+    membership_.HandOver(std::move(done));
+  }
+  void Downgrade(DowngradeAction action, std::string_view version, Responder responder) override {
+    RunDowngrade(*boot_.cluster, proposer_, action, std::string(version), std::move(responder));
+  }
+
+  // ---- for PeerCalls
+  HistoryGuard& history_guard() { return history_guard_; }
+  LeaseRouter& lease_router() { return leases_; }
+  StateFacts Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
+  // False if the member that lost its store knows more of the log than this one has applied.
+  bool GiveStore(const StoreRequest& request);
+
+ private:
+  // watch::HeaderSource
+  uint64_t cluster_id() const override { return cluster_id_.value(); }
+  uint64_t member_id() const override { return boot_.self.value(); }
+  uint64_t raft_term() const override {
+    return shared_.applied_term.load(std::memory_order_acquire);
+  }
+
+  raft::CoreOptions CoreOptions() const;
+  RaftDriver::Params DriverParams();
+  Housekeeper::Params HousekeeperParams();
+  SnapshotSender::Params SenderParams();
+  SnapshotReceiver::Params ReceiverParams();
+  Applier::Params ApplierParams();
+  MemberMetrics::Sources MetricSources();
+  StoreUpkeep::Params UpkeepParams();
+  CorruptionMonitor::Params CorruptionParams();
+  LogRepair::Params LogRepairParams();
+  StoreRepair::Params StoreRepairParams();
+  int64_t DbSize() const;
+  int64_t DbSizeInUse() const;
+  transport::Members PeerMembers() const;
+  void RestartIfDiskErrorsMayHavePassed(MonoTime now);
+  void RaiseCorruptAlarm(MemberId member);
+  // Runs on "timer", once a second.
+  void Maintain();
+  // Starts the flush, WAL release and garbage collection that are due. Runs on "timer".
+  void FreeSpace();
+
+  struct Repairs {
+    LogRepair log;
+    CorruptionMonitor corruption;
+    StoreRepair store;
+  };
+
+  // ---- constant after construction
+  const Options options_;
+  Environment env_;
+  StoreRegistry stores_;  // outlives the store in boot_
+  BootResult boot_;
+  const ClusterId cluster_id_;
+
+  // ---- the parts, in order of construction
+  SharedState shared_;
+  Logins logins_;
+  const Authorizer authorizer_;
+  watch::StoreHistory history_;
+  // Of those parts whose jobs borrow them; closed before they go.
+  TrackedPool pool_;
+  TrackedPool upkeep_pool_;
+  HistoryGuard history_guard_;
+  watch::Hub hub_;
+  RaftDriver driver_;
+  Proposer proposer_;
+  LeaderCalls leader_calls_;
+  WalTask wal_task_;
+  Applier applier_;
+  Housekeeper housekeeper_;
+  StoreJobs jobs_;
+  StoreUpkeep upkeep_;
+  LeaseRouter leases_;
+  MembershipChanges membership_;
+  SnapshotSender snapshot_sender_;
+  SnapshotReceiver snapshot_receiver_;
+  Repairs repairs_;
+  PeerHost peer_host_;
+  MemberMetrics metrics_;
+
+  // ---- the owner's
+  std::vector<std::unique_ptr<TaskHandle>> tasks_;  // from Start() until Stop()
+  bool stopped_ = false;
+};
+
+// Server::Open() with a log of the caller's.
+StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
+                                              Environment env,
+                                              const LogOpener& open_log);
+
+}  // namespace mainstay::server

@@ -1,0 +1,106 @@
+#include "member/server/member_metrics.h"
+
+#include <utility>
+
+#include "base/common/coding.h"
+
+namespace mainstay::server {
+
+MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_bytes, Sources sources)
+    : registry_(r) {
+  r.AddGauge("etcd_server_id",
+             "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+             {{"server_id", HexId(self.value())}})
+      .Set(1);
+  r.AddGauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
+      .Set(static_cast<double>(quota_bytes));
+  AddUnmoved();
+  AddRead("etcd_mvcc_db_total_size_in_bytes",
+          "Total size of the underlying database physically allocated in bytes.",
+          std::move(sources.db_size));
+  AddRead("etcd_mvcc_db_total_size_in_use_in_bytes",
+          "Total size of the underlying database logically in use in bytes.",
+          std::move(sources.db_size_in_use));
+  AddRead("etcd_debugging_mvcc_current_revision", "The current revision of store.",
+          std::move(sources.revision));
+  AddRead("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
+          std::move(sources.compact_revision));
+  AddRead("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
+          std::move(sources.open_views));
+  const auto costs = std::move(sources.reader_costs);
+  AddRead("mainstay_readers_waiting", "Reads that wait for their client or in a queue.",
+          [costs] { return static_cast<double>(costs().held_views); });
+  AddRead("mainstay_readers_retained_bytes",
+          "Memory of replaced index nodes that is kept alive for reads in progress.",
+          [costs] { return static_cast<double>(costs().retained_bytes); });
+  AddRead("mainstay_readers_compaction_wait_bytes",
+          "Growth of the store since a compaction began to wait for reads; 0 if none waits.",
+          [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
+  AddRead("etcd_debugging_auth_revision", "The current revision of auth store.",
+          std::move(sources.auth_revision));
+}
+
+// What etcd shows and a member of one, or one without bbolt files, never moves: dashboards expect
+// the series.
+void MemberMetrics::AddUnmoved() {
+  const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
+  // All of a stream's messages go one way here; rpc shows that one under the watch stream's name.
+  registry_.AddHistogram(
+      "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
+      "The total duration in seconds of running through the send loop control stream response.",
+      disk);
+  registry_.AddHistogram(
+      "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
+      "The total duration in seconds of running through the progress loop control stream response.",
+      disk);
+  registry_.AddCounter("etcd_debugging_store_expires_total", "Total number of expired keys.");
+  registry_.AddCounter("etcd_debugging_store_watch_requests_total",
+                       "Total number of incoming watch requests (new or reestablished).");
+  registry_.AddGauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
+  registry_.AddGauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
+  registry_.AddGauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");
+  registry_.AddGauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
+  registry_.AddCounter("etcd_grpc_proxy_events_coalescing_total",
+                       "Total number of events coalescing");
+  registry_.AddGauge("etcd_grpc_proxy_watchers_coalescing_total",
+                     "Total number of current watchers coalescing");
+  registry_.AddGauge("etcd_server_snapshot_apply_in_progress_total",
+                     "1 if the server is applying the incoming snapshot. 0 if none.");
+  registry_.AddCounter(
+      "etcd_server_heartbeat_send_failures_total",
+      "The total number of leader heartbeat send failures (likely overloaded from slow disk).");
+  registry_.AddHistogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
+                         "The latency distributions of commit.rebalance called by bboltdb backend.",
+                         disk);
+  registry_.AddHistogram("etcd_debugging_disk_backend_commit_spill_duration_seconds",
+                         "The latency distributions of commit.spill called by bboltdb backend.",
+                         disk);
+  registry_.AddHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds",
+                         "The latency distributions of commit.write called by bboltdb backend.",
+                         disk);
+  registry_.AddHistogram("etcd_debugging_snap_save_marshalling_duration_seconds",
+                         "The marshalling cost distributions of save called by snapshot.", disk);
+  registry_.AddHistogram("etcd_debugging_snap_save_total_duration_seconds",
+                         "The total latency distributions of save called by snapshot.", disk);
+  registry_.AddHistogram("etcd_snap_fsync_duration_seconds",
+                         "The latency distributions of fsync called by snap.", disk);
+  registry_.AddHistogram("etcd_snap_db_fsync_duration_seconds",
+                         "The latency distributions of fsyncing .snap.db file", disk);
+  registry_.AddHistogram("etcd_snap_db_save_total_duration_seconds",
+                         "The total latency distributions of v3 snapshot save",
+                         ExponentialBuckets(0.1, 2, 10));
+}
+
+void MemberMetrics::AddRead(const char* name, const char* help, std::function<double()> read) {
+  registry_.AddGaugeFn(name, help, std::move(read));
+  read_names_.push_back(name);
+}
+
+// The registry may be scraped after the member is gone.
+MemberMetrics::~MemberMetrics() {
+  for (const std::string& name : read_names_) {
+    registry_.Remove(name, {});
+  }
+}
+
+}  // namespace mainstay::server

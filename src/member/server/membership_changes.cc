@@ -1,0 +1,389 @@
+#include "member/server/membership_changes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "member/server/peer_calls.h"
+#include "store/membership/member.h"
+
+namespace mainstay::server {
+namespace {
+
+using Kind = MemberChange::Kind;
+
+// etcd's rule: a member counts as healthy once it has been connected for so long without a break.
+constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
+// A probe gets an election timeout, within these bounds. etcdctl waits five seconds in all.
+constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
+constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
+constexpr std::string_view kNotResponding = "is not responding";
+
+size_t Quorum(size_t voters) {
+  return voters / 2 + 1;
+}
+
+raft::ConfChange ToConfChange(const MemberChange& change) {
+  raft::ConfChange out;
+  out.node_id = change.id;
+  membership::ChangeContext context;
+  context.member.id = change.id;
+  context.member.peer_urls = change.peer_urls;
+  switch (change.kind) {
+    case Kind::kAdd:
+      out.type = change.is_learner ? raft::ConfChangeType::kAddLearnerNode
+                                   : raft::ConfChangeType::kAddNode;
+      context.member.is_learner = change.is_learner;
+      break;
+    case Kind::kRemove:
+      out.type = raft::ConfChangeType::kRemoveNode;
+      return out;
+    case Kind::kUpdate:
+      out.type = raft::ConfChangeType::kUpdateNode;
+      break;
+    case Kind::kPromote:
+      out.type = raft::ConfChangeType::kAddNode;
+      context.is_promote = true;
+      break;
+  }
+  out.context = Buffer::Copy(membership::ChangeContextToJson(context));
+  return out;
+}
+
+// Returns the voters after the change, except for a new member: it counts as down until it starts.
+std::vector<MemberId> RemainingVoters(const membership::View& cluster, const MemberChange& change) {
+  std::vector<MemberId> voters = cluster.Voters();
+  std::erase(voters, change.id);
+  if (change.kind == Kind::kPromote) {
+    voters.push_back(change.id);
+  }
+  return voters;
+}
+
+// Returns "member m3 (8e9e05c52164694d)". A member that has never started has only its peer URL.
+std::string NameOf(const membership::Member& member) {
+  constexpr size_t kNameBytesMax = 100;  // clients accept only 8 KiB of trailers
+  const std::string& name =
+      member.name.empty() && !member.peer_urls.empty() ? member.peer_urls.front() : member.name;
+  return fmt::format("member {} ({:x})", name.substr(0, kNameBytesMax), member.id.value());
+}
+
+Reply Refusal(Error error, std::string detail) {
+  return {.error = error, .body = ErrorDetail{std::move(detail)}};
+}
+
+Reply NotEnoughStarted(const membership::View& cluster) {
+  std::vector<std::string> causes;
+  for (const auto& [id, member] : cluster.members) {
+    if (!member.is_learner && !member.IsStarted()) {
+      causes.push_back(NameOf(member) + " has never started");
+    }
+  }
+  return Refusal(Error::kMemberNotEnoughStarted,
+                 Join(causes, ", ") + "; start or remove such members first");
+}
+
+void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal) {
+  const auto* detail = std::get_if<ErrorDetail>(&refusal.body);
+  if (detail == nullptr) {
+    return;  // the client's error says it all
+  }
+  MS_LOG(kWarn, change.kind == Kind::kAdd      ? "rejecting member add request"
+                : change.kind == Kind::kRemove ? "rejecting member remove request"
+                                               : "rejecting member promote request")
+      .Hex("local-member-id", self.value())
+      .Hex("requested-member-id", change.id.value())
+      .Error(detail->text);
+}
+
+}  // namespace
+
+MembershipChanges::MembershipChanges(Params params)
+    : p_(params),
+      promoted_total_(p_.metrics.AddCounter(
+          "etcd_server_learner_promote_successes",
+          "The total number of successful learner promotions through this member.")) {}
+
+void MembershipChanges::Change(MemberChange change, Responder responder) {
+  switch (change.kind) {
+    case MemberChange::Kind::kAdd:
+      Add(std::move(change), std::move(responder));
+      break;
+    case MemberChange::Kind::kUpdate:
+      Update(change, std::move(responder));
+      break;
+    case MemberChange::Kind::kRemove:
+      Remove(std::move(change), std::move(responder));
+      break;
+    case MemberChange::Kind::kPromote:
+      Promote(std::move(change), std::move(responder));
+      break;
+  }
+}
+
+Sequence MembershipChanges::Add(MemberChange change, Responder responder) {
+  StatusOr<std::vector<std::string>> urls = membership::ParseUrls(change.peer_urls);
+  if (!urls.ok()) {
+    co_return responder.Send(Error::kMemberBadUrls);
+  }
+  if (p_.peers == nullptr) {
+    MS_LOG(kWarn, "rejecting member add request; this member has no links to others");
+    co_return responder.Send(Error::kUnhealthy);
+  }
+  change.peer_urls = *std::move(urls);
+  const auto now = std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow());
+  change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
+  if (p_.options.strict_reconfig_check) {
+    Step step;
+    Check(change, step.responder());
+    if (Reply verdict = co_await step; verdict.error != Error::kOk) {
+      co_return responder.Send(std::move(verdict));
+    }
+  }
+  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+}
+
+// The URLs keep their order, as in etcd. Unlike etcd we check them, since a bad one cuts the member off.
+void MembershipChanges::Update(const MemberChange& change, Responder responder) {
+  if (change.peer_urls.empty() ||
+      !std::all_of(change.peer_urls.begin(), change.peer_urls.end(),
+                   [](const std::string& url) { return membership::CheckUrl(url).ok(); })) {
+    return responder.Send(Error::kMemberBadUrls);
+  }
+  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+}
+
+Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
+  Step step;
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const membership::Member* const member = cluster->Find(change.id);
+  if (p_.options.strict_reconfig_check && (member == nullptr || !member->is_learner)) {
+    Check(change, step.responder());
+    if (Reply verdict = co_await step; verdict.error != Error::kOk) {
+      co_return responder.Send(std::move(verdict));
+    }
+  } else if (cluster->IsOnlyVoter(change.id)) {
+    co_return responder.Send(Error::kLastVoter);
+  }
+  // Removing the leader would leave the others without one until they notice. So a leader hands over
+  // first, and a follower takes over itself. If that fails, the removal still goes on.
+  if (change.id == p_.shared.leadership.leader() && p_.cluster.view()->Voters().size() > 1) {
+    const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
+    p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
+    co_await step;
+  }
+  p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
+}
+
+// The probe shows whether the learner is in sync, so a follower need not pass the request to the
+// leader as etcd does. That would need a token, which a client with a certificate does not have.
+Sequence MembershipChanges::Promote(MemberChange change, Responder responder) {
+  Step step;
+  Check(change, step.responder());
+  Reply reply = co_await step;
+  if (reply.error == Error::kOk) {
+    p_.consensus.ProposeConfChange(ToConfChange(change), step.responder());
+    reply = co_await step;
+  }
+  CountPromotion(reply.error);
+  responder.Send(std::move(reply));
+}
+
+void MembershipChanges::CountPromotion(Error outcome) {
+  if (outcome == Error::kOk) {
+    return promoted_total_.Add();
+  }
+  p_.metrics
+      .AddCounter("etcd_server_learner_promote_failures",
+                  "The total number of failed learner promotions (likely learner not ready) "
+                  "through this member.",
+                  {{"Reason", std::string(PromoteErrorText(outcome))}})
+      .Add();
+}
+
+// ---- checks before a change
+
+Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
+  Step step;
+  // A learner may be so new that this member learns of it only with the read barrier.
+  Reply verdict = change.kind == Kind::kPromote ? Reply() : Judge(change, std::nullopt);
+  // A new learner does not change the quorum, so etcd's check of the connections is enough for it.
+  if (verdict.error == Error::kOk && !change.is_learner) {
+    // The barrier is this member's own probe, and brings its list of members up to date.
+    p_.consensus.ReadBarrier(step.responder());
+    Error own_read = (co_await step).error;
+    if (own_read == Error::kLeaderChanged || own_read == Error::kNoLeader) {
+      p_.consensus.ReadBarrier(step.responder());  // an election may be about to end
+      own_read = (co_await step).error;
+    }
+    if (!p_.shared.accepting.load()) {
+      co_return responder.Send(Error::kStopped);
+    }
+    std::vector<MemberId> others = RemainingVoters(*p_.cluster.view(), change);
+    std::erase_if(others, [this](MemberId id) { return ActiveSince(id) == kNever; });
+    Probes probes(std::in_place);
+    if (!others.empty()) {
+      const transport::Call probe{"GET", kDowngradeEnabledPath};
+      AskMembers(*p_.peers, others, probe,
+                 std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
+                                                      kProbeTimeMax),
+                 [&](std::vector<MemberAnswer> answers) {
+                   probes = std::move(answers);
+                   step.Complete({});
+                 });
+      co_await step;
+    }
+    verdict = Judge(change, probes);
+    // Without the barrier, only the names of the members that are down are worth reporting.
+    if (own_read != Error::kOk && verdict.error != Error::kUnhealthy) {
+      verdict = {.error = own_read};
+    }
+  }
+  LogRefusal(change, p_.self, verdict);
+  responder.Send(std::move(verdict));
+}
+
+Reply MembershipChanges::Judge(const MemberChange& change, const Probes& probes) const {
+  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const membership::Member* const member = cluster->Find(change.id);
+  if (change.kind == Kind::kAdd) {
+    if (!change.is_learner && !cluster->ReadyToAddVoter()) {
+      return NotEnoughStarted(*cluster);
+    }
+    // One member may become two, or a cluster could never grow.
+    return cluster->Voters().size() > 1 ? JudgeQuorum(*cluster, change, probes) : Reply();
+  }
+  if (change.kind == Kind::kRemove) {
+    if (member == nullptr || member->is_learner) {
+      return {};  // the voters stay as they are
+    }
+    if (cluster->IsOnlyVoter(change.id)) {
+      return Refusal(Error::kMemberNotEnoughStarted,
+                     NameOf(*member) + " is the only voting member; add another one first");
+    }
+    return cluster->ReadyToRemoveVoter(change.id) ? JudgeQuorum(*cluster, change, probes)
+                                                  : NotEnoughStarted(*cluster);
+  }
+  if (member == nullptr || !member->is_learner) {
+    return {.error = member == nullptr ? Error::kMemberNotFound : Error::kMemberNotLearner};
+  }
+  if (const std::string_view ailment = Ailment(change.id, probes); !ailment.empty()) {
+    return Refusal(Error::kLearnerNotReady, fmt::format("{} {}", NameOf(*member), ailment));
+  }
+  if (!p_.options.strict_reconfig_check) {
+    return {};
+  }
+  return cluster->ReadyToPromote(change.id) ? JudgeQuorum(*cluster, change, probes)
+                                            : NotEnoughStarted(*cluster);
+}
+
+Reply MembershipChanges::JudgeQuorum(const membership::View& cluster,
+                                     const MemberChange& change,
+                                     const Probes& probes) const {
+  // As in etcd, a promotion and the removal of a member that is down need no waiting period.
+  const bool needs_steady_members =
+      change.kind == Kind::kAdd ||
+      (change.kind == Kind::kRemove && (change.id == p_.self || ActiveSince(change.id) != kNever));
+  const MonoTime steady_since = p_.clock.Now() - kHealthyFor;
+  const std::vector<MemberId> voters = RemainingVoters(cluster, change);
+  std::vector<std::string> causes;
+  bool any_down = false;
+  for (const MemberId id : voters) {
+    const std::string name = NameOf(*cluster.Find(id));
+    if (const std::string_view ailment = Ailment(id, probes); !ailment.empty()) {
+      causes.push_back(fmt::format("{} {}", name, ailment));
+      any_down = true;
+    } else if (needs_steady_members && id != p_.self && ActiveSince(id) >= steady_since) {
+      causes.push_back(name + " has been connected for less than 5 seconds");
+    }
+  }
+  // As in etcd, a new learner counts like the voter that it is going to be.
+  const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
+  const size_t healthy = voters.size() - causes.size();
+  if (healthy >= Quorum(total)) {
+    return {};
+  }
+  return Refusal(
+      Error::kUnhealthy,
+      fmt::format("{}; the change would leave {} of {} members healthy, and a quorum needs {}; {}",
+                  Join(causes, ", "), healthy, total, Quorum(total),
+                  any_down ? "first repair or remove the members that are down"
+                           : "try again in a few seconds"));
+}
+
+std::string_view MembershipChanges::Ailment(MemberId id, const Probes& probes) const {
+  if (id == p_.self) {
+    return {};
+  }
+  if (ActiveSince(id) == kNever) {
+    return kNotResponding;
+  }
+  if (!probes) {
+    return {};
+  }
+  const auto probe = std::find_if(probes->begin(), probes->end(),
+                                  [id](const MemberAnswer& one) { return one.member == id; });
+  if (probe == probes->end() || !probe->answer.ok()) {
+    return kNotResponding;
+  }
+  return probe->answer->status == kHttpOk ? "" : "is not in sync with a leader";
+}
+
+MonoTime MembershipChanges::ActiveSince(MemberId id) const {
+  return p_.peers != nullptr && id != p_.self ? p_.peers->ActiveSince(id) : kNever;
+}
+
+// ---- leadership
+
+void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
+  if (!p_.shared.leadership.leads()) {
+    return responder.Send(Error::kNotLeader);
+  }
+  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const membership::Member* successor = view->Find(target);
+  if (successor == nullptr || successor->is_learner) {
+    return responder.Send(Error::kBadLeaderTransferee);
+  }
+  if (target == p_.self) {
+    return responder.Send(Error::kOk);
+  }
+  // The attempt would fail in the same way, after holding up all writes for an election timeout.
+  if (ActiveSince(target) == kNever) {
+    return responder.Send(Refusal(Error::kLeaderTransferTimeout,
+                                  fmt::format("{} {}", NameOf(*successor), kNotResponding)));
+  }
+  p_.consensus.TransferLeadership(target, p_.options.request_timeout(), std::move(responder));
+}
+
+Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
+  const bool leads = p_.shared.leadership.leads();
+  if (!leads || p_.cluster.view()->Voters().size() < 2) {
+    MS_LOG(kInfo, leads ? "skipped leadership transfer for single voting member cluster"
+                        : "skipped leadership transfer; local server is not leader")
+        .Hex("local-member-id", p_.self.value())
+        .Hex("current-leader-member-id", p_.shared.leadership.leader().value());
+    co_return done(true);
+  }
+  Step step;
+  p_.consensus.TransferLeadership(raft::kNoMember, 2 * p_.options.election_timeout,
+                                  step.responder());
+  Error error = (co_await step).error;
+  if (error == Error::kLeaderTransferTimeout && p_.shared.leadership.leads()) {
+    // The successor may have frozen a moment before it was chosen. The heartbeats of a read barrier
+    // show which followers respond now.
+    p_.consensus.ReadBarrier(step.responder());
+    co_await step;
+    p_.consensus.TransferLeadership(raft::kNoMember, p_.options.election_timeout, step.responder());
+    error = (co_await step).error;
+  }
+  const bool handed_over = error == Error::kOk || error == Error::kNotLeader;
+  if (!handed_over) {
+    MS_LOG(kWarn, "leadership transfer failed").Hex("local-member-id", p_.self.value());
+  }
+  done(handed_over);
+}
+
+}  // namespace mainstay::server

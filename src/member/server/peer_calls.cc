@@ -1,0 +1,328 @@
+#include "member/server/peer_calls.h"
+
+#include <iterator>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "base/common/http_status.h"
+#include "base/common/json.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "base/wire/parse.h"
+#include "member/server/member.h"
+#include "proto/leasepb/lease.pb.h"
+#include "store/membership/member.h"
+
+namespace mainstay::server {
+namespace {
+
+using transport::CallAnswer;
+
+// etcd's, for the bodies of lease calls.
+constexpr size_t kLeaseBodyMax = 64 << 10;
+
+constexpr char kJson[] = "application/json";
+constexpr char kProtobuf[] = "application/protobuf";
+constexpr char kBinary[] = "application/octet-stream";
+
+// As Go's http.Error writes it.
+CallAnswer TextAnswer(int status, std::string_view text) {
+  return {status, "text/plain; charset=utf-8", std::string(text) + "\n"};
+}
+
+CallAnswer Unreadable() {
+  return TextAnswer(kHttpBadRequest, "error unmarshalling request");
+}
+
+struct ErrorAnswer {
+  Error error;
+  int status;
+  std::string_view text;
+};
+
+// The last two are ours: etcd answers every other error with "Internal Server Error", and the
+// member that asked then goes on asking until its client's time is up.
+constexpr ErrorAnswer kPromoteErrors[] = {
+    {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
+    {Error::kMemberNotLearner, kHttpPreconditionFailed,
+     "membership: can only promote a learner member"},
+    {Error::kLearnerNotReady, kHttpPreconditionFailed,
+     "etcdserver: can only promote a learner member which is in sync with leader"},
+    {Error::kMemberNotEnoughStarted, kHttpInternalError,
+     "etcdserver: re-configuration failed due to not enough started members"},
+    {Error::kUnhealthy, kHttpInternalError, "etcdserver: unhealthy cluster"},
+};
+
+CallAnswer PromoteError(Error error) {
+  for (const ErrorAnswer& row : kPromoteErrors) {
+    if (row.error == error) {
+      return TextAnswer(row.status, row.text);
+    }
+  }
+  return {kHttpInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
+}
+
+CallAnswer HashError(Error error) {
+  return TextAnswer(kHttpBadRequest,
+                    error == Error::kCompacted   ? "mvcc: required revision has been compacted"
+                    : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
+                                                 : "the store could not be hashed");
+}
+
+CallAnswer LeaseError(Error error) {
+  return error == Error::kNotPrimaryLessor
+             ? TextAnswer(kHttpBadRequest, "not a primary lessor")
+             : TextAnswer(kHttpRequestTimeout,
+                          "waiting for node to catch up its applied index has timed out");
+}
+
+void AppendJsonNumber(std::string* out, std::string_view name, int64_t value) {
+  if (value != 0) {
+    *out += out->back() == '{' ? "\"" : ",\"";
+    *out += name;
+    *out += "\":" + std::to_string(value);
+  }
+}
+
+std::string HashJson(const Reply& reply) {
+  const auto& hash = std::get<HashKvResult>(reply.body);
+  std::string out = "{\"header\":{";
+  AppendJsonNumber(&out, "revision", reply.revision);
+  out += '}';
+  AppendJsonNumber(&out, "hash", hash.hash);
+  AppendJsonNumber(&out, "compact_revision", hash.compact_revision);
+  AppendJsonNumber(&out, "hash_revision", hash.hash_revision);
+  return out + "}";
+}
+
+std::string MembersToJson(const membership::View& view) {
+  std::string out = "[";
+  for (const auto& [id, member] : view.members) {
+    out += out.size() > 1 ? "," : "";
+    out += membership::MemberToJson(member);
+  }
+  return out + "]\n";
+}
+
+std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
+  leasepb::LeaseInternalResponse outer;
+  etcdserverpb::LeaseTimeToLiveResponse& response = *outer.mutable_leasetimetoliveresponse();
+  response.mutable_header();  // present and empty, as etcd's
+  response.set_id(id.value());
+  response.set_ttl(result.ttl_s);
+  response.set_grantedttl(result.granted_ttl_s);
+  response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+  return outer.SerializeAsString();
+}
+
+// `write` turns the member's reply into the answer for its peer.
+template <class Write>
+Responder AnswerWith(PeerCalls::Done done, Write write) {
+  return Responder::Calling(
+      [done = std::move(done), write](const Reply& reply) mutable { done(write(reply)); });
+}
+
+struct Path {
+  std::string_view path;
+  std::string_view method;
+};
+constexpr Path kPaths[] = {
+    {"/members", "GET"},
+    {transport::kHashKvPath, "GET"},
+    {"/leases", "POST"},
+    {"/leases/internal", "POST"},
+    {kDowngradeEnabledPath, "GET"},
+    {"/version", "GET"},
+    {kStateHashPath, "GET"},
+    {kStorePath, "POST"},
+    {transport::kHistoryPath, "GET"},
+};
+
+}  // namespace
+
+std::string_view PromoteErrorText(Error error) {
+  for (const ErrorAnswer& row : kPromoteErrors) {
+    if (row.error == error) {
+      return row.text;
+    }
+  }
+  return error == Error::kOk ? "" : "etcdserver: request timed out";
+}
+
+void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
+  const std::string_view path = call.path;
+  std::string_view method;
+  for (const Path& known : kPaths) {
+    if (known.path == path) {
+      method = known.method;
+    }
+  }
+  const bool promote = path.starts_with(kPromotePath);
+  if (promote) {
+    method = "POST";
+  }
+  if (method.empty()) {
+    return done(TextAnswer(kHttpNotFound, "404 page not found"));
+  }
+  if (call.method != method) {
+    return done(TextAnswer(kHttpMethodNotAllowed, "Method Not Allowed"));
+  }
+  const bool from_store =
+      path == transport::kHashKvPath || path == kStateHashPath || path == kStorePath;
+  if (from_store && !member_.store_ok()) {
+    return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
+  }
+  if (from_store && !member_.store_readable()) {
+    return done(TextAnswer(kHttpUnavailable, "the store of this member cannot be read"));
+  }
+  if (promote) {
+    Promote(call.path.substr(std::size(kPromotePath) - 1), call.authorization, std::move(done));
+  } else if (path == "/members") {
+    done({kHttpOk, kJson, MembersToJson(*member_.Members())});
+  } else if (path == transport::kHashKvPath) {
+    HashKv(call.body, std::move(done));
+  } else if (path == "/version") {
+    done({kHttpOk, kJson, VersionJson()});
+  } else if (path == kDowngradeEnabledPath) {
+    DowngradeEnabled(std::move(done));
+  } else if (path == transport::kHistoryPath) {
+    done({kHttpOk, kJson, member_.history_guard().Respond(from)});
+  } else if (path == kStateHashPath) {
+    done({kHttpOk, kBinary, EncodeFacts(member_.Facts())});
+  } else if (path == kStorePath) {
+    done(GiveStore(call.body));
+  } else if (call.body.size() > kLeaseBodyMax) {
+    done(TextAnswer(kHttpTooLarge, "request body too large"));
+  } else if (path == "/leases") {
+    Renew(call.body, std::move(done));
+  } else {
+    TimeToLive(call.body, std::move(done));
+  }
+}
+
+std::string PeerCalls::VersionJson() const {
+  const MemberStatus status = member_.GetStatus();
+  const auto or_else = [](const std::string& text, const char* unknown) {
+    return text.empty() ? std::string(unknown) : text;
+  };
+  return "{\"etcdserver\":\"" + status.version + "\",\"etcdcluster\":\"" +
+         or_else(status.cluster_version, "not_decided") + "\",\"storage\":\"" +
+         or_else(status.storage_version, "unknown") + "\"}";
+}
+
+Error PeerCalls::CheckIsAdmin(std::string_view token) {
+  if (!member_.authorizer().enabled()) {
+    return Error::kOk;
+  }
+  RequestInfo who;
+  const Error error = member_.logins().Identify({token, std::nullopt}, &who);
+  const Operation admin{Access::kAdmin};
+  return error != Error::kOk
+             ? error
+             : member_.authorizer().Check({who.username, who.auth_revision}, {&admin, 1});
+}
+
+Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
+  const std::optional<uint64_t> id = ToInteger<uint64_t>(id_text);
+  if (!id) {
+    co_return done(TextAnswer(kHttpNotFound, "member " + id_text + " not found in cluster"));
+  }
+  // A member that is behind, or whose store is faulty, may not know that authentication is on.
+  Step step;
+  member_.ReadBarrier(step.responder());
+  if (const Error error = (co_await step).error; error != Error::kOk) {
+    co_return done(PromoteError(error));
+  }
+  if (const Error error = CheckIsAdmin(token); error != Error::kOk) {
+    MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
+    co_return done(PromoteError(error));
+  }
+  const auto write = [](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return PromoteError(reply.error);
+    }
+    return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
+  };
+  member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
+                        AnswerWith(std::move(done), write));
+}
+
+void PeerCalls::HashKv(std::string_view body, Done done) {
+  const Json json(body);
+  const uint64_t revision = json["revision"].Unsigned();
+  if (!json.ok()) {
+    return done(Unreadable());
+  }
+  const auto write = [](const Reply& reply) -> CallAnswer {
+    return reply.error == Error::kOk ? CallAnswer{kHttpOk, kJson, HashJson(reply)}
+                                     : HashError(reply.error);
+  };
+  member_.HashKv(static_cast<int64_t>(revision), AnswerWith(std::move(done), write));
+}
+
+void PeerCalls::Renew(std::string_view body, Done done) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  if (!wire::Parse(body, &request)) {
+    return done(Unreadable());
+  }
+  const LeaseId id(request.id());
+  const auto write = [id](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return LeaseError(reply.error);
+    }
+    const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
+    if (ttl_s == 0) {
+      return TextAnswer(kHttpNotFound, "lease not found");
+    }
+    etcdserverpb::LeaseKeepAliveResponse response;
+    response.set_id(id.value());
+    response.set_ttl(ttl_s);
+    return {kHttpOk, kProtobuf, response.SerializeAsString()};
+  };
+  member_.lease_router().Renew(id, LeaseRouter::From::kMember, AnswerWith(std::move(done), write));
+}
+
+void PeerCalls::TimeToLive(std::string_view body, Done done) {
+  leasepb::LeaseInternalRequest request;
+  if (!wire::Parse(body, &request)) {
+    return done(Unreadable());
+  }
+  const LeaseId id(request.leasetimetoliverequest().id());
+  const bool keys = request.leasetimetoliverequest().keys();
+  const auto write = [id](const Reply& reply) -> CallAnswer {
+    if (reply.error == Error::kLeaderChanged) {
+      return TextAnswer(kHttpInternalError, "not a primary lessor");
+    }
+    if (reply.error != Error::kOk) {
+      return LeaseError(reply.error);
+    }
+    const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
+    return result.ttl_s < 0 ? TextAnswer(kHttpNotFound, "lease not found")
+                            : CallAnswer{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
+  };
+  member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
+                                    AnswerWith(std::move(done), write));
+}
+
+CallAnswer PeerCalls::GiveStore(std::string_view body) {
+  const std::optional<StoreRequest> request = DecodeStoreRequest(body);
+  if (!request || member_.Members()->Find(request->member) == nullptr) {
+    return Unreadable();
+  }
+  return member_.GiveStore(*request) ? CallAnswer{kHttpAccepted}
+                                     : TextAnswer(kHttpUnavailable, "this member is behind itself");
+}
+
+void PeerCalls::DowngradeEnabled(Done done) {
+  const auto write = [&member = member_](const Reply& reply) -> CallAnswer {
+    if (reply.error != Error::kOk) {
+      return TextAnswer(kHttpInternalError,
+                        "failed linearized read: etcdserver: request timed out");
+    }
+    return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};
+  };
+  member_.ReadBarrier(AnswerWith(std::move(done), write));
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,91 @@
+#include "member/server/peer_host.h"
+
+#include <utility>
+
+#include "base/common/log.h"
+#include "member/server/peer_messages.h"
+
+namespace mainstay::server {
+
+bool PeerHost::Accept(const Status& checked, MemberId from) {
+  if (checked.ok()) {
+    return true;
+  }
+  if (const uint64_t count = ++refused_; count <= 100 || count % 10'000 == 0) {
+    MS_LOG(kWarn, "dropped a malformed Raft message")
+        .Hex("from", from.value())
+        .Unsigned("dropped", count)
+        .Error(Message(checked));
+  }
+  return false;
+}
+
+bool PeerHost::OnMessage(raft::Message message) {
+  if (Refuses(message.from) || !Accept(CheckPeerMessage(message), message.from)) {
+    return true;
+  }
+  if (message.type == raft::MessageType::kProp) {
+    // One message carries the proposals of many clients: only the bad ones are dropped.
+    size_t kept = 0;
+    for (raft::Entry& entry : message.entries) {
+      if (Accept(AdmitPeerProposal(p_.cluster, &entry), message.from)) {
+        std::swap(message.entries[kept++], entry);
+      }
+    }
+    if (kept == 0) {
+      return true;
+    }
+    message.entries.resize(kept);
+  }
+  return !p_.log_repair.Admit(message) || p_.driver.Step(std::move(message));
+}
+
+StatusOr<std::unique_ptr<transport::ImageSink>> PeerHost::OnSnapshot(raft::Message message,
+                                                                     transport::ImageForm form) {
+  if (Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
+    return checked;
+  }
+  return p_.snapshots_in.Begin(std::move(message), form);
+}
+
+void PeerHost::OnSnapshotSent(MemberId to, bool ok) {
+  p_.snapshots_out.Sent(to, ok);
+  p_.driver.Report({ok ? PeerReport::Kind::kSnapshotSent : PeerReport::Kind::kSnapshotFailed, to});
+}
+
+void PeerHost::OnUnreachable(MemberId peer) {
+  p_.driver.Report({PeerReport::Kind::kUnreachable, peer});
+}
+
+void PeerHost::OnConnected(MemberId peer) {
+  p_.driver.Report({PeerReport::Kind::kConnected, peer});
+}
+
+void PeerHost::OnDisconnected(MemberId peer) {
+  p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
+}
+
+// One member's word is not enough: it may have been started with --force-new-cluster. A real removal
+// is known to so many that the rest are no majority.
+void PeerHost::OnRemoved(MemberId by) {
+  if (Refuses(by)) {
+    return;  // It speaks of another history.
+  }
+  if (removed_by_.insert(by).second) {
+    MS_LOG(kWarn, "a member of the cluster says that this one was removed from it")
+        .Hex("remote-peer-id", by.value());
+  }
+  if (p_.shared.repair.store_ok() &&
+      p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
+    return;  // the members are not known yet; the link is refused again soon
+  }
+  std::vector<MemberId> voters = p_.cluster.view()->Voters();
+  const size_t quorum = voters.size() / 2 + 1;
+  const size_t refusing =
+      std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
+  if (voters.size() < quorum && (refusing > 0 || p_.shared.repair.log() == LogPhase::kWhole)) {
+    p_.removed();
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,66 @@
+// server::PeerHost: what other members may ask of this one.
+//
+// Role        Called by the links (member/transport/peers.h); hands messages to RaftDriver.
+// Threads     As transport::Host says; nothing here blocks.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <set>
+
+#include "member/repair/history_guard.h"
+#include "member/repair/log_repair.h"
+#include "member/replication/raft_driver.h"
+#include "member/replication/snapshot_receiver.h"
+#include "member/replication/snapshot_sender.h"
+#include "member/server/peer_calls.h"
+#include "member/transport/peers.h"
+#include "store/membership/cluster.h"
+
+namespace mainstay::server {
+
+class PeerHost : public transport::Host {
+ public:
+  struct Params {
+    RaftDriver& driver;
+    SnapshotSender& snapshots_out;
+    SnapshotReceiver& snapshots_in;
+    PeerCalls calls;
+    LogRepair& log_repair;
+    HistoryGuard& history;
+    const SharedState& shared;
+    const membership::Cluster& cluster;
+    std::function<void()> removed;  // from the cluster, as enough other members say
+  };
+  explicit PeerHost(Params params) : p_(std::move(params)) {}
+
+  std::string HistoryClaimFor(MemberId peer) const override { return p_.history.ClaimFor(peer); }
+  Status AdmitHistory(MemberId peer, std::string_view claim) override {
+    return p_.history.Admit(peer, claim);
+  }
+  bool Refuses(MemberId peer) const override { return p_.history.Refuses(peer); }
+  bool OnMessage(raft::Message message) override;
+  StatusOr<std::unique_ptr<transport::ImageSink>> OnSnapshot(raft::Message message,
+                                                             transport::ImageForm form) override;
+  void OnSnapshotSent(MemberId to, bool ok) override;
+  void OnUnreachable(MemberId peer) override;
+  void OnConnected(MemberId peer) override;
+  void OnDisconnected(MemberId peer) override;
+  void OnRemoved(MemberId by) override;
+  void OnCall(MemberId from,
+              transport::Call call,
+              absl::AnyInvocable<void(transport::CallAnswer)> done) override {
+    p_.calls.Answer(from, call, std::move(done));
+  }
+
+ private:
+  // True if `checked` is OK; otherwise logs the refusal, at a limited rate.
+  bool Accept(const Status& checked, MemberId from);
+
+  Params p_;
+  std::atomic<uint64_t> refused_{0};
+  std::set<MemberId> removed_by_;  // bounded by the links
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,146 @@
+#include "member/server/peer_messages.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "base/wire/parse.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/request/entry_codec.h"
+#include "member/request/etcd_limits.h"
+#include "member/request/request_kinds.h"
+#include "member/state/version.h"
+#include "proto/membershippb/membership.pb.h"
+#include "proto/migrationpb/migration.pb.h"
+#include "raft/codec.h"
+#include "store/membership/member.h"
+#include "store/mvcc/request.h"
+
+namespace mainstay::server {
+namespace {
+
+// A cluster never runs a version above that of one of its members.
+bool IsClusterVersion(const std::string& text) {
+  const std::optional<Version> version = ParseServerVersion(text);
+  return version && version->Full() == text && version >= ParseServerVersion(kClusterVersionMin) &&
+         version <= ParseServerVersion(kServerVersion);
+}
+
+// Repeats the checks that a correct member makes before it proposes.
+bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entry) {
+  switch (static_cast<RequestKind>(entry.kind)) {
+    case RequestKind::kPut: {
+      mvcc::PutRequest put;
+      return mvcc::DecodePut(entry.request, &put) && mvcc::CheckPut(put) == Error::kOk;
+    }
+    case RequestKind::kTxn: {
+      mvcc::TxnRequest txn;
+      return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
+    }
+    case RequestKind::kClusterVersionSet: {
+      membershippb::ClusterVersionSetRequest request;
+      return wire::Parse(entry.request, &request) && IsClusterVersion(request.ver());
+    }
+    case RequestKind::kDowngradeInfoSet: {
+      membershippb::DowngradeInfoSetRequest request;
+      return wire::Parse(entry.request, &request) &&
+             (!request.enabled() || IsClusterVersion(request.ver()));
+    }
+    case RequestKind::kClusterMemberAttrSet: {
+      membershippb::ClusterMemberAttrSetRequest request;
+      return wire::Parse(entry.request, &request) && request.has_member_attributes() &&
+             cluster.view()->members.contains(MemberId(request.member_id()));
+    }
+    case RequestKind::kMigrate: {
+      // etcd panics at this kind of request. Only a cluster that is still empty may take it.
+      migrationpb::StepRequest step;
+      return cluster.migrating() || (wire::Parse(entry.request, &step) &&
+                                     step.action() == migrationpb::StepRequest::AWAIT);
+    }
+    default:
+      return CheckEtcdLimits(static_cast<RequestKind>(entry.kind), entry.request) == Error::kOk;
+  }
+}
+
+Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
+  // A ConfChangeV2 would change the voters without the membership. Neither server proposes one.
+  StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry->data);
+  if (entry->type != raft::EntryType::kConfChange || !change.ok()) {
+    return InvalidArgument("the entry is not a ConfChange");
+  }
+  if (change->type != raft::ConfChangeType::kRemoveNode) {
+    const auto context = membership::ChangeContextFromJson(change->context.view());
+    if (!context.ok() || context->member.id != change->node_id ||
+        (change->node_id == MemberId(0) && change->type != raft::ConfChangeType::kUpdateNode)) {
+      return InvalidArgument("the ConfChange does not describe its member");
+    }
+    // An etcd member proposes an update without checking its URLs, and all etcd members panic at it.
+    if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
+      MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
+    }
+    // Go reads JSON with duplicate or differently capitalized keys in another way than we do.
+    change->context = Buffer::Copy(membership::ChangeContextToJson(*context));
+  } else if (cluster.view()->IsOnlyVoter(change->node_id)) {
+    return InvalidArgument("the ConfChange removes the only voter");
+  }
+  entry->data = raft::EncodeConfChange(*change);
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+Status CheckPeerMessage(const raft::Message& message) {
+  const raft::EntryId snapshot = message.snapshot ? message.snapshot->meta.id() : raft::EntryId{};
+  if (std::max({message.term.value(), message.log_term.value(), message.index.value(),
+                message.commit.value(), message.reject_hint.value(), snapshot.term.value(),
+                snapshot.index.value()}) >= kPeerCounterMax) {
+    return InvalidArgument("a term or an index is out of range");
+  }
+  // A store that is sent outside Raft has no term.
+  if (message.term != Term(0) && snapshot.term > message.term) {
+    return InvalidArgument("the snapshot is from a later term than its sender");
+  }
+  const bool forwarded =
+      message.type == raft::MessageType::kProp || message.type == raft::MessageType::kReadIndex;
+  if (forwarded && (message.entries.empty() || message.term != Term(0))) {
+    return InvalidArgument("a forwarded request has a term, or no entry");
+  }
+  for (const raft::Entry& entry : message.entries) {
+    if (entry.data.size() > kPeerEntryBytesMax) {
+      return InvalidArgument("an entry is too large for the log");
+    }
+    if (entry.is_conf_change() && !raft::DecodeChangeOf(entry).ok()) {
+      return InvalidArgument("a configuration change is malformed");
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry) {
+  if (entry->is_conf_change()) {
+    return AdmitConfChange(cluster, entry);
+  }
+  // A v2 request stays as it is: the 3.5 member that waits for it cannot use another kind's answer.
+  const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
+  if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
+    return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");
+  }
+  const wire::Form form =
+      is_v2 ? wire::Form::kCanonical : EntrySchema().Inspect(entry->data.view());
+  if (!wire::Readable(form)) {
+    return InvalidArgument("the entry is not an InternalRaftRequest");
+  }
+  if (form == wire::Form::kIrregular) {
+    entry->data = wire::Canonicalize(EntrySchema(), entry->data.view());
+  }
+  DecodedEntry decoded;
+  if (!DecodeAnyEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
+    return InvalidArgument("the entry has no id, or no request that this version knows");
+  }
+  if (!IsValidRequest(cluster, decoded)) {
+    return InvalidArgument("invalid " + std::string(RequestTypeName(decoded.kind)) + " request");
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::server

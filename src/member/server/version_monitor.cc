@@ -1,0 +1,135 @@
+#include "member/server/version_monitor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/http_status.h"
+#include "base/common/json.h"
+#include "base/common/log.h"
+#include "member/datadir/etcd_v2.h"
+
+namespace mainstay::server {
+namespace {
+
+// etcd's period, and a shorter one until there is a version at all.
+constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
+constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
+constexpr std::chrono::nanoseconds kAnswerTimeMax = std::chrono::seconds(3);
+constexpr std::chrono::nanoseconds kAnswersAgeMax = 2 * kAnswerTimeMax;
+// At the first start members come up one after the other. etcd settles for the lowest version there
+// is when one is missing, and raises it later; this waits for so many rounds first.
+constexpr int kUnknownRoundsMax = 5;
+
+std::optional<Version> ReadVersion(const transport::CallAnswer& answer) {
+  const std::string text = Json(answer.body)["etcdserver"].String();
+  return answer.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
+}
+
+}  // namespace
+
+void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
+  next_round_ = now + (cluster.cluster_version.empty() ? kFirstPeriod : kPeriod);
+  Round round;
+  round.began = now;
+  uint64_t number = 0;
+  std::vector<MemberId> others;
+  round.answers[p_.self] = ParseServerVersion(kServerVersion);
+  for (const auto& [id, member] : cluster.members) {
+    if (id == p_.self) {
+      continue;
+    }
+    if (p_.peers == nullptr) {
+      round.answers[id] = std::nullopt;
+    } else {
+      others.push_back(id);
+    }
+  }
+  round.asked = round.answers.size() + others.size();
+  {
+    MutexLock lock(mu_);
+    number = ++round_;
+    open_ = std::move(round);
+  }
+  for (const MemberId id : others) {
+    p_.peers->Ask(id, {"GET", "/version"}, kAnswerTimeMax,
+                  [this, number, id](const StatusOr<transport::CallAnswer>& answer) {
+                    OnAnswer(number, id, answer);
+                  });
+  }
+}
+
+void VersionMonitor::OnAnswer(uint64_t round,
+                              MemberId from,
+                              const StatusOr<transport::CallAnswer>& answer) {
+  const std::optional<Version> version = answer.ok() ? ReadVersion(*answer) : std::nullopt;
+  if (!version) {
+    MS_LOG(kWarn, "failed to get version").Hex("remote-member-id", from.value());
+  }
+  MutexLock lock(mu_);
+  if (round == round_ && open_) {
+    open_->answers[from] = version;
+    if (open_->answers.size() == open_->asked) {
+      p_.shared.timer.Wake();
+    }
+  }
+}
+
+// An old one is of an earlier leadership: its answers may not hold any more.
+bool VersionMonitor::RoundRuns(MonoTime now) const {
+  MutexLock lock(mu_);
+  return open_ && now - open_->began < kAnswersAgeMax;
+}
+
+void VersionMonitor::Observe(const membership::View& cluster) {
+  if (const auto target = cluster.downgrade.enabled
+                              ? ParseServerVersion(cluster.downgrade.target_version)
+                              : std::nullopt) {
+    before_downgrade_ = {target->major, target->minor + 1};
+  }
+}
+
+// A cluster that came from an older etcd keeps its version, so that this etcd can return (D57).
+Version VersionMonitor::HoldBack(Version current, Version possible) {
+  const Version found = std::max(current, before_downgrade_);
+  if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
+    return possible;
+  }
+  if (!std::exchange(logged_holding_, true)) {
+    MS_LOG(kInfo, "the cluster version stays as it was found; --raise-cluster-version raises it")
+        .Str("cluster-version", current.Short())
+        .Str("possible-version", possible.Short());
+  }
+  return found;
+}
+
+std::optional<std::string> VersionMonitor::Next(const membership::View& cluster, MonoTime now) {
+  if (now >= next_round_ && !RoundRuns(now)) {
+    Begin(cluster, now);
+  }
+  std::optional<Round> done;
+  {
+    MutexLock lock(mu_);
+    if (!open_ || open_->answers.size() < open_->asked) {
+      return std::nullopt;
+    }
+    done.swap(open_);
+  }
+  std::optional<Version> lowest = ParseServerVersion(kServerVersion);
+  for (const auto& [id, version] : done->answers) {
+    lowest = version && lowest ? std::min(lowest, version) : std::nullopt;
+  }
+  const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
+  if (!current && !lowest && ++unknown_rounds_ < kUnknownRoundsMax) {
+    return std::nullopt;
+  }
+  if (current && lowest) {
+    lowest = HoldBack(*current, *lowest);
+  }
+  const std::optional<Version> next = DecideClusterVersion(
+      current, lowest,
+      cluster.downgrade.enabled ? ParseServerVersion(cluster.downgrade.target_version)
+                                : std::nullopt);
+  return next ? std::optional(next->Full()) : std::nullopt;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,146 @@
+#include "member/state/logins.h"
+
+#include <cstring>
+#include <utility>
+
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "store/auth/password.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr std::string_view kLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+constexpr std::string_view kBearer = "Bearer ";
+
+std::string_view WithoutBearer(std::string_view token) {
+  return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
+}
+
+// A provisional JWT names its user as NAME, this mark, and the fingerprint of the password hash.
+// No such user exists in another cluster that trusts the same signing key.
+constexpr std::string_view kProvisionalMark = "#migration:";
+
+// Returns NAME if `claimed` is a provisional name whose password hash is current, else `claimed`.
+std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
+  const size_t mark = claimed.rfind(kProvisionalMark);
+  if (mark == std::string::npos) {
+    return claimed;
+  }
+  const std::shared_ptr<const auth::View> view = users.view();
+  const auth::Account* const account = view->Find(claimed.substr(0, mark));
+  const bool current = account != nullptr && claimed.substr(mark + kProvisionalMark.size()) ==
+                                                 auth::Fingerprint(account->user.password);
+  return current ? claimed.substr(0, mark) : claimed;
+}
+
+std::string ClaimedName(const Logins::Login& login) {
+  return login.provisional
+             ? login.user + std::string(kProvisionalMark) + auth::Fingerprint(login.password_hash)
+             : login.user;
+}
+
+}  // namespace
+
+Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
+  if (!credentials.token.has_value()) {
+    if (credentials.certificate.has_value()) {
+      who->username = *credentials.certificate;
+      who->auth_revision = users_.view()->revision;
+    }
+    return Error::kOk;
+  }
+  const std::string_view token = WithoutBearer(*credentials.token);
+  if (options_.tokens == TokenKind::kJwt) {
+    std::optional<auth::Jwt::Claims> claims = options_.jwt->Verify(token, clock_.WallNow());
+    if (claims.has_value()) {
+      who->username = ResolveProvisionalName(std::move(claims->user), users_);
+      who->auth_revision = claims->revision;
+      return Error::kOk;
+    }
+  } else if (const auto simple = auth::ParseToken(token); simple.has_value()) {
+    if (std::optional<std::string> user = tokens_.Use(simple->letters, clock_.Now())) {
+      who->username = *std::move(user);
+      who->auth_revision = users_.view()->revision;
+      return Error::kOk;
+    }
+  }
+  MS_LOG(kWarn, "invalid auth token").Str("remote-addr", who->client_address);
+  return Error::kInvalidAuthToken;
+}
+
+bool Logins::MayKnowLater(std::string_view token) {
+  if (options_.tokens != TokenKind::kSimple) {
+    return false;
+  }
+  const auto simple = auth::ParseToken(WithoutBearer(token));
+  return simple.has_value() && !tokens_.Use(simple->letters, clock_.Now());
+}
+
+ErrorOr<Logins::Login> Logins::Prepare(std::string_view user) {
+  const std::shared_ptr<const auth::View> view = users_.view();
+  if (!view->enabled) {
+    return Error::kAuthNotEnabled;
+  }
+  const auth::Account* const account = view->Find(user);
+  if (account == nullptr) {
+    return Error::kAuthFailed;
+  }
+  if (account->user.no_password.value_or(false)) {
+    return Error::kNoPasswordUser;
+  }
+  Login login{std::string(user), account->user.password, view->revision, {}};
+  if (options_.tokens == TokenKind::kSimple) {
+    for (size_t i = 0; i < auth::kTokenLetters; ++i) {
+      login.letters.push_back(kLetters[random_.Below(kLetters.size())]);
+    }
+  }
+  return login;
+}
+
+bool Logins::IsPassword(std::string_view password, const Login& login) {
+  return auth::IsPassword(password, login.password_hash);
+}
+
+ErrorOr<std::string> Logins::HashPassword(std::string_view password) {
+  auth::Salt salt;
+  for (size_t at = 0; at < salt.size(); at += sizeof(uint64_t)) {
+    const uint64_t random = random_.Next64();
+    std::memcpy(salt.data() + at, &random, sizeof random);
+  }
+  ErrorOr<std::string> hash = auth::HashPassword(password, options_.bcrypt_cost, salt);
+  if (!hash.ok()) {
+    return hash.error();
+  }
+  return ToBase64(*hash);
+}
+
+// etcd names the place in the log before the login's own.
+ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& result) {
+  switch (options_.tokens) {
+    case TokenKind::kSimple:
+      return login.letters + "." + std::to_string(result.index.value() - 1);
+    case TokenKind::kJwt:
+      return options_.jwt->Sign({ClaimedName(login), result.auth_revision}, clock_.WallNow());
+    case TokenKind::kNone:
+      break;
+  }
+  return Error::kAuthFailed;
+}
+
+ErrorOr<LoginResult> Logins::Apply(std::string_view user, std::string_view letters, Index index) {
+  const std::shared_ptr<const auth::View> view = users_.view();
+  if (!view->enabled) {
+    return Error::kAuthNotEnabled;
+  }
+  const auth::Account* const account = view->Find(user);
+  if (account == nullptr || account->user.no_password.value_or(false)) {
+    return Error::kAuthFailed;
+  }
+  if (options_.tokens == TokenKind::kSimple && !letters.empty()) {
+    tokens_.Add(std::string(letters), std::string(user), clock_.Now());
+  }
+  return LoginResult{index, view->revision};
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,301 @@
+#include "member/takeover/etcd_dir.h"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <set>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "base/wire/parse.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/datadir/log_salvage.h"
+#include "member/request/entry_codec.h"
+#include "member/request/request_kinds.h"
+#include "member/takeover/etcd_log.h"
+#include "proto/membershippb/membership.pb.h"
+#include "raft/codec.h"
+#include "store/membership/rows.h"
+#include "store/snapshot/bolt_reader.h"
+
+namespace mainstay::takeover {
+namespace {
+
+using server::RequestKind;
+using server::V2Request;
+
+struct DatabaseHead {
+  std::string path;
+  raft::EntryId applied;
+  bool has_storage_version = false;  // since 3.6
+  membership::View cluster;
+};
+
+StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+  DatabaseHead head;
+  head.path = path;
+  membership::Cluster cluster(membership::Cluster::Options{});
+  const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+    if (bucket == membership::kMembersBucket || bucket == membership::kRemovedBucket ||
+        bucket == membership::kClusterBucket) {
+      return cluster.LoadRow(bucket, key, value);
+    }
+    if (bucket != server::kMetaBucket) {
+      return absl::OkStatus();
+    }
+    // The import refuses numbers of another length.
+    if (key == "consistent_index" && value.size() == sizeof(uint64_t)) {
+      head.applied.index = Index(LoadBE64(value.data()));
+    } else if (key == "term" && value.size() == sizeof(uint64_t)) {
+      head.applied.term = Term(LoadBE64(value.data()));
+    } else if (key == server::kStorageVersionKey) {
+      head.has_storage_version = true;
+    }
+    return absl::OkStatus();
+  };
+  StatusOr<snapshot::BoltReader> reader = snapshot::BoltReader::Open(*file);
+  const Status read =
+      reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, row, "key")
+                  : reader.status();
+  if (!read.ok()) {
+    return DataLoss(fmt::format("{}: {}", path, Message(read)));
+  }
+  if (head.applied.index > Index(0) && head.applied.term == Term(0)) {
+    return FailedPrecondition(
+        path + " was written by etcd 3.4 or older; upgrade the cluster to etcd 3.5 first");
+  }
+  head.cluster = *cluster.view();
+  return head;
+}
+
+StatusOr<DatabaseHead> FindDatabase(FileSystem& files, const std::string& dir, Index snapshot) {
+  MS_ASSIGN_OR_RETURN(DatabaseHead head, ReadDatabaseHead(files, dir + kEtcdDatabase));
+  const std::string received = fmt::format("{}/{:016x}.snap.db", dir, snapshot.value());
+  if (head.applied.index < snapshot && files.Exists(received)) {
+    return ReadDatabaseHead(files, received);
+  }
+  return head;
+}
+
+bool ConcernsCluster(const raft::Entry& entry) {
+  if (entry.is_conf_change() ||
+      server::ReadV2Request(entry.data.view()).kind != V2Request::Kind::kNone) {
+    return true;
+  }
+  for (WireReader r(entry.data.view()); r.Next();) {
+    if (r.field() == static_cast<uint32_t>(RequestKind::kClusterVersionSet) ||
+        r.field() == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
+      return true;
+    }
+  }
+  return false;
+}
+
+// Does to `cluster` what the entry does. Fails if Mainstay could not apply the entry.
+Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
+  backend::WriteBatch unused;
+  if (entry.type == raft::EntryType::kConfChange) {
+    MS_ASSIGN_OR_RETURN(const raft::ConfChange logged, raft::DecodeConfChange(entry.data));
+    const membership::Change change{static_cast<membership::ChangeType>(logged.type),
+                                    logged.node_id, logged.context.view()};
+    if (cluster.Validate(change) == Error::kOk) {  // refused changes are in the log too
+      cluster.Apply(change, unused);
+    }
+    return absl::OkStatus();
+  }
+  if (entry.data.empty()) {
+    return absl::OkStatus();
+  }
+  if (server::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
+    return absl::OkStatus();  // CheckV2Data() decides about it.
+  }
+  server::DecodedEntry request;
+  if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
+      !request.supported) {
+    return FailedPrecondition(fmt::format(
+        "log entry {} holds a request that this version cannot apply", entry.index.value()));
+  }
+  const auto kind = static_cast<RequestKind>(request.kind);
+  if (membershippb::ClusterVersionSetRequest set;
+      kind == RequestKind::kClusterVersionSet && wire::Parse(request.request, &set)) {
+    cluster.SetClusterVersion(set.ver(), unused);
+  }
+  if (membershippb::ClusterMemberAttrSetRequest set;
+      kind == RequestKind::kClusterMemberAttrSet && wire::Parse(request.request, &set)) {
+    const auto& urls = set.member_attributes().client_urls();
+    // The attributes of a removed member are skipped, as in etcd.
+    (void)cluster.SetAttributes(MemberId(set.member_id()), set.member_attributes().name(),
+                                {urls.begin(), urls.end()}, unused);
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<membership::View> ClusterAfter(const membership::View& before,
+                                        std::span<const raft::Entry> entries,
+                                        const server::Options& options) {
+  membership::Cluster cluster({.learners_max = options.learners_max});
+  cluster.Adopt(before);
+  for (const raft::Entry& entry : entries) {
+    MS_RETURN_IF_ERROR(ReplayOnCluster(entry, cluster));
+  }
+  return *cluster.view();
+}
+
+// `keys` are the v2 keys before `entries`. Fails if any are left after them, unless `policy` allows
+// it.
+Status CheckV2Data(std::set<std::string> keys,
+                   std::span<const raft::Entry> entries,
+                   Index commit,
+                   V2Data policy) {
+  for (const raft::Entry& entry : entries) {
+    const V2Request v2 =
+        entry.is_conf_change() ? V2Request() : server::ReadV2Request(entry.data.view());
+    if (v2.kind == V2Request::Kind::kClientData) {
+      keys.insert(v2.path);
+    } else if (v2.removes != V2Request::Removes::kNothing && entry.index <= commit) {
+      keys.erase(v2.path);
+      if (v2.removes == V2Request::Removes::kTree) {
+        keys.erase(keys.lower_bound(v2.path + '/'), keys.lower_bound(v2.path + char{'/' + 1}));
+      }
+    }
+  }
+  if (keys.empty()) {
+    return absl::OkStatus();
+  }
+  if (policy == V2Data::kRefuse) {
+    return FailedPrecondition(fmt::format(
+        "it holds v2 data, such as the key {}, and Mainstay has no v2 API; delete the v2 keys with "
+        "etcd, or leave them behind with --v2-deprecation=write-only-skip-check",
+        *keys.begin()));
+  }
+  MS_LOG(kWarn, "v2 keys are not taken over; they stay only in the kept files of etcd")
+      .Unsigned("count", keys.size())
+      .Str("first-key", *keys.begin());
+  return absl::OkStatus();
+}
+
+// A member that counts other voters than its peers do could split the cluster.
+Status CheckMembers(const membership::View& cluster,
+                    const raft::ConfState& at_snapshot,
+                    std::span<const raft::Entry> since) {
+  std::set<MemberId> known(at_snapshot.voters.begin(), at_snapshot.voters.end());
+  known.insert(at_snapshot.learners.begin(), at_snapshot.learners.end());
+  const auto disagree = [](MemberId id) {
+    return DataLoss(fmt::format("the database and the log disagree about member {:x}", id.value()));
+  };
+  for (const MemberId id : known) {
+    if (!cluster.members.contains(id) && !cluster.removed.contains(id)) {
+      return disagree(id);
+    }
+  }
+  for (const raft::Entry& entry : since) {
+    if (entry.is_conf_change()) {
+      MS_ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data));
+      known.insert(change.node_id);
+    }
+  }
+  for (const auto& [id, member] : cluster.members) {
+    if (!known.contains(id) ||
+        (member.is_learner &&
+         std::count(at_snapshot.voters.begin(), at_snapshot.voters.end(), id) > 0)) {
+      return disagree(id);
+    }
+  }
+  return absl::OkStatus();
+}
+
+// `cluster` is what it will be at the end of the log.
+Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const std::string& name) {
+  const std::optional<Version> version = ParseServerVersion(cluster.cluster_version);
+  // The lowest version stands for "not all members have been seen yet".
+  if (version && cluster.cluster_version != server::kClusterVersionMin &&
+      (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion))) {
+    return FailedPrecondition(
+        fmt::format("the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7",
+                    version->Short()));
+  }
+  if (log.identity.instance != 0) {
+    return FailedPrecondition("the log in " + log.dir +
+                              " was written by Mainstay and not by etcd; check --wal-dir");
+  }
+  // The database does not say whose it is, so only the name can give away a neighbour's log.
+  const membership::Member* const self = cluster.Find(log.identity.member);
+  for (const auto& [id, member] : cluster.members) {
+    if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
+      return FailedPrecondition(
+          fmt::format("the log in {} belongs to member {}, not to {}; check --name and --wal-dir",
+                      log.dir, self->name, name));
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
+                                 const server::DataDir& dir,
+                                 const server::Options& options,
+                                 V2Data v2_data) {
+  const std::string snap_dir = dir.member + server::kSnapDir;
+  MS_ASSIGN_OR_RETURN(const EtcdLog log, ScanEtcdLog(files, dir.wal));
+  MS_ASSIGN_OR_RETURN(const DatabaseHead head, FindDatabase(files, snap_dir, log.snapshot.index));
+  const raft::EntryId applied = head.applied;
+  MS_ASSIGN_OR_RETURN(const std::vector<raft::Entry> entries,
+                      ReadEtcdEntries(files, log, [&](const raft::Entry& entry) {
+                        return entry.index > applied.index || ConcernsCluster(entry);
+                      }));
+  MS_RETURN_IF_ERROR(
+      server::CheckLogFitsStore(log.snapshot.id(), entries, log.hard_state.commit, applied));
+  const auto stored = std::span(entries).first(applied.index - log.snapshot.index);
+  const auto pending = std::span(entries).subspan(stored.size());
+
+  EtcdMember out;
+  out.database = head.path;
+  out.cluster = head.cluster;
+  std::set<std::string> v2_keys;
+  if (!head.has_storage_version) {
+    // etcd 3.5 goes by its v2 store. Its database may keep removed members and miss promotions.
+    membership::View at_snapshot;
+    if (log.snapshot.index > Index(0)) {
+      MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
+      MS_ASSIGN_OR_RETURN(at_snapshot, server::DecodeV2Store(v2_store.view(), &v2_keys));
+    }
+    MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
+  }
+  // Since etcd 3.6, nothing can read the v2 keys that were applied before.
+  MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
+                                 std::max(log.hard_state.commit, applied.index), v2_data));
+  // A snapshot record that etcd 3.4 left has no configuration.
+  if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
+    MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));
+  }
+  MS_ASSIGN_OR_RETURN(const membership::View at_end, ClusterAfter(out.cluster, pending, options));
+  MS_RETURN_IF_ERROR(CheckCanServe(at_end, log, options.name));
+
+  out.log.metadata = log.identity;
+  // Not the database's own confState: after `etcdutl snapshot restore` that names the old cluster.
+  out.log.snapshot = {{out.cluster.Voters(), out.cluster.Learners()}, applied.index, applied.term};
+  out.log.entries.assign(pending.begin(), pending.end());
+  out.log.hard_state = log.hard_state;
+  // etcd does not sync a commit index that moves alone.
+  out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
+  // It writes entries before the hard state of their term, and answers only after both.
+  if (!entries.empty() && entries.back().term > log.hard_state.term) {
+    if (out.log.hard_state.commit == Index(0)) {
+      out.log.entries.clear();  // a first start, which is made again
+    } else {
+      out.log.hard_state.term = entries.back().term;
+      out.log.hard_state.vote = raft::kNoMember;
+    }
+  }
+  return out;
+}
+
+}  // namespace mainstay::takeover

@@ -1,0 +1,186 @@
+#include "member/takeover/etcd_log.h"
+
+#include <memory>
+#include <optional>
+#include <span>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "proto/snappb/snap.pb.h"
+#include "raft/codec.h"
+#include "store/wal/frame_reader.h"
+
+namespace mainstay::takeover {
+namespace {
+
+constexpr uint64_t kSnapFileBytesMax = 256 << 20;
+
+using RecordVisitor = std::function<Status(const wal::FrameView&)>;
+
+// Where the frame at `offset` would end if it were whole.
+StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
+  constexpr uint64_t kLengthMask = (uint64_t{1} << 56) - 1;
+  std::string word;
+  MS_RETURN_IF_ERROR(file.ReadAt(offset, sizeof(uint64_t), &word));
+  word.resize(sizeof(uint64_t));
+  return offset + word.size() + (LoadLE<uint64_t>(word.data()) & kLengthMask);
+}
+
+// etcd cuts its log at the first sector of zeros, even if acknowledged entries follow.
+Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, bool is_last) {
+  if (end == wal::FrameResult::kBad || (end == wal::FrameResult::kTorn && !is_last)) {
+    return DataLoss("walpb: crc mismatch");
+  }
+  if (offset == 0) {
+    return DataLoss("the head of the segment is missing");
+  }
+  if (end == wal::FrameResult::kTorn) {
+    MS_ASSIGN_OR_RETURN(offset, EndOfTornFrame(file, offset));
+  }
+  MS_ASSIGN_OR_RETURN(const uint64_t data_end, wal::EndOfData(file, offset));
+  return data_end == offset ? absl::OkStatus()
+                            : DataLoss("the log has a hole, and records follow it");
+}
+
+Status ForEachRecord(FileSystem& files,
+                     const std::string& dir,
+                     std::span<const wal::Segment> segments,
+                     const RecordVisitor& visit) {
+  uint32_t crc = 0;
+  for (size_t i = 0; i < segments.size(); ++i) {
+    const std::string path = dir + "/" + segments[i].name;
+    if (i > 0 && segments[i].sequence != segments[i - 1].sequence + 1) {
+      return DataLoss("the segment before " + path + " is missing");
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+    wal::FrameReader frames(*file, 0, &crc);
+    for (auto result = wal::FrameResult::kFrame; result == wal::FrameResult::kFrame;) {
+      const uint64_t offset = frames.offset();
+      wal::FrameView frame;
+      MS_ASSIGN_OR_RETURN(result, frames.Next(&frame));
+      Status status;
+      if (result != wal::FrameResult::kFrame) {
+        status = CheckSegmentEnd(*file, offset, result, i + 1 == segments.size());
+      } else if (frame.type != wal::kCrc) {
+        status = visit(frame);
+      } else if (i == 0 && offset == 0) {
+        crc = frame.crc;
+      } else if (frame.crc != crc) {
+        status = DataLoss("the checksum does not continue that of the records before");
+      }
+      if (!status.ok()) {
+        return DataLoss(fmt::format("{} at offset {}: {}", path, offset, Message(status)));
+      }
+    }
+  }
+  return absl::OkStatus();
+}
+
+std::string SnapFilePath(const std::string& dir, raft::EntryId id) {
+  return fmt::format("{}/{:016x}-{:016x}.snap", dir, id.term.value(), id.index.value());
+}
+
+}  // namespace
+
+StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
+  EtcdLog log;
+  log.dir = dir;
+  MS_ASSIGN_OR_RETURN(log.segments, wal::ListSegments(files, dir));
+  std::vector<raft::SnapshotMeta> snapshots;
+  const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
+    if (record.type == wal::kMetadata) {
+      const std::optional<wal::Metadata> identity = wal::DecodeMetadata(record.data);
+      if (!identity || (log.identity.member != MemberId(0) && *identity != log.identity)) {
+        return DataLoss("the metadata is not that of this member");
+      }
+      log.identity = *identity;
+    } else if (record.type == wal::kState) {
+      MS_ASSIGN_OR_RETURN(log.hard_state, raft::DecodeHardState(record.data));
+    } else if (record.type == wal::kSnapshot) {
+      MS_ASSIGN_OR_RETURN(snapshots.emplace_back(), wal::DecodeSnapshotRecord(record.data));
+    } else if (record.type != wal::kEntry) {
+      return DataLoss(fmt::format("a record of unknown type {}", record.type));
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(ForEachRecord(files, dir, log.segments, visit));
+  if (log.identity.member == MemberId(0)) {
+    return DataLoss("there is no log in " + dir + "; check --wal-dir");
+  }
+  for (const raft::SnapshotMeta& meta : snapshots) {
+    if (meta.index <= log.hard_state.commit && meta.index > log.snapshot.index) {
+      log.snapshot = meta;
+    }
+  }
+  return log;
+}
+
+StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
+    FileSystem& files,
+    const EtcdLog& log,
+    const std::function<bool(const raft::Entry&)>& needs_data) {
+  const raft::EntryId base = log.snapshot.id();
+  std::vector<raft::Entry> entries;
+  Term term_at_base = base.term;
+  const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
+    if (record.type == wal::kState) {
+      // etcd 3.5 may write committed entries that follow a snapshot before the snapshot's record.
+      MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
+      term_at_base = state.commit > base.index ? base.term : term_at_base;
+    } else if (record.type == wal::kSnapshot) {
+      MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
+      if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
+        entries.clear();  // the leader's snapshot has replaced a log that disagreed with it
+      }
+    }
+    if (record.type != wal::kEntry) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Static(record.data)));
+    if (entry.index <= base.index) {
+      term_at_base = entry.term;
+      entries.clear();  // an entry replaces all that were behind it
+      return absl::OkStatus();
+    }
+    if (entry.index - base.index > entries.size() + 1) {
+      return DataLoss(fmt::format("entries before index {} are missing", entry.index.value()));
+    }
+    entries.resize(entry.index - base.index - 1);
+    entry.data = needs_data(entry) ? Buffer::Copy(entry.data.view()) : Buffer();
+    entries.push_back(std::move(entry));
+    return absl::OkStatus();
+  };
+  size_t first = log.segments.size() - 1;
+  while (first > 0 && log.segments[first].first > base.index) {
+    --first;
+  }
+  MS_RETURN_IF_ERROR(ForEachRecord(files, log.dir, std::span(log.segments).subspan(first), visit));
+  return entries;
+}
+
+StatusOr<Buffer> ReadSnapFile(FileSystem& files, const std::string& dir, raft::EntryId id) {
+  const std::string path = SnapFilePath(dir, id);
+  MS_ASSIGN_OR_RETURN(const std::string bytes, ReadWholeFile(files, path, kSnapFileBytesMax));
+  snappb::snapshot envelope;
+  if (!envelope.ParseFromString(bytes) || envelope.crc() != Crc32c(envelope.data())) {
+    return DataLoss(path + ": snap: crc mismatch");
+  }
+  const StatusOr<raft::Snapshot> snapshot = raft::DecodeSnapshot(Buffer::Copy(envelope.data()));
+  if (!snapshot.ok() || snapshot->meta.id() != id) {
+    return DataLoss(path + " does not hold the snapshot that it is named after");
+  }
+  return snapshot->data;
+}
+
+Status WriteSnapFile(FileSystem& files, const std::string& dir, const raft::Snapshot& snapshot) {
+  snappb::snapshot envelope;
+  raft::AppendSnapshot(envelope.mutable_data(), snapshot);
+  envelope.set_crc(Crc32c(envelope.data()));
+  return WriteFileAtomically(files, SnapFilePath(dir, snapshot.meta.id()),
+                             envelope.SerializeAsString());
+}
+
+}  // namespace mainstay::takeover

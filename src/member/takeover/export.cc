@@ -1,0 +1,301 @@
+#include "member/takeover/export.h"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+#include "base/wire/parse.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/etcd_guard.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/datadir/format_upgrade.h"
+#include "member/datadir/history_file.h"
+#include "member/datadir/log_salvage.h"
+#include "member/datadir/side_state.h"
+#include "member/request/entry_codec.h"
+#include "member/request/request_kinds.h"
+#include "member/takeover/etcd_dir.h"
+#include "member/takeover/etcd_log.h"
+#include "member/takeover/swap.h"
+#include "member/takeover/takeover.h"
+#include "proto/membershippb/membership.pb.h"
+#include "store/membership/rows.h"
+#include "store/snapshot/export.h"
+
+namespace mainstay::takeover {
+namespace {
+
+// Mainstay's files after an export in place: in member/, and in the folder of the log.
+constexpr char kOwnFilesDir[] = "/files.mainstay";
+constexpr char kOwnLogDir[] = "/wal.mainstay";
+
+// Everything that is exported but the keys.
+struct ExportPlan {
+  wal::Contents log;
+  membership::View cluster;
+  snapshot::BucketRows rows;
+};
+
+// Makes the checks of a start. etcd could not tell that something is missing, and would vote.
+StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
+                                       const server::DataDir& dir,
+                                       const backend::Backend& store) {
+  const raft::EntryId applied{store.applied().term, store.applied().index};
+  if (dir.log_incomplete) {
+    return DataLoss("the member has lost entries; start it and let it catch up first");
+  }
+  MS_ASSIGN_OR_RETURN(wal::Salvaged found,
+                      wal::Salvage(files, dir.wal, applied.index, {.marks_dir = dir.member}));
+  if (!found.damage.empty()) {
+    return DataLoss(found.damage + "; check --wal-dir");
+  }
+  wal::Contents log = std::move(found);
+  MS_RETURN_IF_ERROR(server::CheckIdentity(dir, dir.wal, log.metadata));
+  if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
+    return DataLoss("the store in " + dir.store + " is older than it has been before");
+  }
+  if (Status fits =
+          server::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
+      !fits.ok()) {
+    return server::PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)
+               ? DataLoss("the member was installing a snapshot; start it once first")
+               : fits;
+  }
+  MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, server::LoadConfState(store));
+  log.snapshot.index = applied.index;
+  log.snapshot.term = applied.term;
+  log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
+  log.metadata.instance = 0;
+  return log;
+}
+
+// Rewrites a normal entry at which etcd `version` would panic, or which it would read otherwise.
+// Returns true if that lowers the cluster version.
+bool AdaptEntry(Version version, raft::Entry* entry) {
+  // A 3.5 member that waits for its own request needs it back as it was.
+  if (version == server::kEtcd35 &&
+      server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
+    return false;
+  }
+  server::DecodedEntry request;
+  if (!server::DecodeAnyEntry(entry->data.view(), &request)) {
+    entry->data = {};  // it has no effect here either (decision D41)
+    return false;
+  }
+  if (membershippb::ClusterVersionSetRequest set;
+      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kClusterVersionSet &&
+      wire::Parse(request.request, &set) && ParseServerVersion(set.ver()) > version) {
+    set.set_ver(version.Full());
+    entry->data = server::EncodeEntry(request.header, request.kind, set.SerializeAsString());
+    return true;
+  }
+  if (membershippb::DowngradeInfoSetRequest set;
+      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
+      wire::Parse(request.request, &set) && set.enabled() &&
+      ParseServerVersion(set.ver()) > version) {
+    entry->data = {};  // etcd does not start below the target of a downgrade either
+    return true;
+  }
+  if (!request.rewritten.empty()) {
+    entry->data = server::EncodeEntry(request.header, request.kind, request.request);
+  }
+  return false;
+}
+
+// etcd does not start below the cluster version. Returns true if that had to be lowered.
+bool AdaptPlan(Version version, ExportPlan* plan) {
+  std::string& cluster_version = plan->cluster.cluster_version;
+  bool lowered = ParseServerVersion(cluster_version) > version;
+  if (lowered) {
+    cluster_version = version.Full();
+    // This also ends a downgrade that was under way.
+    plan->rows[std::string(membership::kClusterBucket)] = {
+        {std::string(membership::kClusterVersionKey), cluster_version}};
+  }
+  auto& meta = plan->rows[std::string(server::kMetaBucket)];
+  meta.erase(std::string(server::kStorageVersionKey));
+  if (ParseServerVersion(cluster_version) > server::kEtcd35) {
+    meta.emplace(server::kStorageVersionKey, cluster_version);
+  }
+  for (raft::Entry& entry : plan->log.entries) {
+    if (!entry.is_conf_change() && AdaptEntry(version, &entry)) {
+      lowered = true;
+    }
+  }
+  return lowered;
+}
+
+bool IsMigrationStep(const raft::Entry& entry) {
+  server::DecodedEntry request;
+  return !entry.is_conf_change() && server::DecodeAnyEntry(entry.data.view(), &request) &&
+         static_cast<server::RequestKind>(request.kind) == server::RequestKind::kMigrate;
+}
+
+Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
+  for (const std::string& name : names) {
+    if (name != "lost+found") {
+      return FailedPrecondition(fmt::format("{} is not empty: it holds {}", dir, name));
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status WriteEtcdMember(FileSystem& files,
+                       backend::Backend& backend,
+                       const ExportPlan& plan,
+                       const std::string& member_dir,
+                       const std::string& wal_dir) {
+  const std::string snap_dir = member_dir + server::kSnapDir;
+  MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
+  MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
+  MS_RETURN_IF_ERROR(
+      snapshot::ExportImage(store->View(), plan.rows, files, snap_dir + kEtcdDatabase));
+  MS_ASSIGN_OR_RETURN(const auto database,
+                      files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
+  MS_RETURN_IF_ERROR(database->DataSync());
+  if (plan.log.snapshot.index > Index(0)) {
+    MS_RETURN_IF_ERROR(WriteSnapFile(
+        files, snap_dir, {plan.log.snapshot, Buffer::Copy(server::EncodeV2Store(plan.cluster))}));
+  }
+  MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
+  // The segment is as long as its records. etcd lets it grow.
+  MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, wal_dir, plan.log, {.segment_bytes = 1}));
+  return files.SyncDir(member_dir);
+}
+
+Status RemoveParts(FileSystem& files, const std::string& part, const std::string& wal_dir) {
+  MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir));
+  return files.RemoveTree(part);
+}
+
+Status WriteOrRemove(FileSystem& files,
+                     backend::Backend& store,
+                     const ExportPlan& plan,
+                     const std::string& part,
+                     const std::string& wal_dir) {
+  MS_RETURN_IF_ERROR(RemoveParts(files, part, wal_dir));
+  Status written = WriteEtcdMember(files, store, plan, part, wal_dir);
+  if (const Status removed = written.ok() ? Status() : RemoveParts(files, part, wal_dir);
+      !removed.ok()) {
+    MS_LOG(kWarn, "failed to remove what was exported in part").Error(Message(removed));
+  }
+  return written;
+}
+
+Status ExportTo(FileSystem& files,
+                backend::Backend& store,
+                const ExportPlan& plan,
+                const std::string& output_dir) {
+  const std::string part = output_dir + server::kRestoringDir;
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
+  MS_RETURN_IF_ERROR(files.Rename(part, output_dir + "/member"));
+  return files.SyncDir(output_dir);
+}
+
+// The mirror of a takeover. Neither member/ nor the log's folder moves: they may be mount points.
+Status ExportInPlace(FileSystem& files,
+                     backend::Backend& store,
+                     const ExportPlan& plan,
+                     const server::DataDir& dir) {
+  const std::string part = dir.member + "/export.part";
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
+  MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
+  MS_RETURN_IF_ERROR(server::KeepEtcdOut(files, dir.member));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, dir.wal + kWaitingLogDir));
+  MS_RETURN_IF_ERROR(server::WriteMemberId(files, part, plan.log.metadata));
+  MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal + kLogFence));
+  MS_RETURN_IF_ERROR(files.SyncDir(dir.wal));
+  return files.Rename(part, dir.member + server::kExportedDir);
+}
+
+// What an earlier takeover kept goes with them, so that the next one finds its places free.
+Status PutOwnFilesAside(FileSystem& files,
+                        const std::string& member_dir,
+                        const std::string& wal_dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
+  for (const std::string& plain : names) {
+    const std::string name = "/" + plain;
+    if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
+        plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
+        name == wal::kSyncedMarkFile || name == server::kOriginFile ||
+        name == server::kHistoryFile || name == kKeptSnapDir) {
+      MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
+    }
+  }
+  MS_ASSIGN_OR_RETURN(const bool log_is_kept, CheckExists(files, wal_dir + kKeptLogDir));
+  return log_is_kept ? MoveDurably(files, kKeptLogDir, wal_dir, wal_dir + kOwnLogDir)
+                     : absl::OkStatus();
+}
+
+}  // namespace
+
+Status ExportEtcdDir(FileSystem& files,
+                     const server::DataDir& dir,
+                     backend::Backend& store,
+                     const ExportOptions& options) {
+  ExportPlan plan;
+  MS_ASSIGN_OR_RETURN(plan.log, LogBehindStore(files, dir, store));
+  MS_ASSIGN_OR_RETURN(plan.rows, server::LoadImageRows(store, nullptr, plan.log.snapshot.id()));
+  MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
+  plan.cluster = *cluster->view();
+  if (plan.cluster.migrating || std::ranges::any_of(plan.log.entries, IsMigrationStep)) {
+    return FailedPrecondition(
+        "etcd cannot apply the steps of mainstayctl migrate that this member's store still lacks; "
+        "after the hand-over, start the member and stop it with SIGTERM");
+  }
+  MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
+  const bool lowered = AdaptPlan(options.version, &plan);
+  if (lowered && known->members.size() != 1 && !options.whole_cluster) {
+    return FailedPrecondition(
+        fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "
+                    "members; lower it with `mainstayctl downgrade enable` first, or stop all "
+                    "members and export each with --whole-cluster",
+                    options.version.Short()));
+  }
+  MS_LOG(kInfo, "exporting a data directory for etcd")
+      .Str("output-dir", options.output_dir)
+      .Hex("cluster-id", plan.log.metadata.cluster.value())
+      .Hex("local-member-id", plan.log.metadata.member.value())
+      .Bool("lowers-cluster-version", lowered)
+      .Unsigned("applied-index", plan.log.snapshot.index.value())
+      .Unsigned("entries-only-in-log", plan.log.entries.size());
+  MS_RETURN_IF_ERROR(server::UpgradeFormat(files, dir, store));
+  return options.output_dir.empty() ? ExportInPlace(files, store, plan, dir)
+                                    : ExportTo(files, store, plan, options.output_dir);
+}
+
+Status FinishExport(FileSystem& files, const server::Options& member) {
+  const std::string member_dir = member.data_dir + "/member";
+  const std::string wal_dir = member.wal_dir.empty() ? member_dir + "/wal" : member.wal_dir;
+  const std::string ready = member_dir + server::kExportedDir;
+  MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + server::kLockFile));
+  MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
+  MS_ASSIGN_OR_RETURN(const auto own, server::ReadMemberId(files, ready));
+  MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
+  MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + server::kSnapDir));
+  const bool is_swapped = !database_waits;
+  if (own ? *own != found : !is_swapped) {
+    return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
+  }
+  if (!is_swapped) {
+    MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
+    MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));
+    MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + server::kSnapDir));
+    MS_RETURN_IF_ERROR(MoveDurably(files, server::kSnapDir, ready, member_dir));
+  }
+  MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + kLogFence));
+  MS_RETURN_IF_ERROR(files.SyncDir(wal_dir));
+  MS_RETURN_IF_ERROR(files.RemoveTree(ready));
+  return files.SyncDir(member_dir);
+}
+
+}  // namespace mainstay::takeover

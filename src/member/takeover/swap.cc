@@ -1,0 +1,39 @@
+#include "member/takeover/swap.h"
+
+#include "member/takeover/etcd_log.h"
+
+namespace mainstay::takeover {
+
+Status MoveDurably(FileSystem& files,
+                   const std::string& name,
+                   const std::string& from,
+                   const std::string& to) {
+  MS_RETURN_IF_ERROR(files.Rename(from + name, to + name));
+  MS_RETURN_IF_ERROR(files.SyncDir(to));
+  return files.SyncDir(from);
+}
+
+StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir) {
+  const std::string aside = wal_dir + kWaitingLogDir;
+  MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files, aside));
+  MS_ASSIGN_OR_RETURN(const EtcdLog log, ScanEtcdLog(files, waiting.empty() ? wal_dir : aside));
+  return log.identity;
+}
+
+// As long as the new segment waits in its own folder, all others are old.
+Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string& kept) {
+  const std::string aside = wal_dir + kWaitingLogDir;
+  MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files, aside));
+  if (!waiting.empty()) {
+    MS_ASSIGN_OR_RETURN(const auto old, wal::ListSegments(files, wal_dir));
+    for (const wal::Segment& segment : old) {
+      MS_RETURN_IF_ERROR(MoveDurably(files, "/" + segment.name, wal_dir, kept));
+    }
+    MS_RETURN_IF_ERROR(files.SyncDir(kept));  // a killed process may have made the last move
+    MS_RETURN_IF_ERROR(MoveDurably(files, "/" + waiting.front().name, aside, wal_dir));
+  }
+  MS_RETURN_IF_ERROR(files.RemoveTree(aside));
+  return files.SyncDir(wal_dir);
+}
+
+}  // namespace mainstay::takeover

@@ -1,0 +1,288 @@
+#include "member/takeover/takeover.h"
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/data_dir.h"
+#include "member/datadir/etcd_guard.h"
+#include "member/datadir/side_state.h"
+#include "member/request/alarms.h"
+#include "member/takeover/etcd_dir.h"
+#include "member/takeover/swap.h"
+#include "store/snapshot/bolt_reader.h"
+#include "store/snapshot/import.h"
+
+namespace mainstay::takeover {
+namespace {
+
+constexpr std::chrono::seconds kProgressPeriod{1};
+constexpr size_t kPrefetchPieceBytes = 1 << 20;
+
+class Takeover {
+ public:
+  Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
+      : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
+
+  StatusOr<bool> IsCommitted() const {
+    MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
+    return converted ? CheckExists(files_, kept_snap_) : false;
+  }
+
+  // Everything up to the commit.
+  Status Convert(V2Data v2_data) {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
+    MS_RETURN_IF_ERROR(CheckNothingIsKept());
+    MS_LOG(kInfo, "taking over the data directory of etcd")
+        .Str("data-dir", options_.data_dir)
+        .Str("wal-dir", dir_.wal);
+    MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
+    etcd.log.metadata.instance = tools_.random.Next64();
+    if (Status status = MakeAndCommit(etcd); !status.ok()) {
+      // A rename that reports an error may have happened all the same.
+      if (const Status cleared = files_.Exists(snap_) ? Clear() : Status(); !cleared.ok()) {
+        MS_LOG(kWarn, "failed to remove the files of the takeover").Error(Message(cleared));
+      }
+      return status;
+    }
+    MS_LOG(kInfo, "converted the data of etcd")
+        .Hex("cluster-id", etcd.log.metadata.cluster.value())
+        .Hex("local-member-id", etcd.log.metadata.member.value())
+        .Str("cluster-version", etcd.cluster.cluster_version)
+        .Unsigned("applied-index", etcd.log.snapshot.index.value())
+        .Unsigned("entries-only-in-log", etcd.log.entries.size())
+        .Unsigned("database-bytes", database_bytes_)
+        .Duration("took", tools_.clock.Now() - began_);
+    return absl::OkStatus();
+  }
+
+  // Everything after the commit. Each step sees from the names whether it is done.
+  Status Finish() {
+    MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
+    MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
+    if (!committed) {
+      return absl::OkStatus();  // another process was faster
+    }
+    MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
+    MS_RETURN_IF_ERROR(CheckLogFolder());
+    MS_ASSIGN_OR_RETURN(const bool guard_waits,
+                        CheckExists(files_, new_member_ + server::kSnapDir));
+    if (guard_waits) {
+      // An etcd that failed to start since the commit has left an empty database here.
+      MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
+      MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
+    }
+    MS_RETURN_IF_ERROR(SwapLogs(files_, dir_.wal, kept_log_));
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files_.List(new_member_));
+    for (const std::string& name : names) {
+      MS_RETURN_IF_ERROR(MoveDurably(files_, "/" + name, new_member_, dir_.member));
+    }
+    MS_RETURN_IF_ERROR(files_.RemoveTree(new_member_));
+    MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
+    MS_LOG(kInfo, "took over the data directory of etcd; its files are kept and no longer used")
+        .Str("kept-database", kept_snap_)
+        .Str("kept-log", kept_log_);
+    return absl::OkStatus();
+  }
+
+ private:
+  // Does not wait for the lock: the takeover would then happen at etcd's next restart, unattended.
+  StatusOr<std::unique_ptr<FileLock>> LockOutEtcd() {
+    const std::string database = snap_ + kEtcdDatabase;
+    // Lock() would create the file.
+    if (const Status found = files_.Open(database, OpenMode::kRead).status(); !found.ok()) {
+      return absl::IsNotFound(found)
+                 ? DataLoss("database file (" + database + ") of the backend is missing")
+                 : found;
+    }
+    StatusOr<std::unique_ptr<FileLock>> lock = files_.Lock(database);
+    if (absl::IsUnavailable(lock.status())) {
+      return InUse(database);
+    }
+    // A running etcd unlocks its database for a moment when it defragments, but keeps its log.
+    MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, dir_.wal));
+    for (const wal::Segment& segment : segments) {
+      const std::string path = dir_.wal + "/" + segment.name;
+      MS_ASSIGN_OR_RETURN(const bool locked, tools_.has_record_lock(path));
+      if (locked) {
+        return InUse(path);
+      }
+    }
+    return lock;
+  }
+
+  static Status InUse(const std::string& path) {
+    return FailedPrecondition(path + " is locked by another process; stop etcd first");
+  }
+
+  Status CheckNothingIsKept() {
+    MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, kept_log_));
+    MS_ASSIGN_OR_RETURN(const bool database_is_kept, CheckExists(files_, kept_snap_));
+    if (!segments.empty() || database_is_kept) {
+      return FailedPrecondition((segments.empty() ? kept_snap_ : kept_log_) +
+                                " is left from an earlier takeover; move it away");
+    }
+    return absl::OkStatus();
+  }
+
+  // REQUIRES: CheckNothingIsKept().
+  Status Clear() {
+    for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
+      MS_RETURN_IF_ERROR(files_.RemoveTree(path));
+    }
+    MS_RETURN_IF_ERROR(files_.SyncDir(dir_.wal));
+    return files_.SyncDir(dir_.member);
+  }
+
+  // All that needs space comes before the commit.
+  Status MakeAndCommit(const EtcdMember& etcd) {
+    MS_RETURN_IF_ERROR(Clear());
+    MS_RETURN_IF_ERROR(files_.MakeDirs(new_member_));
+    MS_RETURN_IF_ERROR(wal::Writer::Rebuild(
+        files_, new_log_, etcd.log,
+        {.segment_bytes = options_.wal_segment_bytes, .marks_dir = new_member_}));
+    if (const Status made = MakeStore(etcd); !made.ok()) {
+      return FailedPrecondition(fmt::format("converting {}: {}", etcd.database, Message(made)));
+    }
+    MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_store_, etcd.log.metadata));
+    MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_member_, etcd.log.metadata));
+    MS_RETURN_IF_ERROR(server::KeepEtcdOut(files_, new_member_));
+    MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
+    MS_RETURN_IF_ERROR(files_.MakeDirs(kept_log_));
+    MS_RETURN_IF_ERROR(files_.MakeDirs(fence_));
+    MS_RETURN_IF_ERROR(files_.SyncDir(dir_.wal));
+    return files_.Rename(snap_, kept_snap_);
+  }
+
+  Status MakeStore(const EtcdMember& etcd) {
+    MS_RETURN_IF_ERROR(Prefetch(etcd.database));
+    MS_ASSIGN_OR_RETURN(const auto backend, tools_.open_backend(new_store_));
+    const raft::SnapshotMeta& at = etcd.log.snapshot;
+    snapshot::ImportOptions import;
+    import.mark = {at.index, at.term};
+    import.digest = snapshot::DigestCheck::kSkip;
+    import.rows = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
+                    server::ConfStateToJson(at.conf_state)}};
+    import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
+    MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
+                        snapshot::ImportImage(files_, etcd.database, *backend, import));
+    if (at.index == Index(0) && imported.records > 0) {
+      return DataLoss("it holds keys but does not say up to which entry of the log");
+    }
+    MS_RETURN_IF_ERROR(server::ReplaceMembers(*backend, etcd.cluster));
+    MS_LOG(kInfo, "checking the converted database")
+        .Unsigned("records", imported.records)
+        .Num("revision", imported.revision);
+    return TryStore(*backend);
+  }
+
+  // The import follows the tree, whose pages lie anywhere in the file. Reading the file in order
+  // first fills the page cache at the disk's full speed. etcd does the same when it starts.
+  Status Prefetch(const std::string& path) {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files_.Open(path, OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(const snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+    database_bytes_ = reader.image_bytes();
+    std::string piece;
+    for (uint64_t at = 0; at < database_bytes_; at += kPrefetchPieceBytes) {
+      MS_RETURN_IF_ERROR(file->ReadAt(at, kPrefetchPieceBytes, &piece));
+      Report("reading the database of etcd", at);
+    }
+    return absl::OkStatus();
+  }
+
+  // Loads the store as the boot will, so that rows that make no sense are refused before the
+  // commit.
+  Status TryStore(backend::Backend& backend) {
+    MetricRegistry unused;
+    MS_ASSIGN_OR_RETURN(
+        const auto store,
+        mvcc::Store::Open(backend,
+                          {.saved_index = {&files_, new_store_ + server::kSavedIndexFile}}));
+    MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
+    MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));
+    server::Alarms alarms(unused);
+    for (const std::string& key : keys) {
+      MS_RETURN_IF_ERROR(alarms.Load(key));
+    }
+    // This saves the boot from reading all rows again.
+    return store->SaveIndex([] { return true; });
+  }
+
+  void Report(std::string_view step, uint64_t bytes) {
+    if (const MonoTime now = tools_.clock.Now(); now - reported_ >= kProgressPeriod) {
+      reported_ = now;
+      MS_LOG(kInfo, step)
+          .Unsigned("done-bytes", bytes)
+          .Unsigned("database-bytes", database_bytes_)
+          .Duration("elapsed", now - began_);
+    }
+  }
+
+  // The start that goes on with a takeover may have been given another --wal-dir. And without the
+  // fence, etcd may have written to its log since the conversion.
+  Status CheckLogFolder() {
+    const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
+    MS_ASSIGN_OR_RETURN(const auto own,
+                        server::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));
+    MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files_, dir_.wal));
+    if (own != found || !files_.Exists(fence_)) {
+      return FailedPrecondition(dir_.wal + " is not as the takeover left it; check --wal-dir");
+    }
+    return absl::OkStatus();
+  }
+
+  const server::Options& options_;
+  const TakeoverTools& tools_;
+  FileSystem& files_;
+  const server::DataDir& dir_;
+  const std::string snap_ = dir_.member + server::kSnapDir;
+  const std::string kept_snap_ = dir_.member + kKeptSnapDir;
+  const std::string new_member_ = dir_.member + server::kTakeoverDir;
+  const std::string new_store_ = new_member_ + "/store";
+  // The log's folder may be a mount point, so these three lie inside it.
+  const std::string new_log_ = dir_.wal + kWaitingLogDir;
+  const std::string kept_log_ = dir_.wal + kKeptLogDir;
+  const std::string fence_ = dir_.wal + kLogFence;
+  const MonoTime began_ = tools_.clock.Now();
+
+  MonoTime reported_ = began_;
+  uint64_t database_bytes_ = 0;
+};
+
+}  // namespace
+
+Status RefuseTakeover(const server::Options& options, std::string_view reason) {
+  return FailedPrecondition(
+      fmt::format("cannot take over etcd's data directory {}, which stays as it was: {}",
+                  options.data_dir, reason));
+}
+
+Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools, V2Data v2_data) {
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(tools.files, options));
+  Takeover takeover(options, tools, dir);
+  MS_ASSIGN_OR_RETURN(const bool committed, takeover.IsCommitted());
+  if (!committed) {
+    if (!dir.made_by_etcd) {
+      return absl::OkStatus();
+    }
+    if (const Status converted = takeover.Convert(v2_data); !converted.ok()) {
+      return RefuseTakeover(options, Message(converted));
+    }
+  }
+  Status finished = takeover.Finish();
+  if (finished.ok() || absl::IsUnavailable(finished)) {
+    return finished;
+  }
+  return FailedPrecondition(
+      fmt::format("the takeover of {} is not finished, and goes on at the next start: {}",
+                  options.data_dir, Message(finished)));
+}
+
+}  // namespace mainstay::takeover

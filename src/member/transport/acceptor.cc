@@ -1,0 +1,311 @@
+#include "member/transport/acceptor.h"
+
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "member/transport/prober.h"
+#include "net/io/memory_budget.h"
+#include "raft/codec.h"
+
+namespace mainstay::transport {
+namespace {
+
+constexpr std::string_view kStreams = "/raft/stream/";
+
+// The sink of a request that is already answered.
+class DeafSink : public net::StreamSink {
+ public:
+  void OnBody(Buffer) override {}
+  void OnEnd() override {}
+};
+
+}  // namespace
+
+void RespondError(net::Stream& stream, int status, std::string_view text, ClusterId cluster) {
+  const std::string id = HexId(cluster.value());
+  stream.Respond(status,
+                 {{"Content-Type", "text/plain; charset=utf-8"},
+                  {"X-Content-Type-Options", "nosniff"},
+                  {"X-Etcd-Cluster-ID", id}},
+                 Buffer::Copy(std::string(text) + "\n"));
+}
+
+// POST /raft.
+class Acceptor::MessageSink : public net::StreamSink {
+ public:
+  MessageSink(Acceptor& acceptor, net::Stream& stream) : acceptor_(acceptor), stream_(stream) {}
+  void OnBody(Buffer data) override {
+    if (!answered_ && body_.size() + data.size() > kFrameBytesMax) {
+      Fail(kHttpBadRequest, "error reading raft message");
+    }
+    if (!answered_) {
+      body_.Append(std::move(data));
+    }
+  }
+  // OnEnd() makes a contiguous copy, so each byte counts twice.
+  size_t held_bytes() const override {
+    return 2 * (body_.size() + body_.part_count() * net::kPieceOverheadBytes);
+  }
+  void OnEnd() override {
+    if (answered_) {
+      return;
+    }
+    if (acceptor_.links_ == nullptr) {
+      return Fail(kHttpUnavailable, "stopped");
+    }
+    const LinkContext& context = acceptor_.links_->context();
+    StatusOr<raft::Message> message = raft::DecodeMessage(body_.Flatten());
+    if (!message.ok()) {
+      MS_LOG(kWarn, "failed to unmarshal Raft message").Str("remote-addr", stream_.peer().address);
+      return Fail(kHttpBadRequest, "error unmarshalling raft message");
+    }
+    if (const SnapshotReceiver::Refusal refusal = acceptor_.CheckMessage(*message);
+        refusal.status != 0) {
+      return Fail(refusal.status, refusal.text);
+    }
+    if (!context.host.OnMessage(*std::move(message))) {
+      return Fail(kHttpInternalError, "error processing raft message");
+    }
+    const std::string id = HexId(context.identity.cluster.value());
+    stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
+    stream_.End();
+  }
+
+ private:
+  void Fail(int status, std::string_view text) {
+    answered_ = true;
+    body_.clear();
+    RespondError(stream_, status, text, acceptor_.cluster_);
+  }
+  Acceptor& acceptor_;
+  net::Stream& stream_;
+  BufferChain body_;
+  bool answered_ = false;
+};
+
+// A request that the host answers.
+class Acceptor::CallSink : public net::StreamSink {
+ public:
+  CallSink(Acceptor& acceptor, net::Stream& stream)
+      : acceptor_(acceptor),
+        stream_(stream),
+        gate_(net::LoopGate::Open(stream.loop())),
+        deadline_(stream.loop()) {
+    ++acceptor_.calls_;
+  }
+  ~CallSink() override {
+    gate_->Close();
+    --acceptor_.calls_;
+  }
+  void OnBody(Buffer data) override {
+    if (answered_) {
+      return;
+    }
+    if (call_.body.size() + data.size() > kCallBytesMax) {
+      return Fail(kHttpTooLarge, "request body too large");
+    }
+    call_.body.append(data.view());
+  }
+  size_t held_bytes() const override { return call_.body.capacity(); }
+  void OnEnd() override {
+    if (answered_ || acceptor_.links_ == nullptr) {
+      return answered_ ? void() : Fail(kHttpUnavailable, "stopped");
+    }
+    const net::RequestHead& head = stream_.head();
+    call_.method = head.method;
+    call_.path = head.path;
+    call_.content_type = head.headers.Get("content-type");
+    call_.authorization = head.headers.Get("authorization");
+    deadline_.Set(head.path == kHashKvPath ? kHashCallTimeout : kCallTimeout,
+                  [this] { Fail(kHttpUnavailable, "request timed out"); });
+    acceptor_.links_->context().host.OnCall(
+        SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallAnswer answer) {
+          gate->Post([this, answer = std::move(answer)] { Answer(answer); });
+        });
+  }
+  // The sink may stay for a while after the stream has ended.
+  void OnClosed() override {
+    answered_ = true;
+    gate_->Close();
+    deadline_.Cancel();
+  }
+
+ private:
+  void Answer(const CallAnswer& answer) {
+    if (std::exchange(answered_, true)) {
+      return;
+    }
+    deadline_.Cancel();
+    const std::string id = HexId(acceptor_.cluster_.value());
+    net::FieldList fields{{"X-Etcd-Cluster-ID", id}};
+    if (!answer.content_type.empty()) {
+      fields.emplace_back("Content-Type", answer.content_type);
+    }
+    stream_.Respond(answer.status, fields, Buffer::Copy(answer.body));
+  }
+  void Fail(int status, std::string_view text) {
+    if (!std::exchange(answered_, true)) {
+      RespondError(stream_, status, text, acceptor_.cluster_);
+    }
+  }
+  Acceptor& acceptor_;
+  net::Stream& stream_;
+  const std::shared_ptr<net::LoopGate> gate_;
+  net::LoopTimer deadline_;
+  Call call_;
+  bool answered_ = false;
+};
+
+std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
+  const net::RequestHead& head = stream.head();
+  const auto deaf = [] { return std::make_unique<DeafSink>(); };
+  if (links_ == nullptr) {
+    RespondError(stream, kHttpUnavailable, "not serving", {});
+    return deaf();
+  }
+  const LinkContext& context = links_->context();
+  if (head.path == "/raft/probing") {
+    stream.Respond(kHttpOk, {{"Content-Type", "text/plain; charset=utf-8"}},
+                   Buffer::Copy(ProbeAnswer(context.loop.clock().WallNow())));
+    return deaf();
+  }
+  if (head.path == kSnapshotRowsPath && head.method == "GET") {
+    stream.SendHead(kHttpNoContent, {});
+    stream.End();
+    return deaf();
+  }
+  const bool is_stream = head.path.starts_with(kStreams);
+  const bool is_snapshot = head.path == kSnapshotPath || head.path == kSnapshotRowsPath;
+  if (is_stream || is_snapshot || head.path == "/raft") {
+    const std::string_view method = is_stream ? "GET" : "POST";
+    if (head.method != method) {
+      stream.Respond(kHttpMethodNotAllowed,
+                     {{"Allow", method}, {"Content-Type", "text/plain; charset=utf-8"}},
+                     Buffer::Static("Method Not Allowed\n"));
+      return deaf();
+    }
+    if (!Admit(stream)) {
+      return deaf();
+    }
+    if (is_stream) {
+      return OpenStream(stream);
+    }
+    if (is_snapshot) {
+      return ReceiveSnapshot(stream);
+    }
+    return std::make_unique<MessageSink>(*this, stream);
+  }
+  const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
+  if (!theirs.empty() && theirs != HexId(cluster_.value())) {
+    RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
+    return deaf();
+  }
+  // etcd does not name itself in these requests, and neither does a member that is about to join.
+  if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
+      !AdmitHistory(stream)) {
+    return deaf();
+  }
+  if (calls_ >= kCallsMax) {
+    RespondError(stream, kHttpUnavailable, "too many requests", cluster_);
+    return deaf();
+  }
+  return std::make_unique<CallSink>(*this, stream);
+}
+
+SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) const {
+  if (links_->IsRemoved(message.from)) {
+    MS_LOG(kWarn, "rejected Raft message from removed member")
+        .Hex("removed-member-id", message.from.value());
+    return {kHttpForbidden, "cannot process message from removed member"};
+  }
+  const MemberId self = links_->context().identity.self;
+  if (message.to != self) {
+    MS_LOG(kWarn, "rejected Raft message to mismatch member")
+        .Hex("local-member-id", self.value())
+        .Hex("mismatch-member-id", message.to.value());
+    // Not 403, as etcd has it: the sender would believe that it was removed.
+    return {kHttpPreconditionFailed, "cannot process message to mismatch member"};
+  }
+  return {};
+}
+
+std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
+  if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
+    RespondError(stream, kHttpUnavailable, "too many snapshots", cluster_);
+    return std::make_unique<DeafSink>();
+  }
+  return std::make_unique<SnapshotReceiver>(
+      stream, stream.head().path == kSnapshotRowsPath ? ImageForm::kRows : ImageForm::kDatabase,
+      [this, share = snapshots_] { return links_ != nullptr ? &links_->context() : nullptr; },
+      [this](const raft::Message& message) { return CheckMessage(message); });
+}
+
+bool Acceptor::Admit(net::Stream& stream) {
+  const Identity& identity = links_->context().identity;
+  const net::Headers& headers = stream.head().headers;
+  if (const std::string_view refusal = CheckSender(headers, identity); !refusal.empty()) {
+    RespondError(stream, kHttpPreconditionFailed, refusal, identity.cluster);
+    return false;
+  }
+  links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
+  return AdmitHistory(stream);
+}
+
+bool Acceptor::AdmitHistory(net::Stream& stream) {
+  const net::Headers& headers = stream.head().headers;
+  const Status admitted =
+      links_->context().host.AdmitHistory(SenderOf(headers), headers.Get(kHistoryHeader));
+  if (!admitted.ok()) {
+    RespondError(stream, absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
+                 Message(admitted), cluster_);
+  }
+  return admitted.ok();
+}
+
+std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
+  const Identity& identity = links_->context().identity;
+  const std::string_view rest = std::string_view(stream.head().path).substr(kStreams.size());
+  const size_t slash = rest.find('/');
+  const std::string_view name = rest.substr(0, slash);
+  const MemberId from =
+      slash == std::string_view::npos ? MemberId() : ParseMemberId(rest.substr(slash + 1));
+  const auto refuse = [&](int status, std::string_view text) {
+    // A dialler compares versions before it reads the text.
+    const std::string id = HexId(identity.cluster.value());
+    stream.Respond(status,
+                   {{"Content-Type", "text/plain; charset=utf-8"},
+                    {"X-Server-Version", identity.version},
+                    {"X-Etcd-Cluster-ID", id}},
+                   Buffer::Copy(std::string(text) + "\n"));
+    return std::make_unique<DeafSink>();
+  };
+  if (name != "message" && name != "msgapp") {
+    return refuse(kHttpNotFound, "invalid path");
+  }
+  if (from == raft::kNoMember) {
+    return refuse(kHttpNotFound, "invalid from");
+  }
+  if (links_->IsRemoved(from)) {
+    MS_LOG(kWarn, "rejected stream from remote peer because it was removed")
+        .Hex("remote-peer-id-from", from.value());
+    return refuse(kHttpGone, "removed member");
+  }
+  Link* const link = links_->FindMember(from);
+  if (link == nullptr) {
+    MS_LOG(kWarn, "failed to find remote peer in cluster").Hex("remote-peer-id-from", from.value());
+    return refuse(kHttpNotFound, "error sender not found");
+  }
+  const std::string_view to = stream.head().headers.Get("x-raft-to");
+  if (to != HexId(identity.self.value())) {
+    MS_LOG(kWarn, "ignored streaming request; ID mismatch")
+        .Hex("local-member-id", identity.self.value())
+        .Str("remote-peer-id-header", to)
+        .Hex("remote-peer-id-from", from.value());
+    return refuse(kHttpPreconditionFailed, "to field mismatch");
+  }
+  return link->Attach(name == "message" ? StreamType::kMessage : StreamType::kMsgAppV2, stream);
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,154 @@
+#include "member/transport/caller.h"
+
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/mutex.h"
+
+namespace mainstay::transport {
+
+OutgoingCall::OutgoingCall(net::Loop& loop,
+                           net::Client& client,
+                           std::vector<net::Url> urls,
+                           Call call,
+                           RequestHeaders headers,
+                           std::chrono::nanoseconds timeout,
+                           Done done)
+    : loop_(loop),
+      client_(client),
+      urls_(std::move(urls)),
+      call_(std::move(call)),
+      headers_(std::move(headers)),
+      deadline_(loop.clock().Now() + timeout),
+      done_(std::move(done)) {
+  TryNext();
+}
+
+void OutgoingCall::TryNext() {
+  net::ClientRequest request;
+  request.method = call_.method;
+  request.path = call_.path;
+  request.headers = headers_;
+  if (!call_.content_type.empty()) {
+    request.headers.emplace_back("Content-Type", call_.content_type);
+  }
+  if (!call_.authorization.empty()) {
+    request.headers.emplace_back("Authorization", call_.authorization);
+  }
+  request.body.Append(Buffer::Copy(call_.body));
+  request.timeout = std::max<std::chrono::nanoseconds>(deadline_ - loop_.clock().Now(), {});
+  request.reuse = true;
+  answer_ = {};
+  exchange_ = client_.Start(urls_[next_url_++], std::move(request), *this);
+}
+
+void OutgoingCall::OnHead(int status, const net::Headers& headers) {
+  answer_.answer.status = status;
+  answer_.answer.content_type = headers.Get("content-type");
+  answer_.cluster = ClusterId(ParseMemberId(headers.Get("x-etcd-cluster-id")).value());
+}
+
+void OutgoingCall::OnBody(std::string_view bytes) {
+  if (answer_.answer.body.size() + bytes.size() <= kCallAnswerMax) {
+    answer_.answer.body.append(bytes);
+    return;
+  }
+  exchange_ = nullptr;
+  std::exchange(done_, nullptr)(ResourceExhausted("the answer is too large"));
+}
+
+void OutgoingCall::OnEnd(const net::Ended& ended) {
+  if (ended.ok()) {
+    return std::exchange(done_, nullptr)(std::move(answer_));
+  }
+  if (ended.never_sent() && next_url_ < urls_.size()) {
+    return TryNext();
+  }
+  std::exchange(done_, nullptr)(ended.kind == net::Ended::Kind::kTimeout
+                                    ? absl::DeadlineExceededError(ToAbsl(ended.reason))
+                                    : Unavailable(ended.reason));
+}
+
+Caller::~Caller() {
+  // Each `done` takes its call out of the map.
+  while (!calls_.empty()) {
+    calls_.begin()->second->ReleaseDone()(Unavailable("the member has stopped"));
+  }
+}
+
+void Caller::Ask(MemberId to,
+                 std::vector<net::Url> urls,
+                 Call call,
+                 std::chrono::nanoseconds timeout,
+                 CallDone done) {
+  if (urls.empty() || calls_.size() >= kCallsMax) {
+    return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
+  }
+  if (context_.host.Refuses(to) && !IsServedToAnyHistory(call.path)) {
+    return done(Unavailable("the member belongs to another history"));
+  }
+  net::ConnectionLimit::Slot slot;
+  if (connections_ != nullptr) {
+    slot = connections_->Acquire(net::ConnectionKind::kOutgoing);
+    if (slot == nullptr) {
+      return done(Unavailable("too many connections for the limit on open files"));
+    }
+  }
+  const uint64_t id = ++last_;
+  calls_[id] = std::make_unique<OutgoingCall>(
+      context_.loop, context_.posts, std::move(urls), std::move(call), context_.HeadersFor(to),
+      timeout,
+      [this, id, slot = std::move(slot),
+       done = std::move(done)](StatusOr<UrlAnswer> answer) mutable {
+        // The call has nothing more to do: it goes after `done`, which may ask again.
+        const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
+        calls_.erase(id);
+        if (answer.ok()) {
+          done(std::move(answer->answer));
+        } else {
+          done(answer.status());
+        }
+      });
+}
+
+StatusOr<UrlAnswer> CallUrl(const std::string& url,
+                            const Call& call,
+                            const net::ClientTlsOptions& tls,
+                            std::chrono::nanoseconds timeout) {
+  MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
+  std::unique_ptr<net::TlsDialler> dialler;
+  if (parsed.tls) {
+    MS_ASSIGN_OR_RETURN(dialler, net::NewTlsDialler(tls));
+  }
+  struct Work {
+    std::unique_ptr<net::Client> client;
+    std::unique_ptr<OutgoingCall> call;
+  } work;
+  Mutex mu;
+  CondVar changed;
+  std::optional<StatusOr<UrlAnswer>> answer;
+  net::Loop loop("call", SystemClock());
+  MS_RETURN_IF_ERROR(loop.Start());
+  const auto finish = [&](StatusOr<UrlAnswer> result) {
+    // Not from inside the call's own callback.
+    loop.Post([&, result = std::move(result)]() mutable {
+      work.call = nullptr;
+      work.client = nullptr;
+      MutexLock lock(mu);
+      answer = std::move(result);
+      changed.notify_all();
+    });
+  };
+  loop.Post([&] {
+    work.client = std::make_unique<net::Client>(
+        loop, net::ClientOptions{.tls = dialler.get(), .dial_timeout = timeout});
+    work.call = std::make_unique<OutgoingCall>(loop, *work.client, std::vector{parsed}, call,
+                                               RequestHeaders{}, timeout, finish);
+  });
+  MutexLock lock(mu);
+  changed.wait(mu, [&] { return answer.has_value(); });
+  return *std::move(answer);
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,229 @@
+#include "member/transport/link.h"
+
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+
+namespace mainstay::transport {
+
+struct Link::Metrics {
+  Metrics(MetricRegistry& r, MemberId local, MemberId remote)
+      : registry(r),
+        both({{"Local", HexId(local.value())}, {"Remote", HexId(remote.value())}}),
+        to({{"To", HexId(remote.value())}}),
+        from({{"From", HexId(remote.value())}}),
+        active(r.AddGauge(kActive, "The current number of active peer connections.", both)),
+        disconnected(r.AddCounter(kDisconnected, "The total number of disconnected peers.", both)),
+        sent_bytes(r.AddCounter(kSentBytes, "The total number of bytes sent to peers.", to)),
+        sent_failures(
+            r.AddCounter(kSentFailures, "The total number of send failures from peers.", to)),
+        received_bytes(
+            r.AddCounter(kReceivedBytes, "The total number of bytes received from peers.", from)),
+        received_failures(r.AddCounter(
+            kReceivedFailures, "The total number of receive failures from peers.", from)) {}
+  ~Metrics() {
+    for (const char* name : {kActive, kDisconnected}) {
+      registry.Remove(name, both);
+    }
+    for (const char* name : {kSentBytes, kSentFailures}) {
+      registry.Remove(name, to);
+    }
+    for (const char* name : {kReceivedBytes, kReceivedFailures}) {
+      registry.Remove(name, from);
+    }
+  }
+  static constexpr const char* kActive = "etcd_network_active_peers";
+  static constexpr const char* kDisconnected = "etcd_network_disconnected_peers_total";
+  static constexpr const char* kSentBytes = "etcd_network_peer_sent_bytes_total";
+  static constexpr const char* kSentFailures = "etcd_network_peer_sent_failures_total";
+  static constexpr const char* kReceivedBytes = "etcd_network_peer_received_bytes_total";
+  static constexpr const char* kReceivedFailures = "etcd_network_peer_received_failures_total";
+  MetricRegistry& registry;
+  const MetricLabels both, to, from;
+  Gauge& active;
+  Counter& disconnected;
+  Counter& sent_bytes;
+  Counter& sent_failures;
+  Counter& received_bytes;
+  Counter& received_failures;
+};
+
+Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> urls, Kind kind)
+    : context_(context),
+      id_(id),
+      kind_(kind),
+      urls_(std::move(urls)),
+      metrics_(std::make_unique<Metrics>(context.metrics, context.identity.self, id)),
+      pipeline_(context, id, picker_, *this),
+      message_writer_(context, StreamType::kMessage, *this),
+      app_writer_(context, StreamType::kMsgAppV2, *this) {
+  picker_.Set(urls_);
+  if (kind == Kind::kMember) {
+    StreamEvents& events = *this;
+    ReaderEvents& reader_events = *this;
+    message_reader_.emplace(context, id, StreamType::kMessage, picker_, events, reader_events);
+    app_reader_.emplace(context, id, StreamType::kMsgAppV2, picker_, events, reader_events);
+    prober_.emplace(context, id, picker_);
+  }
+}
+
+Link::~Link() {
+  for (size_t i = 0; i < snapshots_.size(); ++i) {
+    context_.host.OnSnapshotSent(id_, false);
+  }
+  context_.active.Set(id_, kNever);
+}
+
+void Link::SetUrls(std::vector<std::string> urls) {
+  if (urls == urls_) {
+    return;
+  }
+  urls_ = std::move(urls);
+  picker_.Set(urls_);
+  refused_ = 0;
+  if (kind_ == Kind::kMember) {
+    message_reader_->Dial();
+    app_reader_->Dial();
+  }
+}
+
+void Link::Send(raft::Message message) {
+  if (context_.host.Refuses(id_)) {
+    return OnDropped(1);
+  }
+  const bool taken = message.type == raft::MessageType::kApp && app_writer_.up()
+                         ? app_writer_.Offer(message)
+                     : message_writer_.up() ? message_writer_.Offer(message)
+                                            : pipeline_.Offer(message);
+  if (!taken) {
+    MS_LOG(kDebug, "dropped internal Raft message since sending buffer is full")
+        .Str("message-type", raft::MessageTypeName(message.type))
+        .Hex("remote-peer-id", id_.value());
+    OnDropped(1);
+  }
+}
+
+void Link::Flush() {
+  reported_unreachable_ = false;
+  message_writer_.Flush();
+  app_writer_.Flush();
+}
+
+void Link::SendSnapshot(raft::Message message, OutgoingImage image) {
+  if (snapshots_.size() >= kSnapshotsMax || context_.host.Refuses(id_)) {
+    return context_.host.OnSnapshotSent(id_, false);
+  }
+  const uint64_t number = ++last_snapshot_;
+  snapshots_[number] = std::make_unique<SnapshotSender>(
+      context_, std::move(message), std::move(image), picker_,
+      [this, number](const std::string& failure) {
+        const std::unique_ptr<SnapshotSender> over = std::move(snapshots_[number]);
+        snapshots_.erase(number);
+        if (!failure.empty()) {
+          OnDropped(1);
+        }
+        context_.host.OnSnapshotSent(id_, failure.empty());
+      });
+}
+
+void Link::Beat() {
+  message_writer_.Beat();
+  app_writer_.Beat();
+}
+
+std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
+  // The member has reached us, so the cause of our failed dials has probably been repaired.
+  for (const net::Url& url : picker_.InOrder()) {
+    context_.streams.ResetBackoff(url);
+    context_.posts.ResetBackoff(url);
+  }
+  message_reader_->ResetBackoff();
+  app_reader_->ResetBackoff();
+  return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(id_, stream);
+}
+
+void Link::OnStreamUp(const char* what) {
+  MS_LOG(kInfo, "established TCP streaming connection with remote peer")
+      .Str("stream-type", what)
+      .Hex("local-member-id", context_.identity.self.value())
+      .Hex("remote-peer-id", id_.value());
+  refused_ = 0;
+  ++streams_up_;
+  UpdateActive("");
+  reported_connected_ = true;
+  context_.host.OnConnected(id_);
+}
+
+void Link::OnStreamDown(const char* what, const std::string& reason) {
+  MS_LOG(kWarn, "lost TCP streaming connection with remote peer")
+      .Str("stream-type", what)
+      .Hex("local-member-id", context_.identity.self.value())
+      .Hex("remote-peer-id", id_.value())
+      .Error(reason);
+  --streams_up_;
+  UpdateActive(reason);
+}
+
+// Only the streams that we read show that the member is alive, because they end when it falls
+// silent. The kernel of a frozen process keeps the streams that we write open for hours.
+void Link::UpdateActive(const std::string& reason) {
+  const bool active = message_reader_->up() || app_reader_->up();
+  if (std::exchange(active_, active) == active) {
+    return;
+  }
+  context_.active.Set(id_, active ? context_.loop.clock().Now() : kNever);
+  metrics_->active.Set(active ? 1 : 0);
+  if (active) {
+    MS_LOG(kInfo, "peer became active").Hex("peer-id", id_.value());
+    return;
+  }
+  MS_LOG(kWarn, "peer became inactive (message send to peer failed)")
+      .Hex("peer-id", id_.value())
+      .Error(reason);
+  metrics_->disconnected.Add();
+}
+
+void Link::OnSent(size_t bytes) {
+  metrics_->sent_bytes.Add(static_cast<double>(bytes));
+}
+
+void Link::OnDropped(size_t count) {
+  metrics_->sent_failures.Add(static_cast<double>(count));
+  if (!std::exchange(reported_unreachable_, true)) {
+    context_.host.OnUnreachable(id_);
+  }
+}
+
+void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
+  metrics_->received_bytes.Add(static_cast<double>(bytes));
+  for (raft::Message& message : messages) {
+    if (message.to != context_.identity.self) {
+      metrics_->received_failures.Add();
+      MS_LOG(kWarn, "rejected Raft message to mismatch member")
+          .Hex("local-member-id", context_.identity.self.value())
+          .Hex("mismatch-member-id", message.to.value());
+      continue;
+    }
+    if (context_.host.OnMessage(std::move(message))) {
+      continue;
+    }
+    metrics_->received_failures.Add();
+    if (dropped_inbound_++ % 1000 == 0) {
+      MS_LOG(kWarn, "dropped internal Raft message since receiving buffer is full")
+          .Hex("remote-peer-id", id_.value())
+          .Unsigned("dropped", dropped_inbound_);
+    }
+  }
+}
+
+void Link::OnRefused(const net::Url&) {
+  // Only once no stream is left: a member that ends closes its listener before its streams.
+  if (++refused_ >= picker_.size() && streams_up_ == 0 &&
+      std::exchange(reported_connected_, false)) {
+    MS_LOG(kWarn, "the member's process is gone").Hex("remote-peer-id", id_.value());
+    context_.host.OnDisconnected(id_);
+  }
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,88 @@
+#include "member/transport/links.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/log.h"
+
+namespace mainstay::transport {
+
+Links::Links(const LinkContext& context) : context_(context), beat_(context.loop) {
+  BeatLater();
+}
+
+void Links::BeatLater() {
+  beat_.Set(context_.times.heartbeat, [this] {
+    BeatLater();
+    for (const auto& [id, link] : links_) {
+      link->Beat();
+    }
+  });
+}
+
+void Links::SetMembers(const Members& members) {
+  removed_ = {members.removed.begin(), members.removed.end()};
+  std::erase_if(links_, [&](const auto& entry) {
+    const auto& [id, link] = entry;
+    const bool stays = std::any_of(members.members.begin(), members.members.end(),
+                                   [id = id](const PeerInfo& member) { return member.id == id; });
+    const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
+    if (gone && !stays) {
+      MS_LOG(kInfo, "removed remote peer").Hex("removed-remote-peer-id", id.value());
+    }
+    return gone;
+  });
+  for (const PeerInfo& member : members.members) {
+    if (member.id == context_.identity.self) {
+      continue;
+    }
+    std::unique_ptr<Link>& link = links_[member.id];
+    if (link != nullptr) {
+      link->SetUrls(member.peer_urls);
+      continue;
+    }
+    MS_LOG(kInfo, "added remote peer").Hex("remote-peer-id", member.id.value());
+    link = std::make_unique<Link>(context_, member.id, member.peer_urls, Link::Kind::kMember);
+  }
+}
+
+Link* Links::Find(MemberId id) {
+  const auto found = links_.find(id);
+  return found != links_.end() ? found->second.get() : nullptr;
+}
+
+Link* Links::FindMember(MemberId id) {
+  Link* const link = Find(id);
+  return link != nullptr && link->kind() == Link::Kind::kMember ? link : nullptr;
+}
+
+void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
+  if (id == raft::kNoMember || id == context_.identity.self || urls.empty() || IsRemoved(id) ||
+      links_.contains(id)) {
+    return;
+  }
+  const auto remotes = std::count_if(links_.begin(), links_.end(), [](const auto& entry) {
+    return entry.second->kind() == Link::Kind::kRemote;
+  });
+  if (static_cast<size_t>(remotes) >= kRemotesMax) {
+    return;
+  }
+  MS_LOG(kInfo, "added new remote peer").Hex("remote-peer-id", id.value());
+  links_[id] = std::make_unique<Link>(context_, id, std::move(urls), Link::Kind::kRemote);
+}
+
+void Links::Send(std::vector<raft::Message> messages) {
+  std::set<Link*> used;
+  for (raft::Message& message : messages) {
+    if (const auto found = links_.find(message.to); found != links_.end()) {
+      Link* const link = found->second.get();
+      link->Send(std::move(message));
+      used.insert(link);
+    }
+  }
+  for (Link* link : used) {
+    link->Flush();
+  }
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,288 @@
+#include "member/transport/network.h"
+
+#include <algorithm>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "member/transport/acceptor.h"
+#include "member/transport/caller.h"
+#include "member/transport/links.h"
+#include "net/server/server.h"
+
+namespace mainstay::transport {
+namespace {
+
+// Messages between the raft thread and the loop. The loop takes all at once; it is that far behind
+// only when the machine is.
+constexpr size_t kOutboxMax = 16384;
+// A peer whose kernel acknowledges nothing for so long during a transfer is gone.
+constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
+
+LinkTimes TimesOf(const NetworkOptions& options) {
+  const std::chrono::nanoseconds election =
+      std::max<std::chrono::nanoseconds>(options.election_timeout, std::chrono::milliseconds(200));
+  return {.heartbeat = election / 8,
+          .silence = election * 7 / 8,
+          .read = options.read_timeout,
+          .write = options.write_timeout};
+}
+
+class NetworkImpl : public Network {
+ public:
+  NetworkImpl(NetworkOptions options, NetworkParams params)
+      : options_(std::move(options)),
+        params_(params),
+        times_(TimesOf(options_)),
+        address_check_(params.clock),
+        server_(ServerSettings(options_), params.clock) {}
+  ~NetworkImpl() override { Stop(); }
+
+  Status Listen();
+  std::vector<int> ports() const override { return server_.ports(); }
+
+  void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
+  void Stop() override;
+  void SetMembers(Members members) override;
+  void Send(std::vector<raft::Message> messages) override;
+  void SendSnapshot(raft::Message message, OutgoingImage image) override;
+  void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
+  MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
+
+ private:
+  // What lives on the loop between Start() and Stop().
+  struct Running {
+    Running(NetworkImpl& network, net::Loop& loop, Host& host, Identity who);
+    const Identity identity;
+    net::Client streams, posts;
+    const LinkContext context;
+    Links links;
+    Caller caller;
+  };
+  static net::ServerOptions ServerSettings(const NetworkOptions& options);
+  void Drain();
+  // Runs `work` on the loop between Start() and Stop().
+  void OnLoop(absl::AnyInvocable<void(Running&)> work);
+
+  const NetworkOptions options_;
+  const NetworkParams params_;
+  const LinkTimes times_;
+  std::unique_ptr<net::TlsContext> server_tls_;
+  std::unique_ptr<net::TlsDialler> client_tls_;
+  net::AddressCheck address_check_;
+  ActiveTable active_;
+  Acceptor acceptor_;
+  net::Server server_;
+  std::unique_ptr<Running> running_;  // the loop's
+
+  Mutex mu_;
+  std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);  // null: not started, or stopped
+  std::vector<raft::Message> outbox_ ABSL_GUARDED_BY(mu_);
+  std::set<MemberId> undelivered_ ABSL_GUARDED_BY(mu_);  // some of the outbox's were dropped
+  bool stopped_ ABSL_GUARDED_BY(mu_) = false;
+};
+
+net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
+  net::ServerOptions out;
+  out.loops = 1;
+  out.loop_name = "peer";
+  out.name = "peer";
+  out.kind = net::ConnectionKind::kPeer;
+  out.connections = options.connections;
+  out.memory_bytes_max = options.memory_bytes_max;
+  out.idle_timeout = std::chrono::minutes(5);  // as etcd's peer port
+  out.body_bytes_max = SIZE_MAX;               // a snapshot's; every sink has its own limit
+  // Not sooner: a busy member takes its time, and it is the reader of a stream that replaces it.
+  out.unacked_timeout = options.write_timeout;
+  out.reuse_port = options.reuse_port;
+  return out;
+}
+
+NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host, Identity who)
+    : identity(std::move(who)),
+      streams(loop,
+              {.tls = network.client_tls_.get(),
+               .dial_timeout = std::max<std::chrono::nanoseconds>(network.options_.election_timeout,
+                                                                  std::chrono::seconds(1)),
+               .unacked_timeout = network.times_.silence}),
+      posts(loop,
+            {.tls = network.client_tls_.get(),
+             .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
+             .unacked_timeout = kTransferSilence}),
+      context{.loop = loop,
+              .streams = streams,
+              .posts = posts,
+              .pool = network.params_.pool,
+              .host = host,
+              .metrics = network.params_.metrics,
+              .active = network.active_,
+              .identity = identity,
+              .times = network.times_,
+              .queue_bytes_max = network.options_.queue_bytes_max},
+      links(context),
+      caller(context, network.options_.connections) {}
+
+Status NetworkImpl::Listen() {
+  if (options_.server_tls) {
+    MS_ASSIGN_OR_RETURN(server_tls_, net::NewTlsContext(*options_.server_tls));
+  }
+  MS_ASSIGN_OR_RETURN(client_tls_, net::NewTlsDialler(options_.client_tls));
+  for (const std::string& text : options_.listen_urls) {
+    MS_ASSIGN_OR_RETURN(const net::Url url, net::ParseUrl(text));
+    if (url.tls && server_tls_ == nullptr) {
+      return InvalidArgument(fmt::format("{}: no certificate for the peer port", text));
+    }
+    net::ListenerOptions listener;
+    listener.address = url.unix_socket ? url.host : url.authority();
+    listener.unix_socket = url.unix_socket;
+    listener.plaintext = !url.tls;
+    listener.tls = url.tls ? server_tls_.get() : nullptr;
+    // The client of a unix socket has no address.
+    listener.address_check =
+        options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
+    listener.protocols = net::Protocols::kHttpOnly;
+    listener.http = &acceptor_;
+    MS_RETURN_IF_ERROR(server_.Listen(std::move(listener)));
+  }
+  server_.AddMetrics(params_.metrics);
+  return server_.Start();
+}
+
+void NetworkImpl::Start(Host& host, ClusterId cluster, MemberId self, Members members) {
+  net::Loop& loop = *server_.loops().front();
+  Identity identity{.self = self,
+                    .cluster = cluster,
+                    .version = options_.version,
+                    .peer_urls = options_.advertise_urls};
+  loop.Post(
+      [this, &loop, &host, identity = std::move(identity), members = std::move(members)]() mutable {
+        running_ = std::make_unique<Running>(*this, loop, host, std::move(identity));
+        running_->links.SetMembers(members);
+        acceptor_.Open(running_->links);
+      });
+  {
+    MutexLock lock(mu_);
+    MS_CHECK(gate_ == nullptr && !stopped_);
+    gate_ = net::LoopGate::Open(loop);
+  }
+  server_.Accept();
+}
+
+void NetworkImpl::Stop() {
+  std::shared_ptr<net::LoopGate> gate;
+  {
+    MutexLock lock(mu_);
+    if (std::exchange(stopped_, true)) {
+      return;
+    }
+    gate = std::exchange(gate_, nullptr);
+    outbox_.clear();
+  }
+  if (gate != nullptr) {
+    Mutex mu;
+    CondVar changed;
+    bool done = false;
+    server_.loops().front()->Post([&] {
+      gate->Close();
+      acceptor_.Close();
+      running_ = nullptr;
+      MutexLock lock(mu);
+      done = true;
+      changed.notify_all();
+    });
+    MutexLock lock(mu);
+    changed.wait(mu, [&] { return done; });
+  }
+  server_.Shutdown({});
+}
+
+void NetworkImpl::OnLoop(absl::AnyInvocable<void(Running&)> work) {
+  MutexLock lock(mu_);
+  if (gate_ != nullptr) {
+    gate_->Post([this, work = std::move(work)]() mutable { work(*running_); });
+  }
+}
+
+void NetworkImpl::SetMembers(Members members) {
+  OnLoop([members = std::move(members)](Running& running) { running.links.SetMembers(members); });
+}
+
+void NetworkImpl::Send(std::vector<raft::Message> messages) {
+  MutexLock lock(mu_);
+  if (gate_ == nullptr || messages.empty()) {
+    return;
+  }
+  const bool first = outbox_.empty();
+  if (outbox_.size() + messages.size() > kOutboxMax) {
+    // Drop the oldest messages; Raft retransmits.
+    const size_t surplus = std::min(outbox_.size(), outbox_.size() + messages.size() - kOutboxMax);
+    MS_LOG(kWarn, "the peer loop is behind: dropped Raft messages").Unsigned("count", surplus);
+    for (size_t i = 0; i < surplus; ++i) {
+      undelivered_.insert(outbox_[i].to);
+    }
+    outbox_.erase(outbox_.begin(), outbox_.begin() + static_cast<std::ptrdiff_t>(surplus));
+  }
+  std::move(messages.begin(), messages.end(), std::back_inserter(outbox_));
+  if (first) {
+    gate_->Post([this] { Drain(); });
+  }
+}
+
+void NetworkImpl::Drain() {
+  std::vector<raft::Message> messages;
+  std::set<MemberId> undelivered;
+  {
+    MutexLock lock(mu_);
+    messages.swap(outbox_);
+    undelivered.swap(undelivered_);
+  }
+  for (const MemberId peer : undelivered) {
+    running_->context.host.OnUnreachable(peer);
+  }
+  running_->links.Send(std::move(messages));
+}
+
+void NetworkImpl::SendSnapshot(raft::Message message, OutgoingImage image) {
+  OnLoop([message = std::move(message), image = std::move(image)](Running& running) mutable {
+    if (Link* const link = running.links.FindMember(message.to); link != nullptr) {
+      link->SendSnapshot(std::move(message), std::move(image));
+    } else {
+      running.context.host.OnSnapshotSent(message.to, false);
+    }
+  });
+}
+
+void NetworkImpl::Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
+  {
+    MutexLock lock(mu_);
+    if (gate_ != nullptr) {
+      return gate_->Post([this, to, call = std::move(call), timeout,
+                          done = std::move(done)]() mutable {
+        Link* const link = running_->links.Find(to);
+        running_->caller.Ask(to,
+                             link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
+                             std::move(call), timeout, std::move(done));
+      });
+    }
+  }
+  const auto shared = std::make_shared<CallDone>(std::move(done));
+  const auto refuse = [shared] { (*shared)(Unavailable("the member does not run")); };
+  if (!params_.pool.TrySubmit(refuse)) {
+    refuse();  // better from inside this call than never
+  }
+}
+
+}  // namespace
+
+StatusOr<std::unique_ptr<Network>> NewNetwork(NetworkOptions options, NetworkParams params) {
+  auto network = std::make_unique<NetworkImpl>(std::move(options), params);
+  MS_RETURN_IF_ERROR(network->Listen());
+  return std::unique_ptr<Network>(std::move(network));
+}
+
+}  // namespace mainstay::transport

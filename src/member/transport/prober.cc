@@ -1,0 +1,116 @@
+#include "member/transport/prober.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+#include "base/common/json.h"
+#include "base/common/log.h"
+
+namespace mainstay::transport {
+namespace {
+
+constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
+constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
+constexpr size_t kAnswerBytesMax = 1024;
+
+}  // namespace
+
+std::string ProbeAnswer(WallTime now) {
+  return absl::FormatTime("{\"OK\":true,\"Now\":\"%Y-%m-%dT%H:%M:%E9SZ\"}\n",
+                          absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
+}
+
+std::optional<WallTime> ParseProbeAnswer(std::string_view json) {
+  const Json answer(json);
+  absl::Time now;
+  if (!answer["OK"].Bool() ||
+      !absl::ParseTime(absl::RFC3339_full, answer["Now"].String(), &now, nullptr)) {
+    return std::nullopt;
+  }
+  // The clamp keeps the caller's arithmetic from overflowing.
+  return WallTime(std::clamp<int64_t>(absl::ToUnixNanos(now), 0, INT64_MAX / 2));
+}
+
+Prober::Prober(const LinkContext& context, MemberId remote, UrlPicker& urls)
+    : context_(context),
+      remote_(remote),
+      labels_({{"To", HexId(remote.value())}}),
+      round_trips_(context.metrics.AddHistogram(kRoundTrips,
+                                                "Round-Trip-Time histogram between peers",
+                                                ExponentialBuckets(0.0001, 2, 16),
+                                                labels_)),
+      urls_(urls),
+      timer_(context.loop) {
+  Later();
+}
+
+Prober::~Prober() {
+  context_.metrics.Remove(kRoundTrips, labels_);
+}
+
+void Prober::Later() {
+  timer_.Set(kProbeInterval, [this] {
+    Later();
+    Probe();
+  });
+}
+
+void Prober::Probe() {
+  if (urls_.size() == 0) {
+    return;
+  }
+  url_ = urls_.Pick();
+  status_ = 0;
+  body_.clear();
+  asked_at_ = context_.loop.clock().Now();
+  net::ClientRequest request;
+  request.path = "/raft/probing";
+  request.headers = HeadersOf(context_.identity);
+  request.timeout = kProbeInterval * 3 / 4;
+  request.reuse = true;
+  exchange_ = context_.streams.Start(url_, std::move(request), *this);
+}
+
+void Prober::OnHead(int status, const net::Headers&) {
+  status_ = status;
+}
+
+void Prober::OnBody(std::string_view bytes) {
+  body_.append(bytes.substr(0, kAnswerBytesMax - std::min(kAnswerBytesMax, body_.size())));
+}
+
+void Prober::OnEnd(const net::Ended& ended) {
+  const std::optional<WallTime> theirs =
+      ended.ok() && status_ == kHttpOk ? ParseProbeAnswer(body_) : std::nullopt;
+  if (theirs) {
+    const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - asked_at_;
+    // As TCP estimates it (RFC 6298), and etcd.
+    smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
+    round_trips_.Observe(Seconds(smoothed_));
+    healthy_ = true;
+    const std::chrono::nanoseconds drift =
+        context_.loop.clock().WallNow() - *theirs - smoothed_ / 2;
+    if (std::chrono::abs(drift) > kClockDifferenceMax) {
+      MS_LOG(kWarn, "prober found high clock drift")
+          .Hex("remote-peer-id", remote_.value())
+          .Duration("clock-drift", drift)
+          .Duration("rtt", smoothed_);
+    }
+    return;
+  }
+  const std::string reason = ended.ok() ? fmt::format("HTTP status {}", status_) : ended.reason;
+  if (std::exchange(healthy_, false)) {
+    MS_LOG(kWarn, "prober detected unhealthy status")
+        .Hex("remote-peer-id", remote_.value())
+        .Duration("rtt", smoothed_)
+        .Error(reason);
+  }
+  urls_.Failed(url_);
+}
+
+}  // namespace mainstay::transport

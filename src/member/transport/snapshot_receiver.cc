@@ -1,0 +1,174 @@
+#include "member/transport/snapshot_receiver.h"
+
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "member/transport/acceptor.h"
+#include "raft/codec.h"
+
+namespace mainstay::transport {
+
+SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
+                                   ImageForm form,
+                                   Context context,
+                                   Check check)
+    : stream_(stream),
+      form_(form),
+      find_context_(std::move(context)),
+      check_(std::move(check)),
+      cluster_(find_context_()->identity.cluster),
+      began_(stream.loop().clock().Now()),
+      gate_(net::LoopGate::Open(stream.loop())) {
+  head_.Want(8);
+}
+
+SnapshotReceiver::~SnapshotReceiver() {
+  gate_->Close();
+}
+
+void SnapshotReceiver::OnBody(Buffer data) {
+  std::string_view in = data.view();
+  if (state_ == State::kLength && head_.Feed(&in)) {
+    const uint64_t length = head_.number();
+    if (length > kSnapshotMessageMax) {
+      return Fail(kHttpBadRequest, "failed to decode raft message (error limit exceeded)");
+    }
+    state_ = State::kMessage;
+    head_.Want(length);
+  }
+  if (state_ == State::kMessage && head_.Feed(&in)) {
+    ReadMessage();
+  }
+  if (state_ != State::kImage || in.empty()) {
+    return;
+  }
+  waiting_.push_back(data.Within(in));
+  waiting_bytes_ += in.size();
+  if (waiting_bytes_ >= kSnapshotHeld) {
+    stream_.SetInputPaused(true);
+  }
+  WriteNext();
+}
+
+void SnapshotReceiver::ReadMessage() {
+  const LinkContext* const context = find_context_();
+  if (context == nullptr) {
+    return Fail(kHttpUnavailable, "stopped");
+  }
+  StatusOr<raft::Message> message = raft::DecodeMessage(head_.Finish());
+  if (!message.ok()) {
+    return Fail(kHttpBadRequest,
+                fmt::format("failed to decode raft message ({})", Message(message.status())));
+  }
+  message_ = *std::move(message);
+  if (message_.type != raft::MessageType::kSnap || !message_.snapshot) {
+    return Fail(kHttpBadRequest, "wrong raft message type");
+  }
+  if (const Refusal refusal = check_(message_); refusal.status != 0) {
+    return Fail(refusal.status, refusal.text);
+  }
+  metrics_ = std::make_unique<SnapshotMetrics>(
+      context->metrics, "receive", MetricLabels{{"From", HexId(message_.from.value())}});
+  StatusOr<std::unique_ptr<ImageSink>> sink = context->host.OnSnapshot(message_, form_);
+  if (!sink.ok()) {
+    return Answered(sink.status());
+  }
+  sink_ = *std::move(sink);
+  MS_LOG(kInfo, "receiving database snapshot")
+      .Hex("remote-snapshot-sender-id", message_.from.value())
+      .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value());
+  state_ = State::kImage;
+}
+
+void SnapshotReceiver::WriteNext() {
+  if (writing_) {
+    return;
+  }
+  if (find_context_() == nullptr) {
+    return Fail(kHttpUnavailable, "stopped");
+  }
+  if (waiting_.empty()) {
+    return complete_ ? Complete() : void();
+  }
+  writing_ = true;
+  image_bytes_ += std::exchange(waiting_bytes_, 0);
+  sink_->Write(std::exchange(waiting_, {}), [this, gate = gate_](const Status& status) {
+    gate->Post([this, status] { Written(status); });
+  });
+}
+
+void SnapshotReceiver::Written(const Status& status) {
+  writing_ = false;
+  if (!status.ok()) {
+    return Fail(kHttpInternalError,
+                fmt::format("failed to save KV snapshot ({})", Message(status)));
+  }
+  if (!complete_) {
+    stream_.SetInputPaused(false);
+  }
+  WriteNext();
+}
+
+void SnapshotReceiver::OnEnd() {
+  complete_ = true;
+  if (state_ == State::kImage) {
+    WriteNext();
+  } else if (state_ != State::kOver) {
+    Fail(kHttpBadRequest, "failed to decode raft message (unexpected EOF)");
+  }
+}
+
+void SnapshotReceiver::Complete() {
+  MS_LOG(kInfo, "received and saved database snapshot")
+      .Hex("remote-snapshot-sender-id", message_.from.value())
+      .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value())
+      .Unsigned("incoming-snapshot-size-bytes", image_bytes_)
+      .Duration("download-took", stream_.loop().clock().Now() - began_);
+  state_ = State::kInstalling;
+  sink_->Finish([this, gate = gate_](const Status& status) {
+    gate->Post([this, status] { Answered(status); });
+  });
+}
+
+void SnapshotReceiver::Answered(const Status& status) {
+  if (!status.ok()) {
+    return Fail(kHttpInternalError,
+                fmt::format("failed to process raft message ({})", Message(status)));
+  }
+  metrics_->success.Add();
+  metrics_->seconds.Observe(Seconds(stream_.loop().clock().Now() - began_));
+  state_ = State::kOver;
+  const std::string id = HexId(cluster_.value());
+  stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
+  stream_.End();
+}
+
+void SnapshotReceiver::Fail(int status, std::string_view text) {
+  if (std::exchange(state_, State::kOver) == State::kOver) {
+    return;
+  }
+  MS_LOG(kWarn, "failed to receive a database snapshot")
+      .Str("remote-addr", stream_.peer().address)
+      .Error(text);
+  if (metrics_ != nullptr) {
+    metrics_->failures.Add();
+  }
+  waiting_.clear();
+  sink_.reset();
+  // The rest of the image is not needed.
+  RespondError(stream_, status, text, cluster_);
+}
+
+void SnapshotReceiver::OnClosed() {
+  if (std::exchange(state_, State::kOver) != State::kOver && metrics_ != nullptr) {
+    metrics_->failures.Add();
+  }
+  gate_->Close();
+  sink_.reset();
+}
+
+}  // namespace mainstay::transport

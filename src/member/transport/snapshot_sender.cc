@@ -1,0 +1,158 @@
+#include "member/transport/snapshot_sender.h"
+
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "member/transport/pipeline.h"
+#include "member/transport/stream_codec.h"
+
+namespace mainstay::transport {
+
+// The pool owns it while disk_ is busy, and the loop otherwise.
+struct SnapshotSender::Source {
+  std::unique_ptr<ByteStream> image;
+  uint64_t size = 0;
+  std::string read;
+  Buffer chunk;
+  Status status;
+};
+
+SnapshotSender::SnapshotSender(const LinkContext& context,
+                               raft::Message message,
+                               OutgoingImage image,
+                               UrlPicker& urls,
+                               Done done)
+    : context_(context),
+      message_(std::move(message)),
+      urls_(urls),
+      done_(std::move(done)),
+      offered_(std::move(image)),
+      source_(std::make_shared<Source>()),
+      metrics_(std::make_unique<SnapshotMetrics>(
+          context.metrics, "send", MetricLabels{{"To", HexId(message_.to.value())}})),
+      began_(context.loop.clock().Now()),
+      start_(context.loop),
+      answer_deadline_(context.loop),
+      disk_(context.loop, context.pool) {
+  start_.Set(std::chrono::nanoseconds(0),
+             [this] { AskForForm(); });  // `done` must not come from here
+}
+
+SnapshotSender::~SnapshotSender() = default;
+
+// Each time anew, since the member may have been replaced by another program.
+void SnapshotSender::AskForForm() {
+  if (urls_.size() == 0) {
+    return Finish("the member has no URL");
+  }
+  url_ = urls_.Pick();
+  exchange_ = context_.posts.Start(url_,
+                                   {.path = kSnapshotRowsPath,
+                                    .headers = HeadersOf(context_.identity),
+                                    .timeout = kSnapshotFormAnswerMax},
+                                   *this);
+}
+
+void SnapshotSender::Begin(ImageForm form) {
+  const bool rows = form == ImageForm::kRows;
+  source_->image = std::move(rows ? offered_.rows : offered_.database);
+  source_->size = source_->image->size();
+  offered_ = {};
+  status_ = 0;
+  answer_.clear();
+  MS_LOG(kInfo, "sending database snapshot")
+      .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
+      .Hex("remote-peer-id", message_.to.value())
+      .Str("form", rows ? "rows" : "database")
+      .Unsigned("bytes", source_->size);
+  net::ClientRequest request;
+  request.method = "POST";
+  request.path = rows ? kSnapshotRowsPath : kSnapshotPath;
+  request.headers = context_.HeadersFor(message_.to);
+  request.headers.emplace_back("Content-Type", "application/octet-stream");
+  AppendFrame(message_, &request.body);
+  request.body_bytes = request.body.size() + source_->size;
+  exchange_ = context_.posts.Start(url_, std::move(request), *this);
+}
+
+void SnapshotSender::OnDrained() {
+  if (source_->image == nullptr) {
+    return;
+  }
+  if (offset_ < source_->size && !disk_.busy()) {
+    ReadNext();
+  } else if (offset_ == source_->size && !answer_deadline_.armed()) {
+    answer_deadline_.Set(kSnapshotAnswerMax, [this] { Finish("no answer"); });
+  }
+}
+
+void SnapshotSender::ReadNext() {
+  disk_.Run(
+      [source = source_, offset = offset_] {
+        const size_t n =
+            static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source->size - offset));
+        source->status = source->image->Read(n, &source->read);
+        if (source->status.ok() && source->read.size() != n) {
+          source->status = Internal("the image is shorter than it announced");
+        }
+        source->chunk = Buffer::Copy(source->read);
+      },
+      [this] {
+        if (!source_->status.ok()) {
+          return Finish(std::string(Message(source_->status)));
+        }
+        offset_ += source_->chunk.size();
+        MS_CHECK_LE(offset_, source_->size);  // I1
+        exchange_->Write(std::exchange(source_->chunk, {}));
+      });
+}
+
+void SnapshotSender::OnHead(int status, const net::Headers&) {
+  status_ = status;
+}
+
+void SnapshotSender::OnBody(std::string_view bytes) {
+  answer_.append(bytes.substr(0, 512 - answer_.size()));
+}
+
+void SnapshotSender::OnEnd(const net::Ended& ended) {
+  // Members say 404, but a proxy in between may refuse the path in another way.
+  const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
+  if (ended.ok() && source_->image == nullptr && (status_ == kHttpNoContent || unknown)) {
+    return Begin(status_ == kHttpNoContent ? ImageForm::kRows : ImageForm::kDatabase);
+  }
+  if (ended.ok() && status_ == kHttpNoContent) {
+    return Finish({});
+  }
+  urls_.Failed(url_);
+  if (SaysRemoved(status_, answer_)) {
+    context_.host.OnRemoved(message_.to);
+  }
+  Finish(ended.ok() ? fmt::format("{} ({})", answer_.substr(0, answer_.find('\n')), status_)
+                    : ended.reason);
+}
+
+void SnapshotSender::Finish(std::string failure) {
+  MS_CHECK(done_ != nullptr);  // The outcome is reported once.
+  if (failure.empty()) {
+    metrics_->success.Add();
+    metrics_->seconds.Observe(Seconds(context_.loop.clock().Now() - began_));
+    MS_LOG(kInfo, "sent database snapshot")
+        .Hex("remote-peer-id", message_.to.value())
+        .Unsigned("bytes", source_->size);
+  } else {
+    metrics_->failures.Add();
+    MS_LOG(kWarn, "failed to send database snapshot")
+        .Hex("remote-peer-id", message_.to.value())
+        .Unsigned("bytes", source_->size)
+        .Error(failure);
+  }
+  std::exchange(done_, nullptr)(failure);
+}
+
+}  // namespace mainstay::transport

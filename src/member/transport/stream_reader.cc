@@ -1,0 +1,195 @@
+#include "member/transport/stream_reader.h"
+
+#include <algorithm>
+#include <charconv>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "member/transport/pipeline.h"
+
+namespace mainstay::transport {
+namespace {
+
+constexpr std::chrono::nanoseconds kFirstStep = std::chrono::milliseconds(5);
+// The shortest pause after an HTTP error. A failed connection is retried sooner.
+constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
+constexpr size_t kRefusalBytesMax = 1024;
+
+std::string_view Path(StreamType type) {
+  return type == StreamType::kMessage ? "/raft/stream/message/" : "/raft/stream/msgapp/";
+}
+
+}  // namespace
+
+StreamReader::StreamReader(const LinkContext& context,
+                           MemberId remote,
+                           StreamType type,
+                           UrlPicker& urls,
+                           StreamEvents& events,
+                           ReaderEvents& reader_events)
+    : context_(context),
+      remote_(remote),
+      type_(type),
+      urls_(urls),
+      events_(events),
+      reader_events_(reader_events),
+      redial_(context.loop),
+      watch_(context.loop) {
+  Dial();
+}
+
+void StreamReader::Dial() {
+  if (decoder_ != nullptr || urls_.size() == 0) {
+    return;
+  }
+  redial_.Cancel();
+  url_ = urls_.Pick();
+  status_ = 0;
+  refusal_.clear();
+  net::ClientRequest request;
+  request.path = std::string(Path(type_)) + HexId(context_.identity.self.value());
+  request.headers = context_.HeadersFor(remote_);
+  request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
+  exchange_ = context_.streams.Start(url_, std::move(request), *this);
+  // For the head; connecting has its own limit.
+  silence_max_ = context_.times.read;
+  last_received_ = context_.loop.clock().Now();
+  Watch();
+}
+
+void StreamReader::ResetBackoff() {
+  refusals_.Reset();
+  if (redial_.armed()) {
+    Dial();
+  }
+}
+
+void StreamReader::Watch() {
+  watch_.Set(silence_max_ / 8, [this] {
+    if (context_.loop.now() - last_received_ <= silence_max_) {
+      return Watch();
+    }
+    urls_.Failed(url_);
+    Lost(fmt::format("silent for {}", GoDuration(context_.loop.now() - last_received_)));
+  });
+}
+
+void StreamReader::OnHead(int status, const net::Headers& headers) {
+  status_ = status;
+  last_received_ = context_.loop.now();
+  if (status != kHttpOk) {
+    return;
+  }
+  if (!ServesStreams(headers, context_.identity)) {
+    status_ = 0;
+    refusal_ = "unsupported stream type";
+    return;
+  }
+  if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
+    // The host has logged why. The response would never end, so the exchange is dropped.
+    exchange_ = nullptr;
+    return DialAfter(kAfterRefusal);
+  }
+  // A member that announces frequent heartbeats gets a shorter timeout.
+  const std::string_view promise = headers.Get(kHeartbeatHeader);
+  uint32_t beat_ms = 0;
+  std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
+  silence_max_ = beat_ms > 0 ? std::max<std::chrono::nanoseconds>(
+                                   context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
+                             : context_.times.read;
+  decoder_ = NewStreamDecoder(type_, context_.identity.self, remote_);
+  up_since_ = last_received_;
+  logged_.clear();
+  refusals_.Reset();
+  Watch();
+  events_.OnStreamUp(NameOf(type_));
+}
+
+void StreamReader::OnBody(std::string_view bytes) {
+  last_received_ = context_.loop.now();
+  if (decoder_ == nullptr) {
+    refusal_.append(
+        bytes.substr(0, kRefusalBytesMax - std::min(kRefusalBytesMax, refusal_.size())));
+    return;
+  }
+  std::vector<raft::Message> messages;
+  const Status status = decoder_->Feed(bytes, &messages);
+  reader_events_.OnMessages(std::move(messages), bytes.size());
+  if (!status.ok()) {
+    Lost(std::string(Message(status)));
+  }
+}
+
+void StreamReader::OnEnd(const net::Ended& ended) {
+  if (decoder_ != nullptr) {
+    return Lost(ended.ok() ? "EOF" : ended.reason);
+  }
+  urls_.Failed(url_);
+  if (ended.ok()) {
+    return Refused(refusal_);
+  }
+  if (ended.kind == net::Ended::Kind::kRefused) {
+    reader_events_.OnRefused(url_);
+  }
+  MS_LOG(kDebug, "failed to dial a stream")
+      .Hex("remote-peer-id", remote_.value())
+      .Error(ended.reason);
+  DialStepwise();
+}
+
+void StreamReader::Refused(const std::string& text) {
+  std::string reason = text;
+  while (!reason.empty() && reason.back() == '\n') {
+    reason.pop_back();
+  }
+  if (SaysRemoved(status_, text)) {
+    context_.host.OnRemoved(remote_);
+  }
+  reason = fmt::format("{} ({})", reason, status_);
+  if (reason != logged_) {
+    logged_ = reason;
+    if (text.starts_with(kClusterMismatch)) {
+      reason += fmt::format(": {}", kClusterMismatchAdvice);
+    }
+    MS_LOG(kWarn, text.starts_with(kClusterMismatch)
+                      ? "request sent was ignored by remote peer due to cluster ID mismatch"
+                  : text.starts_with(kIncompatibleVersion)
+                      ? "request sent was ignored by remote peer due to server version "
+                        "incompatibility"
+                      : "request sent was ignored by remote peer")
+        .Hex("remote-peer-id", remote_.value())
+        .Hex("local-member-id", context_.identity.self.value())
+        .Hex("local-member-cluster-id", context_.identity.cluster.value())
+        .Error(reason);
+  }
+  // 404 means that the member does not know us yet, which usually passes soon.
+  refusals_.Failed(context_.loop.clock().Now());
+  DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
+}
+
+void StreamReader::Lost(const std::string& reason) {
+  exchange_ = nullptr;
+  if (std::exchange(decoder_, nullptr) != nullptr) {
+    if (context_.loop.now() - up_since_ > kRedialMax) {
+      next_step_ = {};
+    }
+    events_.OnStreamDown(NameOf(type_), reason);
+  }
+  DialStepwise();
+}
+
+void StreamReader::DialStepwise() {
+  DialAfter(next_step_);
+  next_step_ = std::clamp(2 * next_step_, kFirstStep, kRedialMax);
+}
+
+void StreamReader::DialAfter(std::chrono::nanoseconds delay) {
+  watch_.Cancel();
+  redial_.Set(delay, [this] { Dial(); });
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,138 @@
+#include "member/transport/stream_writer.h"
+
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/http_status.h"
+
+namespace mainstay::transport {
+namespace {
+
+// Handed to the connection at a time. The next part follows once it has taken all of that.
+constexpr size_t kWindowBytes = 1 << 20;
+
+}  // namespace
+
+size_t CostOf(const raft::Message& message) {
+  size_t bytes = sizeof message + message.context.size();
+  for (const raft::Entry& entry : message.entries) {
+    bytes += entry.cost_bytes();
+  }
+  return bytes;
+}
+
+const char* NameOf(StreamType type) {
+  return type == StreamType::kMessage ? "stream Message" : "stream MsgApp v2";
+}
+
+// The request's side of a stream. Lives until the exchange is over, with or without its writer.
+class StreamWriter::Sink : public net::StreamSink {
+ public:
+  explicit Sink(StreamWriter& writer) : writer_(&writer) {}
+  void Forget() { writer_ = nullptr; }
+  void OnBody(Buffer) override {}
+  void OnEnd() override {}
+  bool open_ended() const override { return true; }
+  void OnWritten(size_t) override {
+    if (writer_ != nullptr) {
+      writer_->Flush();
+    }
+  }
+  void OnClosed() override {
+    if (writer_ != nullptr) {
+      std::exchange(writer_, nullptr)->Lost();
+    }
+  }
+
+ private:
+  StreamWriter* writer_;
+};
+
+StreamWriter::StreamWriter(const LinkContext& context, StreamType type, StreamEvents& events)
+    : context_(context), type_(type), events_(events) {}
+
+StreamWriter::~StreamWriter() {
+  if (up()) {
+    sink_->Forget();
+    stream_->End();
+  }
+}
+
+std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stream& stream) {
+  const bool replaced = up();
+  if (replaced) {
+    sink_->Forget();
+    stream_->Reset(net::kHttp2Cancel);
+  }
+  const std::string cluster = HexId(context_.identity.cluster.value());
+  const std::string beat = std::to_string(
+      std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
+  const std::string claim = context_.host.HistoryClaimFor(reader);
+  stream.Exempt();  // kWindowBytes limits it, and a stranger must not be able to crowd it out.
+  stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
+                            {"X-Etcd-Cluster-ID", cluster},
+                            {kHistoryHeader, claim},
+                            {kHeartbeatHeader, beat}});
+  auto sink = std::make_unique<Sink>(*this);
+  sink_ = sink.get();
+  stream_ = &stream;
+  encoder_ = NewStreamEncoder(type_);
+  events_.OnStreamUp(NameOf(type_));
+  if (replaced) {
+    // What waits goes on the new stream; what is in the old one's buffers is lost.
+    events_.OnDropped(0);
+    events_.OnStreamDown(NameOf(type_), "the member has dialled again");
+  }
+  Flush();
+  return sink;
+}
+
+bool StreamWriter::Offer(raft::Message& message) {
+  const size_t cost = CostOf(message);
+  if (queue_.size() >= kStreamQueueMax ||
+      (!queue_.empty() && queue_bytes_ + cost > context_.queue_bytes_max)) {
+    return false;
+  }
+  queue_bytes_ += cost;
+  queue_.push_back(std::move(message));
+  return true;
+}
+
+void StreamWriter::Flush() {
+  if (!up() || queue_.empty() || stream_->unsent_bytes() >= kWindowBytes) {
+    return;
+  }
+  BufferChain out;
+  while (!queue_.empty() && stream_->unsent_bytes() + out.size() < kWindowBytes) {
+    queue_bytes_ -= CostOf(queue_.front());
+    encoder_->Encode(queue_.front(), &out);
+    queue_.pop_front();
+  }
+  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // I1
+  events_.OnSent(out.size());
+  spoke_ = true;
+  stream_->SendBody(std::move(out));
+}
+
+void StreamWriter::Beat() {
+  if (up() && !std::exchange(spoke_, false) && stream_->unsent_bytes() == 0) {
+    BufferChain out;
+    encoder_->EncodeHeartbeat(&out);
+    events_.OnSent(out.size());
+    stream_->SendBody(std::move(out));
+  }
+}
+
+void StreamWriter::Lost() {
+  sink_ = nullptr;
+  stream_ = nullptr;
+  const size_t lost = queue_.size();
+  queue_.clear();
+  queue_bytes_ = 0;
+  // Also with an empty queue: what is in the socket's buffers may not have arrived.
+  events_.OnDropped(lost);
+  events_.OnStreamDown(NameOf(type_), "the member closed it, or the connection broke");
+}
+
+}  // namespace mainstay::transport

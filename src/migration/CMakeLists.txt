@@ -1,3 +1,0 @@
-mainstay_library(migration
-  SRCS etcd_dir.cc etcd_log.cc export.cc swap.cc takeover.cc
-  DEPS common env raft wal backend mvcc membership snapshot request storage)

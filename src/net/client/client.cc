@@ -1,0 +1,524 @@
+#include "net/client/client.h"
+
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <system_error>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "net/http/http1_parser.h"
+#include "net/io/socket_io.h"
+
+namespace mainstay::net {
+namespace {
+
+// Fairness: one connection reads at most this much per wake-up.
+constexpr size_t kResponseBytesPerWakeup = 1 << 20;
+
+std::string ErrorText(int error) {
+  std::string text = std::generic_category().message(error);
+  text[0] = static_cast<char>(text[0] | 0x20);
+  return text;
+}
+
+}  // namespace
+
+// An outgoing socket. Owned by the loop; serves one exchange at a time.
+class Exchange::Connection : public Pollable {
+ public:
+  Connection(Client& client, int fd, std::string target, std::string peer)
+      : client_(client),
+        io_(fd),
+        target_(std::move(target)),
+        peer_(std::move(peer)),
+        deadline_(client.loop_) {
+    client_.all_.push_back(this);
+  }
+  ~Connection() override = default;
+
+  // ---- life
+  void Dial(Exchange& user) {
+    user_ = &user;
+    user.connection_ = this;
+    deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
+  }
+  // Sends the request of `user`.
+  void Serve(Exchange& user);
+  // Closes the connection without a further call to the sink.
+  void Close();
+  bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
+  MonoTime kept_since() const { return kept_since_; }
+
+  void Send(const Buffer& bytes) {
+    drained_ = false;
+    out_.Add(bytes);
+    WantFlush();
+  }
+  size_t unsent_bytes() const { return out_.size(); }
+
+  // ---- Pollable
+  int fd() const override { return io_.fd(); }
+  void OnReadable() override {
+    readable_ = true;
+    Advance();
+  }
+  void OnWritable() override {
+    Advance();
+    if (phase_ == Phase::kOpen && !out_.empty()) {
+      WantFlush();
+    }
+  }
+  void OnHangup() override { hung_up_ = true; }
+  void OnFlush() override;
+  void OnTick(MonoTime now) override {
+    if (kept() && now - kept_since_ > client_.options_.idle_timeout) {
+      Close();
+    } else if (phase_ == Phase::kOpen && io_.ssl() != nullptr) {
+      if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
+        Lose(Ended::Kind::kLost, reason);
+      }
+    }
+  }
+
+ private:
+  enum class Phase : uint8_t { kConnecting, kHandshake, kOpen, kClosed };
+  void WantFlush() {
+    if (!dirty_ && phase_ == Phase::kOpen) {
+      dirty_ = true;
+      client_.loop_.MarkDirty(this);
+    }
+  }
+  void Advance();
+  void Connected();
+  bool Handshake();
+  void Opened();
+  void Read();
+  void Feed(std::string_view input);
+  void Complete();
+  // Before it was open: the next address is tried.
+  void Fail(int error, std::string reason);
+  // Afterwards.
+  void Lose(Ended::Kind kind, const std::string& reason);
+
+  Client& client_;
+  SocketIo io_;
+  const std::string target_;
+  const std::string peer_;  // for messages
+  Exchange* user_ = nullptr;
+  Phase phase_ = Phase::kConnecting;
+  Http1Parser parser_;
+  OutQueue out_;
+  LoopTimer deadline_;
+  MonoTime kept_since_{};
+  bool dirty_ = false;
+  bool readable_ = false;
+  bool hung_up_ = false;
+  bool reused_ = false;  // the present exchange is not its first
+  bool heard_ = false;   // some of the present response has come
+  bool drained_ = true;
+};
+
+void Exchange::Connection::Close() {
+  if (phase_ == Phase::kClosed) {
+    return;
+  }
+  if (io_.ssl() != nullptr && phase_ == Phase::kOpen) {
+    SSL_shutdown(io_.ssl());
+  }
+  phase_ = Phase::kClosed;
+  deadline_.Cancel();
+  if (user_ != nullptr) {
+    user_->connection_ = nullptr;
+    user_ = nullptr;
+  }
+  std::erase(client_.all_, this);
+  if (const auto idle = client_.idle_.find(target_); idle != client_.idle_.end()) {
+    std::erase(idle->second, this);
+    if (idle->second.empty()) {
+      client_.idle_.erase(idle);
+    }
+  }
+  client_.loop_.Remove(this);
+}
+
+void Exchange::Connection::Fail(int error, std::string reason) {
+  Exchange* const user = user_;
+  Close();
+  if (user != nullptr) {
+    user->DialFailed(error, fmt::format("dial {}: {}", peer_, reason));
+  }
+}
+
+void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
+  Exchange* const user = user_;
+  // A kept connection may end under the request. What changes nothing is asked again.
+  const bool again = reused_ && !heard_ && kind == Ended::Kind::kLost && user != nullptr &&
+                     user->request_.method == "GET";
+  if (user != nullptr && !reused_ && (!heard_ || kind == Ended::Kind::kBadResponse)) {
+    client_.backoff_.Failed(target_, reason, client_.loop_.clock().Now());
+  }
+  Close();
+  if (again) {
+    user->request_.reuse = false;
+    user->Begin();
+  } else if (user != nullptr) {
+    user->End(kind, fmt::format("{}: {}", peer_, reason));
+  }
+}
+
+void Exchange::Connection::Advance() {
+  if (phase_ == Phase::kConnecting) {
+    Connected();
+  }
+  if (phase_ == Phase::kHandshake && Handshake()) {
+    readable_ = true;  // records may lie in OpenSSL's buffer already
+    Opened();
+  }
+  if (phase_ == Phase::kOpen && readable_) {
+    Read();
+  }
+}
+
+void Exchange::Connection::Connected() {
+  int error = 0;
+  socklen_t length = sizeof error;
+  ::getsockopt(io_.fd(), SOL_SOCKET, SO_ERROR, &error, &length);
+  if (error != 0) {
+    return Fail(error, "connect: " + ErrorText(error));
+  }
+  if (!user_->url_.tls) {
+    return Opened();
+  }
+  if (client_.options_.tls == nullptr) {
+    return Fail(EPROTO, "tls: not configured");
+  }
+  const StatusOr<SSL*> ssl = client_.options_.tls->NewClient(user_->url_.server_name());
+  if (!ssl.ok()) {
+    return Fail(EPROTO, std::string(Message(ssl.status())));
+  }
+  SSL_set_connect_state(*ssl);
+  io_.StartTls(*ssl);
+  phase_ = Phase::kHandshake;
+  deadline_.Set(client_.options_.handshake_timeout,
+                [this] { Fail(ETIMEDOUT, "tls: handshake timeout"); });
+}
+
+bool Exchange::Connection::Handshake() {
+  ERR_clear_error();
+  errno = 0;
+  const int n = SSL_do_handshake(io_.ssl());
+  if (n == 1) {
+    return true;
+  }
+  const int saved = errno;
+  const int error = SSL_get_error(io_.ssl(), n);
+  if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
+    return false;
+  }
+  const std::string failure = TlsFailure(io_.ssl());
+  Fail(EPROTO, !failure.empty() ? failure : "tls: " + (saved != 0 ? ErrorText(saved) : "EOF"));
+  return false;
+}
+
+void Exchange::Connection::Opened() {
+  phase_ = Phase::kOpen;
+  deadline_.Cancel();
+  Serve(*user_);
+}
+
+void Exchange::Connection::Serve(Exchange& user) {
+  reused_ = user_ != &user;
+  user_ = &user;
+  user.connection_ = this;
+  heard_ = false;
+  drained_ = false;
+  const ClientRequest& request = user.request_;
+  std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
+  // A caller that signs its request gives the host itself.
+  if (std::none_of(request.headers.begin(), request.headers.end(),
+                   [](const auto& field) { return field.first == "host"; })) {
+    head += fmt::format("Host: {}\r\n", user.url_.authority());
+  }
+  for (const auto& [name, value] : request.headers) {
+    fmt::format_to(std::back_inserter(head), "{}: {}\r\n", name, value);
+  }
+  const uint64_t length = std::max<uint64_t>(request.body_bytes, request.body.size());
+  if (length > 0 || request.method == "POST") {
+    fmt::format_to(std::back_inserter(head), "Content-Length: {}\r\n", length);
+  }
+  if (!request.reuse) {
+    head += "Connection: close\r\n";
+  }
+  head += "\r\n";
+  out_.Copy(head);
+  for (const Buffer& part : request.body) {
+    out_.Add(part);
+  }
+  user.request_.body.clear();
+  parser_.StartResponse(request.method);
+  WantFlush();
+}
+
+void Exchange::Connection::OnFlush() {
+  dirty_ = false;
+  if (phase_ != Phase::kOpen) {
+    return;
+  }
+  switch (io_.Write(out_)) {
+    case IoResult::kClosed:
+      // The server may have answered and closed before it read everything: its words count.
+      Read();
+      if (phase_ == Phase::kOpen) {
+        Lose(Ended::Kind::kLost, "write: " + ErrorText(io_.error()));
+      }
+      return;
+    case IoResult::kAgain:
+      break;
+    case IoResult::kOk:
+      if (!std::exchange(drained_, true) && user_ != nullptr) {
+        user_->sink_.OnDrained();
+      }
+      break;
+  }
+  if (phase_ == Phase::kOpen && readable_) {
+    Read();
+  }
+}
+
+void Exchange::Connection::Read() {
+  static thread_local ScratchBytes<kReadChunk> buffer;
+  for (size_t total = 0; phase_ == Phase::kOpen;) {
+    if (total >= kResponseBytesPerWakeup) {
+      return WantFlush();  // the others first; OnFlush() goes on
+    }
+    size_t got = 0;
+    switch (io_.Receive(buffer.data(), buffer.size(), &got)) {
+      case IoResult::kAgain:
+        readable_ = false;
+        return;
+      case IoResult::kClosed:
+        if (user_ != nullptr && parser_.EndsAtClose() && io_.error() == 0) {
+          return Complete();
+        }
+        if (io_.ssl() != nullptr && io_.error() == EPROTO) {
+          // In TLS 1.3 the refusal of our certificate arrives after the handshake.
+          return Lose(Ended::Kind::kLost, TlsFailure(io_.ssl()));
+        }
+        return Lose(Ended::Kind::kLost,
+                    io_.error() == 0 ? "EOF" : "read: " + ErrorText(io_.error()));
+      case IoResult::kOk:
+        break;
+    }
+    total += got;
+    Feed({buffer.data(), got});
+    if (io_.ssl() == nullptr && got < buffer.size() && !hung_up_) {
+      readable_ = false;  // the kernel has no more, and tells when it has
+      return;
+    }
+  }
+}
+
+void Exchange::Connection::Feed(std::string_view input) {
+  heard_ = true;
+  // Each call into the sink may end the exchange, and with it this connection.
+  while (phase_ == Phase::kOpen) {
+    if (user_ == nullptr) {
+      return input.empty() ? void() : Close();  // No request is open.
+    }
+    switch (parser_.Next(&input)) {
+      case Http1Parser::Event::kNeedMore:
+        return;
+      case Http1Parser::Event::kHead:
+        if (!reused_) {
+          client_.backoff_.Reset(target_);
+        }
+        user_->sink_.OnHead(parser_.status(), parser_.headers());
+        break;
+      case Http1Parser::Event::kBody:
+        user_->sink_.OnBody(parser_.body());
+        break;
+      case Http1Parser::Event::kEnd:
+        Complete();
+        break;
+      case Http1Parser::Event::kBad:
+        return Lose(Ended::Kind::kBadResponse, "malformed HTTP response");
+    }
+  }
+}
+
+void Exchange::Connection::Complete() {
+  Exchange* const user = user_;
+  std::vector<Connection*>& idle = client_.idle_[target_];
+  if (user->request_.reuse && user->request_.body_bytes == 0 && parser_.keep_alive() &&
+      out_.empty() && idle.size() < client_.options_.idle_max) {
+    user_ = nullptr;
+    user->connection_ = nullptr;
+    kept_since_ = client_.loop_.now();
+    idle.push_back(this);
+  } else {
+    Close();
+  }
+  user->End(Ended::Kind::kComplete, {});
+}
+
+// ---- Exchange
+
+Exchange::Exchange(Client& client, Url url, ClientRequest request, ResponseSink& sink)
+    : client_(client),
+      url_(std::move(url)),
+      request_(std::move(request)),
+      sink_(sink),
+      deadline_(client.loop_),
+      begin_(client.loop_) {
+  if (request_.timeout != std::chrono::nanoseconds::max()) {
+    deadline_.Set(request_.timeout, [this] { End(Ended::Kind::kTimeout, "timeout"); });
+  }
+  begin_.Set({}, [this] { Begin(); });
+}
+
+Exchange::~Exchange() {
+  client_.resolver_.Cancel(lookup_);
+  if (connection_ != nullptr) {
+    connection_->Close();
+  }
+}
+
+void Exchange::Write(const Buffer& bytes) {
+  if (connection_ == nullptr) {
+    request_.body.Append(bytes);
+  } else {
+    connection_->Send(bytes);
+  }
+}
+
+size_t Exchange::unsent_bytes() const {
+  return request_.body.size() + (connection_ != nullptr ? connection_->unsent_bytes() : 0);
+}
+
+void Exchange::Begin() {
+  if (request_.reuse) {
+    if (const auto idle = client_.idle_.find(url_.target()); idle != client_.idle_.end()) {
+      Connection* const kept = idle->second.back();
+      idle->second.pop_back();
+      if (idle->second.empty()) {
+        client_.idle_.erase(idle);
+      }
+      if (client_.loop_.clock().Now() - kept->kept_since() <= client_.options_.idle_timeout) {
+        return kept->Serve(*this);
+      }
+      kept->Close();
+      return Begin();
+    }
+  }
+  if (auto failure = client_.backoff_.Paused(url_.target(), client_.loop_.clock().Now())) {
+    return End(Ended::Kind::kNotReached, *std::move(failure));
+  }
+  if (url_.unix_socket) {
+    sockaddr_un address{};
+    address.sun_family = AF_UNIX;
+    if (url_.host.size() >= sizeof address.sun_path) {
+      return End(Ended::Kind::kNotReached, "unix socket's path is too long");
+    }
+    std::memcpy(address.sun_path, url_.host.data(), url_.host.size());
+    SocketAddress only;
+    std::memcpy(&only.storage, &address, sizeof address);
+    only.length = sizeof address;
+    addresses_ = {only};
+    return DialNext();
+  }
+  lookup_ =
+      client_.resolver_.Resolve(url_.host, [this](StatusOr<std::vector<SocketAddress>> found) {
+        if (!found.ok()) {
+          return End(Ended::Kind::kNotReached, std::string(Message(found.status())));
+        }
+        addresses_ = *std::move(found);
+        next_address_ = 0;
+        DialNext();
+      });
+}
+
+void Exchange::DialNext() {
+  if (next_address_ == addresses_.size()) {
+    return End(all_refused_ ? Ended::Kind::kRefused : Ended::Kind::kNotReached, last_failure_);
+  }
+  SocketAddress address = addresses_[next_address_++];
+  address.set_port(url_.port);
+  const std::string peer = url_.unix_socket ? "unix " + url_.host : "tcp " + address.text();
+  const int fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd < 0) {
+    return DialFailed(errno, fmt::format("dial {}: socket: {}", peer, ErrorText(errno)));
+  }
+  if (!url_.unix_socket) {
+    SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    SetOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 1);
+    SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
+    SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 5);
+    if (const auto limit =
+            std::chrono::ceil<std::chrono::milliseconds>(client_.options_.unacked_timeout);
+        limit.count() > 0) {
+      SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(limit.count()));
+    }
+  }
+  if (::connect(fd, address.get(), address.length) != 0 && errno != EINPROGRESS) {
+    const int error = errno;
+    ::close(fd);
+    return DialFailed(error, fmt::format("dial {}: connect: {}", peer, ErrorText(error)));
+  }
+  auto connection = std::make_unique<Connection>(client_, fd, url_.target(), peer);
+  Connection* const raw = connection.get();
+  raw->Dial(*this);
+  if (!client_.loop_.Add(std::move(connection))) {
+    // Destroyed already, by the loop.
+    connection_ = nullptr;
+    std::erase(client_.all_, raw);
+    DialFailed(ENOMEM, fmt::format("dial {}: cannot watch the socket", peer));
+  }
+}
+
+void Exchange::DialFailed(int error, std::string reason) {
+  if (error == EPROTO) {
+    client_.backoff_.Failed(url_.target(), reason, client_.loop_.clock().Now());
+  }
+  all_refused_ = all_refused_ && (error == ECONNREFUSED || error == ENOENT);
+  last_failure_ = std::move(reason);
+  DialNext();
+}
+
+void Exchange::End(Ended::Kind kind, std::string reason) {
+  client_.resolver_.Cancel(lookup_);
+  deadline_.Cancel();
+  begin_.Cancel();
+  if (connection_ != nullptr) {
+    connection_->Close();
+  }
+  sink_.OnEnd({kind, std::move(reason)});
+}
+
+// ---- Client
+
+Client::Client(Loop& loop, ClientOptions options)
+    : loop_(loop), options_(options), resolver_(loop) {}
+
+Client::~Client() {
+  while (!all_.empty()) {
+    all_.back()->Close();
+  }
+}
+
+std::unique_ptr<Exchange> Client::Start(Url url, ClientRequest request, ResponseSink& sink) {
+  return std::unique_ptr<Exchange>(new Exchange(*this, std::move(url), std::move(request), sink));
+}
+
+}  // namespace mainstay::net

@@ -1,0 +1,122 @@
+#include "net/io/address_check.h"
+
+#include <netdb.h>
+
+#include <algorithm>
+#include <array>
+#include <map>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/mutex.h"
+#include "base/common/text.h"
+#include "base/env/address.h"
+#include "base/x509/names.h"
+#include "net/io/detached_thread.h"
+
+namespace mainstay::net {
+namespace {
+
+// The IP address of "ip:port". An IPv4 client of a dual-stack listener counts as IPv4.
+std::string HostOf(const std::string& address) {
+  return x509::CanonicalAddress(address.substr(0, address.rfind(':'))).value_or(address);
+}
+
+// Addresses of a name, or the one that the text is.
+std::vector<SocketAddress> AddressesOf(const std::string& name, int flags) {
+  return LookUpHost(name, "0", flags).value_or(std::vector<SocketAddress>());
+}
+
+// Blocks as long as the system's resolver does.
+bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names) {
+  const std::vector<SocketAddress> self = AddressesOf(host, AI_NUMERICHOST);
+  std::array<char, NI_MAXHOST> name{};
+  if (!self.empty() && ::getnameinfo(self[0].get(), self[0].length, name.data(), name.size(),
+                                     nullptr, 0, NI_NAMEREQD) == 0) {
+    std::string_view own(name.data());
+    if (own.ends_with('.')) {
+      own.remove_suffix(1);
+    }
+    if (std::any_of(dns_names.begin(), dns_names.end(), [own](const std::string& dns) {
+          return dns.starts_with("*.") ? own.ends_with(std::string_view(dns).substr(1))
+                                       : own == dns;
+        })) {
+      return true;
+    }
+  }
+  return !self.empty() &&
+         std::any_of(dns_names.begin(), dns_names.end(), [&self](const std::string& dns) {
+           const std::vector<SocketAddress> found =
+               x509::IsHostName(dns) ? AddressesOf(dns, 0) : std::vector<SocketAddress>();
+           return std::any_of(found.begin(), found.end(), [&self](const SocketAddress& address) {
+             return address.text() == self[0].text();
+           });
+         });
+}
+
+}  // namespace
+
+// Shared with the lookups, which may outlive the check.
+struct AddressCheck::State {
+  Mutex mu;
+  size_t lookups ABSL_GUARDED_BY(mu) = 0;
+  // The key is the address and the DNS names.
+  std::map<std::pair<std::string, std::vector<std::string>>, MonoTime> good_until
+      ABSL_GUARDED_BY(mu);
+};
+
+AddressCheck::AddressCheck(Clock& clock) : clock_(clock), state_(std::make_shared<State>()) {}
+
+std::optional<std::string> AddressCheck::Check(X509* leaf, const std::string& address, Done done) {
+  const std::string host = HostOf(address);
+  const StatusOr<x509::Names> read = x509::ReadNames(*leaf);
+  if (!read.ok()) {
+    return std::string(Message(read.status()));
+  }
+  const x509::Names& names = *read;
+  if (names.Cover(host) || (names.dns.empty() && names.addresses.empty())) {
+    return "";
+  }
+  if (names.dns.empty()) {
+    return fmt::format("x509: certificate is not valid for {} ({})", host, x509::Describe(*leaf));
+  }
+  const std::string refusal = fmt::format(R"(tls: "{}" does not match any of DNSNames ["{}"] ({}))",
+                                          host, Join(names.dns, "\" \""), x509::Describe(*leaf));
+  const std::pair key(host, names.dns);
+  const MonoTime now = clock_.Now();
+  {
+    MutexLock lock(state_->mu);
+    std::erase_if(state_->good_until, [now](const auto& entry) { return entry.second < now; });
+    if (state_->good_until.contains(key)) {
+      return "";
+    }
+    if (state_->lookups >= kLookupsMax) {
+      return "tls: too many lookups of client names are under way";
+    }
+    ++state_->lookups;
+  }
+  const Status started =
+      RunDetached("lookup", [state = state_, host, dns = names.dns, refusal, key,
+                             until = now + kFresh, done = std::move(done)]() mutable {
+        const bool good = LeadsTo(host, dns);
+        {
+          MutexLock lock(state->mu);
+          --state->lookups;
+          if (good) {
+            state->good_until[key] = until;
+          }
+        }
+        done(good ? "" : refusal);
+      });
+  if (!started.ok()) {
+    MutexLock lock(state_->mu);
+    --state_->lookups;
+    return std::string(Message(started));
+  }
+  return std::nullopt;
+}
+
+}  // namespace mainstay::net

@@ -1,0 +1,42 @@
+#include "net/io/connection_limit.h"
+
+#include <algorithm>
+
+namespace mainstay::net {
+
+// Each other member keeps two streams and two probes open, and at times a few POSTs.
+ConnectionLimit::ConnectionLimit(size_t connections_max)
+    : connections_max_(connections_max),
+      reserved_{connections_max / 2,
+                std::min(connections_max / 4, std::clamp<size_t>(connections_max / 32, 24, 1024)),
+                std::min<size_t>(connections_max / 16, 4),
+                std::min(connections_max / 8, std::clamp<size_t>(connections_max / 64, 8, 1024))} {}
+
+size_t ConnectionLimit::AvailableLocked(ConnectionKind kind) const {
+  size_t taken = 0;
+  for (size_t i = 0; i < kKinds; ++i) {
+    taken += i == static_cast<size_t>(kind) ? used_[i] : std::max(used_[i], reserved_[i]);
+  }
+  return connections_max_ - taken;
+}
+
+size_t ConnectionLimit::Available(ConnectionKind kind) const {
+  MutexLock lock(mu_);
+  return AvailableLocked(kind);
+}
+
+ConnectionLimit::Slot ConnectionLimit::Acquire(ConnectionKind kind) {
+  MutexLock lock(mu_);
+  if (AvailableLocked(kind) == 0) {
+    return nullptr;
+  }
+  ++used_[static_cast<size_t>(kind)];
+  return Slot(this, Release{kind});
+}
+
+void ConnectionLimit::Release::operator()(ConnectionLimit* limit) const {
+  MutexLock lock(limit->mu_);
+  --limit->used_[static_cast<size_t>(kind)];
+}
+
+}  // namespace mainstay::net

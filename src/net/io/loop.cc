@@ -1,0 +1,286 @@
+#include "net/io/loop.h"
+
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+
+namespace mainstay::net {
+
+namespace {
+constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
+
+// A thread that runs the loop inline has often just answered a client, which then preempts it for
+// about so long.
+constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
+
+// Epoll's name for an item: its address, and in the bits that addresses leave free how many were
+// added before. An event that was fetched before its item was removed thus never meets another
+// item.
+constexpr int kAddressBits = 48;
+
+uint64_t TagOf(const Pollable* item, uint64_t number) {
+  return reinterpret_cast<uintptr_t>(item) | number << kAddressBits;
+}
+Pollable* ItemOf(uint64_t tag) {
+  return reinterpret_cast<Pollable*>(tag & ((uint64_t{1} << kAddressBits) - 1));
+}
+
+}  // namespace
+
+Loop::Loop(std::string name, Clock& clock) : name_(std::move(name)), clock_(clock) {}
+
+Loop::~Loop() {
+  Stop();
+  if (epoll_ >= 0) {
+    ::close(epoll_);
+  }
+}
+
+Status Loop::Start() {
+  epoll_ = ::epoll_create1(EPOLL_CLOEXEC);
+  turn_->event = ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+  turn_->loop = this;
+  if (epoll_ < 0 || turn_->event < 0) {
+    return ErrnoStatus("event loop", errno);
+  }
+  epoll_event event{};
+  event.events = EPOLLIN | EPOLLET;  // never read: each write is an event
+  event.data.u64 = 0;
+  if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, turn_->event, &event) != 0) {
+    return ErrnoStatus("event loop", errno);
+  }
+  now_ = clock_.Now();
+  next_tick_ = now_ + kTick;
+  MS_ASSIGN_OR_RETURN(threads_, LoopThreads::Start(name_, epoll_, clock_, *this));
+  return absl::OkStatus();
+}
+
+void Loop::Stop() {
+  if (threads_ != nullptr) {
+    std::exchange(threads_, nullptr)->Stop();
+  }
+}
+
+void Loop::Post(absl::AnyInvocable<void()> work) {
+  bool first;
+  {
+    MutexLock lock(mu_);
+    first = posted_.empty();
+    posted_.push_back(std::move(work));
+  }
+  if (first) {
+    turn_->RunOnOwnThread();
+  }
+}
+
+void Loop::PostShort(absl::AnyInvocable<void()> work) {
+  bool first;
+  {
+    MutexLock lock(mu_);
+    first = short_.empty();
+    short_.push_back(std::move(work));
+  }
+  if (first && !InlineRunner::Offer(turn_, Cost::kCpuOnly)) {
+    turn_->RunOnOwnThread();
+  }
+}
+
+Loop::Turn::~Turn() {
+  if (event >= 0) {
+    ::close(event);
+  }
+}
+
+void Loop::Turn::RunOnOwnThread() {
+  const uint64_t one = 1;
+  // The counter is never read, and would overflow after 2^64 wake-ups.
+  [[maybe_unused]] const ssize_t n = ::write(event, &one, sizeof one);
+}
+
+void Loop::Turn::RunInline() {
+  const std::unique_lock lock(running, std::try_to_lock);
+  if (!lock.owns_lock()) {
+    RunOnOwnThread();  // it may be past its posted work
+  } else if (loop != nullptr) {
+    loop->RunInline();
+  }
+}
+
+void Loop::RunInline() {
+  if (!dirty_.empty()) {
+    return turn_->RunOnOwnThread();  // Only the loop's own thread sends long answers.
+  }
+  now_ = clock_.Now();
+  RunPosted(&short_);
+  FinishTurn();
+  if (!dirty_.empty() || (!timers_.empty() && timers_.begin()->first < sleeps_until_)) {
+    turn_->RunOnOwnThread();
+  }
+}
+
+Loop::Timer Loop::After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
+  const MonoTime now = clock_.Now();
+  return timers_.emplace(delay > kNever - now ? kNever : now + delay, std::move(work));
+}
+
+bool Loop::Add(std::unique_ptr<Pollable> item) {
+  epoll_event event{};
+  event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
+  event.data.u64 = TagOf(item.get(), ++items_added_);
+  if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, item->fd(), &event) != 0) {
+    MS_LOG(kWarn, "cannot watch a descriptor").Error(ErrnoStatus("epoll_ctl", errno).ToString());
+    return false;
+  }
+  Pollable* key = item.get();
+  items_.emplace(key, Item{std::move(item), event.data.u64});
+  return true;
+}
+
+void Loop::Remove(Pollable* item) {
+  const auto found = items_.find(item);
+  if (found == items_.end()) {
+    return;
+  }
+  ::epoll_ctl(epoll_, EPOLL_CTL_DEL, item->fd(), nullptr);
+  removed_.push_back(std::move(found->second.owned));
+  items_.erase(found);
+}
+
+void Loop::MarkDirty(Pollable* item) {
+  dirty_.push_back(item);
+}
+
+// Milliseconds until the next time at which there is something to do, whatever comes.
+int Loop::PlanSleep() {
+  sleeps_until_ = timers_.empty() ? next_tick_ : std::min(next_tick_, timers_.begin()->first);
+  if (!dirty_.empty()) {
+    return 0;  // two flush passes were not enough: pipelined requests, or a long response
+  }
+  const auto left = std::chrono::ceil<std::chrono::milliseconds>(sleeps_until_ - clock_.Now());
+  return static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1000));
+}
+
+void Loop::RunPosted(Work* posted) {
+  {
+    MutexLock lock(mu_);
+    running_.swap(*posted);
+  }
+  for (absl::AnyInvocable<void()>& work : running_) {
+    work();
+  }
+  running_.clear();
+}
+
+void Loop::RunTimers() {
+  while (!timers_.empty() && timers_.begin()->first <= now_) {
+    absl::AnyInvocable<void()> work = std::move(timers_.begin()->second);
+    timers_.erase(timers_.begin());
+    work();
+  }
+  if (now_ >= next_tick_) {
+    next_tick_ = now_ + kTick;
+    std::vector<Pollable*> all;
+    all.reserve(items_.size());
+    for (const auto& [item, held] : items_) {
+      all.push_back(item);
+    }
+    for (Pollable* item : all) {
+      if (items_.contains(item)) {
+        item->OnTick(now_);
+      }
+    }
+  }
+}
+
+void Loop::Handle(const epoll_event& event) {
+  Pollable* const item = ItemOf(event.data.u64);
+  const auto is_here = [&] {
+    const auto found = items_.find(item);
+    return found != items_.end() && found->second.tag == event.data.u64;
+  };
+  if ((event.events & EPOLLOUT) != 0 && is_here()) {
+    item->OnWritable();
+  }
+  if ((event.events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0 && is_here()) {
+    if ((event.events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) {
+      item->OnHangup();
+    }
+    item->OnReadable();
+  }
+}
+
+// Runs after all input of a wake-up.
+void Loop::FinishTurn() {
+  if (batch_end_) {
+    batch_end_();
+  }
+  // Handlers may post to their own loop while they answer; that is the next wake-up's. Flushing
+  // may make items dirty again (a stream that was waiting for room): a second pass takes those.
+  for (int pass = 0; pass < 2 && !dirty_.empty(); ++pass) {
+    std::vector<Pollable*> dirty;
+    dirty.swap(dirty_);
+    for (Pollable* item : dirty) {
+      if (items_.contains(item)) {
+        item->OnFlush();
+      }
+    }
+  }
+  removed_.clear();
+  // A flush may go on to read requests, and a connection that ends may have to undo one.
+  if (batch_end_) {
+    batch_end_();
+  }
+}
+
+int Loop::RunTurn(std::span<const epoll_event> events) {
+  const std::unique_lock running = LockLoop();
+  now_ = clock_.Now();
+  for (const epoll_event& event : events) {
+    Handle(event);
+  }
+  RunPosted(&short_);
+  RunPosted(&posted_);
+  RunTimers();
+  FinishTurn();
+  return PlanSleep();
+}
+
+int Loop::ReplanSleep() {
+  const std::unique_lock running = LockLoop();
+  return PlanSleep();
+}
+
+std::unique_lock<std::mutex> Loop::LockLoop() {
+  std::unique_lock running(turn_->running, std::try_to_lock);
+  if (!running.owns_lock()) {
+    const MonoTime spin_until = clock_.Now() + kTurnSpin;
+    while (!running.try_lock() && clock_.Now() < spin_until) {
+    }
+  }
+  if (!running.owns_lock()) {
+    running.lock();
+  }
+  return running;
+}
+
+// This runs on the loop's own thread, which the destructors of its items may expect.
+void Loop::Finish() {
+  std::lock_guard running(turn_->running);
+  turn_->loop = nullptr;
+  batch_end_ = nullptr;
+  items_.clear();
+  removed_.clear();
+  timers_.clear();
+  Work dropped, dropped_short;
+  MutexLock lock(mu_);
+  dropped.swap(posted_);
+  dropped_short.swap(short_);
+}
+
+}  // namespace mainstay::net

@@ -1,0 +1,49 @@
+// LoopGate: posts the result of background work to a loop, when the receiver or the loop itself may
+// be gone by then.
+//
+// Threads  Post(): any. Close(): the loop's, or any once the loop has stopped.
+#pragma once
+
+#include <memory>
+#include <utility>
+
+#include "absl/functional/any_invocable.h"
+
+#include "base/common/mutex.h"
+#include "net/io/loop.h"
+
+namespace mainstay::net {
+
+class LoopGate : public std::enable_shared_from_this<LoopGate> {
+ public:
+  static std::shared_ptr<LoopGate> Open(Loop& loop) {
+    return std::shared_ptr<LoopGate>(new LoopGate(loop));
+  }
+  // Runs `work` on the loop unless Close() comes first.
+  void Post(absl::AnyInvocable<void()> work) {
+    MutexLock lock(mu_);
+    if (loop_ != nullptr) {
+      loop_->Post([self = shared_from_this(), work = std::move(work)]() mutable {
+        if (self->is_open()) {
+          work();
+        }
+      });
+    }
+  }
+  // No posted work runs from here on.
+  void Close() {
+    MutexLock lock(mu_);
+    loop_ = nullptr;
+  }
+
+ private:
+  explicit LoopGate(Loop& loop) : loop_(&loop) {}
+  bool is_open() {
+    MutexLock lock(mu_);
+    return loop_ != nullptr;
+  }
+  Mutex mu_;
+  Loop* loop_ ABSL_GUARDED_BY(mu_);
+};
+
+}  // namespace mainstay::net

@@ -1,0 +1,64 @@
+#include "net/io/memory_budget.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+
+namespace mainstay::net {
+namespace {
+// A burst of ordinary requests is over before this.
+constexpr int kTicksBeforeShedding = 3;
+}  // namespace
+
+MemoryAccount::MemoryAccount(MemoryBudget& budget) : budget_(budget) {
+  ++budget_.accounts_;
+}
+
+MemoryAccount::~MemoryAccount() {
+  MS_CHECK(used_ == 0);
+  Publish();
+  --budget_.accounts_;
+}
+
+void MemoryAccount::Publish() {
+  if (used_ != published_) {
+    budget_.used_.fetch_add(used_ - published_, std::memory_order_relaxed);  // wraps to subtract
+    published_ = used_;
+  }
+}
+
+bool MemoryAccount::AboveShare() const {
+  const size_t target = budget_.bytes_max() / 4 * 3;
+  return used_ > kSmallAccountBytes && budget_.used() > target &&
+         used_ > target / budget_.accounts_.load();
+}
+
+void MemoryAccount::Tick() {
+  Publish();
+  ticks_above_share_ = AboveShare() ? std::min(ticks_above_share_ + 1, kTicksBeforeShedding) : 0;
+}
+
+bool MemoryAccount::MustShed() const {
+  return ticks_above_share_ == kTicksBeforeShedding && AboveShare();
+}
+
+std::string_view MemoryAccount::RecordRefusal(std::string_view address, MonoTime now) {
+  // It names the limit that is closer.
+  const std::string_view text = 2 * used_ >= budget_.used()
+                                    ? "mainstay: the memory budget of this connection is used up"
+                                    : "mainstay: the memory budget of all connections is used up";
+  const uint64_t refusals = ++budget_.refusals_;
+  if (now >= budget_.next_log_.load()) {
+    budget_.next_log_.store(now + std::chrono::seconds(1));
+    MS_LOG(kWarn, "refused a request; see --max-client-memory-bytes")
+        .Str("remote-addr", address)
+        .Unsigned("connection-bytes", used_)
+        .Unsigned("total-bytes", budget_.used())
+        .Unsigned("refused-total", refusals)
+        .Error(text);
+  }
+  return text;
+}
+
+}  // namespace mainstay::net

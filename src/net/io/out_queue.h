@@ -1,0 +1,173 @@
+// OutQueue: bytes on their way to one socket. Small pieces are copied together, big ones
+// referenced.
+#pragma once
+
+#include <sys/uio.h>
+
+#include <deque>
+#include <string_view>
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
+
+#include "base/common/buffer.h"
+#include "base/common/check.h"
+#include "base/common/limits.h"
+
+namespace mainstay::net {
+
+class OutQueue {
+ public:
+  void Copy(std::string_view bytes) {
+    while (!bytes.empty()) {
+      if (tail_ == nullptr || tail_used_ == tail_->size()) {
+        NewTail();
+      }
+      const size_t n = std::min(bytes.size(), tail_->size() - tail_used_);
+      std::memcpy(tail_->data() + tail_used_, bytes.data(), n);
+      Extend(n);
+      bytes.remove_prefix(n);
+    }
+  }
+  void Add(const Buffer& bytes) {
+    if (bytes.size() < kReferenceBytesMin) {
+      Copy(bytes.view());
+    } else {
+      pieces_.push_back({bytes, bytes.view(), false});
+      size_ += bytes.size();
+    }
+  }
+  size_t size() const { return size_; }
+  bool empty() const { return size_ == 0; }
+  // The front, as up to `max` pieces for writev().
+  int Gather(iovec* to, int max) const {
+    int n = 0;
+    for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it, ++n) {
+      to[n].iov_base = const_cast<char*>(it->bytes.data());
+      to[n].iov_len = it->bytes.size();
+    }
+    return n;
+  }
+  std::string_view front() const { return pieces_.front().bytes; }
+  // Copies up to `max` bytes from the front, without taking them away.
+  size_t Peek(char* to, size_t max) const {
+    size_t n = 0;
+    for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it) {
+      const size_t part = std::min(max - n, it->bytes.size());
+      std::memcpy(to + n, it->bytes.data(), part);
+      n += part;
+    }
+    return n;
+  }
+  void Consume(size_t n) {
+    size_ -= n;
+    while (n > 0) {
+      Piece& front = pieces_.front();
+      if (n < front.bytes.size()) {
+        front.bytes.remove_prefix(n);
+        return;
+      }
+      n -= front.bytes.size();
+      pieces_.pop_front();
+    }
+    if (pieces_.empty()) {
+      // The block is ours alone again: start over in it.
+      tail_used_ = 0;
+    }
+  }
+  OutQueue() = default;
+  OutQueue(const OutQueue&) = delete;
+  OutQueue& operator=(const OutQueue&) = delete;
+  ~OutQueue() {
+    if (tail_ != nullptr) {
+      tail_->Unref();
+    }
+  }
+
+ private:
+  static constexpr size_t kBlock = 32 << 10;
+  struct Piece {
+    Buffer owner;  // keeps `bytes` alive
+    std::string_view bytes;
+    bool in_tail;  // ends where the tail block's used part ends: it may grow
+  };
+  void NewTail() {
+    if (tail_ != nullptr) {
+      tail_->Unref();
+    }
+    tail_ = BufferOwner::Allocate(kBlock);
+    tail_used_ = 0;
+  }
+  void Extend(size_t n) {
+    const char* begin = tail_->data() + tail_used_;
+    if (!pieces_.empty() && pieces_.back().in_tail &&
+        pieces_.back().bytes.data() + pieces_.back().bytes.size() == begin) {
+      std::string_view& last = pieces_.back().bytes;
+      last = {last.data(), last.size() + n};
+    } else {
+      pieces_.push_back({Buffer::Share(tail_, {begin, n}), {begin, n}, true});
+    }
+    tail_used_ += n;
+    size_ += n;
+  }
+  std::deque<Piece> pieces_;
+  BufferOwner* tail_ = nullptr;
+  size_t tail_used_ = 0;
+  size_t size_ = 0;
+};
+
+// What an HTTP/2 stream has yet to send. Most responses are one or two pieces, which need no
+// allocation.
+class BodyQueue {
+ public:
+  size_t count() const { return pieces_.size() - first_; }
+  size_t bytes() const { return bytes_; }
+  void Push(const Buffer& piece) {
+    bytes_ += piece.size();
+    pieces_.push_back(piece);
+  }
+  // REQUIRES: length <= bytes().
+  void MoveTo(OutQueue* out, size_t length) {
+    MS_CHECK(length <= bytes_);
+    bytes_ -= length;
+    while (length > 0 && pieces_[first_].size() <= length) {
+      length -= pieces_[first_].size();
+      out->Add(std::exchange(pieces_[first_++], Buffer()));
+    }
+    if (length > 0) {
+      Buffer& front = pieces_[first_];
+      out->Add(front.Slice(0, length));
+      front = front.Slice(length, front.size() - length);
+    }
+    if (count() == 0) {
+      Clear();
+    } else if (first_ >= 64 && first_ >= pieces_.size() / 2) {
+      copied_ -= std::min(copied_, first_);
+      seen_ -= std::min(seen_, first_);
+      pieces_.erase(pieces_.begin(), pieces_.begin() + std::exchange(first_, 0));
+    }
+  }
+  void Clear() {
+    pieces_.clear();
+    first_ = bytes_ = copied_ = seen_ = 0;
+  }
+  // Copies the small pieces that were already queued at the previous call. A small piece is often a
+  // slice of a shared 64 KiB block and keeps the whole block alive, which no budget counts.
+  void CopyWaitingSlices() {
+    for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
+      if (pieces_[i].size() < kSliceBytesMax) {
+        pieces_[i] = Buffer::Copy(pieces_[i].view());
+      }
+    }
+    copied_ = std::exchange(seen_, pieces_.size());
+  }
+
+ private:
+  static constexpr size_t kSliceBytesMax = 32 << 10;
+  absl::InlinedVector<Buffer, 2> pieces_;
+  size_t first_ = 0;
+  size_t copied_ = 0, seen_ = 0;  // positions in `pieces_`, for CopyWaitingSlices()
+  size_t bytes_ = 0;
+};
+
+}  // namespace mainstay::net

@@ -1,0 +1,102 @@
+#include "net/io/resolver.h"
+
+#include <netdb.h>
+
+#include "fmt/format.h"
+
+#include "net/io/detached_thread.h"
+
+namespace mainstay::net {
+
+Resolver::Resolver(Loop& loop) : loop_(loop), gate_(LoopGate::Open(loop)) {}
+
+Resolver::~Resolver() {
+  gate_->Close();
+}
+
+uint64_t Resolver::Resolve(const std::string& host, Done done) {
+  const uint64_t ticket = ++last_ticket_;
+  waiters_.emplace(ticket, Waiter{host, std::move(done)});
+  const auto answer_soon = [this, ticket](StatusOr<Addresses> result) {
+    gate_->Post([this, ticket, result = std::move(result)]() mutable {
+      Answer(ticket, std::move(result));
+    });
+    return ticket;
+  };
+  if (StatusOr<Addresses> numeric = LookUpHost(host, "0", AI_NUMERICHOST); numeric.ok()) {
+    return answer_soon(std::move(numeric));
+  }
+  const auto known = names_.find(host);
+  if (known != names_.end() && !known->second.addresses.empty()) {
+    if (loop_.clock().Now() - known->second.found_at < kFresh) {
+      return answer_soon(known->second.addresses);
+    }
+    waiters_.at(ticket).fallback = std::make_unique<LoopTimer>(loop_);
+    waiters_.at(ticket).fallback->Set(
+        kFallbackDelay, [this, ticket, old = known->second.addresses] { Answer(ticket, old); });
+  }
+  Look(host);
+  return ticket;
+}
+
+void Resolver::Cancel(uint64_t ticket) {
+  waiters_.erase(ticket);
+}
+
+void Resolver::Look(const std::string& host) {
+  if (names_.size() >= kNamesMax && !names_.contains(host)) {
+    std::erase_if(names_, [](const auto& entry) { return !entry.second.looking; });
+  }
+  Name& name = names_[host];
+  if (name.looking) {
+    return;
+  }
+  name.looking = true;
+  if (++looking_ > kLookupsMax) {
+    return gate_->Post([this, host] {
+      Found(host, Unavailable(fmt::format("lookup {}: too many lookups are under way", host)));
+    });
+  }
+  const Status started = RunDetached("lookup", [this, gate = gate_, host] {
+    gate->Post(
+        [this, host, result = LookUpHost(host, "0")]() mutable { Found(host, std::move(result)); });
+  });
+  if (!started.ok()) {
+    gate_->Post([this, host, started] { Found(host, started); });
+  }
+}
+
+void Resolver::Found(const std::string& host, StatusOr<Addresses> result) {
+  --looking_;
+  Name& name = names_[host];
+  name.looking = false;
+  if (result.ok()) {
+    name.addresses = *result;
+    name.found_at = loop_.clock().Now();
+  } else if (!name.addresses.empty()) {
+    result = name.addresses;
+  } else {
+    names_.erase(host);
+  }
+  std::vector<uint64_t> tickets;
+  for (const auto& [ticket, waiter] : waiters_) {
+    if (waiter.host == host) {
+      tickets.push_back(ticket);
+    }
+  }
+  for (const uint64_t ticket : tickets) {
+    Answer(ticket, result);
+  }
+}
+
+void Resolver::Answer(uint64_t ticket, StatusOr<Addresses> result) {
+  const auto found = waiters_.find(ticket);
+  if (found == waiters_.end()) {
+    return;
+  }
+  Done done = std::move(found->second.done);
+  waiters_.erase(found);
+  done(std::move(result));
+}
+
+}  // namespace mainstay::net

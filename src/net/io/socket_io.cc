@@ -1,0 +1,96 @@
+#include "net/io/socket_io.h"
+
+#include <openssl/err.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+
+namespace mainstay::net {
+namespace {
+constexpr size_t kTlsRecord = 16 << 10;
+}
+
+SocketIo::~SocketIo() {
+  SSL_free(ssl_);
+  ::close(fd_);
+}
+
+void SocketIo::StartTls(SSL* ssl) {
+  ssl_ = ssl;
+  SSL_set_fd(ssl_, fd_);
+}
+
+IoResult SocketIo::TlsResult(int n) {
+  const int saved = errno;
+  const int error = SSL_get_error(ssl_, n);
+  if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
+    return IoResult::kAgain;
+  }
+  // Ends without close_notify are common, and no error: HTTP knows where its messages end.
+  error_ = error == SSL_ERROR_SYSCALL ? saved : error == SSL_ERROR_SSL ? EPROTO : 0;
+  if (error == SSL_ERROR_SSL &&
+      ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
+    error_ = 0;
+  }
+  return IoResult::kClosed;
+}
+
+IoResult SocketIo::Receive(char* to, size_t size, size_t* got) {
+  *got = 0;
+  if (ssl_ == nullptr) {
+    const ssize_t n = ::recv(fd_, to, size, 0);
+    if (n > 0) {
+      *got = static_cast<size_t>(n);
+      return IoResult::kOk;
+    }
+    if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
+      return IoResult::kAgain;
+    }
+    error_ = n < 0 ? errno : 0;
+    return IoResult::kClosed;
+  }
+  ERR_clear_error();
+  errno = 0;
+  const int n = SSL_read_ex(ssl_, to, size, got);
+  return n == 1 ? IoResult::kOk : TlsResult(n);
+}
+
+IoResult SocketIo::Write(OutQueue& out) {
+  while (!out.empty()) {
+    size_t done = 0;
+    if (ssl_ == nullptr) {
+      std::array<iovec, 64> pieces;
+      msghdr message{};
+      message.msg_iov = pieces.data();
+      message.msg_iovlen =
+          static_cast<size_t>(out.Gather(pieces.data(), static_cast<int>(pieces.size())));
+      const ssize_t n = ::sendmsg(fd_, &message, MSG_NOSIGNAL);
+      if (n < 0) {
+        if (errno == EAGAIN || errno == EINTR) {
+          return IoResult::kAgain;
+        }
+        error_ = errno;
+        return IoResult::kClosed;
+      }
+      done = static_cast<size_t>(n);
+    } else {
+      ERR_clear_error();
+      errno = 0;
+      // One record for many small pieces. A retry sees the same bytes, and perhaps more.
+      static thread_local ScratchBytes<kTlsRecord> record;
+      std::string_view front = out.front();
+      if (front.size() < record.size() && front.size() < out.size()) {
+        front = {record.data(), out.Peek(record.data(), record.size())};
+      }
+      if (const int n = SSL_write_ex(ssl_, front.data(), front.size(), &done); n != 1) {
+        return TlsResult(n);
+      }
+    }
+    out.Consume(done);
+  }
+  return IoResult::kOk;
+}
+
+}  // namespace mainstay::net

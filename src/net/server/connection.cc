@@ -1,0 +1,518 @@
+#include "net/server/connection.h"
+
+#include <openssl/err.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <optional>
+#include <utility>
+
+#include "base/common/log.h"
+
+namespace mainstay::net {
+namespace {
+
+constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+// Fairness: one connection reads at most this much per wake-up.
+constexpr size_t kReadPerWakeup = 512 << 10;
+// After our last byte the peer's are read and dropped for so long: closing on unread input would
+// send a reset, which may overtake what we said.
+constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
+// A peer that takes nothing for so long is gone.
+constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
+// A peer that has closed its side waits at most so long for the next byte of a response.
+constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
+// A connection whose input has taken so long waits for the next wake-up.
+constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
+constexpr size_t kSmallReadBytes = 2 << 10;
+constexpr size_t kBytesPerWrite = 256 << 10;
+// With fewer free slots than this, unused connections are closed.
+constexpr size_t kFewSlots = 4;
+
+class TurnAwaySession : public Session {
+ public:
+  explicit TurnAwaySession(bool http2) : words_(http2 ? kHttp2 : kHttp1) {}
+  bool OnBytes(std::string_view) override { return false; }
+  bool FillOutput(OutQueue* out, size_t) override {
+    if (!words_.empty()) {
+      out->Copy(std::exchange(words_, {}));
+    }
+    return false;
+  }
+  void Shutdown() override {}
+  bool idle() const override { return true; }
+  bool OnTick(MonoTime) override { return true; }
+  void OnClosed() override {}
+
+ private:
+  static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // SETTINGS, empty
+                                     0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY
+                                     0, 0, 0, 0, 0, 0, 0, 0};  // no stream was processed; NO_ERROR
+  static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
+  static constexpr std::string_view kHttp1 =
+      "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+  std::string_view words_;
+};
+
+}  // namespace
+
+Connection::Connection(int fd,
+                       Loop& loop,
+                       const ServerOptions& options,
+                       const ListenerOptions& listener,
+                       MemoryBudget& budget,
+                       std::string address,
+                       absl::AnyInvocable<void()> on_gone)
+    : io_(fd),
+      loop_(loop),
+      options_(options),
+      listener_(listener),
+      on_gone_(std::move(on_gone)),
+      memory_(budget),
+      opened_(loop.clock().Now()) {
+  peer_.address = std::move(address);
+  if (listener.tls == nullptr) {
+    phase_ = Phase::kPreface;
+  }
+}
+
+Connection::~Connection() {
+  if (vetting_ != nullptr) {
+    vetting_->Close();
+  }
+  if (session_ != nullptr) {
+    session_->OnClosed();
+  }
+  on_gone_();
+}
+
+void Connection::Close() {
+  if (!closed_) {
+    closed_ = true;
+    loop_.Remove(this);
+  }
+}
+
+void Connection::RejectLog(std::string_view reason) {
+  MS_LOG(kWarn, "rejected connection on " + options_.name + " endpoint")
+      .Str("remote-addr", peer_.address)
+      .Str("error", reason);
+}
+
+void Connection::WantFlush() {
+  if (!dirty_) {
+    dirty_ = true;
+    loop_.MarkDirty(this);
+  }
+}
+
+void Connection::Shutdown() {
+  if (session_ != nullptr) {
+    session_->Shutdown();
+  } else {
+    closing_ = true;
+  }
+  WantFlush();
+}
+
+void Connection::SendAway() {
+  if (session_ != nullptr) {
+    Shutdown();
+  }
+}
+
+// The first byte of a TLS record is 0x16; of any HTTP request a letter.
+bool Connection::Sniff() {
+  char first = 0;
+  const ssize_t n = ::recv(io_.fd(), &first, 1, MSG_PEEK);
+  if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
+    Close();
+    return false;
+  }
+  if (n < 0) {
+    readable_ = false;
+    return false;
+  }
+  if (first != 0x16) {
+    if (!listener_.plaintext) {
+      RejectLog("tls: first record does not look like a TLS handshake");
+      Close();
+      return false;
+    }
+    phase_ = Phase::kPreface;
+    return true;
+  }
+  const StatusOr<SSL*> ssl = listener_.tls->NewServer();
+  if (!ssl.ok()) {
+    RejectLog(Message(ssl.status()));
+    Close();
+    return false;
+  }
+  SSL_set_accept_state(*ssl);
+  io_.StartTls(*ssl);
+  peer_.tls = true;
+  phase_ = Phase::kHandshake;
+  return true;
+}
+
+bool Connection::Handshake() {
+  ERR_clear_error();
+  const int n = SSL_do_handshake(io_.ssl());
+  if (n == 1) {
+    HandshakeDone();
+    return !closed_;
+  }
+  const int error = SSL_get_error(io_.ssl(), n);
+  if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
+    readable_ = false;
+    return false;
+  }
+  if (const std::string failure = TlsFailure(io_.ssl()); failure.empty()) {
+    MS_LOG(kDebug, "rejected connection on " + options_.name + " endpoint")
+        .Str("remote-addr", peer_.address)
+        .Str("error", "EOF");
+  } else {
+    RejectLog(failure);
+  }
+  Close();
+  return false;
+}
+
+void Connection::HandshakeDone() {
+  X509* const leaf = SSL_get0_peer_certificate(io_.ssl());
+  if (leaf != nullptr && listener_.address_check != nullptr) {
+    phase_ = Phase::kVetting;
+    vetting_ = LoopGate::Open(loop_);
+    const std::optional<std::string> refusal = listener_.address_check->Check(
+        leaf, peer_.address, [this, gate = vetting_](const std::string& found) {
+          gate->Post([this, found] {
+            Vetted(found);
+            readable_ = true;  // the client did not wait for us
+            WantFlush();
+          });
+        });
+    return refusal ? Vetted(*refusal) : void();
+  }
+  Vetted({});
+}
+
+void Connection::Vetted(const std::string& refusal) {
+  if (!refusal.empty()) {
+    RejectLog(refusal);
+    return Close();
+  }
+  peer_.common_name = ClientCommonName(io_.ssl());
+  const unsigned char* chosen = nullptr;
+  unsigned length = 0;
+  SSL_get0_alpn_selected(io_.ssl(), &chosen, &length);
+  if (length == 2 && chosen[0] == 'h' && chosen[1] == '2') {
+    Begin(true);
+  } else {
+    phase_ = Phase::kPreface;
+  }
+}
+
+void Connection::Begin(bool http2) {
+  phase_ = Phase::kServing;
+  if (io_.ssl() != nullptr) {
+    // After a FIN without close_notify the peer can still read its response.
+    SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
+  }
+  session_ = turned_away_ ? std::make_unique<TurnAwaySession>(http2)
+             : http2      ? NewHttp2Session(*this, {&options_, &listener_})
+                          : NewHttp1Session(*this, {&options_, &listener_});
+  WantFlush();
+}
+
+void Connection::Feed(std::string_view bytes) {
+  if (phase_ == Phase::kPreface) {
+    preface_.append(bytes);
+    const size_t n = std::min(preface_.size(), kHttp2Preface.size());
+    const bool may_be_http2 = std::string_view(preface_).substr(0, n) == kHttp2Preface.substr(0, n);
+    // "PRI" is no method of HTTP/1.1; three bytes decide.
+    if (may_be_http2 && n < 3) {
+      return;
+    }
+    if (may_be_http2 && listener_.protocols == Protocols::kHttpOnly) {
+      return Close();  // As with etcd, a gRPC client fails to connect and uses its other addresses.
+    }
+    Begin(may_be_http2);
+    return FeedSession(std::exchange(preface_, {}));
+  }
+  FeedSession(bytes);
+}
+
+void Connection::FeedSession(std::string_view bytes) {
+  if (!session_->OnBytes(bytes)) {
+    closing_ = true;
+  } else if (sends_away_at_request_ && !session_->idle()) {
+    sends_away_at_request_ = false;
+    session_->Shutdown();
+  }
+}
+
+std::chrono::nanoseconds Connection::TimedFeed(std::string_view bytes) {
+  if (bytes.size() < kSmallReadBytes) {
+    Feed(bytes);
+    return {};
+  }
+  const MonoTime began = loop_.clock().Now();
+  Feed(bytes);
+  const std::chrono::nanoseconds took = loop_.clock().Now() - began;
+  if (took > 2 * kReadTimePerWakeup) {
+    read_bytes_ = std::max(kSmallReadBytes, read_bytes_ / 4);
+  } else if (took < kReadTimePerWakeup) {
+    read_bytes_ = std::min(kReadChunk, read_bytes_ * 2);
+  }
+  return took;
+}
+
+void Connection::CollectOutput() {
+  if (dirty_ && session_ != nullptr && !closing_) {
+    closing_ = !session_->FillOutput(&out_, kBytesPerWrite);
+    out_charge_.Set(out_.size());
+  }
+}
+
+bool Connection::InputWaits() const {
+  return session_ != nullptr &&
+         (session_->input_paused() || out_.size() >= options_.output_bytes_max);
+}
+
+void Connection::Read() {
+  static thread_local ScratchBytes<kReadChunk> buffer;
+  size_t total = 0;
+  std::chrono::nanoseconds spent{0};
+  while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kVetting) {
+    if (InputWaits()) {
+      return;  // OnFlush() reads on.
+    }
+    if (total >= kReadPerWakeup || yielded_at_ == loop_.now()) {
+      return WantFlush();  // The other connections go first, then OnFlush() reads on.
+    }
+    const size_t wanted = read_bytes_;
+    size_t got = 0;
+    switch (io_.Receive(buffer.data(), wanted, &got)) {
+      case IoResult::kAgain:
+        readable_ = false;
+        return;
+      case IoResult::kClosed:
+        if (io_.error() != 0 || session_ == nullptr) {
+          return Close();
+        }
+        input_ended_ = true;
+        return OnHangup();
+      case IoResult::kOk:
+        break;
+    }
+    total += std::max(got, kSmallReadBytes);  // A TLS record of one byte has its cost too.
+    spent += TimedFeed({buffer.data(), got});
+    if (spent >= kReadTimePerWakeup) {
+      yielded_at_ = loop_.now();
+    }
+    if (got >= kSmallReadBytes) {
+      CollectOutput();
+    }
+    // A short read has emptied the socket. After a hang-up no further event reports the end.
+    if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
+      readable_ = false;
+    }
+  }
+  if (closing_) {
+    WantFlush();
+  }
+}
+
+void Connection::OnHangup() {
+  if (!std::exchange(hung_up_, true)) {
+    StartHangupTimer();
+  }
+  WantFlush();
+}
+
+void Connection::StartHangupTimer() {
+  hangup_timer_.Set(kHangupGrace, [this] {
+    // A peer that is gone answers output with a reset, so one whose output waits is alive.
+    if (out_.empty()) {
+      Close();
+    }
+  });
+}
+
+void Connection::Linger() {
+  if (io_.ssl() != nullptr) {
+    SSL_shutdown(io_.ssl());
+  }
+  ::shutdown(io_.fd(), SHUT_WR);
+  if (session_ != nullptr) {
+    session_->OnClosed();
+    session_ = nullptr;
+  }
+  phase_ = Phase::kLinger;
+  linger_since_ = loop_.now();
+  Drain();
+}
+
+void Connection::Drain() {
+  std::array<char, 16 << 10> dropped;
+  for (size_t total = 0; total < kReadPerWakeup;) {
+    const ssize_t n = ::recv(io_.fd(), dropped.data(), dropped.size(), 0);
+    if (n < 0 && errno == EINTR) {
+      continue;
+    }
+    if (n < 0 && errno == EAGAIN) {
+      return;
+    }
+    if (n <= 0) {
+      return Close();
+    }
+    total += static_cast<size_t>(n);
+  }
+  WantFlush();  // OnFlush() drains on.
+}
+
+void Connection::OnReadable() {
+  if (phase_ == Phase::kLinger) {
+    return Drain();
+  }
+  readable_ = true;
+  if (phase_ == Phase::kSniff && !Sniff()) {
+    return;
+  }
+  if (phase_ == Phase::kHandshake && !Handshake()) {
+    return;
+  }
+  Read();
+}
+
+void Connection::OnWritable() {
+  if (phase_ == Phase::kHandshake) {
+    if (Handshake()) {
+      readable_ = true;  // records may lie in OpenSSL's buffer already
+      Read();
+    }
+    return;
+  }
+  if (!out_.empty()) {
+    WantFlush();
+  }
+}
+
+bool Connection::Write() {
+  constexpr int kWritesPerFlush = 16;
+  bool open = true;
+  for (int round = 1; round <= kWritesPerFlush; ++round) {
+    open = session_->FillOutput(&out_, kBytesPerWrite);
+    const size_t before = out_.size();
+    const IoResult result = io_.Write(out_);
+    out_charge_.Set(out_.size());
+    if (result == IoResult::kClosed || (result == IoResult::kAgain && session_->aborted())) {
+      Close();
+      return false;
+    }
+    if (out_.size() < before) {
+      stalled_since_ = kNever;
+      unused_ticks_ = 0;
+      if (hung_up_) {
+        StartHangupTimer();
+      }
+    }
+    if (result == IoResult::kAgain) {
+      stalled_since_ = std::min(stalled_since_, loop_.now());
+      break;  // OnWritable() writes on.
+    }
+    if (before < kBytesPerWrite) {
+      break;
+    }
+    if (round == kWritesPerFlush) {
+      WantFlush();
+    }
+  }
+  closing_ = closing_ || !open;
+  return true;
+}
+
+void Connection::OnFlush() {
+  dirty_ = false;
+  if (closed_) {
+    return;
+  }
+  if (phase_ == Phase::kLinger) {
+    return Drain();
+  }
+  if (session_ == nullptr) {
+    if (closing_) {
+      Close();
+    } else if (phase_ == Phase::kPreface) {
+      Read();
+    }
+    return;
+  }
+  if (!Write()) {
+    return;
+  }
+  const bool cannot_read = hung_up_ && (input_ended_ || InputWaits());
+  if (cannot_read && !session_->owes_response()) {
+    if (!session_->idle()) {
+      return Close();
+    }
+    closing_ = true;
+  }
+  if (!closing_) {
+    Read();
+  } else if (out_.empty()) {
+    Linger();
+  }
+}
+
+// Members and scrapers dial again by themselves. A client keeps its slot once it has spoken.
+bool Connection::ShouldYieldSlot() {
+  const bool client = options_.kind == ConnectionKind::kClient;
+  const bool unused = session_ == nullptr || (!client && session_->idle() && out_.empty());
+  unused_ticks_ = unused ? unused_ticks_ + 1 : 0;
+  return unused_ticks_ > (client ? 3 : 1) && options_.connections != nullptr &&
+         options_.connections->Available(options_.kind) < kFewSlots;
+}
+
+void Connection::OnTick(MonoTime now) {
+  if (phase_ == Phase::kLinger) {
+    if (now - linger_since_ > kLingerMax) {
+      Close();
+    }
+    return;
+  }
+  memory_.Tick();
+  if (ShouldYieldSlot()) {
+    return Close();
+  }
+  if (io_.ssl() != nullptr && phase_ != Phase::kHandshake) {
+    if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
+      MS_LOG(kWarn, "closed a connection whose certificate is no longer trusted")
+          .Str("endpoint", options_.name)
+          .Str("remote-addr", peer_.address)
+          .Error(reason);
+      return Close();
+    }
+  }
+  if (phase_ != Phase::kServing) {
+    // A half-open handshake, or a connection that never says what it wants.
+    if (now - opened_ > options_.handshake_timeout) {
+      Close();
+    }
+    return;
+  }
+  const auto stalled = now - std::min(now, stalled_since_);
+  if (stalled > kStallMax || !session_->OnTick(now)) {
+    return Close();
+  }
+  // The session has given back what it could. Output in the socket's queue goes only with the socket.
+  if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
+    RecordRefusal();
+    Close();
+  }
+}
+
+}  // namespace mainstay::net

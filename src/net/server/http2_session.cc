@@ -1,0 +1,797 @@
+#include <nghttp2/nghttp2.h>
+
+#include <algorithm>
+#include <array>
+#include <deque>
+#include <functional>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/inlined_vector.h"
+
+#include "base/common/check.h"
+#include "base/common/http_status.h"
+#include "base/common/log.h"
+#include "net/http/http_text.h"
+#include "net/io/block_cache.h"
+#include "net/io/loop.h"
+#include "net/server/http2_fields.h"
+#include "net/server/http2_memory.h"
+#include "net/server/http2_pings.h"
+#include "net/server/http2_stream_ids.h"
+#include "net/server/session.h"
+
+namespace mainstay::net {
+namespace {
+
+constexpr int32_t kConnectionWindow = 8 << 20;
+// nghttp2's own 1,000 and 33 would cut a client whose calls all time out at once; these still end a
+// rapid reset (CVE-2023-44487) before it costs much.
+constexpr uint64_t kResetBurst = 20000;
+constexpr uint64_t kResetsPerSecond = 1000;
+
+// What an open stream costs beside its head: our objects, nghttp2's and the service's.
+constexpr size_t kStreamOverheadBytes = 2560;
+// An estimate of what a producer keeps while it waits in the middle of its answer.
+constexpr size_t kProducerOverheadBytes = 64 << 10;
+// An ordinary head or request is below this. A larger one is refused first.
+constexpr size_t kSmallRequestBytes = 4 << 10;
+// With so many frames waiting for a peer that does not read, its input waits too.
+constexpr size_t kQueuedFramesMax = 16384;
+// A SETTINGS frame can make nghttp2 visit every stream. This limits the visits per second.
+constexpr size_t kSettingsWorkMax = 1'000'000;
+// If answers wait for room and the peer reads none for so long, the unread ones are reset.
+constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
+
+class Http2Session;
+
+class Http2Stream final : public Stream, public InCachedBlock {
+ public:
+  Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
+      : session_(session), id_(id), charge_(host.memory()) {
+    peer_ = &host.peer();
+    loop_ = &host.loop();
+    head_.http2 = true;
+  }
+  void SendHead(int status, const FieldList& fields) override;
+  void SendBody(BufferChain body) override;
+  void End(const FieldList& trailers) override;
+  void RespondHeadOnly(int status, const FieldList& fields) override;
+  void Reset(uint32_t http2_error) override;
+  size_t unsent_bytes() const override { return body_.bytes(); }
+  void SetInputPaused(bool paused) override;
+  bool HasRoom(Source source) const override;
+  void WhenRoom(absl::AnyInvocable<void()> resume) override;
+  void Expect(size_t bytes) override;
+  bool Reserve(size_t bytes) override;
+  void Exempt() override { exempt_ = true; }
+
+ private:
+  friend class Http2Session;
+  void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
+  void Resume();
+  // Brings the connection's account and its sum of answers up to date.
+  void Recount();
+  void ResetIfOverBudget();
+  // Ends the stream for lack of memory and frees what it holds. REQUIRES: the sink is not running.
+  void Refuse();
+  void FreeHead();
+  // The head's strings may have twice the capacity that they need.
+  size_t fixed_bytes() const { return kStreamOverheadBytes + 2 * header_bytes_; }
+  size_t buffered_bytes() const {
+    return charge_.bytes() - std::min(charge_.bytes(), fixed_bytes());
+  }
+
+  Http2Session& session_;
+  const int32_t id_;
+  MemoryCharge charge_;
+  std::unique_ptr<StreamSink> sink_;
+  size_t header_bytes_ = 0;
+  bool head_heard_ = false;
+  bool peer_done_ = false;  // it ended or reset the stream
+  bool head_sent_ = false;
+  bool ended_ = false;
+  bool reset_ = false;
+  bool deferred_ = false;
+  bool input_paused_ = false;
+  size_t owed_ = 0;  // window that was used during a pause and is granted after it
+  bool grpc_ = false;
+  bool exempt_ = false;
+  size_t expected_ = 0;
+  size_t reserved_ = 0;
+  size_t answer_bytes_ = 0;  // this stream's part of the session's sum
+  absl::AnyInvocable<void()> when_room_;
+  BodyQueue body_;
+  bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
+  std::vector<std::pair<std::string, std::string>> trailers_;
+};
+
+class Http2Session : public Session {
+ public:
+  Http2Session(SessionHost& host, SessionConfig config)
+      : host_(host), config_(config), pings_(*config.options, host.loop().now()) {
+    nghttp2_session_callbacks* callbacks = nullptr;
+    MS_CHECK(nghttp2_session_callbacks_new(&callbacks) == 0);
+    nghttp2_session_callbacks_set_on_begin_frame_callback(callbacks, OnBeginFrame);
+    nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, OnBeginHeaders);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, OnHeader);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, OnFrame);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, OnData);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, OnStreamClose);
+    nghttp2_session_callbacks_set_send_data_callback(callbacks, SendData);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, OnFrameSent);
+    nghttp2_option* option = nullptr;
+    MS_CHECK(nghttp2_option_new(&option) == 0);
+    nghttp2_option_set_max_outbound_ack(option, 256);
+    nghttp2_option_set_stream_reset_rate_limit(option, kResetBurst, kResetsPerSecond);
+    // By default nghttp2 keeps closed streams for priorities, which we do not use, and it would
+    // keep them without limit.
+    nghttp2_option_set_no_closed_streams(option, 1);
+    // OnData() says what may be granted again.
+    nghttp2_option_set_no_auto_window_update(option, 1);
+    MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
+                                         Http2Memory::Functions()) == 0);
+    nghttp2_option_del(option);
+    nghttp2_session_callbacks_del(callbacks);
+    const std::array<nghttp2_settings_entry, 3> settings = {
+        {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kStreamWindow},
+         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
+          static_cast<uint32_t>(config.options->header_bytes_max)},
+         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, config.options->max_concurrent_streams}}};
+    // Without the setting, a peer assumes that there is no limit.
+    const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
+    nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
+    nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
+    opened_ = answers_moved_at_ = host.loop().now();
+  }
+  ~Http2Session() override { nghttp2_session_del(session_); }
+  Http2Session(const Http2Session&) = delete;
+  Http2Session& operator=(const Http2Session&) = delete;
+
+  bool OnBytes(std::string_view bytes) override {
+    pings_.OnInput(host_.loop().now());
+    host_.WantFlush();
+    // nghttp2 does not report DATA on a closed stream, so this loop looks for it.
+    bool reset = false;  // A reset that nghttp2 has not seen yet may close a stream.
+    std::string_view rest = bytes;
+    while (const auto head = heads_.Next(&rest)) {
+      reset |= head->type == NGHTTP2_RST_STREAM;
+      const bool may_be_over =
+          reset || (head->id <= ids_.highest() && !streams_.contains(head->id));
+      if (head->type == NGHTTP2_DATA && head->id % 2 == 1 && may_be_over) {
+        if (!Feed(bytes.substr(0, bytes.size() - rest.size()))) {
+          return false;
+        }
+        bytes = rest;
+        reset = false;
+        RefuseFinished(head->id);
+      }
+    }
+    return Feed(bytes);
+  }
+
+  bool FillOutput(OutQueue* out, size_t bytes_max) override {
+    out_ = out;
+    out_bytes_max_ = 2 * bytes_max;
+    bool ok = true;
+    while (out->size() < bytes_max) {
+      const uint8_t* data = nullptr;
+      const ssize_t n = nghttp2_session_mem_send(session_, &data);
+      if (n <= 0) {
+        ok = n == 0;
+        break;
+      }
+      out->Copy({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
+    }
+    out_ = nullptr;
+    // OnWritten() runs outside nghttp2, because it may send more or end the stream.
+    for (size_t i = 0; i < written_.size(); ++i) {
+      if (const auto found = streams_.find(written_[i].first);
+          found != streams_.end() && found->second->sink_ != nullptr) {
+        found->second->sink_->OnWritten(written_[i].second);
+      }
+    }
+    written_.clear();
+    ResumeProducers();
+    return ok &&
+           (nghttp2_session_want_read(session_) != 0 || nghttp2_session_want_write(session_) != 0);
+  }
+
+  void Shutdown() override {
+    if (!shutting_down_) {
+      shutting_down_ = true;
+      nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
+                            nghttp2_session_get_last_proc_stream_id(session_), NGHTTP2_NO_ERROR,
+                            nullptr, 0);
+      host_.WantFlush();
+    }
+  }
+  bool idle() const override { return streams_.empty(); }
+  bool input_paused() const override {
+    return nghttp2_session_get_outbound_queue_size(session_) > kQueuedFramesMax;
+  }
+
+  bool OnTick(MonoTime now) override {
+    const ServerOptions& o = *config_.options;
+    settings_work_ = 0;
+    ShedStreams(now);
+    for (const auto& [id, stream] : streams_) {
+      stream->body_.CopyWaitingSlices();
+    }
+    if (!heard_settings_ && now - opened_ > o.header_timeout) {
+      return false;
+    }
+    // A head that was begun must be finished in time, like any request line.
+    if (open_heads_ > 0 && now - head_began_ > o.header_timeout) {
+      return false;
+    }
+    if (pings_.ShouldPing(now)) {
+      nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
+      host_.WantFlush();
+    }
+    return !pings_.TimedOut(now);
+  }
+
+  void OnClosed() override {
+    Streams streams;
+    streams.swap(streams_);
+    last_found_ = nullptr;
+    for (auto& [id, stream] : streams) {
+      if (stream->sink_ != nullptr) {
+        stream->sink_->OnClosed();
+      }
+    }
+  }
+
+ private:
+  friend class Http2Stream;
+  using Streams = absl::flat_hash_map<int32_t, std::unique_ptr<Http2Stream>>;
+
+  static Http2Session& Self(void* user) { return *static_cast<Http2Session*>(user); }
+
+  // Refuses HEADERS on a stream that the peer has skipped or ended.
+  static int OnBeginFrame(nghttp2_session* session, const nghttp2_frame_hd* head, void* user) {
+    Http2Session& me = Self(user);
+    const int32_t id = head->stream_id;
+    if (head->type != NGHTTP2_HEADERS || id % 2 == 0 || me.ids_.Open(id)) {
+      return 0;
+    }
+    if (me.ids_.WasSkipped(id)) {
+      nghttp2_session_terminate_session(session, NGHTTP2_PROTOCOL_ERROR);
+    } else if (!me.streams_.contains(id)) {
+      me.RefuseFinished(id);
+    }
+    return 0;
+  }
+
+  // Ends the connection when the peer had ended the stream itself. One that this side reset may
+  // still have frames on their way.
+  void RefuseFinished(int32_t id) {
+    if (ids_.WasEndedByPeer(id)) {
+      nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
+    }
+  }
+
+  static int OnBeginHeaders(nghttp2_session*, const nghttp2_frame* frame, void* user) {
+    Http2Session& me = Self(user);
+    if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
+      return 0;
+    }
+    const int32_t id = frame->hd.stream_id;
+    // Heads do not overlap, so the one before was refused. Its stream stays until the reset is sent.
+    const int32_t before = std::exchange(me.last_head_id_, id);
+    if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
+        refused != nullptr && !refused->head_heard_) {
+      refused->FreeHead();
+    }
+    auto stream = std::make_unique<Http2Stream>(me, id, me.host_);
+    me.last_found_ = stream.get();
+    me.streams_[id] = std::move(stream);
+    if (me.open_heads_++ == 0) {
+      me.head_began_ = me.host_.loop().now();
+    }
+    return 0;
+  }
+
+  static int OnHeader(nghttp2_session*,
+                      const nghttp2_frame* frame,
+                      const uint8_t* name,
+                      size_t name_length,
+                      const uint8_t* value,
+                      size_t value_length,
+                      uint8_t,
+                      void* user) {
+    Http2Stream* const stream = Self(user).Find(frame->hd.stream_id);
+    if (stream == nullptr || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
+      return 0;  // trailers of a request: nothing uses them
+    }
+    const std::string_view key(reinterpret_cast<const char*>(name), name_length);
+    const std::string_view text(reinterpret_cast<const char*>(value), value_length);
+    stream->header_bytes_ += name_length + value_length + 32;
+    if (stream->header_bytes_ > Self(user).config_.options->header_bytes_max) {
+      return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    if (stream->header_bytes_ > kSmallRequestBytes) {
+      stream->Recount();
+    }
+    AddField(key, text, &stream->head_);
+    return 0;
+  }
+
+  static int OnFrame(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+    Http2Session& me = Self(user);
+    switch (frame->hd.type) {
+      case NGHTTP2_SETTINGS:
+        me.heard_settings_ = true;
+        me.settings_work_ += me.streams_.size();
+        return me.settings_work_ > kSettingsWorkMax
+                   ? nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM)
+                   : 0;
+      case NGHTTP2_PING:
+        return (frame->hd.flags & NGHTTP2_FLAG_ACK) == 0 ? me.OnPing() : 0;
+      case NGHTTP2_HEADERS:
+      case NGHTTP2_DATA:
+      case NGHTTP2_RST_STREAM:
+        break;
+      default:
+        return 0;
+    }
+    Http2Stream* const stream = me.Find(frame->hd.stream_id);
+    if (stream == nullptr) {
+      if (frame->hd.type == NGHTTP2_RST_STREAM) {
+        me.ids_.OnEndedByPeer(frame->hd.stream_id);  // Both sides have reset it.
+      }
+      return 0;
+    }
+    const bool ends = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 &&
+                      (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA);
+    stream->peer_done_ |= ends || frame->hd.type == NGHTTP2_RST_STREAM;
+    if (frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
+      --me.open_heads_;
+      stream->head_heard_ = true;
+      me.Dispatch(*stream);
+    }
+    if (ends && stream->sink_ != nullptr) {
+      stream->sink_->OnEnd();
+    }
+    return 0;
+  }
+
+  bool Feed(std::string_view bytes) {
+    return nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()),
+                                    bytes.size()) >= 0;
+  }
+
+  void Dispatch(Http2Stream& stream) {
+    if (stream.head_.authority.empty()) {
+      stream.head_.authority = stream.head_.headers.Get("host");
+    }
+    const ListenerOptions& listener = *config_.listener;
+    stream.grpc_ = stream.head_.headers.Get("content-type").starts_with("application/grpc");
+    if (stream.grpc_ && listener.protocols == Protocols::kHttpOnly) {
+      // A gRPC client repeats a refused stream, and after a GOAWAY it picks another address.
+      Shutdown();
+      stream.FreeHead();
+      return stream.Reset(NGHTTP2_REFUSED_STREAM);
+    }
+    stream.Recount();
+    // New streams leave room for the open ones. Large heads get only a quarter of the account.
+    const MemoryAccount& memory = host_.memory();
+    const bool large = stream.header_bytes_ > kSmallRequestBytes;
+    if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
+      return stream.Refuse();
+    }
+    Handler* handler =
+        stream.grpc_ || listener.protocols == Protocols::kGrpcOnly ? listener.grpc : listener.http;
+    if (handler == nullptr) {
+      return stream.RespondHeadOnly(kHttpNotFound, {});
+    }
+    stream.sink_ = handler->OnRequest(stream);
+  }
+
+  Http2Stream* Find(int32_t id) {
+    if (last_found_ == nullptr || last_found_->id_ != id) {
+      const auto found = streams_.find(id);
+      last_found_ = found != streams_.end() ? found->second.get() : nullptr;
+    }
+    return last_found_;
+  }
+
+  // Reads from disk begin while the answers that are unsent or expected stay below this.
+  size_t AnswerBytesMax() const {
+    const MemoryAccount& memory = host_.memory();
+    return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
+  }
+
+  void ResumeProducers() {
+    // A producer may queue again, so each gets one turn.
+    for (size_t n = waiting_.size(); n > 0 && answer_bytes_ < AnswerBytesMax(); --n) {
+      Http2Stream* const stream = Find(waiting_.front());
+      waiting_.pop_front();
+      if (stream != nullptr && stream->when_room_) {
+        resumed_ = stream;
+        std::exchange(stream->when_room_, nullptr)();
+        resumed_ = nullptr;
+        host_.WantFlush();
+      }
+    }
+  }
+
+  // Ends streams whose memory is needed: by this connection's waiting answers, or by other
+  // connections. The largest go first.
+  void ShedStreams(MonoTime now) {
+    if (std::exchange(answer_moved_, false) || waiting_.empty()) {
+      answers_moved_at_ = now;
+    }
+    if (!waiting_.empty()) {
+      std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
+      host_.WantFlush();  // Other connections may have made room.
+    }
+    const bool stuck = now - answers_moved_at_ > kUnreadAnswersMax;
+    const MemoryAccount& memory = host_.memory();
+    if (!stuck && !memory.MustShed()) {
+      return;
+    }
+    std::vector<std::pair<size_t, int32_t>> by_size;
+    for (const auto& [id, stream] : streams_) {
+      if (stream->sink_ != nullptr) {
+        stream->Recount();
+        by_size.emplace_back(stream->charge_.bytes(), id);
+      }
+    }
+    std::sort(by_size.begin(), by_size.end(), std::greater<>());
+    for (const auto& [bytes, id] : by_size) {
+      Http2Stream& stream = *Find(id);
+      // A quiet stream, such as a watch, goes only if the connection has very many.
+      const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
+      if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
+        stream.Refuse();
+      }
+    }
+    answers_moved_at_ = now;
+  }
+
+  int OnPing() {
+    if (!pings_.AcceptPing(host_.loop().clock().Now(), !streams_.empty())) {
+      static constexpr std::string_view kReason = "too_many_pings";
+      nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
+                            nghttp2_session_get_last_proc_stream_id(session_),
+                            NGHTTP2_ENHANCE_YOUR_CALM,
+                            reinterpret_cast<const uint8_t*>(kReason.data()), kReason.size());
+      nghttp2_session_terminate_session(session_, NGHTTP2_ENHANCE_YOUR_CALM);
+    }
+    return 0;
+  }
+
+  // The connection's window is granted again at once, so that a paused stream does not block the
+  // others.
+  static int OnData(nghttp2_session* session,
+                    uint8_t flags,
+                    int32_t id,
+                    const uint8_t* data,
+                    size_t length,
+                    void* user) {
+    Http2Session& me = Self(user);
+    Http2Stream* const stream = me.Find(id);
+    if (nghttp2_session_consume_connection(session, length) != 0) {
+      return NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
+    if (stream == nullptr || stream->sink_ == nullptr || stream->reset_) {
+      return nghttp2_session_consume_stream(session, id, length) == 0
+                 ? 0
+                 : NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
+    stream->sink_->OnBody(Buffer::Copy({reinterpret_cast<const char*>(data), length}));
+    stream->Recount();
+    if (stream->buffered_bytes() > kSmallRequestBytes && !me.host_.memory().Fits()) {
+      stream->Refuse();
+      return 0;
+    }
+    if ((flags & NGHTTP2_FLAG_END_STREAM) != 0) {
+      return 0;  // The stream needs no more window.
+    }
+    stream->owed_ += length;
+    return me.Grant(*stream) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
+  }
+
+  bool Grant(Http2Stream& stream) {
+    if (stream.input_paused_ || stream.owed_ == 0) {
+      return true;
+    }
+    return nghttp2_session_consume_stream(session_, stream.id_, std::exchange(stream.owed_, 0)) ==
+           0;
+  }
+
+  static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t, void* user) {
+    Http2Session& me = Self(user);
+    const auto found = me.streams_.find(id);
+    if (found == me.streams_.end()) {
+      return 0;
+    }
+    std::unique_ptr<Http2Stream> stream = std::move(found->second);
+    me.streams_.erase(found);
+    me.last_found_ = nullptr;
+    if (stream->peer_done_) {
+      me.ids_.OnEndedByPeer(id);
+    }
+    // A head that was refused half-way (too big, malformed) is not waited for.
+    if (!stream->head_heard_) {
+      --me.open_heads_;
+    }
+    if (stream->sink_ != nullptr) {
+      stream->sink_->OnClosed();
+    }
+    me.answer_bytes_ -= stream->answer_bytes_;
+    return 0;
+  }
+
+  // If an answer ends before its request, a reset asks the peer to stop sending.
+  static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+    if (frame->hd.type == NGHTTP2_HEADERS) {
+      Self(user).pings_.OnResponseSent();
+    }
+    const bool ends = (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
+                      (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    if (!ends) {
+      return 0;
+    }
+    const Http2Stream* const stream = Self(user).Find(frame->hd.stream_id);
+    const bool peer_done = stream != nullptr && stream->peer_done_;
+    if (!peer_done && nghttp2_session_get_stream_remote_close(session, frame->hd.stream_id) == 0) {
+      nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
+    }
+    return 0;
+  }
+
+  static ssize_t ReadBody(nghttp2_session* session,
+                          int32_t id,
+                          uint8_t*,
+                          size_t length,
+                          uint32_t* flags,
+                          nghttp2_data_source* source,
+                          void*) {
+    auto& stream = *static_cast<Http2Stream*>(source->ptr);
+    if (stream.reset_) {
+      return NGHTTP2_ERR_DEFERRED;  // A truncated body must not look complete.
+    }
+    const size_t n = std::min(length, stream.body_.bytes());
+    if (n == stream.body_.bytes() && stream.ended_) {
+      *flags |= NGHTTP2_DATA_FLAG_EOF;
+      if (stream.ok_trailer_) {
+        *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+        const nghttp2_nv field = ConstantField(kGrpcOkField);
+        nghttp2_submit_trailer(session, id, &field, 1);
+      } else if (!stream.trailers_.empty()) {
+        *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+        absl::InlinedVector<nghttp2_nv, 4> fields;
+        for (const auto& [name, value] : stream.trailers_) {
+          fields.push_back(Field(name, value));
+        }
+        nghttp2_submit_trailer(session, id, fields.data(), fields.size());
+      }
+    } else if (n == 0) {
+      stream.deferred_ = true;
+      return NGHTTP2_ERR_DEFERRED;
+    }
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    return static_cast<ssize_t>(n);
+  }
+
+  static int SendData(nghttp2_session*,
+                      nghttp2_frame*,
+                      const uint8_t* frame_head,
+                      size_t length,
+                      nghttp2_data_source* source,
+                      void* user) {
+    Http2Session& me = Self(user);
+    auto& stream = *static_cast<Http2Stream*>(source->ptr);
+    me.out_->Copy({reinterpret_cast<const char*>(frame_head), 9});
+    stream.body_.MoveTo(me.out_, length);
+    if (length > 0) {
+      me.written_.emplace_back(stream.id_, length);
+      me.pings_.OnResponseSent();
+      me.answer_moved_ |= !stream.exempt_;
+      stream.Recount();
+    }
+    // Without the pause nghttp2 goes on for as long as the peer's window allows.
+    return me.out_->size() >= me.out_bytes_max_ ? NGHTTP2_ERR_PAUSE : 0;
+  }
+
+  SessionHost& host_;
+  const SessionConfig config_;
+  nghttp2_session* session_ = nullptr;
+  Streams streams_;
+  Http2Stream* last_found_ = nullptr;     // null, or one of `streams_`
+  size_t answer_bytes_ = 0;               // unsent or expected, of all streams that are not exempt
+  std::deque<int32_t> waiting_;           // streams in WhenRoom(), oldest first
+  const Http2Stream* resumed_ = nullptr;  // the one whose turn it is
+  bool answer_moved_ = false;             // since the last tick
+  MonoTime answers_moved_at_{};
+  size_t settings_work_ = 0;  // since the last tick
+  int32_t last_head_id_ = 0;
+  OutQueue* out_ = nullptr;
+  size_t out_bytes_max_ = 0;
+  std::vector<std::pair<int32_t, size_t>> written_;
+  bool shutting_down_ = false;
+  bool heard_settings_ = false;
+  int open_heads_ = 0;
+  MonoTime opened_{}, head_began_{};
+  Http2Pings pings_;
+  FrameHeads heads_;
+  StreamIds ids_;
+};
+
+void Http2Stream::SubmitHead(int status,
+                             const FieldList& fields,
+                             const nghttp2_data_provider* body) {
+  MS_CHECK(!head_sent_);
+  head_sent_ = true;
+  session_.host_.WantFlush();
+  if (grpc_ && status == kHttpOk && fields.size() == 1 && fields[0] == kGrpcTypeField) {
+    const std::array usual = {ConstantField(kStatusOkField), ConstantField(kGrpcTypeField)};
+    nghttp2_submit_response(session_.session_, id_, usual.data(), usual.size(), body);
+    return;
+  }
+  const std::string code = std::to_string(status);
+  absl::InlinedVector<nghttp2_nv, 8> list;
+  list.push_back(Field(":status", code));
+  for (const auto& [name, value] : fields) {
+    list.push_back(Field(name, value));
+  }
+  std::string date;
+  if (!grpc_) {
+    date = HttpDate(loop_->clock().WallNow());
+    list.push_back(Field("date", date));
+  }
+  nghttp2_submit_response(session_.session_, id_, list.data(), list.size(), body);
+}
+
+void Http2Stream::SendHead(int status, const FieldList& fields) {
+  const nghttp2_data_provider body{{.ptr = this}, Http2Session::ReadBody};
+  SubmitHead(status, fields, &body);
+}
+
+void Http2Stream::RespondHeadOnly(int status, const FieldList& fields) {
+  ended_ = true;
+  SubmitHead(status, fields, nullptr);
+}
+
+void Http2Stream::Recount() {
+  const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kPieceOverheadBytes;
+  session_.answer_bytes_ += output + expected_ - answer_bytes_;
+  answer_bytes_ = output + expected_;
+  const size_t producer = when_room_ && head_sent_ ? kProducerOverheadBytes : 0;
+  charge_.Set(fixed_bytes() + (sink_ != nullptr ? sink_->held_bytes() : 0) + output + reserved_ +
+              producer);
+}
+
+void Http2Stream::ResetIfOverBudget() {
+  Recount();
+  if (!exempt_ && buffered_bytes() > kSmallRequestBytes && !session_.host_.memory().Fits()) {
+    session_.host_.RecordRefusal();
+    Reset(kHttp2EnhanceYourCalm);
+  }
+}
+
+void Http2Stream::FreeHead() {
+  const RequestHead freed = std::exchange(head_, {});
+  header_bytes_ = 0;
+  charge_.Set(0);  // kQueuedFramesMax limits the streams that only wait for their last frame.
+}
+
+void Http2Stream::Refuse() {
+  const std::string_view text = session_.host_.RecordRefusal();
+  const bool not_begun = sink_ == nullptr || sink_->mid_message();
+  if (const std::unique_ptr<StreamSink> sink = std::move(sink_)) {
+    sink->OnClosed();
+  }
+  when_room_ = nullptr;
+  if (head_sent_ || reset_) {
+    Reset(kHttp2EnhanceYourCalm);
+  } else if (!not_begun) {
+    Reset(kHttp2Cancel);  // The request may have run, so it must not be reported as refused.
+  } else {
+    // There is no body, because the peer's window could hold it back. 8 is ResourceExhausted.
+    RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
+                    {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
+                     {"grpc-status", "8"},
+                     {"grpc-message", text}});
+  }
+  FreeHead();
+}
+
+bool Http2Stream::HasRoom(Source source) const {
+  const size_t used = session_.answer_bytes_;
+  if (session_.resumed_ == this) {
+    return true;
+  }
+  if (source == Source::kMemory) {
+    return used <= kSmallAccountBytes || used < 2 * session_.AnswerBytesMax();
+  }
+  return session_.waiting_.empty() && used < session_.AnswerBytesMax();
+}
+
+void Http2Stream::WhenRoom(absl::AnyInvocable<void()> resume) {
+  MS_CHECK(!when_room_);
+  when_room_ = std::move(resume);
+  expected_ = 0;
+  session_.waiting_.push_back(id_);
+  session_.host_.WantFlush();
+  ResetIfOverBudget();
+}
+
+void Http2Stream::Expect(size_t bytes) {
+  expected_ = bytes;
+  Recount();
+}
+
+bool Http2Stream::Reserve(size_t bytes) {
+  reserved_ = bytes;
+  Recount();
+  if (bytes <= kSmallRequestBytes || session_.host_.memory().Fits()) {
+    return true;
+  }
+  session_.host_.RecordRefusal();
+  reserved_ = 0;
+  Recount();
+  return false;
+}
+
+void Http2Stream::Resume() {
+  if (deferred_) {
+    deferred_ = false;
+    nghttp2_session_resume_data(session_.session_, id_);
+  }
+  session_.host_.WantFlush();
+}
+
+void Http2Stream::SendBody(BufferChain body) {
+  MS_CHECK(head_sent_ && !ended_);
+  if (reset_ || (!grpc_ && head_.method == "HEAD")) {
+    return;
+  }
+  for (const Buffer& part : body) {
+    body_.Push(part);
+  }
+  expected_ = reserved_ = 0;
+  ResetIfOverBudget();
+  Resume();
+}
+
+void Http2Stream::End(const FieldList& trailers) {
+  MS_CHECK(head_sent_ && !ended_);
+  ended_ = true;
+  ok_trailer_ = trailers.size() == 1 && trailers[0] == kGrpcOkField;
+  if (!ok_trailer_) {
+    trailers_ = {trailers.begin(), trailers.end()};
+  }
+  Resume();
+}
+
+void Http2Stream::SetInputPaused(bool paused) {
+  input_paused_ = paused;
+  Recount();
+  if (!session_.Grant(*this)) {
+    return Reset(NGHTTP2_INTERNAL_ERROR);
+  }
+  session_.host_.WantFlush();
+}
+
+void Http2Stream::Reset(uint32_t http2_error) {
+  if (std::exchange(reset_, true)) {
+    return;
+  }
+  body_.Clear();
+  expected_ = reserved_ = 0;
+  when_room_ = nullptr;
+  Recount();
+  nghttp2_submit_rst_stream(session_.session_, NGHTTP2_FLAG_NONE, id_, http2_error);
+  session_.host_.WantFlush();
+}
+
+}  // namespace
+
+std::unique_ptr<Session> NewHttp2Session(SessionHost& host, SessionConfig config) {
+  return std::make_unique<Http2Session>(host, config);
+}
+
+}  // namespace mainstay::net

@@ -1,0 +1,89 @@
+// Finds frames on streams that the peer has skipped or ended. nghttp2 ignores such frames, but
+// RFC 9113, 5.1 and 5.1.1, require a connection error (docs/decisions.md, D9).
+//
+// Threads  The connection's loop.
+// Limits   The last 16 skipped ranges and 64 ended streams. Frames on older ones are ignored.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <cstring>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "base/common/coding.h"
+
+namespace mainstay::net {
+
+// Finds the heads of frames in what a peer sends, however it is cut.
+class FrameHeads {
+ public:
+  struct Head {
+    uint8_t type;
+    int32_t id;
+  };
+  // Consumes from the front of `bytes` up to the end of the next head, or all of them.
+  std::optional<Head> Next(std::string_view* bytes) {
+    while (!bytes->empty()) {
+      if (skip_ > 0) {
+        const size_t n = std::min(skip_, bytes->size());
+        skip_ -= n;
+        bytes->remove_prefix(n);
+        continue;
+      }
+      const size_t n = std::min(sizeof head_ - have_, bytes->size());
+      std::memcpy(head_ + have_, bytes->data(), n);
+      bytes->remove_prefix(n);
+      have_ += n;
+      if (have_ == sizeof head_) {
+        have_ = 0;
+        skip_ = LoadBE32(head_) >> 8;
+        return Head{static_cast<uint8_t>(head_[3]),
+                    static_cast<int32_t>(LoadBE32(head_ + 5) & 0x7fffffff)};
+      }
+    }
+    return std::nullopt;
+  }
+
+ private:
+  size_t skip_ = 24;  // the rest of the client preface or of a payload
+  size_t have_ = 0;
+  char head_[9];
+};
+
+// What has become of the client's stream ids, which are odd.
+class StreamIds {
+ public:
+  // Returns true if `id` opens a new stream, that is, it is higher than all before it.
+  bool Open(int32_t id) {
+    if (id <= highest_) {
+      return false;
+    }
+    if (id - 2 > highest_) {
+      skipped_[skipped_count_++ % skipped_.size()] = {highest_ + 2, id - 2};
+    }
+    highest_ = id;
+    return true;
+  }
+  void OnEndedByPeer(int32_t id) { ended_[ended_count_++ % ended_.size()] = id; }
+
+  int32_t highest() const { return highest_; }
+  bool WasSkipped(int32_t id) const {
+    return std::any_of(skipped_.begin(), skipped_.end(),
+                       [id](const auto& range) { return range.first <= id && id <= range.second; });
+  }
+  bool WasEndedByPeer(int32_t id) const {
+    return std::find(ended_.begin(), ended_.end(), id) != ended_.end();
+  }
+
+ private:
+  int32_t highest_ = -1;
+  std::array<std::pair<int32_t, int32_t>, 16> skipped_{};
+  size_t skipped_count_ = 0;
+  std::array<int32_t, 64> ended_{};
+  size_t ended_count_ = 0;
+};
+
+}  // namespace mainstay::net

@@ -1,0 +1,518 @@
+#include "net/server/server.h"
+
+#include <fcntl.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <sys/epoll.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cctype>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <optional>
+#include <system_error>
+#include <thread>
+#include <unordered_map>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "base/env/address.h"
+#include "net/server/connection.h"
+
+namespace mainstay::net {
+namespace {
+
+constexpr int kBacklog = 4096;
+// A flood of new connections must not keep the loop from serving the open ones.
+constexpr int kAcceptsPerWakeup = 256;
+constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
+
+// Shared with the metric registry, which outlives the server.
+struct ServerUsage {
+  explicit ServerUsage(size_t memory_bytes_max) : memory(memory_bytes_max) {}
+  MemoryBudget memory;
+  std::atomic<size_t> connections{0};
+  std::atomic<uint64_t> refused_connections{0};
+};
+
+}  // namespace
+
+struct Server::Impl {
+  Impl(ServerOptions o, Clock& c) : options(std::move(o)), clock(c) {}
+
+  class Acceptor;
+  struct Bound {
+    int fd = -1;
+    std::unique_ptr<ListenerOptions> options;
+    int port = 0;
+  };
+  void Hand(int fd,
+            const ListenerOptions& listener,
+            std::string address,
+            std::string client,
+            ConnectionLimit::Slot slot);
+  void StartAcceptors();
+  void StartHolding(std::chrono::nanoseconds period, bool trickle) {
+    hold_period.store(period);
+    trickling.store(trickle);
+    holding.store(true);
+    StartAcceptors();
+  }
+  // Counts one more connection of this address, unless it has all that it may have.
+  bool Admit(const std::string& client) {
+    if (options.connections_per_client_max == 0 || client.empty()) {
+      return true;
+    }
+    MutexLock lock(mu);
+    size_t& count = by_client[client];
+    if (count >= options.connections_per_client_max) {
+      return false;
+    }
+    ++count;
+    return true;
+  }
+  void Gone(const std::string& client) {
+    usage->connections.fetch_sub(1);
+    if (options.connections_per_client_max == 0 || client.empty()) {
+      return;
+    }
+    MutexLock lock(mu);
+    if (const auto found = by_client.find(client);
+        found != by_client.end() && --found->second == 0) {
+      by_client.erase(found);
+    }
+  }
+
+  const ServerOptions options;
+  Clock& clock;
+  std::vector<Bound> bound;
+  const std::shared_ptr<ServerUsage> usage =
+      std::make_shared<ServerUsage>(options.memory_bytes_max);
+  Mutex mu;
+  std::unordered_map<std::string, size_t> by_client ABSL_GUARDED_BY(mu);
+  std::atomic<size_t> next{0};
+  std::atomic<bool> stopping{false};
+  std::atomic<bool> holding{false};
+  std::atomic<bool> trickling{false};  // counts only while `holding` is set
+  std::atomic<std::chrono::nanoseconds> hold_period{};
+  std::vector<std::unique_ptr<Loop>> loops;  // last: what they drop still counts in the above
+};
+
+// A listening socket on a loop.
+class Server::Impl::Acceptor : public Pollable {
+ public:
+  Acceptor(Impl& server, int fd, const ListenerOptions& listener, Loop& loop)
+      : server_(server),
+        fd_(fd),
+        listener_(listener),
+        loop_(loop),
+        spare_(::open("/dev/null", O_RDONLY | O_CLOEXEC)) {}
+  ~Acceptor() override {
+    ::close(fd_);
+    if (spare_ >= 0) {
+      ::close(spare_);
+    }
+    if (listener_.unix_socket) {
+      ::unlink(listener_.address.c_str());
+    }
+  }
+  int fd() const override { return fd_; }
+  void OnWritable() override {}
+  void OnReadable() override {
+    if (!server_.holding.load()) {
+      AcceptQueued();
+    } else if (!resume_.armed()) {
+      resume_.Set(server_.hold_period.load(), [this] { AcceptQueued(); });
+    }
+  }
+  void ResumeSoon() {
+    resume_.Set(std::chrono::nanoseconds(1), [this] { OnReadable(); });
+  }
+
+ private:
+  void AcceptQueued() {
+    if (spare_ < 0) {
+      spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
+    }
+    for (int n = 0; !server_.stopping.load(); ++n) {
+      if (n >= (server_.holding.load() ? kBacklog : kAcceptsPerWakeup)) {
+        return ResumeSoon();
+      }
+      SocketAddress from;
+      from.length = sizeof from.storage;
+      const int fd = ::accept4(fd_, reinterpret_cast<sockaddr*>(&from.storage), &from.length,
+                               SOCK_NONBLOCK | SOCK_CLOEXEC);
+      if (fd >= 0) {
+        OnAccepted(fd, from);
+        continue;
+      }
+      if (errno == EINTR || errno == ECONNABORTED) {
+        continue;
+      }
+      if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
+        return Exhausted();
+      }
+      return;  // EAGAIN: all are in
+    }
+  }
+  void OnAccepted(int fd, const SocketAddress& from) {
+    std::string address = listener_.unix_socket ? listener_.address : from.text();
+    std::string client =
+        listener_.unix_socket ? std::string() : address.substr(0, address.rfind(':'));
+    ConnectionLimit* const limit = server_.options.connections;
+    ConnectionLimit::Slot slot = limit != nullptr ? limit->Acquire(server_.options.kind) : nullptr;
+    if ((limit != nullptr && slot == nullptr) || !server_.Admit(client)) {
+      return Refuse(fd, address);
+    }
+    if (!listener_.unix_socket) {
+      SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+      SetOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+      SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 30);
+      SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 10);
+      SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 9);
+      const auto unacked =
+          std::chrono::ceil<std::chrono::milliseconds>(server_.options.unacked_timeout);
+      if (unacked.count() > 0) {
+        SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(unacked.count()));
+      }
+    }
+    server_.Hand(fd, listener_, std::move(address), std::move(client), std::move(slot));
+  }
+  void Refuse(int fd, std::string_view address) {
+    const uint64_t refused = ++server_.usage->refused_connections;
+    ::close(fd);
+    if (loop_.now() >= next_log_) {
+      next_log_ = loop_.now() + std::chrono::seconds(1);
+      MS_LOG(kWarn, "rejected connection on " + server_.options.name + " endpoint")
+          .Str("remote-addr", address)
+          .Unsigned("refused-total", refused)
+          .Error("too many connections for the limit on open files");
+    }
+  }
+  // No descriptor for the next connection: take it with the spare one and close it, so that the
+  // peer learns at once, then wait a little. The listener never dies of it.
+  void Exhausted() {
+    MS_LOG(kWarn, "out of file descriptors; refusing connections for a moment")
+        .Error(std::generic_category().message(errno));
+    if (spare_ >= 0) {
+      ::close(spare_);
+      if (const int fd = ::accept4(fd_, nullptr, nullptr, SOCK_CLOEXEC); fd >= 0) {
+        ::close(fd);
+      }
+      spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
+    }
+    resume_.Set(kAcceptPause, [this] { OnReadable(); });
+  }
+
+  Impl& server_;
+  const int fd_;
+  const ListenerOptions& listener_;
+  Loop& loop_;
+  int spare_;
+  LoopTimer resume_{loop_};
+  MonoTime next_log_{};
+};
+
+void Server::Impl::Hand(int fd,
+                        const ListenerOptions& listener,
+                        std::string address,
+                        std::string client,
+                        ConnectionLimit::Slot slot) {
+  Loop& loop = *loops[next.fetch_add(1) % loops.size()];
+  usage->connections.fetch_add(1);
+  // Made here: work that a stopping loop drops takes its descriptor and its place in the count
+  // along.
+  auto connection = std::make_unique<Connection>(
+      fd, loop, options, listener, usage->memory, std::move(address),
+      [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
+  if (holding.load()) {
+    trickling.load() ? connection->SendAwayAtFirstRequest() : connection->TurnAway();
+  }
+  loop.Post([this, &loop, connection = std::move(connection)]() mutable {
+    Connection* raw = connection.get();
+    if (loop.Add(std::move(connection)) && stopping.load()) {
+      raw->Shutdown();
+    }
+  });
+}
+
+Server::Server(ServerOptions options, Clock& clock)
+    : impl_(std::make_unique<Impl>(std::move(options), clock)) {
+  const ServerOptions& o = impl_->options;
+  for (int i = 0; i < std::max(1, o.loops); ++i) {
+    const std::string name = o.loop_name.empty() ? "loop-" + std::to_string(i) : o.loop_name;
+    impl_->loops.push_back(std::make_unique<Loop>(name, clock));
+  }
+}
+
+Server::~Server() {
+  for (const auto& loop : impl_->loops) {
+    loop->Stop();
+  }
+  for (const Impl::Bound& bound : impl_->bound) {
+    if (bound.fd >= 0) {
+      ::close(bound.fd);
+      if (bound.options->unix_socket) {
+        ::unlink(bound.options->address.c_str());
+      }
+    }
+  }
+}
+
+namespace {
+
+// "listen tcp 127.0.0.1:2379: bind: address already in use", as Go's net package says it.
+Status ListenError(const ListenerOptions& listener, std::string_view call, int errno_value) {
+  const Status status = ErrnoStatus("", errno_value);
+  std::string text = std::generic_category().message(errno_value);
+  text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
+  return Status(status.code(),
+                fmt::format("listen {} {}: {}: {}", listener.unix_socket ? "unix" : "tcp",
+                            listener.address, call, text));
+}
+
+// Returns true if a process accepts connections at this address.
+bool IsListening(const sockaddr_un& address) {
+  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  const bool listening =
+      ::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 ||
+      errno == EAGAIN;
+  ::close(fd);
+  return listening;
+}
+
+Status BindUnix(const ListenerOptions& listener, int* fd) {
+  sockaddr_un address{};
+  address.sun_family = AF_UNIX;
+  if (listener.address.size() >= sizeof address.sun_path) {
+    return ListenError(listener, "bind", EINVAL);
+  }
+  std::memcpy(address.sun_path, listener.address.data(), listener.address.size());
+  // The file of a dead process is replaced. That of a running one is left alone.
+  if (IsListening(address)) {
+    return ListenError(listener, "bind", EADDRINUSE);
+  }
+  *fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  ::unlink(listener.address.c_str());
+  if (*fd < 0 || ::bind(*fd, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
+    return ListenError(listener, "bind", errno);
+  }
+  return absl::OkStatus();
+}
+
+// Opens a TCP socket for `address`. As in Go, "0.0.0.0" and "[::]" both mean all IPv4 and IPv6
+// addresses if the system has IPv6; `address` is then changed to "[::]".
+int OpenListeningSocket(SocketAddress& address) {
+  constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
+  const std::string text = address.text();
+  const bool any = text.starts_with("0.0.0.0:") || text.starts_with("[::]:");
+  const int fd = any ? ::socket(AF_INET6, kType, 0) : -1;
+  if (fd < 0) {
+    return ::socket(address.storage.ss_family, kType, 0);
+  }
+  SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
+  sockaddr_in6 both{};
+  both.sin6_family = AF_INET6;
+  // The port has the same offset in both families.
+  both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
+  std::memcpy(&address.storage, &both, sizeof both);
+  address.length = sizeof both;
+  return fd;
+}
+
+Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* port) {
+  const size_t colon = listener.address.rfind(':');
+  // getaddrinfo() keeps the lower 16 bits of whatever number it is given.
+  const std::string port_text = listener.address.substr(colon + 1);
+  if (port_text.find_first_not_of("0123456789") == std::string::npos &&
+      (port_text.size() > 5 || std::strtol(port_text.c_str(), nullptr, 10) > UINT16_MAX)) {
+    return InvalidArgument(fmt::format("listen tcp: address {}: invalid port", port_text));
+  }
+  const auto found = LookUpHost(listener.address.substr(0, colon), port_text, AI_PASSIVE);
+  if (!found.ok()) {
+    return InvalidArgument(fmt::format("listen tcp: {}", Message(found.status())));
+  }
+  // "localhost" may name both families; etcd takes the first, IPv4 before IPv6.
+  const auto ipv4 = std::find_if(found->begin(), found->end(), [](const SocketAddress& address) {
+    return address.storage.ss_family == AF_INET;
+  });
+  SocketAddress use = ipv4 != found->end() ? *ipv4 : found->front();
+  *fd = OpenListeningSocket(use);
+  SetOption(*fd, SOL_SOCKET, SO_REUSEADDR, 1);
+  if (reuse_port) {
+    SetOption(*fd, SOL_SOCKET, SO_REUSEPORT, 1);
+  }
+  if (*fd < 0 || ::bind(*fd, use.get(), use.length) != 0) {
+    return ListenError(listener, "bind", errno);
+  }
+  sockaddr_storage local{};
+  socklen_t length = sizeof local;
+  ::getsockname(*fd, reinterpret_cast<sockaddr*>(&local), &length);
+  *port = ntohs(local.ss_family == AF_INET6 ? reinterpret_cast<sockaddr_in6&>(local).sin6_port
+                                            : reinterpret_cast<sockaddr_in&>(local).sin_port);
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+void Server::AddMetrics(MetricRegistry& registry) {
+  const MetricLabels port = {{"port", impl_->options.name}};
+  const std::shared_ptr<const ServerUsage> usage = impl_->usage;
+  registry.AddGaugeFn(
+      "mainstay_network_connections", "Open connections.",
+      [usage] { return static_cast<double>(usage->connections.load()); }, port);
+  registry.AddCounterFn(
+      "mainstay_network_connections_refused_total",
+      "Connections refused at the limit on open files.",
+      [usage] { return static_cast<double>(usage->refused_connections.load()); }, port);
+  registry.AddGaugeFn(
+      "mainstay_network_memory_bytes", "Memory held for requests and unsent answers.",
+      [usage] { return static_cast<double>(usage->memory.used()); }, port);
+  registry.AddGaugeFn(
+      "mainstay_network_memory_limit_bytes", "Memory budget of all connections. One may use half.",
+      [usage] { return static_cast<double>(usage->memory.bytes_max()); }, port);
+  registry.AddCounterFn(
+      "mainstay_network_memory_refusals_total", "Requests refused or ended by the memory budget.",
+      [usage] { return static_cast<double>(usage->memory.refusals()); }, port);
+}
+
+Status Server::Listen(ListenerOptions listener) {
+  Impl::Bound bound;
+  Status status = listener.unix_socket
+                      ? BindUnix(listener, &bound.fd)
+                      : BindTcp(listener, impl_->options.reuse_port, &bound.fd, &bound.port);
+  if (status.ok() && ::listen(bound.fd, kBacklog) != 0) {
+    status = ListenError(listener, "listen", errno);
+  }
+  if (!status.ok()) {
+    if (bound.fd >= 0) {
+      ::close(bound.fd);
+    }
+    return status;
+  }
+  bound.options = std::make_unique<ListenerOptions>(std::move(listener));
+  impl_->bound.push_back(std::move(bound));
+  return absl::OkStatus();
+}
+
+void Server::SetHandlers(Handler* grpc, Handler* http) {
+  for (const Impl::Bound& bound : impl_->bound) {
+    bound.options->grpc = bound.options->protocols == Protocols::kHttpOnly ? nullptr : grpc;
+    bound.options->http = http;
+  }
+}
+
+std::vector<int> Server::ports() const {
+  std::vector<int> out;
+  for (const Impl::Bound& bound : impl_->bound) {
+    out.push_back(bound.port);
+  }
+  return out;
+}
+
+Status Server::Start() {
+  // OpenSSL writes with write(): a peer that went away would end the process instead of the
+  // connection.
+  std::signal(SIGPIPE, SIG_IGN);
+  for (const auto& loop : impl_->loops) {
+    MS_RETURN_IF_ERROR(loop->Start());
+  }
+  return absl::OkStatus();
+}
+
+void Server::Impl::StartAcceptors() {
+  size_t i = 0;
+  for (Bound& listener : bound) {
+    if (listener.fd < 0) {
+      continue;
+    }
+    Loop& loop = *loops[i++ % loops.size()];
+    const int fd = std::exchange(listener.fd, -1);
+    // Made here, so that a loop that stops before it runs this closes the socket all the same.
+    loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
+                                                            loop)]() mutable {
+      loop.Add(std::move(acceptor));
+    });
+  }
+}
+
+void Server::Hold(std::chrono::nanoseconds period) {
+  impl_->StartHolding(period, /*trickle=*/false);
+}
+
+void Server::Trickle(std::chrono::nanoseconds period) {
+  impl_->StartHolding(period, /*trickle=*/true);
+}
+
+void Server::Accept() {
+  if (!impl_->holding.exchange(false)) {
+    return impl_->StartAcceptors();
+  }
+  for (const auto& loop : impl_->loops) {
+    loop->Post([at = loop.get()] {
+      at->ForEach([](Pollable& item) {
+        if (auto* acceptor = dynamic_cast<Impl::Acceptor*>(&item)) {
+          acceptor->ResumeSoon();
+        }
+      });
+    });
+  }
+}
+
+void Server::SendAway() {
+  for (const auto& loop : impl_->loops) {
+    Loop* at = loop.get();
+    at->Post([at] {
+      at->ForEach([](Pollable& item) {
+        if (auto* connection = dynamic_cast<Connection*>(&item)) {
+          connection->SendAway();
+        }
+      });
+    });
+  }
+}
+
+void Server::Shutdown(std::chrono::nanoseconds timeout) {
+  impl_->stopping.store(true);
+  for (const auto& loop : impl_->loops) {
+    Loop* at = loop.get();
+    at->Post([at] {
+      std::vector<Pollable*> acceptors;
+      at->ForEach([&acceptors](Pollable& item) {
+        if (auto* connection = dynamic_cast<Connection*>(&item)) {
+          connection->Shutdown();
+        } else if (dynamic_cast<Impl::Acceptor*>(&item) != nullptr) {
+          acceptors.push_back(&item);
+        }
+      });
+      for (Pollable* acceptor : acceptors) {
+        at->Remove(acceptor);
+      }
+    });
+  }
+  const MonoTime until = impl_->clock.Now() + timeout;
+  while (impl_->usage->connections.load() > 0 && impl_->clock.Now() < until) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+  }
+  for (const auto& loop : impl_->loops) {
+    loop->Stop();
+  }
+}
+
+const std::vector<std::unique_ptr<Loop>>& Server::loops() const {
+  return impl_->loops;
+}
+size_t Server::connection_count() const {
+  return impl_->usage->connections.load();
+}
+
+}  // namespace mainstay::net

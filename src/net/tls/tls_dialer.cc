@@ -1,0 +1,58 @@
+// The dialling side of TLS.
+#include <openssl/ssl.h>
+
+#include "base/x509/names.h"
+#include "net/tls/tls.h"
+#include "net/tls/tls_common.h"
+
+namespace mainstay::net {
+namespace {
+
+class Dialler : public TlsDialler {
+ public:
+  explicit Dialler(const ClientTlsOptions& options)
+      : server_name_(options.server_name),
+        factory_(std::make_shared<TlsFactory>(
+            TlsFactory::Side::kClient,
+            TlsOptions{.cert_file = options.cert_file,
+                       .key_file = options.key_file,
+                       .ca_file = options.ca_file,
+                       .crl_file = options.crl_file,
+                       .client_auth = !options.skip_verify,
+                       .allowed_names = options.allowed_names,
+                       .allowed_common_names = options.allowed_common_names,
+                       .cipher_suites = options.cipher_suites,
+                       .min_version = options.min_version,
+                       .max_version = options.max_version,
+                       .watch = options.watch})) {}
+
+  Status Open() { return factory_->Open(); }
+
+  StatusOr<SSL*> NewClient(const std::string& host) override {
+    std::string name = server_name_.empty() ? host : server_name_;
+    MS_ASSIGN_OR_RETURN(SSL* const ssl, factory_->NewSsl(name));
+    if (!x509::CanonicalAddress(name)) {
+      name.erase(name.find_last_not_of('.') + 1);  // Go's server refuses an SNI with a final dot.
+      SSL_set_tlsext_host_name(ssl, name.c_str());
+    }
+    return ssl;
+  }
+
+ private:
+  const std::string server_name_;
+  const std::shared_ptr<TlsFactory> factory_;
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options) {
+  auto dialler = std::make_unique<Dialler>(options);
+  // Named files must be usable from the start. The system's authorities are read at the first dial:
+  // most members never need them, and reading them would double a small member's start time.
+  if (!options.cert_file.empty() || !options.ca_file.empty()) {
+    MS_RETURN_IF_ERROR(dialler->Open());
+  }
+  return std::unique_ptr<TlsDialler>(std::move(dialler));
+}
+
+}  // namespace mainstay::net

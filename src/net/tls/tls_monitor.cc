@@ -1,0 +1,155 @@
+#include "net/tls/tls_monitor.h"
+
+#include <openssl/x509.h>
+
+#include <utility>
+
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "net/tls/tls_common.h"
+
+namespace mainstay::net {
+namespace {
+
+constexpr std::chrono::milliseconds kTlsPollPeriod(500);
+
+}  // namespace
+
+// One set of TLS files.
+class TlsMonitor::Watched {
+ public:
+  Watched(std::shared_ptr<TlsFactory> files, MetricRegistry& metrics)
+      : files_(std::move(files)), last_read_(files_->Load().value()) {
+    files_->Enforce(last_read_);
+    const MetricLabels labels = {{"role", watch().role}};
+    metrics.AddGaugeFn(
+        "mainstay_tls_reload_failed",
+        "1 while a TLS file is unusable and its last good version stays in use.",
+        [files = files_] { return files->reload_failed() ? 1.0 : 0.0; }, labels);
+    metrics.AddCounterFn(
+        "mainstay_tls_connections_closed_total",
+        "Open connections that were closed because their certificate was no longer trusted.",
+        [files = files_] { return static_cast<double>(files->connections_closed().load()); },
+        labels);
+    if (watch().check_own_certificate && !last_read_->pair.chain.empty()) {
+      invalid_ = &metrics.AddGauge(
+          "mainstay_tls_certificate_invalid",
+          "1 while this process's certificate is expired, revoked or no longer trusted.", labels);
+      expiry_ = &metrics.AddGauge(
+          "mainstay_tls_certificate_expiry_timestamp_seconds",
+          "Unix time at which this process's certificate, or one of its issuers, expires.", labels);
+    }
+    CheckOwnCertificate(last_read_);
+  }
+
+  const TlsWatch& watch() const { return files_->options().watch; }
+
+  std::string problem() const {
+    MutexLock lock(mu_);
+    return problem_;
+  }
+
+  void Poll() {
+    // Load() cannot fail after TlsFactory::Open() has succeeded.
+    const LoadedPtr current = files_->Load().value();
+    if (std::exchange(last_read_, current) != current) {
+      return;
+    }
+    if (const LoadedPtr before = files_->enforced(); before != current) {
+      files_->Enforce(current);
+      if (watch().on_change) {
+        watch().on_change(before->trust_version != current->trust_version);
+      }
+    }
+    CheckOwnCertificate(current);
+  }
+
+ private:
+  using LoadedPtr = std::shared_ptr<const TlsFactory::Loaded>;
+
+  void CheckOwnCertificate(const LoadedPtr& loaded) {
+    const std::time_t now = UnixSeconds(*files_->options().clock);
+    if (invalid_ == nullptr || (loaded == checked_ && good_during_.Contains(now))) {
+      return;
+    }
+    const x509::Certificate& leaf = loaded->pair.chain.front();
+    const x509::Verdict verdict = x509::VerifyOwn(loaded->policy, loaded->pair.chain, now);
+    bool good = verdict.ok();
+    if (good) {
+      trusted_leaf_ = leaf;
+    } else if (verdict.unknown_authority()) {
+      good = trusted_leaf_ == nullptr || X509_cmp(trusted_leaf_.get(), leaf.get()) != 0;
+      if (good && trusted_leaf_ != nullptr) {
+        MS_LOG(kWarn, "unlike the previous certificate, the new one is not from a trusted CA")
+            .Str("role", watch().role)
+            .Str("cert-file", loaded->cert.path)
+            .Str("ca-file", loaded->authorities.path)
+            .Error(verdict.reason)
+            .Str("advice", "make sure that all clients and members trust its CA");
+      }
+    }
+    checked_ = good ? loaded : nullptr;
+    good_during_ = verdict.valid;
+    expiry_->Set(static_cast<double>(verdict.valid.end));
+    invalid_->Set(good ? 0 : 1);
+    SetProblem(good ? "" : loaded->cert.path + ": " + verdict.reason);
+  }
+
+  void SetProblem(const std::string& problem) {
+    MutexLock lock(mu_);
+    if (std::exchange(problem_, problem).empty() == problem.empty()) {
+      return;
+    }
+    if (problem.empty()) {
+      MS_LOG(kInfo, "this member's certificate is valid again").Str("role", watch().role);
+    } else {
+      MS_LOG(kError, "this member's certificate is not valid; TLS handshakes will fail")
+          .Str("role", watch().role)
+          .Error(problem)
+          .Str("advice", "renew the certificate, or restore its CA; no restart is needed");
+    }
+  }
+
+  const std::shared_ptr<TlsFactory> files_;
+  LoadedPtr last_read_;
+  // The configuration whose certificate was last found good, and for which time that holds.
+  LoadedPtr checked_;
+  x509::Period good_during_;
+  // The last certificate of ours that an authority of the CA file had issued.
+  x509::Certificate trusted_leaf_;
+  Gauge* invalid_ = nullptr;  // null if there is no certificate to check
+  Gauge* expiry_ = nullptr;
+  mutable Mutex mu_;
+  std::string problem_ ABSL_GUARDED_BY(mu_);
+};
+
+TlsMonitor::TlsMonitor(const Clock& clock, MetricRegistry& metrics)
+    : clock_(clock), metrics_(metrics) {}
+
+TlsMonitor::~TlsMonitor() = default;
+
+void TlsMonitor::Add(std::shared_ptr<TlsFactory> files) {
+  watched_.push_back(std::make_unique<Watched>(std::move(files), metrics_));
+}
+
+std::string TlsMonitor::CertificateProblem(std::string_view role) const {
+  for (const std::unique_ptr<Watched>& watched : watched_) {
+    if (watched->watch().role == role) {
+      return watched->problem();
+    }
+  }
+  return {};
+}
+
+bool TlsMonitor::RunOnce() {
+  if (clock_.Now() < next_poll_) {
+    return false;
+  }
+  for (const std::unique_ptr<Watched>& watched : watched_) {
+    watched->Poll();
+  }
+  next_poll_ = clock_.Now() + kTlsPollPeriod;
+  return true;
+}
+
+}  // namespace mainstay::net

@@ -1,7 +1,0 @@
-// The program "mainstay-proxy".
-#include "proxy/commands.h"
-
-int main(int argc, char** argv) {
-  return mainstay::cli::RunCommandLine("mainstay", mainstay::proxy::ProxyRoot(),
-                                       {argv + (argc > 0 ? 1 : 0), argv + argc});
-}

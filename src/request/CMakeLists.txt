@@ -1,4 +1,0 @@
-mainstay_library(request
-  SRCS alarms.cc authorize.cc entry_codec.cc etcd_limits.cc logins.cc quota.cc removal.cc repair_state.cc responder.cc version.cc wait_table.cc
-  DEPS common wire env raft backend mvcc lease auth
-  LIBS absl::any_invocable absl::flat_hash_map absl::inlined_vector)

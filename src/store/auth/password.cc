@@ -1,0 +1,78 @@
+#include "store/auth/password.h"
+
+#include <crypt.h>
+#include <openssl/crypto.h>
+#include <openssl/sha.h>
+
+#include <memory>
+#include <optional>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+
+namespace mainstay::auth {
+namespace {
+
+constexpr size_t kBytesMax = 72;
+constexpr size_t kSettingSize = 29;  // "$2b$10$" and 22 letters of salt
+constexpr size_t kHashSize = 60;
+
+// libxcrypt's "2a" differs from all others' for some passwords, on purpose; "2b" is what they mean.
+std::string WithVariant(std::string text, char variant) {
+  text[2] = variant;
+  return text;
+}
+
+// The first bytes of `setting` count.
+std::optional<std::string> Crypt(std::string_view password, const std::string& setting) {
+  if (password.find('\0') != std::string_view::npos) {
+    return std::nullopt;
+  }
+  const std::string text(password.substr(0, kBytesMax));
+  const auto data = std::make_unique<crypt_data>();
+  const char* const hash =
+      crypt_r(text.c_str(), WithVariant(setting.substr(0, kSettingSize), 'b').c_str(), data.get());
+  if (hash == nullptr || hash[0] == '*') {
+    return std::nullopt;
+  }
+  std::string out(hash);
+  OPENSSL_cleanse(data.get(), sizeof *data);
+  return out;
+}
+
+}  // namespace
+
+ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Salt& salt) {
+  MS_CHECK(cost >= kCostMin && cost <= kCostMax);
+  if (password.size() > kBytesMax) {
+    return Error::kPasswordTooLong;
+  }
+  std::array<char, CRYPT_GENSALT_OUTPUT_SIZE> setting{};
+  MS_CHECK(crypt_gensalt_rn("$2b$", static_cast<unsigned long>(cost), salt.data(),
+                            static_cast<int>(salt.size()), setting.data(),
+                            static_cast<int>(setting.size())) != nullptr);
+  std::optional<std::string> hash = Crypt(password, setting.data());
+  if (!hash.has_value()) {
+    return Error::kAuthFailed;
+  }
+  return WithVariant(*std::move(hash), 'a');
+}
+
+bool IsPassword(std::string_view password, const std::string& hash) {
+  if (hash.size() != kHashSize || !hash.starts_with("$2")) {
+    return false;
+  }
+  const std::optional<std::string> found = Crypt(password, hash);
+  return found.has_value() && found->size() == hash.size() &&
+         CRYPTO_memcmp(found->data() + kSettingSize, hash.data() + kSettingSize,
+                       kHashSize - kSettingSize) == 0;
+}
+
+std::string Fingerprint(std::string_view secret) {
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  MS_CHECK(SHA256(reinterpret_cast<const unsigned char*>(secret.data()), secret.size(),
+                  reinterpret_cast<unsigned char*>(digest.data())) != nullptr);
+  return Hex(digest);
+}
+
+}  // namespace mainstay::auth

@@ -1,0 +1,386 @@
+#include "store/auth/store.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "store/backend/backend.h"
+
+namespace mainstay::auth {
+namespace {
+
+constexpr std::string_view kSettings = "auth";
+constexpr std::string_view kUsers = "authUsers";
+constexpr std::string_view kRoles = "authRoles";
+constexpr std::string_view kEnabledKey = "authEnabled";
+constexpr std::string_view kRevisionKey = "authRevision";
+
+void AddPermissions(const Role& role, Account* to) {
+  for (const Permission& p : role.permissions) {
+    if (p.type == kPermitRead || p.type == kPermitReadWrite) {
+      to->read.Add(p.key, p.range_end);
+    }
+    if (p.type == kPermitWrite || p.type == kPermitReadWrite) {
+      to->write.Add(p.key, p.range_end);
+    }
+  }
+}
+
+// Stores the user in `view`, with the permissions of its roles.
+void SetUser(User user, View* view) {
+  auto account = std::make_shared<Account>();
+  for (const std::string& name : user.roles) {
+    account->is_root = account->is_root || name == kRoot;
+    if (const auto role = view->roles.find(name); role != view->roles.end()) {
+      AddPermissions(role->second, account.get());
+    }
+  }
+  account->read.Build();
+  account->write.Build();
+  account->user = std::move(user);
+  std::string name = account->user.name;
+  view->users[std::move(name)] = std::move(account);
+}
+
+void WriteUser(User user, View* view, backend::WriteBatch& batch) {
+  backend::PutRow(batch, kUsers, user.name, Encode(user));
+  SetUser(std::move(user), view);
+}
+
+bool Has(const User& user, std::string_view role) {
+  return std::binary_search(user.roles.begin(), user.roles.end(), role);
+}
+
+// Rebuilds the permissions of every user who has the role.
+std::vector<User> Holders(const View& view, std::string_view role) {
+  std::vector<User> out;
+  for (const auto& [name, account] : view.users) {
+    if (Has(account->user, role)) {
+      out.push_back(account->user);
+    }
+  }
+  return out;
+}
+
+void SetRole(Role role, View* view, backend::WriteBatch& batch) {
+  backend::PutRow(batch, kRoles, role.name, Encode(role));
+  const std::string name = role.name;
+  view->roles[name] = std::move(role);
+  for (User& user : Holders(*view, name)) {
+    SetUser(std::move(user), view);
+  }
+}
+
+bool IsValidRange(std::string_view key, std::string_view range_end) {
+  return !key.empty() &&
+         (range_end.empty() || key < range_end || range_end == std::string_view("\0", 1));
+}
+
+}  // namespace
+
+Store::Store(View loaded) {
+  Publish(std::move(loaded));
+}
+
+std::shared_ptr<const View> Store::view() const {
+  MutexLock lock(mu_);
+  return view_;
+}
+
+void Store::Publish(View next) {
+  const bool enabled = next.enabled;
+  {
+    MutexLock lock(mu_);
+    view_ = std::make_shared<View>(std::move(next));
+  }
+  enabled_.store(enabled, std::memory_order_release);
+}
+
+View Store::Next(backend::WriteBatch& batch) const {
+  View next = *view();
+  ++next.revision;
+  std::string revision;
+  AppendBE64(&revision, next.revision);
+  backend::PutRow(batch, kSettings, kRevisionKey, revision);
+  return next;
+}
+
+Status LoadRow(std::string_view bucket, std::string_view key, std::string_view value, View* to) {
+  if (bucket == kUsers) {
+    std::optional<User> user = DecodeUser(value);
+    if (!user.has_value() || user->name != key) {
+      return DataLoss("auth: malformed user " + std::string(key));
+    }
+    SetUser(*std::move(user), to);
+  } else if (bucket == kRoles) {
+    std::optional<Role> role = DecodeRole(value);
+    if (!role.has_value() || role->name != key) {
+      return DataLoss("auth: malformed role " + std::string(key));
+    }
+    to->roles[std::string(key)] = *std::move(role);
+  } else if (key == kEnabledKey) {
+    to->enabled = value == std::string_view("\1");
+  } else if (key == kRevisionKey) {
+    if (value.size() != 8) {
+      return DataLoss("auth: malformed revision");
+    }
+    to->revision = LoadBE64(value.data());
+  }
+  return absl::OkStatus();
+}
+
+void Store::Replace(View next, backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> old = view();
+  for (const auto& [name, account] : old->users) {
+    backend::DeleteRow(batch, kUsers, name);
+  }
+  for (const auto& [name, role] : old->roles) {
+    backend::DeleteRow(batch, kRoles, name);
+  }
+  for (const auto& [name, account] : next.users) {
+    backend::PutRow(batch, kUsers, name, Encode(account->user));
+  }
+  for (const auto& [name, role] : next.roles) {
+    backend::PutRow(batch, kRoles, name, Encode(role));
+  }
+  std::string revision;
+  AppendBE64(&revision, next.revision);
+  backend::PutRow(batch, kSettings, kRevisionKey, revision);
+  backend::PutRow(batch, kSettings, kEnabledKey, std::string(1, next.enabled ? '\1' : '\0'));
+  Publish(std::move(next));
+}
+
+Error Store::Enable(backend::WriteBatch& batch) {
+  View next = *view();
+  if (next.enabled) {
+    return Error::kOk;
+  }
+  const Account* root = next.Find(kRoot);
+  if (root == nullptr) {
+    return Error::kRootUserNotExist;
+  }
+  if (!root->is_root) {
+    return Error::kRootRoleNotExist;
+  }
+  backend::PutRow(batch, kSettings, kEnabledKey, "\1");
+  next.enabled = true;
+  Publish(std::move(next));
+  MS_LOG(kInfo, "enabled authentication");
+  return Error::kOk;
+}
+
+void Store::Disable(backend::WriteBatch& batch) {
+  if (!enabled()) {
+    return;
+  }
+  View next = Next(batch);
+  backend::PutRow(batch, kSettings, kEnabledKey, std::string_view("\0", 1));
+  next.enabled = false;
+  Publish(std::move(next));
+  MS_LOG(kInfo, "disabled authentication");
+}
+
+Error Store::AddUser(std::string_view name,
+                     std::optional<std::string> password,
+                     bool no_password,
+                     backend::WriteBatch& batch) {
+  if (name.empty()) {
+    return Error::kUserEmpty;
+  }
+  if (view()->Find(name) != nullptr) {
+    return Error::kUserAlreadyExist;
+  }
+  if (no_password) {
+    password.emplace();
+  }
+  if (!password.has_value()) {
+    return Error::kNoPasswordUser;
+  }
+  View next = Next(batch);
+  WriteUser({std::string(name), *std::move(password), {}, no_password}, &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "added a user").Str("user-name", name);
+  return Error::kOk;
+}
+
+Error Store::DeleteUser(std::string_view name, backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  if (now->enabled && name == kRoot) {
+    return Error::kInvalidAuthMgmt;
+  }
+  if (now->Find(name) == nullptr) {
+    return Error::kUserNotFound;
+  }
+  View next = Next(batch);
+  backend::DeleteRow(batch, kUsers, name);
+  next.users.erase(next.users.find(name));
+  Publish(std::move(next));
+  MS_LOG(kInfo, "deleted a user").Str("user-name", name);
+  return Error::kOk;
+}
+
+Error Store::ChangePassword(std::string_view name,
+                            std::optional<std::string> password,
+                            backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  const Account* account = now->Find(name);
+  if (account == nullptr) {
+    return Error::kUserNotFound;
+  }
+  User user = account->user;
+  if (user.no_password.value_or(false)) {
+    password.emplace();
+  }
+  if (!password.has_value()) {
+    return Error::kNoPasswordUser;
+  }
+  user.password = *std::move(password);
+  View next = Next(batch);
+  WriteUser(std::move(user), &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "changed a password of a user").Str("user-name", name);
+  return Error::kOk;
+}
+
+Error Store::GrantRole(std::string_view name, std::string_view role, backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  const Account* account = now->Find(name);
+  if (account == nullptr) {
+    return Error::kUserNotFound;
+  }
+  if (role != kRoot && !now->roles.contains(role)) {
+    return Error::kRoleNotFound;
+  }
+  if (Has(account->user, role)) {
+    return Error::kOk;
+  }
+  User user = account->user;
+  user.roles.insert(std::lower_bound(user.roles.begin(), user.roles.end(), role),
+                    std::string(role));
+  View next = Next(batch);
+  WriteUser(std::move(user), &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "granted a role to a user").Str("user-name", name).Str("added-role-name", role);
+  return Error::kOk;
+}
+
+Error Store::RevokeRole(std::string_view name, std::string_view role, backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  if (now->enabled && name == kRoot && role == kRoot) {
+    return Error::kInvalidAuthMgmt;
+  }
+  const Account* account = now->Find(name);
+  if (account == nullptr) {
+    return Error::kUserNotFound;
+  }
+  User user = account->user;
+  if (std::erase(user.roles, role) == 0) {
+    return Error::kRoleNotGranted;
+  }
+  View next = Next(batch);
+  WriteUser(std::move(user), &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "revoked a role from a user").Str("user-name", name).Str("revoked-role-name", role);
+  return Error::kOk;
+}
+
+Error Store::AddRole(std::string_view name, backend::WriteBatch& batch) {
+  if (name.empty()) {
+    return Error::kRoleEmpty;
+  }
+  if (view()->roles.contains(name)) {
+    return Error::kRoleAlreadyExist;
+  }
+  View next = Next(batch);
+  SetRole({std::string(name), {}}, &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "created a role").Str("role-name", name);
+  return Error::kOk;
+}
+
+Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  if (now->enabled && name == kRoot) {
+    return Error::kInvalidAuthMgmt;
+  }
+  if (!now->roles.contains(name)) {
+    return Error::kRoleNotFound;
+  }
+  View next = Next(batch);
+  backend::DeleteRow(batch, kRoles, name);
+  next.roles.erase(next.roles.find(name));
+  for (User& user : Holders(next, name)) {
+    std::erase(user.roles, name);
+    WriteUser(std::move(user), &next, batch);
+  }
+  Publish(std::move(next));
+  MS_LOG(kInfo, "deleted a role").Str("role-name", name);
+  return Error::kOk;
+}
+
+// Of permissions with the same key, etcd looks at the first one only: another end is appended even
+// if it is there further on.
+Error Store::GrantPermission(std::string_view name,
+                             const std::optional<Permission>& permission,
+                             backend::WriteBatch& batch) {
+  if (!permission.has_value()) {
+    return Error::kPermissionNotGiven;
+  }
+  if (!IsValidRange(permission->key, permission->range_end)) {
+    return Error::kInvalidAuthMgmt;
+  }
+  const std::shared_ptr<const View> now = view();
+  const auto found = now->roles.find(name);
+  if (found == now->roles.end()) {
+    return Error::kRoleNotFound;
+  }
+  Role role = found->second;
+  const auto by_key = [](const Permission& a, const Permission& b) { return a.key < b.key; };
+  const auto at =
+      std::lower_bound(role.permissions.begin(), role.permissions.end(), *permission, by_key);
+  if (at != role.permissions.end() && at->key == permission->key &&
+      at->range_end == permission->range_end) {
+    at->type = permission->type;
+  } else {
+    role.permissions.push_back(*permission);
+    std::stable_sort(role.permissions.begin(), role.permissions.end(), by_key);
+  }
+  View next = Next(batch);
+  SetRole(std::move(role), &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "granted/updated a permission to a user")
+      .Str("role-name", name)
+      .Str("key", permission->key)
+      .Str("range-end", permission->range_end);
+  return Error::kOk;
+}
+
+Error Store::RevokePermission(std::string_view name,
+                              std::string_view key,
+                              std::string_view range_end,
+                              backend::WriteBatch& batch) {
+  const std::shared_ptr<const View> now = view();
+  const auto found = now->roles.find(name);
+  if (found == now->roles.end()) {
+    return Error::kRoleNotFound;
+  }
+  Role role = found->second;
+  const size_t revoked = std::erase_if(role.permissions, [&](const Permission& p) {
+    return p.key == key && p.range_end == range_end;
+  });
+  if (revoked == 0) {
+    return Error::kPermissionNotGranted;
+  }
+  View next = Next(batch);
+  SetRole(std::move(role), &next, batch);
+  Publish(std::move(next));
+  MS_LOG(kInfo, "revoked a permission on range")
+      .Str("role-name", name)
+      .Str("key", key)
+      .Str("range-end", range_end);
+  return Error::kOk;
+}
+
+}  // namespace mainstay::auth

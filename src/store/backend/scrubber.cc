@@ -1,0 +1,156 @@
+#include "store/backend/scrubber.h"
+
+#include <utility>
+
+#include "base/common/log.h"
+#include "base/env/this_thread.h"
+
+namespace mainstay::backend {
+namespace {
+
+constexpr int kScrubNice = 10;
+constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
+constexpr std::chrono::milliseconds kPauseAfterFailure{500};
+// A step must find a checksum mismatch this many times in a row before it counts as damage.
+constexpr int kMismatchesForDamage = 4;
+// One failed system call has read less than this, unless it read a single larger value.
+constexpr uint64_t kFailedReadBytesMax = 512 << 10;
+
+}  // namespace
+
+void Scrubber::SetJob(CheckJob job) {
+  MutexLock lock(mu_);
+  job_ = std::move(job);
+}
+
+void Scrubber::CheckAll(uint64_t end_address) {
+  MutexLock lock(mu_);
+  tables_wanted_ = true;
+  if (job_ && !scan_) {
+    scan_ = ValueScan{std::string(job_->lower), end_address};
+  }
+  StartThread();
+}
+
+void Scrubber::CheckAgain(std::span<const RecordRef> refs) {
+  MutexLock lock(mu_);
+  if (!failed_values_.empty()) {
+    return;
+  }
+  for (const RecordRef& ref : refs) {
+    if (ref.address - refs.front().address >= kFailedReadBytesMax) {
+      break;
+    }
+    failed_values_.push_back(ref);
+  }
+  StartThread();
+}
+
+Status Scrubber::read_error() const {
+  MutexLock lock(mu_);
+  return read_error_;
+}
+
+void Scrubber::Stop() {
+  {
+    MutexLock lock(mu_);
+    stopped_ = true;
+  }
+  changed_.notify_one();
+  if (thread_.joinable()) {
+    thread_.join();
+  }
+}
+
+void Scrubber::StartThread() {
+  if (!stopped_ && !thread_.joinable()) {
+    thread_ = std::thread([this] { Run(); });
+  }
+  changed_.notify_one();
+}
+
+void Scrubber::Run() {
+  NameThisThread("scrub");
+  SetNice(kScrubNice);
+  for (int mismatches = 0; WaitForWork();) {
+    const Outcome outcome = Step();
+    const bool mismatch = absl::IsDataLoss(outcome.status);
+    mismatches = mismatch && !outcome.may_be_garbage ? mismatches + 1 : 0;
+    {
+      MutexLock lock(mu_);
+      read_error_ = mismatch ? Status() : outcome.status;
+    }
+    if (mismatches == kMismatchesForDamage) {
+      MS_LOG(kError, "the check of the store's files failed").Error(Message(outcome.status));
+      return p_.on_damage(outcome.status);
+    }
+    if (!outcome.status.ok() && !Pause(kPauseAfterFailure).ok()) {
+      return;
+    }
+  }
+}
+
+bool Scrubber::WaitForWork() {
+  MutexLock lock(mu_);
+  while (!stopped_ && failed_values_.empty() && !tables_wanted_ && !scan_) {
+    changed_.wait(mu_);
+  }
+  return !stopped_;
+}
+
+Scrubber::Outcome Scrubber::Step() {
+  std::vector<RecordRef> failed_values;
+  bool tables = false;
+  std::optional<CheckJob> job;
+  std::optional<ValueScan> scan;
+  {
+    MutexLock lock(mu_);
+    failed_values = failed_values_;
+    tables = failed_values.empty() && std::exchange(tables_wanted_, false);
+    job = job_;
+    scan = scan_;
+  }
+  if (!failed_values.empty()) {
+    const Status read = p_.read_values(failed_values);
+    if (!read.ok() && !absl::IsNotFound(read)) {  // NotFound: garbage collection has removed one
+      return {read};
+    }
+    MutexLock lock(mu_);
+    failed_values_.clear();
+    return {};
+  }
+  const Pacer pacer = [this](size_t bytes) {
+    return Pause(std::chrono::microseconds(bytes * 1'000'000 / kScrubBytesPerSecond));
+  };
+  if (!tables) {
+    return ScanValues(*job, *std::move(scan), pacer);
+  }
+  const Status checked = p_.check_tables(pacer);
+  MutexLock lock(mu_);
+  tables_wanted_ = tables_wanted_ || !checked.ok();
+  return {checked};
+}
+
+Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const Pacer& pacer) {
+  // This is asked first, because the compaction may finish while the values are read.
+  const bool compaction_pending = job.compaction_pending();
+  if (const Status checked = p_.check_values(job, &scan, pacer); !checked.ok()) {
+    return {checked, compaction_pending};
+  }
+  if (scan.done) {
+    MS_LOG(kInfo, "all files of the store fit their checksums");
+  }
+  MutexLock lock(mu_);
+  scan_ = scan.done ? std::nullopt : std::optional(std::move(scan));
+  return {};
+}
+
+Status Scrubber::Pause(std::chrono::nanoseconds length) {
+  const auto end = std::chrono::steady_clock::now() + length;
+  MutexLock lock(mu_);
+  while (!stopped_ && changed_.wait_until(mu_, end) != std::cv_status::timeout) {
+  }
+  return stopped_ ? absl::CancelledError("store: closed") : absl::OkStatus();
+}
+
+}  // namespace mainstay::backend

@@ -1,0 +1,271 @@
+#include "store/backend/value_log_segment.h"
+
+#include <algorithm>
+#include <charconv>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+
+namespace mainstay::backend {
+namespace {
+
+constexpr size_t kWindowBytes = 256 << 10;
+constexpr size_t kTableEntryBytes = 12;  // address and length
+constexpr size_t kTableEndBytes = 20;    // entries, index, checksum
+
+std::string NameOf(Extent named) {
+  return named.end == 0 ? fmt::format("{:016x}.rec", named.begin)
+                        : fmt::format("{:016x}-{:016x}.rec", named.begin, named.end);
+}
+
+// Serves small reads at ascending offsets from large ones.
+class ReadWindow {
+ public:
+  explicit ReadWindow(const RecordFile& file) : file_(file) {}
+  // Valid until the next call.
+  StatusOr<std::string_view> Read(uint64_t offset, size_t length) {
+    if (offset + length > offset_ + bytes_.size()) {
+      offset_ = offset;
+      if (length >= kWindowBytes || !file_.file().ReadAt(offset, kWindowBytes, &bytes_).ok() ||
+          bytes_.size() < length) {
+        MS_RETURN_IF_ERROR(file_.ReadExactly(offset, length, &bytes_));  // which names the error
+      }
+    }
+    return std::string_view(bytes_).substr(offset - offset_, length);
+  }
+
+ private:
+  const RecordFile& file_;
+  uint64_t offset_ = 0;
+  std::string bytes_;
+};
+
+}  // namespace
+
+std::optional<Extent> RecordFile::ParseName(std::string_view name) {
+  Extent out;
+  const char* const end = name.data() + name.size();
+  const char* const dash = std::from_chars(name.data(), end, out.begin, 16).ptr;
+  if (dash != end && *dash == '-') {
+    std::from_chars(dash + 1, end, out.end, 16);
+  }
+  return NameOf(out) == name ? std::optional(out) : std::nullopt;
+}
+
+RecordFile::RecordFile(const RecordDir& dir, Extent named)
+    : dir_(dir), named_(named), path_(dir.path + "/" + NameOf(named)) {}
+
+// Ties a checksum to its place, so that a whole record in the wrong one is damage too.
+uint32_t RecordFile::Salt(uint64_t address) const {
+  return static_cast<uint32_t>((address ^ dir_.store_id) * 0x9E3779B97F4A7C15 >> 32);
+}
+
+Status RecordFile::Damaged(std::string_view how) const {
+  dir_.files.Evict(path_);  // so that a second read gets the bytes from the disk
+  return DataLoss(fmt::format("store: {} {}", path_, how));
+}
+
+StatusOr<uint64_t> RecordFile::Open(Index applied) {
+  StatusOr<std::unique_ptr<File>> opened =
+      dir_.files.Open(path_, packed() ? OpenMode::kRead : OpenMode::kReadWrite);
+  if (!opened.ok()) {
+    return Internal("store: " +
+                    std::string(Message(opened.status())));  // as for the engine's files
+  }
+  file_ = *std::move(opened);
+  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
+  if (!packed()) {
+    return begin() + bytes;
+  }
+  MS_RETURN_IF_ERROR(LoadTable(bytes, applied));
+  return named_.end;
+}
+
+Status RecordFile::LoadTable(uint64_t file_bytes, Index applied) {
+  std::string table;
+  MS_RETURN_IF_ERROR(
+      ReadExactly(file_bytes - std::min(file_bytes, kTableEndBytes), kTableEndBytes, &table));
+  const auto entries = LoadLE<uint64_t>(table.data());
+  const Index flushed(LoadLE<uint64_t>(table.data() + 8));
+  if (entries > (file_bytes - kTableEndBytes) / kTableEntryBytes) {
+    return Damaged("has no valid table");
+  }
+  const size_t table_bytes = entries * kTableEntryBytes + kTableEndBytes;
+  MS_RETURN_IF_ERROR(ReadExactly(file_bytes - table_bytes, table_bytes, &table));
+  addresses_.reserve(entries);
+  offsets_.reserve(entries + 1);
+  for (const char* at = table.data(); addresses_.size() < entries; at += kTableEntryBytes) {
+    addresses_.push_back(LoadLE<uint64_t>(at));
+    offsets_.push_back(offsets_.back() + LoadLE<uint32_t>(at + 8));
+  }
+  if (EncodeTable(flushed) != table || offsets_.back() != file_bytes - table_bytes) {
+    return Damaged("has a table that does not fit its checksum");
+  }
+  return flushed <= applied ? absl::OkStatus()
+                            : Damaged(fmt::format("was written at index {}, but the store is at {}",
+                                                  flushed.value(), applied.value()));
+}
+
+std::string RecordFile::EncodeTable(Index flushed) const {
+  std::string out(addresses_.size() * kTableEntryBytes + kTableEndBytes, '\0');
+  char* at = out.data();
+  for (size_t i = 0; i < addresses_.size(); ++i, at += kTableEntryBytes) {
+    StoreLE(at, addresses_[i]);
+    StoreLE(at + 8, offsets_[i + 1] - offsets_[i]);
+  }
+  StoreLE<uint64_t>(at, addresses_.size());
+  StoreLE(at + 8, flushed.value());
+  StoreLE(at + 16, Crc32c({out.data(), out.size() - 4}) ^ Salt(named_.begin + named_.end));
+  return out;
+}
+
+Status RecordFile::CutAt(uint64_t address) {
+  MS_CHECK(!packed() && address >= begin());
+  MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
+  return Sync();  // or else the old end might come back, over the addresses of the next file
+}
+
+Status RecordFile::Append(std::span<const NewRecord* const> records, std::string* scratch) {
+  MS_CHECK(!packed() && records.front()->address >= begin());
+  if (file_ == nullptr) {
+    MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path_, OpenMode::kCreate));
+  }
+  scratch->clear();
+  for (const NewRecord* record : records) {
+    char head[kRecordHeadBytes];
+    StoreLE(head, record->ref().bytes);
+    StoreLE(head + 4, record->crc ^ Salt(record->address));
+    scratch->append(head, sizeof head).append(record->bytes.view());
+  }
+  return file_->WriteAt(records.front()->address - begin(), *scratch);
+}
+
+// Records are copied with their heads, so that Pack() can verify the copy.
+Status RecordFile::Copy(std::span<const std::shared_ptr<RecordFile>> sources,
+                        std::span<const Extent> live,
+                        File& to,
+                        const Pacer& pacer) {
+  std::string piece;
+  uint64_t written = 0;
+  std::optional<ReadWindow> window(*sources.front());
+  for (const Extent& extent : live) {
+    while (sources.size() > 1 && sources[1]->begin() <= extent.begin) {
+      sources = sources.subspan(1);
+      window.emplace(*sources.front());
+    }
+    const std::optional<uint64_t> offset = sources.front()->OffsetOf(extent);
+    if (!offset) {
+      return sources.front()->Damaged("lacks a record that is in use");
+    }
+    for (uint64_t done = 0; done < extent.bytes(); done += kWindowBytes) {
+      MS_ASSIGN_OR_RETURN(
+          const std::string_view bytes,
+          window->Read(*offset + done, std::min(kWindowBytes, extent.bytes() - done)));
+      if (piece.append(bytes).size() >= kWindowBytes) {
+        MS_RETURN_IF_ERROR(to.WriteAt(written, piece));
+        MS_RETURN_IF_ERROR(pacer(piece.size()));
+        written += piece.size();
+        piece.clear();
+      }
+    }
+    // Extents that meet at the border of two sources become one, as OffsetOf() needs.
+    if (addresses_.empty() || extent.begin != (&extent - 1)->end) {
+      addresses_.push_back(extent.begin);
+      offsets_.push_back(0);
+    }
+    MS_CHECK_LE(written + piece.size(), uint64_t{UINT32_MAX});
+    offsets_.back() = static_cast<uint32_t>(written + piece.size());
+  }
+  return piece.empty() ? absl::OkStatus() : to.WriteAt(written, piece);
+}
+
+Status RecordFile::Pack(std::span<const std::shared_ptr<RecordFile>> sources,
+                        std::span<const Extent> live,
+                        Index flushed,
+                        const Pacer& pacer) {
+  MS_CHECK(packed() && file_ == nullptr);
+  addresses_.reserve(live.size());
+  offsets_.reserve(live.size() + 1);
+  const std::string unfinished = dir_.path + "/" + kUnfinishedName;
+  MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(unfinished, OpenMode::kCreateOrOpen));
+  Status made = [&] {
+    MS_RETURN_IF_ERROR(file_->Truncate(0));
+    MS_RETURN_IF_ERROR(Copy(sources, live, *file_, pacer));
+    MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
+    // The sources are deleted next, so a read that returned wrong bytes would become damage.
+    MS_RETURN_IF_ERROR(VerifyPacked(pacer));
+    MS_RETURN_IF_ERROR(Sync());
+    return dir_.files.Rename(unfinished, path_);
+  }();
+  if (!made.ok()) {
+    made.Update(dir_.files.Remove(unfinished));
+  }
+  return made;
+}
+
+std::optional<uint64_t> RecordFile::OffsetOf(Extent extent) const {
+  if (!packed()) {
+    return extent.begin - begin();
+  }
+  const auto after = static_cast<size_t>(
+      std::upper_bound(addresses_.begin(), addresses_.end(), extent.begin) - addresses_.begin());
+  if (after == 0) {
+    return std::nullopt;
+  }
+  const uint64_t offset = offsets_[after - 1] + (extent.begin - addresses_[after - 1]);
+  return offset + extent.bytes() <= offsets_[after] ? std::optional(offset) : std::nullopt;
+}
+
+Status RecordFile::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
+  if (const Status read = file_->ReadAt(offset, length, out); !read.ok()) {
+    return Internal(
+        fmt::format("store: {} cannot be read at offset {}: {}", path_, offset, Message(read)));
+  }
+  return out->size() == length ? absl::OkStatus()
+                               : Damaged(fmt::format("ends before offset {}", offset + length));
+}
+
+Status RecordFile::Verify(RecordRef ref, const char* stored) const {
+  const uint32_t crc = Crc32c({stored + kRecordHeadBytes, ref.bytes});
+  const bool intact = LoadLE<uint32_t>(stored) == ref.bytes &&
+                      LoadLE<uint32_t>(stored + 4) == (crc ^ Salt(ref.address));
+  if (intact && (crc & ref.crc_mask) == ref.crc) [[likely]] {
+    return absl::OkStatus();
+  }
+  const uint64_t offset = OffsetOf({ref.address, ref.address}).value_or(0);
+  return Damaged(intact ? fmt::format("holds another value at offset {} than this store wrote; it "
+                                      "may be from a copy of the data directory",
+                                      offset)
+                        : fmt::format("does not fit its checksum at offset {}", offset));
+}
+
+Status RecordFile::VerifyPacked(const Pacer& pacer) const {
+  const uint64_t bytes = offsets_.back();
+  ReadWindow window(*this);
+  size_t extent = 0;
+  uint64_t paced = 0;
+  for (uint64_t offset = 0, address = begin(); offset < bytes;) {
+    if (offset == offsets_[extent]) {
+      address = addresses_[extent++];
+    }
+    MS_ASSIGN_OR_RETURN(std::string_view stored, window.Read(offset, kRecordHeadBytes));
+    const RecordRef ref{address, LoadLE<uint32_t>(stored.data())};
+    if (ref.end() - address > bytes - offset) {
+      return Damaged(fmt::format("has no valid length at offset {}", offset));
+    }
+    MS_ASSIGN_OR_RETURN(stored, window.Read(offset, ref.end() - address));
+    MS_RETURN_IF_ERROR(Verify(ref, stored.data()));
+    offset += stored.size();
+    address = ref.end();
+    if (offset - paced >= kWindowBytes) {
+      MS_RETURN_IF_ERROR(pacer(0));  // nothing was written
+      paced = offset;
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::backend

@@ -1,0 +1,215 @@
+// etcd's hashes, folded from the revision rows: a checksum of a concatenation follows from those of
+// its parts, so no record is read.
+#include <algorithm>
+
+#include "base/common/crc32c.h"
+#include "base/env/this_thread.h"
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+constexpr size_t kRowsPerStep = 4096;  // some milliseconds
+constexpr uint64_t kJumpBytesMin = 16 << 20;
+
+// The addresses, ascending, of the versions up to `compacted` other than the one that `keeps` picks
+// for each key. This is all that long scans need a view for.
+template <class Keeps>
+std::vector<uint64_t> LeftOut(const Node* root, int64_t compacted, const Keeps& keeps) {
+  std::vector<uint64_t> out;
+  TreeCursor cursor(compacted > 0 ? root : nullptr);
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const VersionInfo* const kept = keeps(*cursor.record());
+    for (const VersionInfo* v = cursor.record()->At(compacted); v != nullptr; v = v->older()) {
+      if (v != kept) {
+        out.push_back(v->address);
+      }
+    }
+  }
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+// Calls visit(etcd's key, row) for the rest of the rows, without those that are left out.
+template <class Visit>
+Status ForEachKept(backend::Iterator& rows,
+                   const std::vector<uint64_t>& left_out,
+                   const Visit& visit) {
+  YieldWhenPreempted pace;
+  for (size_t count = 1; rows.Valid(); rows.Next(), ++count) {
+    if (count % kRowsPerStep == 0) {
+      pace.EndStep();
+    }
+    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(rows.key(), rows.value()));
+    if (!std::binary_search(left_out.begin(), left_out.end(), row.version.address)) {
+      MS_RETURN_IF_ERROR(visit(rows.key().substr(1), row));
+    }
+  }
+  return rows.status();
+}
+
+Status HashRows(backend::Iterator& rows,
+                const std::vector<uint64_t>& left_out,
+                const std::atomic<bool>* canceled,
+                uint32_t* crc) {
+  return ForEachKept(rows, left_out, [&](std::string_view key, const RevisionRow& row) {
+    *crc = Crc32cCombine(Crc32cExtend(*crc, key), row.record_crc, row.version.bytes);
+    return canceled != nullptr && *canceled ? absl::CancelledError("the hash is no longer needed")
+                                            : absl::OkStatus();
+  });
+}
+
+}  // namespace
+
+StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
+                                                     const std::atomic<bool>* canceled) && {
+  const int64_t compacted = version_->compact_revision;
+  if (at > version_->revision) {
+    return ErrorOr<KvHash>(Error::kFutureRev);
+  }
+  if (at > 0 && at < compacted) {
+    return ErrorOr<KvHash>(Error::kCompacted);
+  }
+  MS_ASSIGN_OR_RETURN(const KvHash out,
+                      std::move(*this).HashKvWith(at != 0 ? at : revision(), compacted, canceled));
+  return ErrorOr<KvHash>(out);
+}
+
+StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
+                                                int64_t compacted,
+                                                const std::atomic<bool>* canceled) && {
+  KvHash out;
+  out.compact_revision = compacted;
+  out.hash_revision = at;
+  if (at < 0) {  // as etcd: nothing is that old, and the hash is the bucket's name
+    out.hash = Crc32c("key");
+    return out;
+  }
+  // etcd skips superseded rows only while something is alive at the asked-for revision.
+  bool any_alive =
+      !version_->index_is_newer && at == version_->revision && LiveTotal(version_->root) > 0;
+  if (!any_alive) {
+    TreeCursor cursor(version_->root);
+    for (cursor.Seek(""); cursor.Valid() && !any_alive; cursor.Next()) {
+      any_alive = cursor.record()->LiveAt(at) != nullptr;
+    }
+  }
+  // With nothing alive, what a finished compaction left is hashed: the rows that may still wait for
+  // it are not.
+  const std::vector<uint64_t> left_out =
+      LeftOut(version_->root, compacted,
+              [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
+  const std::shared_ptr<const void> worker = version_->shared->workers;
+  const auto rows =
+      version_->shared->backend.NewIterator(nullptr, kRevisionRows, RevisionRowLower(at + 1));
+  version_ = nullptr;
+  out.hash = Crc32c("key");
+  MS_RETURN_IF_ERROR(HashRows(*rows, left_out, canceled, &out.hash));
+  return out;
+}
+
+// The engine has all that the version may need: no row of it goes while it is held.
+RevisionImage::RevisionImage(const PublishedState& version)
+    : backend_(&version.shared->backend),
+      content_(backend_->NewSnapshot()),
+      revision_(version.revision) {
+  const int64_t compacted = version.compact_revision;
+  left_out_ = LeftOut(version.root, compacted, [&](const KeyRecord& key) {
+    const VersionInfo* const v = key.At(compacted);
+    return v != nullptr && (!v->tombstone || v->mod == compacted) ? v : nullptr;
+  });
+}
+
+std::unique_ptr<backend::Iterator> RevisionImage::Scan(std::string_view from) const {
+  return backend_->NewIterator(content_.get(), from, RevisionRowLower(revision_ + 1));
+}
+
+StatusOr<RevisionImage> RevisionImage::Open(
+    ReadView view, const std::function<Status(std::string_view, size_t)>& row) {
+  RevisionImage out(*view.version_);
+  view = {};
+  uint64_t end = 0;
+  MS_RETURN_IF_ERROR(ForEachKept(
+      *out.Scan(kRevisionRows), out.left_out_, [&](std::string_view key, const RevisionRow& kept) {
+        if (kept.version.address - end >= kJumpBytesMin) {
+          out.jumps_[end] = RevisionRowKey(kept.version.revision(), kept.version.tombstone);
+        }
+        end = kept.version.ref().end();
+        return row(key, kept.version.bytes);
+      }));
+  return out;
+}
+
+StatusOr<bool> RevisionImage::Read(
+    size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& row) {
+  if (rows_ == nullptr) {
+    rows_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionRows);
+  }
+  std::vector<backend::RecordRef> refs;
+  std::vector<std::string> keys;
+  for (size_t bytes = 0; bytes < bytes_min && rows_->Valid(); refs.clear()) {
+    while (bytes < bytes_min && refs.size() < kRowsPerStep && rows_->Valid()) {
+      MS_ASSIGN_OR_RETURN(const RevisionRow next, DecodeRevisionRow(rows_->key(), rows_->value()));
+      if (!std::binary_search(left_out_.begin(), left_out_.end(), next.version.address)) {
+        refs.push_back(next.version.ref());
+        keys.emplace_back(rows_->key().substr(1));
+        bytes += next.version.bytes;
+      }
+      if (const auto jump = jumps_.find(next.version.ref().end()); jump != jumps_.end()) {
+        rows_->Seek(jump->second);
+      } else {
+        rows_->Next();
+      }
+    }
+    Status taken;
+    MS_RETURN_IF_ERROR(
+        backend_->ReadRecords(content_.get(), refs, [&](size_t i, std::string_view record) {
+          if (taken.ok()) {
+            taken = row(keys[i], record);
+          }
+        }));
+    MS_RETURN_IF_ERROR(taken);
+    keys.clear();
+  }
+  MS_RETURN_IF_ERROR(rows_->status());
+  return rows_->Valid();
+}
+
+Status ReadView::ForEachRevision(
+    const std::function<Status(std::string_view, std::string_view)>& visit) const {
+  return RevisionImage(*version_).Read(SIZE_MAX, visit).status();
+}
+
+StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
+  static constexpr std::string_view kBefore[] = {"alarm", "auth", "authRoles", "authUsers",
+                                                 "cluster"};
+  static constexpr std::string_view kAfter[] = {"lease", "members", "members_removed", "meta"};
+  uint32_t crc = 0;
+  const backend::Backend& backend = version_->shared->backend;
+  const std::shared_ptr<const void> worker = version_->shared->workers;
+  const RevisionImage image(*version_);
+  version_ = nullptr;
+  const auto bucket = [&](std::string_view name) {
+    crc = Crc32cExtend(crc, name);
+    return backend::ForEachRow(
+        backend, image.content_.get(), name, [&](std::string_view key, std::string_view value) {
+          if (name == "meta" &&
+              (key == "consistent_index" || key == "term" || key == "storageVersion")) {
+            return absl::OkStatus();
+          }
+          crc = Crc32cExtend(Crc32cExtend(crc, key), value);
+          return absl::OkStatus();
+        });
+  };
+  for (const std::string_view name : kBefore) {
+    MS_RETURN_IF_ERROR(bucket(name));
+  }
+  crc = Crc32cExtend(crc, "key");
+  MS_RETURN_IF_ERROR(HashRows(*image.Scan(kRevisionRows), image.left_out_, canceled, &crc));
+  for (const std::string_view name : kAfter) {
+    MS_RETURN_IF_ERROR(bucket(name));
+  }
+  return crc;
+}
+
+}  // namespace mainstay::mvcc

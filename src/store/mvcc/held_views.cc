@@ -1,0 +1,137 @@
+#include "store/mvcc/held_views.h"
+
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "base/common/check.h"
+#include "store/mvcc/version.h"
+
+namespace mainstay::mvcc {
+
+struct ViewHold {
+  explicit ViewHold(const PublishedState& held)
+      : shared(held.shared),
+        worker(shared->workers),
+        revision(held.revision),
+        last_sub(held.last_sub),
+        compact_revision(held.compact_revision) {}
+  ViewHold(const ViewHold&) = delete;
+  ViewHold& operator=(const ViewHold&) = delete;
+  ~ViewHold() { shared->held_views.Remove(*this); }
+
+  const std::shared_ptr<const Shared> shared;
+  const std::shared_ptr<const void> worker;  // Keeps a replaced store open.
+  const int64_t revision;
+  const int64_t last_sub;
+  const int64_t compact_revision;
+
+  // The mutex of HeldViews guards the rest.
+  std::shared_ptr<const PublishedState> version;  // null once it was dropped
+  std::list<ViewHold*>::iterator version_place;   // valid while `version` is set
+  std::optional<HeldViews::ByRevision::iterator> revision_place;
+  std::weak_ptr<const PublishedState> resumed;  // alive while the reader reads
+  bool revoked = false;
+};
+
+std::shared_ptr<ViewHold> HeldViews::Add(const std::shared_ptr<const PublishedState>& version,
+                                         int64_t oldest_needed,
+                                         bool keep_version) {
+  auto hold = std::make_shared<ViewHold>(*version);
+  MutexLock lock(mu_);
+  hold->revision_place = by_oldest_needed_.emplace(oldest_needed, hold.get());
+  if (keep_version) {
+    MS_CHECK_MSG(version->hold == nullptr, "a resumed view cannot be held again");
+    hold->version = version;
+    hold->version_place = with_version_.insert(with_version_.end(), hold.get());
+  }
+  return hold;
+}
+
+void HeldViews::Remove(ViewHold& hold) {
+  MutexLock lock(mu_);
+  if (hold.revision_place) {
+    by_oldest_needed_.erase(*hold.revision_place);
+  }
+  if (hold.version != nullptr) {
+    with_version_.erase(hold.version_place);
+  }
+}
+
+StatusOr<std::shared_ptr<const PublishedState>> HeldViews::Resume(
+    const std::shared_ptr<ViewHold>& hold) {
+  auto out = std::make_shared<PublishedState>();
+  {
+    MutexLock lock(mu_);
+    if (hold->revoked) {
+      return absl::AbortedError(
+          "the read delayed a compaction while the store grew by more than its budget");
+    }
+    MS_CHECK_MSG(hold->resumed.expired(), "a held view is resumed twice at the same time");
+    hold->resumed = out;
+    out->hold = hold;
+    out->index_is_newer = hold->version == nullptr;
+    out->next = out->index_is_newer ? newest_.lock()
+                                    : std::const_pointer_cast<PublishedState>(hold->version);
+  }
+  MS_CHECK_MSG(out->next != nullptr, "a held view was used after its store was closed");
+  out->shared = hold->shared;
+  out->root = out->next->root;
+  out->revision = hold->revision;
+  out->last_sub = hold->last_sub;
+  out->compact_revision = hold->compact_revision;
+  return std::shared_ptr<const PublishedState>(std::move(out));
+}
+
+size_t HeldViews::size() const {
+  MutexLock lock(mu_);
+  return by_oldest_needed_.size();
+}
+
+void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
+  MutexLock lock(mu_);
+  newest_ = newest;
+}
+
+void HeldViews::DropVersions() {
+  std::vector<std::shared_ptr<const PublishedState>> dropped;  // freed after the lock is released
+  MutexLock lock(mu_);
+  for (ViewHold* const hold : with_version_) {
+    dropped.push_back(std::move(hold->version));
+  }
+  with_version_.clear();
+}
+
+bool HeldViews::AnyBelow(int64_t revision) const {
+  MutexLock lock(mu_);
+  return !by_oldest_needed_.empty() && by_oldest_needed_.begin()->first < revision;
+}
+
+size_t HeldViews::RevokeBelow(int64_t revision) {
+  size_t revoked = 0;
+  MutexLock lock(mu_);
+  for (auto at = by_oldest_needed_.begin();
+       at != by_oldest_needed_.end() && at->first < revision;) {
+    ViewHold& hold = *at->second;
+    revoked += std::exchange(hold.revoked, true) ? 0U : 1U;
+    if (!hold.resumed.expired()) {
+      ++at;
+    } else {
+      hold.revision_place.reset();
+      at = by_oldest_needed_.erase(at);
+    }
+  }
+  return revoked;
+}
+
+HeldView ReadView::Hold(int64_t oldest_needed) const {
+  return HeldView(version_->shared->held_views.Add(version_, oldest_needed, /*keep_version=*/true));
+}
+
+StatusOr<ReadView> HeldView::Resume() const {
+  MS_ASSIGN_OR_RETURN(std::shared_ptr<const PublishedState> state,
+                      hold_->shared->held_views.Resume(hold_));
+  return ReadView(std::move(state));
+}
+
+}  // namespace mainstay::mvcc

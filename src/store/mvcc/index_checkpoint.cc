@@ -1,0 +1,339 @@
+#include "store/mvcc/index_checkpoint.h"
+
+#include <algorithm>
+#include <atomic>
+#include <cstring>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/mutex.h"
+#include "base/common/parallel.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+// The first byte of a block says what it holds.
+constexpr char kName = 'n';    // of the checkpoint
+constexpr char kKeys = 'k';    // as many as fit, in order
+constexpr char kTotals = 't';  // the last block
+// Its length and checksum, 4 bytes each.
+constexpr size_t kHeadBytes = 8;
+constexpr size_t kBlockBytes = 128 << 10;
+
+// A version: these numbers in this order.
+constexpr size_t kNumbers = 8;
+
+void AppendVersion(const KeyVersion& v, bool has_older, std::string* out) {
+  char numbers[kNumbers * kVarintMax];
+  char* end =
+      PutVarint(numbers, uint64_t{v.bytes} << 2 | (v.tombstone ? 2U : 0U) | (has_older ? 1U : 0U));
+  const auto mod = static_cast<uint64_t>(v.mod);
+  for (const uint64_t number : {mod, uint64_t{v.sub}, mod - static_cast<uint64_t>(v.create),
+                                static_cast<uint64_t>(v.version), static_cast<uint64_t>(v.lease),
+                                v.address, uint64_t{v.short_crc}}) {
+    end = PutVarint(end, number);
+  }
+  out->append(numbers, static_cast<size_t>(end - numbers));
+}
+
+std::string CheckpointName(uint64_t checkpoint_id) {
+  return "checkpoint " + std::to_string(checkpoint_id);
+}
+
+size_t SharedBytes(std::string_view a, std::string_view b) {
+  const size_t size = std::min(a.size(), b.size());
+  size_t shared = 0;
+  while (shared + 8 <= size &&
+         LoadLE<uint64_t>(a.data() + shared) == LoadLE<uint64_t>(b.data() + shared)) {
+    shared += 8;
+  }
+  while (shared < size && a[shared] == b[shared]) {
+    ++shared;
+  }
+  return shared;
+}
+
+// What it shares with the key before it is left out.
+void AppendKey(std::string_view key,
+               const VersionInfo* newest,
+               std::string_view before,
+               std::string* out,
+               LoadedIndex* sums) {
+  const size_t shared = SharedBytes(key, before);
+  AppendVarint(out, shared);
+  AppendVarint(out, key.size() - shared);
+  out->append(key.substr(shared));
+  sums->place.revision = std::max(sums->place.revision, newest->mod);
+  for (const VersionInfo* packed = newest; packed != nullptr; packed = packed->older()) {
+    const KeyVersion v = packed->Unpack();
+    AppendVersion(v, packed->has_older, out);
+    sums->logical_bytes += RowBytes(v);
+    sums->size += IndexWeight(key);
+  }
+}
+
+// Takes one key after the other out of a block.
+class BlockReader {
+ public:
+  explicit BlockReader(std::string_view block)
+      : at_(block.data()), end_(block.data() + block.size()) {}
+  bool done() const { return at_ == end_; }
+  // Null if it does not decode.
+  const KeyRecord* Next() {
+    uint64_t shared = 0;
+    uint64_t rest = 0;
+    if (!ConsumeVarint(&at_, end_, &shared) || !ConsumeVarint(&at_, end_, &rest) ||
+        shared > key_bytes_ || rest > static_cast<size_t>(end_ - at_)) {
+      return nullptr;
+    }
+    key_bytes_ = shared + rest;
+    if (key_bytes_ > key_.size()) {
+      key_.resize(key_bytes_);
+    }
+    std::memcpy(key_.data() + shared, at_, rest);
+    at_ += rest;
+    versions_.clear();
+    bool more = true;
+    while (more) {
+      if (!ReadVersion(&more)) {
+        return nullptr;
+      }
+    }
+    return KeyRecord::MakeWithHistory({key_.data(), key_bytes_}, versions_);
+  }
+
+ private:
+  bool ReadVersion(bool* more) {
+    uint64_t numbers[kNumbers];
+    const char* at = at_;  // which can stay in a register
+#pragma GCC unroll 8
+    for (uint64_t& number : numbers) {
+      if (!ConsumeVarint(&at, end_, &number)) {
+        return false;
+      }
+    }
+    at_ = at;
+    KeyVersion& v = versions_.emplace_back();
+    *more = (numbers[0] & 1) != 0;
+    v.tombstone = (numbers[0] & 2) != 0;
+    v.bytes = static_cast<uint32_t>(numbers[0] >> 2);
+    v.mod = static_cast<int64_t>(numbers[1]);
+    v.sub = static_cast<uint32_t>(numbers[2]);
+    v.create = static_cast<int64_t>(numbers[1] - numbers[3]);
+    v.version = static_cast<int64_t>(numbers[4]);
+    v.lease = static_cast<int64_t>(numbers[5]);
+    v.address = numbers[6];
+    v.short_crc = static_cast<uint16_t>(numbers[7]);
+    return true;
+  }
+  const char* at_;
+  const char* const end_;
+  std::string key_;  // never shrinks
+  size_t key_bytes_ = 0;
+  std::vector<KeyVersion> versions_;  // of key_
+};
+
+class BlockWriter {
+ public:
+  explicit BlockWriter(File& file) : file_(file) {}
+  Status Write(char kind, std::string_view content) {
+    block_.assign(kHeadBytes, '\0');
+    block_.push_back(kind);
+    block_.append(content);
+    const std::string_view payload = std::string_view(block_).substr(kHeadBytes);
+    StoreLE(block_.data(), static_cast<uint32_t>(payload.size()));
+    StoreLE(block_.data() + 4, Crc32c(payload));
+    MS_RETURN_IF_ERROR(file_.WriteAt(offset_, block_));
+    offset_ += block_.size();
+    return absl::OkStatus();
+  }
+
+ private:
+  File& file_;
+  uint64_t offset_ = 0;
+  std::string block_;
+};
+
+// Decodes the blocks of a file; as many threads as there are may Run() at a time.
+class SavedIndexLoader {
+ public:
+  SavedIndexLoader(const File& file, uint64_t file_bytes, std::string_view content)
+      : file_(file), file_bytes_(file_bytes), content_(content) {}
+  // Takes one block after the other until there are no more.
+  void Run() {
+    std::string block;
+    while (LeafRun* run = NextBlock(&block)) {
+      BlockReader reader(std::string_view(block).substr(1));
+      uint64_t keys = 0;
+      for (; !reader.done(); ++keys) {
+        const KeyRecord* record = reader.Next();
+        if (record == nullptr) {
+          Fail("a key does not decode");
+          return;
+        }
+        run->Add(record);
+      }
+      keys_ += keys;
+    }
+  }
+  // Once all threads are through.
+  StatusOr<LoadedIndex> Finish() {
+    MutexLock lock(mu_);
+    LoadedIndex out = totals_;
+    for (LeafRun& run : runs_) {
+      out.keys.push_back(std::move(run));
+    }
+    if (status_.ok() && keys_ != keys_expected_) {
+      status_ = DataLoss("it lacks keys");
+    }
+    if (!status_.ok()) {
+      Free(out);
+      return status_;
+    }
+    return out;
+  }
+
+ private:
+  // The next block of keys, and where they go. Null if there is none.
+  LeafRun* NextBlock(std::string* block) {
+    MutexLock lock(mu_);
+    if (done_ || !status_.ok()) {
+      return nullptr;
+    }
+    status_ = Read(block);
+    if (status_.ok() && offset_ == 0) {
+      status_ = *block == kName + content_
+                    ? absl::OkStatus()
+                    : FailedPrecondition("this store did not write it, or an earlier version did");
+      offset_ += kHeadBytes + block->size();
+      if (status_.ok()) {
+        status_ = Read(block);
+      }
+    }
+    if (!status_.ok()) {
+      return nullptr;
+    }
+    offset_ += kHeadBytes + block->size();
+    if (block->front() == kKeys) {
+      return &runs_.emplace_back();
+    }
+    done_ = true;
+    status_ = ReadTotals(*block);
+    return nullptr;
+  }
+  // The block at offset_.
+  Status Read(std::string* block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    MS_RETURN_IF_ERROR(file_.ReadAt(offset_, kHeadBytes, block));
+    if (block->size() < kHeadBytes) {
+      return DataLoss("it is cut short");
+    }
+    const auto length = LoadLE<uint32_t>(block->data());
+    const auto crc = LoadLE<uint32_t>(block->data() + 4);
+    // Looked at first: memory for what a damaged length says may be more than there is.
+    if (length == 0 || length > file_bytes_ - offset_ - kHeadBytes) {
+      return DataLoss("a block has no valid length");
+    }
+    MS_RETURN_IF_ERROR(file_.ReadAt(offset_ + kHeadBytes, length, block));
+    return block->size() == length && Crc32c(*block) == crc
+               ? absl::OkStatus()
+               : DataLoss("a block does not fit its checksum");
+  }
+  Status ReadTotals(std::string_view block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    const char* at = block.data() + 1;
+    const char* const end = block.data() + block.size();
+    uint64_t bytes = 0, size = 0, revision = 0;
+    IndexPlace& place = totals_.place;
+    for (uint64_t* number : {&keys_expected_, &bytes, &size, &revision, &place.records_end,
+                             &place.removals_from, &place.removals_to}) {
+      if (block.front() != kTotals || !ConsumeVarint(&at, end, number)) {
+        return DataLoss("a block of an unknown kind");
+      }
+    }
+    totals_.logical_bytes = static_cast<int64_t>(bytes);
+    totals_.size = static_cast<int64_t>(size);
+    place.revision = static_cast<int64_t>(revision);
+    return absl::OkStatus();
+  }
+  void Fail(std::string_view why) {
+    MutexLock lock(mu_);
+    status_.Update(DataLoss(std::string(why)));
+  }
+
+  const File& file_;
+  const uint64_t file_bytes_;
+  const std::string content_;
+  std::atomic<uint64_t> keys_ = 0;
+  Mutex mu_;
+  uint64_t offset_ ABSL_GUARDED_BY(mu_) = 0;
+  bool done_ ABSL_GUARDED_BY(mu_) = false;
+  Status status_ ABSL_GUARDED_BY(mu_);
+  std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);  // one for each block; each is its thread's
+  uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
+  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);  // without keys
+};
+
+}  // namespace
+
+void Free(const LoadedIndex& index) {
+  TreeEditor tree(nullptr);
+  tree.BulkLoad(index.keys);
+  DestroyTree(tree.root());
+}
+
+Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest) {
+  BlockWriter out(file);
+  MS_RETURN_IF_ERROR(out.Write(kName, CheckpointName(checkpoint_id)));
+  LoadedIndex sums;
+  IndexPlace& place = sums.place;
+  uint64_t keys = 0;
+  std::string block;
+  for (std::optional<std::string> next = ""; next; block.clear()) {
+    MS_ASSIGN_OR_RETURN(std::shared_ptr<const PublishedState> state, newest());
+    if (next->empty()) {
+      place.records_end = state->totals.next_address;
+      place.removals_from = state->totals.next_removal;
+    }
+    place.removals_to = state->totals.next_removal;
+    std::string_view before;
+    TreeCursor cursor(state->root);
+    for (cursor.Seek(*next); cursor.Valid() && block.size() < kBlockBytes; cursor.Next()) {
+      const VersionInfo* v = &cursor.record()->newest;
+      while (v != nullptr && v->address >= place.records_end) {
+        v = v->older();
+      }
+      if (v != nullptr) {
+        AppendKey(cursor.record()->key(), v, before, &block, &sums);
+        before = cursor.record()->key();
+        ++keys;
+      }
+    }
+    next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
+    state = nullptr;  // before the disk is waited for
+    if (!block.empty()) {
+      MS_RETURN_IF_ERROR(out.Write(kKeys, block));
+    }
+  }
+  for (const uint64_t number :
+       {keys, static_cast<uint64_t>(sums.logical_bytes), static_cast<uint64_t>(sums.size),
+        static_cast<uint64_t>(place.revision), place.records_end, place.removals_from,
+        place.removals_to}) {
+    AppendVarint(&block, number);
+  }
+  return out.Write(kTotals, block);
+}
+
+StatusOr<LoadedIndex> ReadIndex(FileSystem& files,
+                                const std::string& path,
+                                uint64_t checkpoint_id) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
+  SavedIndexLoader loader(*file, bytes, CheckpointName(checkpoint_id));
+  RunOnThreads(LoadingThreads(), [&] { loader.Run(); });
+  return loader.Finish();
+}
+
+}  // namespace mainstay::mvcc

@@ -1,0 +1,271 @@
+// Saving the index, and loading it: what was saved, then the removals and the revisions since then.
+// Without a saved index that is all revisions. No record is read.
+#include <algorithm>
+#include <future>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/common/log.h"
+#include "store/mvcc/index_checkpoint.h"
+#include "store/mvcc/store_impl.h"
+#include "store/mvcc/upgrade.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+StatusOr<int64_t> ReadMark(const backend::Backend& backend, std::string_view name) {
+  std::string bytes;
+  MS_ASSIGN_OR_RETURN(const bool found,
+                      backend.Get(nullptr, backend::StateKey("meta", name), &bytes));
+  if (!found) {
+    return -1;
+  }
+  const auto id = ParseRevisionRowKey("r" + bytes);
+  if (!id) {
+    return DataLoss("store: " + std::string(name) + " does not decode");
+  }
+  return id->revision.main;
+}
+
+// Each checkpoint gets a random ID, which is stored in this row before the file is renamed. A
+// checkpoint that another copy of the store wrote has an ID that this store has never seen. The row
+// also keeps the previous ID, because a crash can prevent the rename.
+constexpr std::string_view kCheckpointIdsRow = "i";
+
+// Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
+StatusOr<std::string> ReadCheckpointIds(const backend::Backend& backend) {
+  std::string ids;
+  MS_RETURN_IF_ERROR(backend.Get(nullptr, kCheckpointIdsRow, &ids).status());
+  return ids;
+}
+
+Status AddCheckpointId(backend::Backend& backend, uint64_t id) {
+  MS_ASSIGN_OR_RETURN(const std::string before, ReadCheckpointIds(backend));
+  std::string ids;
+  AppendBE64(&ids, id);
+  return backend.PutLocalRow(kCheckpointIdsRow, ids + before.substr(0, sizeof id));
+}
+
+StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const IndexFile& file) {
+  MS_ASSIGN_OR_RETURN(const std::string ids, ReadCheckpointIds(backend));
+  StatusOr<LoadedIndex> loaded =
+      FailedPrecondition("this store did not write it, or an earlier version did");
+  for (size_t at = 0; at + 8 <= ids.size() && absl::IsFailedPrecondition(loaded.status());
+       at += 8) {
+    loaded = ReadIndex(*file.files, file.path, LoadBE64(ids.data() + at));
+  }
+  return loaded;
+}
+
+// Returns true until the compactions that were requested so far have removed their rows.
+bool CompactionPending(const backend::Backend& backend, Index last_compaction_entry) {
+  if (backend.applied().index < last_compaction_entry) {
+    return true;
+  }
+  // If the marks cannot be read, the check of the files goes on and finds out why.
+  const StatusOr<int64_t> scheduled = ReadMark(backend, "scheduledCompactRev");
+  const StatusOr<int64_t> finished = ReadMark(backend, "finishedCompactRev");
+  return scheduled.ok() && finished.ok() && *finished < *scheduled;
+}
+
+// The file takes the place of the last one only when the rows that it stands on are durable.
+Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
+  FileSystem& files = *shared.index_file.files;
+  const std::string& path = shared.index_file.path;
+  const std::string unfinished = path + ".tmp";
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      files.Open(unfinished, OpenMode::kCreateOrOpen));
+  const uint64_t id = SystemRandom().Next64();
+  Status written = [&] {
+    MS_RETURN_IF_ERROR(file->Truncate(0));
+    MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
+      const Status room = CheckRoom(files, unfinished);
+      return room.ok() ? newest() : room;
+    }));
+    MS_RETURN_IF_ERROR(file->DataSync());
+    MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
+    MS_RETURN_IF_ERROR(shared.backend.Flush());
+    // If there is a last one, closing it frees its blocks gradually; the rename would do it at once.
+    const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
+    return files.Rename(unfinished, path);
+  }();
+  if (!written.ok()) {
+    written.Update(files.Remove(unfinished));
+  }
+  return written;
+}
+
+// Revision rows that are decoded, and not yet in the index.
+struct RowBatch {
+  static constexpr size_t kRowsMax = 16 << 10;
+  static constexpr size_t kKeyBytesMax = 4 << 20;
+
+  // Replaces the content by the next rows; by none at their end.
+  Status Read(backend::Iterator& from) {
+    rows.clear();
+    keys.clear();
+    for (; from.Valid() && rows.size() < kRowsMax && keys.size() < kKeyBytesMax; from.Next()) {
+      MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(from.key(), from.value()));
+      rows.emplace_back(row.version, row.user_key.size());
+      keys += row.user_key;
+    }
+    return from.status();
+  }
+
+  std::vector<std::pair<KeyVersion, size_t>> rows;  // with the length of the key
+  std::string keys;                                 // one after the other
+};
+
+}  // namespace
+
+Status Store::SaveIndex(const std::function<bool()>& go_on) const {
+  ReadView first = View();
+  const std::shared_ptr<const Shared> shared = first.version_->shared;
+  const std::shared_ptr<const void> worker = shared->workers;
+  first = {};
+  if (shared->index_file.files == nullptr || shared->backend.id() == 0) {
+    return absl::OkStatus();
+  }
+  MutexLock lock(shared->saving_index);
+  shared->removals_needed_from = 0;
+  std::optional<IndexTotals> saved;
+  const Status status =
+      ReplaceIndexFile(*shared, [&]() -> StatusOr<std::shared_ptr<const PublishedState>> {
+        const std::shared_ptr<const PublishedState> state = go_on() ? View().version_ : nullptr;
+        if (state == nullptr || state->shared != shared) {
+          return Unavailable("it was broken off");
+        }
+        saved = saved.value_or(state->totals);
+        return state;
+      });
+  // After a failure the removal rows go, and with them the use of the last file: they must not pile
+  // up on a disk that is full.
+  shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
+  if (status.ok()) {
+    shared->saved_changes = saved->changes;
+  }
+  return status;
+}
+
+Status Store::Impl::UseSavedIndex(IndexPlace* from) {
+  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.saved_index));
+  const IndexPlace& place = loaded.place;
+  if (place.records_end > totals.next_address || place.removals_from < first_removal ||
+      place.removals_to > totals.next_removal) {
+    Free(loaded);
+    return FailedPrecondition("the rows do not go on where it ends");
+  }
+  tree.BulkLoad(loaded.keys);
+  totals.logical_bytes = loaded.logical_bytes;
+  totals.size = loaded.size;
+  revision = std::max(revision, place.revision);
+  *from = place;
+  shared->removals_needed_from = place.removals_from;
+  return absl::OkStatus();
+}
+
+Status Store::Impl::ReplayRemovals(uint64_t from) {
+  const auto rows = backend.NewIterator(nullptr, RemovalRowKey(from), kRemovalRowsEnd);
+  for (; rows->Valid(); rows->Next(), garbage.Free()) {
+    for (std::string_view rest = rows->value(); !rest.empty();) {
+      const std::optional<Removal> removal = ConsumeRemoval(&rest);
+      if (!removal) {
+        return DataLoss("store: a removal row does not decode");
+      }
+      totals.changes += IndexWeight(removal->user_key);
+      const Position position = tree.Find(removal->user_key);
+      const VersionInfo* const first =
+          position.record != nullptr ? position.record->UpTo(removal->newest) : nullptr;
+      if (first != nullptr) {
+        DropVersions(position, first);
+      }
+    }
+  }
+  return rows->status();
+}
+
+// Reading rows costs about as much as adding them to the index, so another thread reads ahead.
+Status Store::Impl::ReplayRevisions(const IndexPlace& from) {
+  const auto rows = backend.NewIterator(nullptr, RevisionRowLower(from.revision), kRevisionRowsEnd);
+  RowBatch batch, next;
+  MS_RETURN_IF_ERROR(batch.Read(*rows));
+  for (; !batch.rows.empty(); std::swap(batch, next)) {
+    std::future<Status> read =
+        std::async(rows->Valid() ? std::launch::async : std::launch::deferred,
+                   [&] { return next.Read(*rows); });
+    std::string_view keys = batch.keys;
+    for (const auto& [version, key_bytes] : batch.rows) {
+      const std::string_view key = keys.substr(0, key_bytes);
+      keys.remove_prefix(key_bytes);
+      if (version.address >= totals.next_address || version.ref().end() > totals.next_address) {
+        return DataLoss("store: revision " + std::to_string(version.mod) + " has no record");
+      }
+      if (version.address >= from.records_end) {
+        AddVersion(tree.Find(key), key, version);
+        garbage.Free();
+      }
+      revision = std::max(revision, version.mod);
+    }
+    MS_RETURN_IF_ERROR(read.get());
+  }
+  return absl::OkStatus();
+}
+
+Status Store::Impl::LoadIndex() {
+  totals.next_address = backend.records_end();
+  const auto removals = backend.NewIterator(nullptr, kRemovalRows, kRemovalRowsEnd);
+  for (; removals->Valid(); removals->Next(), ++totals.next_removal) {
+    if (totals.next_removal == 0 && removals->key().size() == RemovalRowKey(0).size()) {
+      first_removal = totals.next_removal = LoadBE64(removals->key().data() + 1);
+    }
+    if (removals->key() != RemovalRowKey(totals.next_removal)) {
+      return DataLoss("store: a removal row is missing");
+    }
+  }
+  MS_RETURN_IF_ERROR(removals->status());
+  IndexPlace from{.removals_from = totals.next_removal};
+  if (const IndexFile& saved = options.saved_index;
+      saved.files != nullptr && saved.files->Exists(saved.path)) {
+    if (const Status used = UseSavedIndex(&from); !used.ok()) {
+      MS_LOG(kWarn, "the saved key index is of no use; reading all rows instead")
+          .Str("path", saved.path)
+          .Error(Message(used));
+      if (const Status removed = saved.files->Remove(saved.path); !removed.ok()) {
+        MS_LOG(kWarn, "failed to remove the saved key index").Error(Message(removed));
+      }
+    }
+  }
+  MS_RETURN_IF_ERROR(ReplayRemovals(from.removals_from));
+  return ReplayRevisions(from);
+}
+
+StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {
+  MS_RETURN_IF_ERROR(UpgradeRecords(backend));
+  auto impl = std::make_unique<Impl>(backend, options);
+  MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadMark(backend, "scheduledCompactRev"));
+  MS_ASSIGN_OR_RETURN(impl->finished, ReadMark(backend, "finishedCompactRev"));
+  impl->compact_revision = std::max(impl->compact_revision, impl->finished);
+  // The newest rows may have been deletes that a compaction took: the revision never goes back.
+  impl->revision = std::max(int64_t{1}, impl->compact_revision);
+  Status checked;
+  std::thread checks;
+  if (backend.id() != 0) {
+    const auto pending = [&backend, entry = options.last_compaction_entry] {
+      return CompactionPending(backend, entry);
+    };
+    checks = std::thread([&, pending] {
+      checked = backend.CheckFiles({kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, pending,
+                                    options.check_files_at_once});
+    });
+  }
+  const Status loaded = impl->LoadIndex();
+  if (checks.joinable()) {
+    checks.join();
+  }
+  MS_RETURN_IF_ERROR(checked);
+  MS_RETURN_IF_ERROR(loaded);
+  return std::unique_ptr<Store>(new Store(std::move(impl)));
+}
+
+}  // namespace mainstay::mvcc

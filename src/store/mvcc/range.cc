@@ -1,0 +1,442 @@
+// Reading a range in pieces.
+#include <algorithm>
+#include <array>
+#include <cstring>
+#include <map>
+#include <optional>
+#include <span>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/field_numbers.h"
+#include "base/common/limits.h"
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+using Item = Selection::Item;
+
+// Reads the records of a range, many at a time: from the cache, the others in the order of their
+// addresses.
+class RecordSource {
+ public:
+  explicit RecordSource(const Shared& shared) : shared_(shared) {}
+  // Sets the size of the whole range, before the first Read().
+  void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
+
+  // Calls take(position, record, owner) for each item, in any order. `owner` holds the record or is
+  // empty.
+  template <class Take>
+  Status Read(std::span<const Item> items, const Take& take) {
+    missed_.clear();
+    for (size_t first = 0; first < items.size(); first += RecordCache::kBatchMax) {
+      LookUp(items.subspan(first, std::min(RecordCache::kBatchMax, items.size() - first)));
+      for (size_t i = 0; i < cached_.size(); ++i) {
+        if (cached_[i].empty()) {
+          missed_.emplace_back(uint64_t{items[first + i].version->address}, first + i);
+        } else {
+          take(first + i, cached_[i].view(), cached_[i]);
+        }
+      }
+      cached_.clear();
+    }
+    if (missed_.empty()) {
+      return absl::OkStatus();
+    }
+    looks_up_ = cacheable_ || missed_.size() < items.size();
+    std::sort(missed_.begin(), missed_.end());
+    refs_.clear();
+    for (const auto& [address, position] : missed_) {
+      refs_.push_back(items[position].version->ref());
+    }
+    const bool admits = cacheable_ && shared_.Admits();
+    return shared_.backend.ReadRecords(nullptr, refs_, [&](size_t i, std::string_view record) {
+      const size_t position = missed_[i].second;
+      const Buffer owner = admits ? Buffer::Copy(record) : Buffer();
+      if (admits) {
+        shared_.cache.Put(items[position].version->revision(), owner);
+      }
+      take(position, record, owner);
+    });
+  }
+  // Frees the working memory of Read().
+  void ReleaseMemory() {
+    cached_ = decltype(cached_)();
+    missed_ = decltype(missed_)();
+    refs_ = decltype(refs_)();
+  }
+
+ private:
+  // A larger range would push everything else out of the cache.
+  static constexpr uint64_t kCacheableBytesMax = 16 << 20;
+
+  void LookUp(std::span<const Item> items) {
+    cached_.resize(items.size());
+    if (looks_up_) {
+      std::array<Revision, RecordCache::kBatchMax> revisions;
+      std::transform(items.begin(), items.end(), revisions.begin(),
+                     [](const Item& item) { return item.version->revision(); });
+      shared_.cache.GetAll({revisions.data(), items.size()}, cached_.data(),
+                           RecordCache::Recent::kPromote);
+    }
+  }
+
+  const Shared& shared_;
+  bool cacheable_ = true;
+  bool looks_up_ = true;
+  std::vector<Buffer> cached_;
+  std::vector<std::pair<uint64_t, size_t>> missed_;  // address and position
+  std::vector<backend::RecordRef> refs_;
+};
+
+// The live keys from `from` on, in order.
+class LiveWalk {
+ public:
+  LiveWalk(const PublishedState& version, std::string_view from, Revision at)
+      : cursor_(version.root), at_(at) {
+    cursor_.Seek(from);
+  }
+  // Whether another one lies in `range`. It looks at no key beyond that.
+  bool HasNextIn(KeyRange range) {
+    for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
+         cursor_.Next()) {
+      if (cursor_.record()->LiveUpTo(at_) != nullptr) {
+        return true;
+      }
+    }
+    return false;
+  }
+  // REQUIRES: there is one.
+  Item Next() {
+    while (true) {
+      MS_CHECK(cursor_.Valid());
+      const Item item{cursor_.record(), cursor_.record()->LiveUpTo(at_)};
+      cursor_.Next();
+      if (item.version != nullptr) {
+        return item;
+      }
+    }
+  }
+  // The key from which another walk continues this one. REQUIRES: there is another live key.
+  std::string_view position() const { return cursor_.record()->key(); }
+
+ private:
+  TreeCursor cursor_;
+  Revision at_;
+};
+
+// A range's part of Options::sort_bytes_max, given back when it is destroyed.
+class SortCharge {
+ public:
+  explicit SortCharge(const Shared& shared) : shared_(shared) {}
+  SortCharge(const SortCharge&) = delete;
+  SortCharge& operator=(const SortCharge&) = delete;
+  ~SortCharge() { Clear(); }
+  void Clear() {
+    if (charged_ > 0) {
+      shared_.sort_bytes -= charged_;
+    }
+    held_ = charged_ = 0;
+  }
+  bool charged() const { return charged_ > 0; }
+  Status Add(size_t bytes) {
+    held_ += bytes;
+    if (held_ <= kFreeBytes) {
+      return absl::OkStatus();
+    }
+    const size_t total = shared_.sort_bytes += held_ - std::exchange(charged_, held_);
+    return total <= shared_.sort_bytes_max
+               ? absl::OkStatus()
+               : ResourceExhausted("mainstay: the memory budget for sorted ranges is used up");
+  }
+
+ private:
+  // Point reads and the lookups of locks are always served, and write no shared counter.
+  static constexpr size_t kFreeBytes = 1 << 10;
+  const Shared& shared_;
+  size_t held_ = 0;
+  size_t charged_ = 0;
+};
+
+}  // namespace
+
+struct RangeCursor::State {
+  State(std::shared_ptr<const PublishedState> seen, const RangeRequest& asked)
+      : version(std::move(seen)),
+        request(asked),
+        read_point(version->ReadPoint(asked.revision)),
+        source(*version->shared),
+        charge(*version->shared) {
+    // What these point at may be gone.
+    request.key = {};
+    request.range_end = {};
+  }
+  uint64_t EncodedBytes(const Item& item) const {
+    const size_t size = SizeOf(item);
+    return 1 + VarintSize(size) + size;
+  }
+  size_t SizeOf(const Item& item) const {
+    return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
+  }
+  // Whether there is an item `i`; takes it from the index if need be.
+  bool Has(size_t i) {
+    if (i == items.size() && unwalked > 0) {
+      --unwalked;
+      items.push_back(walk ? walk->Next() : NextSavedItem());
+    }
+    return i < items.size();
+  }
+  Item NextSavedItem() {
+    const size_t size = saved_key_sizes[saved_key_sizes.size() - 1 - unwalked];
+    const KeyRecord* const key = FindKey(version->root, {saved_keys.data() + saved_offset, size});
+    saved_offset += size;
+    const VersionInfo* const live = key != nullptr ? key->LiveUpTo(read_point) : nullptr;
+    MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
+    return {key, live};
+  }
+  // Replaces the selected items, which point into the index, by their keys.
+  Status SaveSelection() {
+    const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
+    size_t bytes = 0;
+    for (const Item& item : rest) {
+      bytes += item.key->key().size();
+    }
+    charge.Clear();
+    MS_RETURN_IF_ERROR(charge.Add(bytes + rest.size() * sizeof(uint32_t)));
+    saved_keys.reserve(bytes);
+    saved_key_sizes.reserve(rest.size());
+    for (const Item& item : rest) {
+      saved_keys += item.key->key();
+      saved_key_sizes.push_back(item.key->newest.key_bytes);
+    }
+    unwalked = rest.size();
+    return absl::OkStatus();
+  }
+  // Drops the view and all pointers into its index.
+  Status Suspend() {
+    items = std::vector<Item>();
+    at = 0;
+    source.ReleaseMemory();
+    Status status;
+    if (walk) {
+      walk_from = std::string(unwalked > 0 ? walk->position() : "");
+      walk.reset();
+      charge.Clear();
+      status = charge.Add(walk_from->size());
+    }
+    version = nullptr;
+    if (unwalked == 0) {
+      held = {};
+    }
+    return status;
+  }
+  Status Resume() {
+    MS_ASSIGN_OR_RETURN(ReadView view, held.Resume());
+    version = std::move(view.version_);
+    if (walk_from) {
+      walk.emplace(*version, *walk_from, read_point);
+    }
+    return absl::OkStatus();
+  }
+  // Moves no more items than were read, so that a long selection is read in linear time.
+  void Forget() {
+    if (2 * at >= items.size()) {
+      items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
+      at = 0;
+    }
+  }
+  std::shared_ptr<const Shared> shared;           // set by Detach(), for `source` and `charge`
+  std::shared_ptr<const PublishedState> version;  // after Detach(): only during Read()
+  RangeRequest request;
+  const Revision read_point;
+  std::vector<Item> items;  // [at, end): selected and not read yet
+  size_t at = 0;
+  // An answer in the index's order selects as it goes: however long, it holds one piece.
+  std::optional<LiveWalk> walk;
+  size_t unwalked = 0;
+  RecordSource source;
+  SortCharge charge;  // for `items`, where they are selected all at once, or for the keys below
+
+  // After Detach(): the next key of a walk, or else the keys of the selection, one after the other.
+  HeldView held;
+  std::optional<std::string> walk_from;
+  std::string saved_keys;
+  std::vector<uint32_t> saved_key_sizes;
+  size_t saved_offset = 0;  // of the next key
+};
+
+RangeCursor::RangeCursor() = default;
+RangeCursor::~RangeCursor() = default;
+RangeCursor::RangeCursor(RangeCursor&&) noexcept = default;
+RangeCursor& RangeCursor::operator=(RangeCursor&&) noexcept = default;
+int64_t RangeCursor::read_revision() const {
+  return state_->read_point.main;
+}
+bool RangeCursor::uses_sort_budget() const {
+  return state_->charge.charged();
+}
+size_t RangeCursor::kv_count() const {
+  return state_->items.size() - state_->at + state_->unwalked;
+}
+bool RangeCursor::done() const {
+  return kv_count() == 0;
+}
+
+Status RangeCursor::Detach() {
+  State& s = *state_;
+  s.shared = s.version->shared;
+  if (!s.walk) {
+    MS_RETURN_IF_ERROR(s.SaveSelection());
+  }
+  s.held = HeldView(s.shared->held_views.Add(s.version, read_revision(), /*keep_version=*/false));
+  return s.Suspend();
+}
+
+StatusOr<Buffer> RangeCursor::ReadOne() {
+  MS_CHECK(state_->version != nullptr);
+  state_->Forget();
+  MS_CHECK(state_->Has(state_->at));
+  const Item& item = state_->items[state_->at++];
+  return state_->request.keys_only ? WithoutValue(item)
+                                   : FetchRecord(*state_->version->shared, *item.version);
+}
+
+Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
+  if (state_->version != nullptr) {
+    return ReadPiece(bytes_max, out);
+  }
+  if (done()) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(state_->Resume());
+  Status status = ReadPiece(bytes_max, out);
+  status.Update(state_->Suspend());
+  return status;
+}
+
+Status RangeCursor::ReadPiece(size_t bytes_max, BufferChain* out) {
+  State& s = *state_;
+  // Sizes are known, so that one block takes all that is not worth a reference.
+  const auto copied = [&s](size_t size) {
+    return s.request.keys_only || size < kReferenceBytesMin;
+  };
+  size_t bytes = 0;
+  size_t block_bytes = 0;
+  s.Forget();
+  size_t end = s.at;
+  for (; (bytes == 0 || bytes < bytes_max) && s.Has(end); ++end) {
+    const size_t size = s.SizeOf(s.items[end]);
+    const size_t head = 1 + VarintSize(size);
+    bytes += head + size;
+    block_bytes += head + (copied(size) ? size : 0);
+  }
+  MutableBuffer block(block_bytes);
+  const std::span<const Item> items(s.items.data() + s.at, end - s.at);
+  s.at = end;
+  std::vector<size_t> places;  // of the records, in the block
+  places.reserve(items.size());
+  char* to = block.data();
+  for (const Item& item : items) {
+    const size_t size = s.SizeOf(item);
+    to = PutBytesHead(to, field::range_response::kKvs, size);
+    places.push_back(static_cast<size_t>(to - block.data()));
+    to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
+  }
+  std::map<size_t, Buffer> references;  // by place
+  const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
+    if (copied(record.size())) {
+      std::memcpy(block.data() + places[i], record.data(), record.size());
+    } else {
+      references.emplace(places[i], owner.empty() ? Buffer::Copy(record) : owner);
+    }
+  };
+  if (!s.request.keys_only) {
+    MS_RETURN_IF_ERROR(s.source.Read(items, take));
+  }
+  const Buffer whole = std::move(block).Finish(block_bytes);
+  size_t from = 0;
+  for (auto& [place, record] : references) {
+    out->Append(whole.Slice(from, place - from));
+    out->Append(std::move(record));
+    from = place;
+  }
+  out->Append(whole.Slice(from, block_bytes - from));
+  return absl::OkStatus();
+}
+
+StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) const {
+  if (const Error error = CheckRevision(request.revision); error != Error::kOk) {
+    return ErrorOr<RangeCursor>(error);
+  }
+  RangeCursor cursor;
+  cursor.revision_ = version_->revision;
+  cursor.state_ = std::make_unique<RangeCursor::State>(version_, request);
+  RangeCursor::State& state = *cursor.state_;
+  const KeyRange range{request.key, request.range_end};
+  if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
+    cursor.Measure(range, request);
+  } else {
+    SortCharge values(*version_->shared);  // held only while they are sorted
+    const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
+      MS_RETURN_IF_ERROR(values.Add(v.bytes));
+      return FetchRecord(*version_->shared, v);
+    };
+    MS_ASSIGN_OR_RETURN(Selection selection, Select(*version_, request, read));
+    cursor.count_ = selection.count;
+    cursor.more_ = selection.more;
+    state.items = std::move(selection.items);
+    state.items.shrink_to_fit();
+    MS_RETURN_IF_ERROR(state.charge.Add(state.items.size() * sizeof(Item)));
+    for (const Item& item : state.items) {
+      cursor.encoded_bytes_ += state.EncodedBytes(item);
+    }
+  }
+  state.source.set_bytes(cursor.encoded_bytes_);
+  return ErrorOr<RangeCursor>(std::move(cursor));
+}
+
+// Walks over what will be read, for its length.
+void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
+  State& s = *state_;
+  const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
+  LiveWalk walk(*s.version, range.key, s.read_point);
+  s.walk = walk;
+  int64_t kvs = 0;
+  if (s.version->CountsApply(request.revision)) {  // the index knows the count
+    count_ = CountLive(*s.version, range);
+    for (; kvs < std::min(count_, limit); ++kvs) {
+      encoded_bytes_ += s.EncodedBytes(walk.Next());
+    }
+  } else {
+    for (; walk.HasNextIn(range); ++count_) {
+      const Item item = walk.Next();
+      if (kvs < limit) {
+        ++kvs;
+        encoded_bytes_ += s.EncodedBytes(item);
+      }
+    }
+  }
+  more_ = count_ > kvs;
+  s.unwalked = static_cast<size_t>(kvs);
+}
+
+StatusOr<ErrorOr<RangeResult>> ReadView::Range(const RangeRequest& request) const {
+  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, OpenRange(request));
+  if (!opened.ok()) {
+    return ErrorOr<RangeResult>(opened.error());
+  }
+  RangeCursor& cursor = *opened;
+  RangeResult out;
+  out.count = cursor.count();
+  out.more = cursor.more();
+  out.revision = cursor.revision();
+  out.kvs.reserve(cursor.kv_count());
+  while (!cursor.done()) {
+    MS_ASSIGN_OR_RETURN(Buffer record, cursor.ReadOne());
+    out.kvs.push_back(std::move(record));
+  }
+  return ErrorOr<RangeResult>(std::move(out));
+}
+
+}  // namespace mainstay::mvcc

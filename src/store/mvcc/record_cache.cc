@@ -1,0 +1,174 @@
+#include "store/mvcc/record_cache.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+
+namespace mainstay::mvcc {
+
+void RecentRecords::Add(std::span<WrittenRecord> records) {
+  MutexLock lock(mu_);
+  for (WrittenRecord& r : records) {
+    if (Cost(r) > bytes_max_ / 4) {
+      r.record = Buffer();  // one record must not push out all others; its place stays
+    }
+    bytes_ += Cost(r);
+    records_.push_back(std::move(r));
+  }
+  while (bytes_ > bytes_max_) {
+    bytes_ -= Cost(records_.front());
+    records_.pop_front();
+  }
+  oldest_.store(records_.empty() ? INT64_MAX : records_.front().revision.main,
+                std::memory_order_relaxed);
+}
+
+Buffer RecentRecords::Get(Revision revision) const {
+  if (revision.main < oldest_.load(std::memory_order_relaxed)) {
+    return {};
+  }
+  MutexLock lock(mu_);
+  if (records_.empty() || revision < records_.front().revision) {
+    return {};
+  }
+  // There it is, unless transactions have written several records each.
+  const auto first = static_cast<size_t>(revision.main - records_.front().revision.main);
+  if (first >= records_.size()) {
+    return {};
+  }
+  auto at = records_.begin() + static_cast<ptrdiff_t>(first);
+  if (at->revision != revision) {
+    at = std::lower_bound(at, records_.end(), revision,
+                          [](const WrittenRecord& r, Revision to) { return r.revision < to; });
+  }
+  return at != records_.end() && at->revision == revision ? at->record : Buffer();
+}
+
+Buffer RecordCache::FromRecent(Revision revision) {
+  Buffer record = recent_.Get(revision);
+  if (!record.empty()) {
+    record = Buffer::Copy(record.view());
+    Put(revision, record);
+  }
+  return record;
+}
+
+Buffer RecordCache::Get(Revision revision) {
+  {
+    Shard& shard = ShardOf(revision);
+    MutexLock lock(shard.mu);
+    if (const auto found = shard.index.find(revision); found != shard.index.end()) {
+      Slot& slot = shard.slots[found->second];
+      slot.used = true;
+      return slot.record;
+    }
+  }
+  return FromRecent(revision);
+}
+
+void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent) {
+  MS_DCHECK(revisions.size() <= kBatchMax);
+  std::array<std::array<uint8_t, kBatchMax>, kShards> wanted;  // places in `revisions`
+  std::array<size_t, kShards> counts{};
+  for (size_t i = 0; i < revisions.size(); ++i) {
+    const size_t shard = ShardNumber(revisions[i]);
+    wanted[shard][counts[shard]++] = static_cast<uint8_t>(i);
+  }
+  std::array<Slot*, kBatchMax> slots;
+  for (size_t s = 0; s < kShards; ++s) {
+    const std::span<const uint8_t> places(wanted[s].data(), counts[s]);
+    if (places.empty()) {
+      continue;
+    }
+    // Each step asks for the memory of the next one, for all places, before that one reads it.
+    Shard& shard = shards_[s];
+    MutexLock lock(shard.mu);
+    for (const uint8_t i : places) {
+      shard.index.prefetch(revisions[i]);
+    }
+    size_t found = 0;
+    for (const uint8_t i : places) {
+      const auto at = shard.index.find(revisions[i]);
+      slots[i] = at != shard.index.end() ? &shard.slots[at->second] : nullptr;
+      if (slots[i] != nullptr) {
+        __builtin_prefetch(slots[i], 1);
+        ++found;
+      }
+    }
+    if (found == 0) {
+      continue;
+    }
+    for (const uint8_t i : places) {
+      if (slots[i] != nullptr) {
+        __builtin_prefetch(slots[i]->record.data(), 1);  // its count of references is beside it
+      }
+    }
+    for (const uint8_t i : places) {
+      if (slots[i] != nullptr) {
+        slots[i]->used = true;
+        records[i] = slots[i]->record;
+      }
+    }
+  }
+  for (size_t i = 0; i < revisions.size(); ++i) {
+    if (records[i].empty()) {
+      records[i] =
+          recent == Recent::kPromote ? FromRecent(revisions[i]) : recent_.Get(revisions[i]);
+    }
+  }
+}
+
+bool RecordCache::Contains(Revision revision) {
+  {
+    Shard& shard = ShardOf(revision);
+    MutexLock lock(shard.mu);
+    if (shard.index.contains(revision)) {
+      return true;
+    }
+  }
+  return !recent_.Get(revision).empty();
+}
+
+void RecordCache::Put(Revision revision, Buffer record) {
+  Shard& shard = ShardOf(revision);
+  const size_t cost = Cost(record);
+  if (record.empty() || cost > shard_bytes_max_ / 4) {
+    return;  // one record must not push out all others
+  }
+  MutexLock lock(shard.mu);
+  const auto [entry, is_new] = shard.index.try_emplace(revision);
+  if (!is_new) {
+    return;
+  }
+  // The clock's hand clears one second chance a step, so it finds a victim within two rounds.
+  while (shard.bytes + cost > shard_bytes_max_ && shard.bytes > 0) {
+    shard.hand = (shard.hand + 1) % shard.slots.size();
+    Slot& slot = shard.slots[shard.hand];
+    if (slot.record.empty()) {
+      continue;
+    }
+    if (slot.used) {
+      slot.used = false;
+      continue;
+    }
+    shard.bytes -= Cost(slot.record);
+    shard.index.erase(slot.revision);
+    shard.free.push_back(static_cast<uint32_t>(shard.hand));
+    slot.record = Buffer();
+    // The next to go is looked at soon, and would have to be waited for.
+    __builtin_prefetch(shard.slots[(shard.hand + 1) % shard.slots.size()].record.data(), 1);
+  }
+  uint32_t place;
+  if (!shard.free.empty()) {
+    place = shard.free.back();
+    shard.free.pop_back();
+  } else {
+    place = static_cast<uint32_t>(shard.slots.size());
+    shard.slots.emplace_back();
+  }
+  shard.slots[place] = {revision, std::move(record), false};
+  entry->second = place;
+  shard.bytes += cost;
+}
+
+}  // namespace mainstay::mvcc

@@ -1,0 +1,146 @@
+// What a range request selects, sorted and filtered.
+#include <algorithm>
+
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+using Item = Selection::Item;
+
+bool Keep(const RangeRequest& r, const KeyVersion& v) {
+  return !(r.max_mod_revision != 0 && v.mod > r.max_mod_revision) &&
+         !(r.min_mod_revision != 0 && v.mod < r.min_mod_revision) &&
+         !(r.max_create_revision != 0 && v.create > r.max_create_revision) &&
+         !(r.min_create_revision != 0 && v.create < r.min_create_revision);
+}
+
+template <class F>
+void SortBy(std::vector<Item>* items, bool descend, F field) {
+  std::stable_sort(items->begin(), items->end(), [&](const Item& a, const Item& b) {
+    return descend ? field(b) < field(a) : field(a) < field(b);
+  });
+}
+
+Status SortItems(const RangeRequest& request, const RecordReader& read, std::vector<Item>* items) {
+  const bool descend = request.sort_order == SortOrder::kDescend;
+  switch (request.sort_target) {
+    case SortTarget::kKey:
+      if (descend) {
+        std::reverse(items->begin(), items->end());
+      }
+      break;
+    case SortTarget::kVersion:
+      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().version; });
+      break;
+    case SortTarget::kCreate:
+      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().create; });
+      break;
+    case SortTarget::kMod:
+      SortBy(items, descend, [](const Item& i) { return i.version->mod; });
+      break;
+    case SortTarget::kValue: {
+      struct Valued {
+        Item item;
+        Buffer record;
+        std::string_view value;
+      };
+      std::vector<Valued> valued;
+      valued.reserve(items->size());
+      for (const Item& item : *items) {
+        MS_ASSIGN_OR_RETURN(Buffer record, read(*item.version));
+        Record fields;
+        if (!DecodeRecord(record.view(), &fields)) {
+          return DataLoss("store: a record does not decode");
+        }
+        valued.push_back({item, std::move(record), fields.value});
+      }
+      std::stable_sort(valued.begin(), valued.end(), [&](const Valued& a, const Valued& b) {
+        return descend ? b.value < a.value : a.value < b.value;
+      });
+      for (size_t i = 0; i < valued.size(); ++i) {
+        (*items)[i] = valued[i].item;
+      }
+      break;
+    }
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+StatusOr<Selection> Select(const PublishedState& version,
+                           const RangeRequest& request,
+                           const RecordReader& read) {
+  Selection out;
+  const KeyRange range{request.key, request.range_end};
+  const bool newest = version.CountsApply(request.revision);
+  const Revision at = version.ReadPoint(request.revision);
+  const bool whole = request.sorts() || request.has_filters();
+  const size_t scan_max = request.count_only            ? 0
+                          : whole || request.limit <= 0 ? SIZE_MAX
+                                                        : static_cast<size_t>(request.limit) + 1;
+  if (range.single()) {
+    const KeyRecord* record = FindKey(version.root, request.key);
+    if (const VersionInfo* v = record != nullptr ? record->LiveUpTo(at) : nullptr; v != nullptr) {
+      out.count = 1;
+      if (scan_max > 0) {
+        out.items.push_back({record, v});
+      }
+    }
+  } else {
+    // At the newest revision the tree knows the count; at an older one the range is walked.
+    bool counted = false;
+    if (newest && (range.open_ended() || range.key < range.end)) {
+      out.count = CountLive(version, range);
+      counted = true;
+      out.items.reserve(std::min(static_cast<size_t>(out.count), scan_max));
+    }
+    TreeCursor cursor(version.root);
+    for (cursor.Seek(range.key); cursor.Valid() && !(counted && out.items.size() >= scan_max);
+         cursor.Next()) {
+      const KeyRecord* record = cursor.record();
+      if (!range.open_ended() && record->key() >= range.end) {
+        break;
+      }
+      const VersionInfo* v = record->LiveUpTo(at);
+      if (v == nullptr) {
+        continue;
+      }
+      out.count += counted ? 0 : 1;
+      if (out.items.size() < scan_max) {
+        out.items.push_back({record, v});
+      }
+    }
+  }
+  if (request.count_only) {
+    return out;
+  }
+  if (request.has_filters()) {
+    std::erase_if(out.items,
+                  [&](const Item& item) { return !Keep(request, item.version->Unpack()); });
+  }
+  if (request.sorts()) {
+    MS_RETURN_IF_ERROR(SortItems(request, read, &out.items));
+  }
+  if (request.limit > 0 && out.items.size() > static_cast<size_t>(request.limit)) {
+    out.items.resize(static_cast<size_t>(request.limit));
+    out.more = true;
+  }
+  return out;
+}
+
+Record KeyFields(const Item& item) {
+  const KeyVersion v = item.version->Unpack();
+  return {item.key->key(), "", v.create, v.mod, v.version, LeaseId(v.lease)};
+}
+
+Buffer WithoutValue(const Selection::Item& item) {
+  const Record fields = KeyFields(item);
+  MutableBuffer out(EncodedSize(fields));
+  EncodeRecord(fields, out.data());
+  const size_t size = out.size();
+  return std::move(out).Finish(size);
+}
+
+}  // namespace mainstay::mvcc

@@ -1,0 +1,514 @@
+#include <algorithm>
+#include <array>
+
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+
+StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
+  Buffer record = shared.cache.Get(version.revision());
+  if (record.empty()) {
+    const backend::RecordRef ref = version.ref();
+    MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
+        nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
+    shared.cache.Put(version.revision(), record);
+  }
+  return record;
+}
+
+void Store::Impl::AddVersion(const Position& position,
+                             std::string_view key,
+                             const KeyVersion& version) {
+  totals.logical_bytes += RowBytes(version);
+  totals.size += IndexWeight(key);
+  totals.changes += IndexWeight(key);
+  tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
+}
+
+// Older views may still read the old chain, so it goes to the garbage and the kept part is copied.
+void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
+  const KeyRecord& record = *position.record;
+  std::vector<KeyVersion> kept;
+  for (const VersionInfo* v = &record.newest; v != first; v = v->older()) {
+    kept.push_back(v->Unpack());
+  }
+  for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
+    totals.logical_bytes -= RowBytes(v->Unpack());
+    totals.size -= IndexWeight(record.key());
+  }
+  for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
+    garbage.Add(v, v->block_bytes());
+  }
+  if (kept.empty()) {
+    tree.Remove(record.key(), &garbage);
+  } else {
+    tree.Set(position, KeyRecord::MakeWithHistory(record.key(), kept), &garbage);
+  }
+}
+
+std::shared_ptr<PublishedState> Store::Impl::State() const {
+  auto out = std::make_shared<PublishedState>();
+  out->shared = shared;
+  out->root = tree.root();
+  out->revision = revision;
+  out->compact_revision = compact_revision;
+  out->compacting = finished < compact_revision;
+  out->totals = totals;
+  return out;
+}
+
+Revision Store::Impl::NextRevision(Txn* txn) {
+  if (txn->main == 0) {
+    txn->main = revision + 1;
+    if (keeps_events) {
+      events.push_back({txn->main, {}});
+    }
+  }
+  return {txn->main, txn->sub++};
+}
+
+void Store::Impl::Finish(Txn* txn, WriteContext& context) {
+  if (!read_failure.ok()) {
+    context.batch.Invalidate(read_failure);
+  }
+  if (txn->main != 0) {
+    MS_CHECK(txn->main == revision + 1);  // I1
+    revision = txn->main;
+  }
+}
+
+void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old) {
+  mvcc::Record inside;
+  MS_CHECK(DecodeRecord(kv.view(), &inside));
+  const bool replaces = old != nullptr && old->live();
+  Event event;
+  event.type = type;
+  event.kv = std::move(kv);
+  event.key = inside.key;
+  event.is_create = !replaces;
+  event.prev_revision = replaces ? old->newest.mod : 0;
+  predecessors.push_back(replaces ? old->newest.revision() : Revision{});
+  events.back().events.push_back(std::move(event));
+}
+
+void Store::Impl::FillPredecessors() {
+  std::array<Revision, RecordCache::kBatchMax> wanted;
+  std::array<Event*, RecordCache::kBatchMax> events_of;
+  std::array<Buffer, RecordCache::kBatchMax> records;
+  size_t count = 0;
+  const auto fill = [&] {
+    shared->cache.GetAll({wanted.data(), count}, records.data(), RecordCache::Recent::kLeave);
+    for (size_t i = 0; i < count; ++i) {
+      events_of[i]->prev_kv = std::move(records[i]);
+    }
+    count = 0;
+  };
+  size_t next = 0;
+  for (EventBatch& batch : events) {
+    for (Event& event : batch.events) {
+      const Revision predecessor = predecessors[next++];
+      if (predecessor.main == 0) {
+        continue;
+      }
+      wanted[count] = predecessor;
+      events_of[count] = &event;
+      if (++count == wanted.size()) {
+        fill();
+      }
+    }
+  }
+  fill();
+  predecessors.clear();
+}
+
+Buffer Store::Impl::Record(const VersionInfo& version) {
+  if (const Buffer* own = batch_records.Find(version.revision()); own != nullptr) {
+    return *own;
+  }
+  StatusOr<Buffer> record = FetchRecord(*shared, version);
+  if (!record.ok()) {
+    // Apply cannot go on without it: another member may have it, and then this one differs.
+    // The index already holds a part of the batch, so only a restart can repeat the entry.
+    const Status& why = record.status();
+    read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
+                            ? DataLoss(Message(why))
+                            : RestartNeeded(Message(why)));
+    return {};
+  }
+  return *std::move(record);
+}
+
+void Store::Impl::Push(const Position& position,
+                       std::string_view key,
+                       KeyVersion version,
+                       Buffer record,
+                       WriteContext& context) {
+  version.address = totals.next_address;
+  version.bytes = static_cast<uint32_t>(record.size());
+  totals.next_address = version.ref().end();
+  version.short_crc = static_cast<uint16_t>(AddRecord(context.batch, key, version, record));
+  AddVersion(position, key, version);
+  batch_records.Add(version.revision(), std::move(record));
+}
+
+void Store::Impl::PutKey(Txn* txn,
+                         const Position& position,
+                         std::string_view key,
+                         std::string_view value,
+                         LeaseId lease,
+                         WriteContext& context) {
+  const KeyRecord* const old = position.record;
+  const bool lives = old != nullptr && old->live();
+  const Revision at = NextRevision(txn);
+  const KeyVersion last = lives ? old->newest.Unpack() : KeyVersion{.create = at.main};
+  KeyVersion next;
+  next.mod = at.main;
+  next.sub = static_cast<uint32_t>(at.sub);
+  next.create = last.create;
+  next.version = last.version + 1;
+  next.lease = lease.value();
+  const mvcc::Record fields{key, value, next.create, next.mod, next.version, lease};
+  const size_t size = EncodedSize(fields);
+  EncodeRecord(fields, arena.Reserve(size));
+  Buffer record = arena.Commit(size);
+
+  if (keeps_events) {
+    RecordEvent(Event::Type::kPut, record, old);
+  }
+  if (last.lease != lease.value()) {
+    context.lease_changes.push_back({std::string(key), LeaseId(last.lease), lease});
+  }
+  Push(position, key, next, std::move(record), context);
+}
+
+void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
+  MS_CHECK(record->live());  // I3
+  const Revision at = NextRevision(txn);
+  KeyVersion next;
+  next.mod = at.main;
+  next.sub = static_cast<uint32_t>(at.sub);
+  next.tombstone = true;
+  const mvcc::Record stored{.key = record->key()};
+  const size_t stored_size = EncodedSize(stored);
+  EncodeRecord(stored, arena.Reserve(stored_size));
+  Buffer tombstone = arena.Commit(stored_size);
+
+  if (keeps_events) {
+    const mvcc::Record told{.key = record->key(), .mod_revision = at.main};
+    const size_t told_size = EncodedSize(told);
+    EncodeRecord(told, arena.Reserve(told_size));
+    RecordEvent(Event::Type::kDelete, arena.Commit(told_size), record);
+  }
+  if (const int64_t lease = record->newest.Unpack().lease; lease != 0) {
+    context.lease_changes.push_back({std::string(record->key()), LeaseId(lease), LeaseId(0)});
+  }
+  Push(Find(record->key()), record->key(), next, std::move(tombstone), context);
+}
+
+std::vector<const KeyRecord*> Store::Impl::LiveRecords(KeyRange range) {
+  std::vector<const KeyRecord*> out;
+  if (range.single()) {
+    if (const KeyRecord* record = Find(range.key).record; record != nullptr && record->live()) {
+      out.push_back(record);
+    }
+    return out;
+  }
+  TreeCursor cursor(tree.root());
+  for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* record = cursor.record();
+    if (!range.open_ended() && record->key() >= range.end) {
+      break;
+    }
+    if (record->live()) {
+      out.push_back(record);
+    }
+  }
+  return out;
+}
+
+PutResult Store::Impl::PutIn(Txn* txn,
+                             const Position& position,
+                             const PutRequest& request,
+                             WriteContext& context) {
+  const KeyRecord* const old = position.record;
+  const bool lives = old != nullptr && old->live();
+  PutResult out;
+  LeaseId lease = request.lease;
+  Buffer held;  // keeps a value that is used again
+  std::string_view value = request.value;
+  if (lives && (request.prev_kv || request.ignore_value)) {
+    held = Record(old->newest);
+    if (request.prev_kv) {
+      out.prev_kv = held;
+    }
+  }
+  // The key was there before the txn; an open-ended delete of the same txn may have taken it away
+  // since.
+  if (request.ignore_value && lives) {
+    mvcc::Record fields;
+    MS_CHECK(DecodeRecord(held.view(), &fields));
+    value = fields.value;
+  }
+  if (request.ignore_lease && lives) {
+    lease = LeaseId(old->newest.Unpack().lease);
+  }
+  PutKey(txn, position, request.key, value, lease, context);
+  ++counts.puts;
+  counts.put_bytes += static_cast<int64_t>(request.key.size() + value.size());
+  out.revision = txn->main;
+  return out;
+}
+
+DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
+                                        const DeleteRangeRequest& request,
+                                        WriteContext& context) {
+  DeleteResult out;
+  ++counts.deletes;
+  for (const KeyRecord* record : LiveRecords({request.key, request.range_end})) {
+    if (request.prev_kv) {
+      out.prev_kvs.push_back(Record(record->newest));
+    }
+    DeleteKey(txn, record, context);
+    ++out.deleted;
+  }
+  out.revision = Seen(*txn);
+  return out;
+}
+
+namespace {
+
+// What can only be judged on the state: the lease of a put, and the key that an ignore_ option
+// needs.
+Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteContext& context) {
+  if (request.lease.value() != 0 && !context.leases.Exists(request.lease)) {
+    return Error::kLeaseNotFound;
+  }
+  if ((request.ignore_value || request.ignore_lease) && (old == nullptr || !old->live())) {
+    return Error::kKeyNotFound;
+  }
+  return Error::kOk;
+}
+
+}  // namespace
+
+Store::Store(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), current_(impl_->State()) {
+  impl_->published = current_;
+  impl_->shared->held_views.SetNewest(current_);
+  impl_->tree.NextVersion();
+}
+
+Store::~Store() = default;
+
+ErrorOr<PutResult> Store::Put(const PutRequest& request, WriteContext& context) {
+  const Position position = impl_->tree.Find(request.key);
+  if (const Error error = ValidatePut(request, position.record, context); error != Error::kOk) {
+    return error;
+  }
+  Impl::Txn txn;
+  PutResult out = impl_->PutIn(&txn, position, request, context);
+  impl_->Finish(&txn, context);
+  return out;
+}
+
+DeleteResult Store::DeleteRange(const DeleteRangeRequest& request, WriteContext& context) {
+  Impl::Txn txn;
+  DeleteResult out = impl_->DeleteRangeIn(&txn, request, context);
+  impl_->Finish(&txn, context);
+  return out;
+}
+
+int64_t Store::DeleteKeys(const std::vector<std::string>& keys, WriteContext& context) {
+  Impl::Txn txn;
+  impl_->counts.deletes += static_cast<int64_t>(keys.size());
+  for (const std::string& key : keys) {
+    if (const KeyRecord* record = impl_->Find(key).record; record != nullptr && record->live()) {
+      impl_->DeleteKey(&txn, record, context);
+    }
+  }
+  impl_->Finish(&txn, context);
+  return impl_->revision;
+}
+
+void Store::Import(Revision at, bool tombstone, const Record& fields, WriteContext& context) {
+  Impl& s = *impl_;
+  MS_CHECK(at.main >= s.revision && at.main > s.compact_revision);
+  const size_t size = EncodedSize(fields);
+  EncodeRecord(fields, s.arena.Reserve(size));
+  KeyVersion next;
+  next.mod = at.main;
+  next.sub = static_cast<uint32_t>(at.sub);
+  next.create = fields.create_revision;
+  next.version = fields.version;
+  next.lease = fields.lease.value();
+  next.tombstone = tombstone;
+  const Position position = s.tree.Find(fields.key);
+  const LeaseId old_lease(position.record != nullptr ? position.record->newest.Unpack().lease : 0);
+  if (old_lease != fields.lease) {
+    context.lease_changes.push_back({std::string(fields.key), old_lease, fields.lease});
+  }
+  s.Push(position, fields.key, next, s.arena.Commit(size), context);
+  s.revision = at.main;
+}
+
+void Store::SkipTo(int64_t revision) {
+  impl_->revision = std::max(impl_->revision, revision);
+}
+
+void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before_visible) {
+  Impl& s = *impl_;
+  s.shared->cache.recent().Add(s.batch_records.all());
+  s.batch_records.clear();
+  // The arena's block goes on: the watch log keeps these slices, and a block of its own for each
+  // small batch would cost it many times their bytes.
+  std::shared_ptr<PublishedState> next = s.State();
+  s.tree.NextVersion();
+  s.FillPredecessors();
+  std::vector<EventBatch> events = std::exchange(s.events, {});
+  if (before_visible) {
+    before_visible(std::move(events));
+  }
+  s.shared->held_views.SetNewest(next);
+  s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
+  // A batch that changes no key still leaves a version behind.
+  s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
+  std::shared_ptr<PublishedState> before;
+  {
+    MutexLock lock(mu_);
+    MS_CHECK_GE(next->revision, current_->revision);                  // I1
+    MS_CHECK_GE(next->compact_revision, current_->compact_revision);  // I2
+    before = std::move(current_);
+    before->next = next;
+    before->replaced = std::move(s.garbage);
+    current_ = std::move(next);
+    s.published = current_;
+  }
+  s.garbage = Garbage();
+  if (s.replaced_since_drop > s.options.held_view_bytes_max) {
+    s.replaced_since_drop = 0;
+    s.shared->held_views.DropVersions();
+  }
+}
+
+std::unique_ptr<Store> Store::Exchange(
+    std::unique_ptr<Store> next, const std::function<void(int64_t revision)>& before_visible) {
+  MS_CHECK_MSG(impl_->events.empty() && impl_->batch_records.empty(), "inside a batch");
+  std::shared_ptr<PublishedState> version;
+  {
+    MutexLock lock(next->mu_);
+    version = std::move(next->current_);
+  }
+  before_visible(version->revision);
+  impl_.swap(next->impl_);
+  {
+    MutexLock lock(mu_);
+    current_.swap(version);
+  }
+  MutexLock lock(next->mu_);
+  next->current_ = std::move(version);
+  return next;
+}
+
+void Store::KeepEvents(bool keep) {
+  MS_CHECK_MSG(impl_->batch_records.empty(), "inside a batch");
+  impl_->keeps_events = keep;
+}
+
+Store::Counts Store::DrainCounts() {
+  return std::exchange(impl_->counts, Counts());
+}
+int64_t Store::rows_removed() const {
+  return impl_->rows_removed;
+}
+int64_t Store::revision() const {
+  return impl_->revision;
+}
+int64_t Store::compact_revision() const {
+  return impl_->compact_revision;
+}
+void Store::CheckInvariants() const {
+  const Impl& s = *impl_;
+  MS_CHECK_LE(s.finished, s.compact_revision);
+  MS_CHECK_LE(s.compact_revision, s.revision);
+  MS_CHECK_LE(View().revision(), s.revision);
+  int64_t live = 0;
+  int64_t bytes = 0;
+  int64_t size = 0;
+  const KeyRecord* previous = nullptr;
+  TreeCursor cursor(s.tree.root());
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* const record = cursor.record();
+    MS_CHECK(previous == nullptr || previous->key() < record->key());
+    MS_CHECK(FindKey(s.tree.root(), record->key()) == record);
+    MS_CHECK_EQ(LiveBefore(s.tree.root(), record->key()), live);
+    MS_CHECK_LE(record->newest.mod, s.revision);
+    for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
+      const KeyVersion v = packed->Unpack();
+      // A restore with --bump-revision leaves one record with an empty key and no version.
+      MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
+      MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
+      MS_CHECK_LE(v.ref().end(), s.totals.next_address);
+      bytes += RowBytes(v);
+      size += IndexWeight(record->key());
+    }
+    live += record->live() ? 1 : 0;
+    previous = record;
+  }
+  MS_CHECK_EQ(live, key_count());
+  MS_CHECK_EQ(bytes, s.totals.logical_bytes);
+  MS_CHECK_EQ(size, s.totals.size);
+}
+
+int64_t Store::logical_bytes() const {
+  return impl_->totals.logical_bytes;
+}
+int64_t Store::key_count() const {
+  return LiveTotal(impl_->tree.root());
+}
+
+ReadView Store::View() const {
+  MutexLock lock(mu_);
+  return ReadView(current_);
+}
+
+int64_t Store::published_logical_bytes() const {
+  MutexLock lock(mu_);
+  return current_->totals.logical_bytes;
+}
+
+int64_t Store::open_views() const {
+  MutexLock lock(mu_);
+  const int64_t views = current_.use_count();  // first, since a worker begins with a view
+  return views + current_->shared->workers.use_count() - 1;
+}
+
+Store::ReaderCosts Store::reader_costs() const {
+  MutexLock lock(mu_);
+  const Shared& shared = *current_->shared;
+  return {shared.held_views.size(), shared.replaced_bytes.load(std::memory_order_relaxed),
+          shared.compaction_wait_bytes.load(std::memory_order_relaxed)};
+}
+
+bool Store::published_compacting() const {
+  MutexLock lock(mu_);
+  return current_->compacting;
+}
+
+Store::IndexLag Store::index_lag() const {
+  MutexLock lock(mu_);
+  return {current_->totals.changes - current_->shared->saved_changes, current_->totals.size};
+}
+
+void Store::ForEachLeasedKey(const std::function<void(std::string_view, LeaseId)>& visit) const {
+  TreeCursor cursor(impl_->tree.root());
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* record = cursor.record();
+    if (record->live() && record->newest.has_lease()) {
+      visit(record->key(), LeaseId(record->newest.Unpack().lease));
+    }
+  }
+}
+
+}  // namespace mainstay::mvcc

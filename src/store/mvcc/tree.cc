@@ -1,0 +1,554 @@
+#include "store/mvcc/tree.h"
+
+#include <algorithm>
+#include <bit>
+#include <cstdlib>
+#include <cstring>
+#include <new>
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+
+namespace mainstay::mvcc {
+
+// Separators are length-prefixed strings in blocks of their own, shared by copies of a node.
+namespace {
+
+const char* MakeSeparator(std::string_view key) {
+  char* block = static_cast<char*>(std::malloc(4 + key.size()));
+  MS_CHECK(block != nullptr);
+  const auto length = static_cast<uint32_t>(key.size());
+  std::memcpy(block, &length, 4);
+  std::memcpy(block + 4, key.data(), key.size());
+  return block;
+}
+std::string_view SeparatorKey(const char* block) {
+  uint32_t length;
+  std::memcpy(&length, block, 4);
+  return {block + 4, length};
+}
+
+}  // namespace
+
+constexpr int kFanout = 32;
+// So many records ahead of where a cursor reads one, it is asked for.
+constexpr int kPrefetch = 6;
+
+struct Node {
+  uint64_t birth;
+  uint16_t count;  // records of a leaf, children of an inner node
+  bool leaf;
+};
+
+namespace {
+
+// A lookup compares one-byte hashes first, which avoids a cache miss for each other key.
+struct Leaf : Node {
+  char tags[kFanout];  // TagOf() each record's key
+  const KeyRecord* records[kFanout];
+};
+// separators[i] <= every key under children[i + 1], > every key under children[i].
+struct Inner : Node {
+  const Node* children[kFanout];
+  int64_t counts[kFanout];
+  const char* separators[kFanout];
+};
+
+const Leaf& AsLeaf(const Node* n) {
+  return *static_cast<const Leaf*>(n);
+}
+const Inner& AsInner(const Node* n) {
+  return *static_cast<const Inner*>(n);
+}
+
+template <class T>
+T* NewNode(uint64_t birth) {
+  void* memory = std::malloc(sizeof(T));
+  MS_CHECK(memory != nullptr);
+  T* node = new (memory) T;
+  node->birth = birth;
+  node->count = 0;
+  node->leaf = std::is_same_v<T, Leaf>;
+  return node;
+}
+
+// Every byte counts: keys of one leaf may differ in any.
+uint8_t TagOf(std::string_view key) {
+  uint64_t hash = key.size();
+  for (; key.size() >= 8; key.remove_prefix(8)) {
+    hash = (hash ^ LoadLE<uint64_t>(key.data())) * 0x9E3779B97F4A7C15;
+    hash ^= hash >> 32;
+  }
+  for (const char c : key) {
+    hash = hash << 8 ^ hash >> 56 ^ static_cast<uint8_t>(c);
+  }
+  return static_cast<uint8_t>(hash * 0x9E3779B97F4A7C15 >> 56);
+}
+
+// The place of `key`; the leaf's count if it is not there.
+int PlaceOf(const Leaf& leaf, std::string_view key) {
+  constexpr uint64_t kOnes = 0x0101010101010101;
+  const uint64_t wanted = TagOf(key) * kOnes;
+  for (int first = 0; first < leaf.count; first += 8) {
+    const uint64_t differs = LoadLE<uint64_t>(leaf.tags + first) ^ wanted;
+    // The top bit of each byte that does not differ, and of few others.
+    uint64_t found = (differs - kOnes) & ~differs & kOnes << 7;
+    for (; found != 0; found &= found - 1) {
+      const int at = first + std::countr_zero(found) / 8;
+      if (at < leaf.count && leaf.records[at]->key() == key) {
+        return at;
+      }
+    }
+  }
+  return leaf.count;
+}
+
+// First record with key >= `key`.
+int LowerBound(const Leaf& leaf, std::string_view key) {
+  const KeyRecord* const* end = leaf.records + leaf.count;
+  return static_cast<int>(
+      std::lower_bound(leaf.records, end, key,
+                       [](const KeyRecord* r, std::string_view k) { return r->key() < k; }) -
+      leaf.records);
+}
+// The child that holds `key`.
+int ChildOf(const Inner& inner, std::string_view key) {
+  const char* const* end = inner.separators + inner.count - 1;
+  // Each is a block of its own. Asked for together, they cost one wait instead of five.
+  for (const char* const* at = inner.separators; at != end; ++at) {
+    __builtin_prefetch(*at);
+  }
+  return static_cast<int>(
+      std::upper_bound(inner.separators, end, key,
+                       [](std::string_view k, const char* s) { return k < SeparatorKey(s); }) -
+      inner.separators);
+}
+
+// Asks for the whole of a leaf, so that the cache misses of a search in it overlap.
+const Node* Prefetched(const Node* node) {
+  for (size_t at = 0; at < sizeof(Leaf); at += 64) {
+    __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
+  }
+  return node;
+}
+
+int64_t LiveIn(const Node* node) {
+  int64_t live = 0;
+  if (node->leaf) {
+    const Leaf& leaf = AsLeaf(node);
+    for (int i = 0; i < leaf.count; ++i) {
+      live += leaf.records[i]->live() ? 1 : 0;
+    }
+  } else {
+    const Inner& inner = AsInner(node);
+    for (int i = 0; i < inner.count; ++i) {
+      live += inner.counts[i];
+    }
+  }
+  return live;
+}
+
+template <class T>
+void InsertAt(T* array, int count, int at, T value) {
+  std::memmove(array + at + 1, array + at, static_cast<size_t>(count - at) * sizeof(T));
+  array[at] = value;
+}
+template <class T>
+void EraseAt(T* array, int count, int at) {
+  std::memmove(array + at, array + at + 1, static_cast<size_t>(count - at - 1) * sizeof(T));
+}
+
+void InsertRecord(Leaf& leaf, int at, const KeyRecord* record) {
+  InsertAt(leaf.records, leaf.count, at, record);
+  InsertAt(leaf.tags, leaf.count, at, static_cast<char>(TagOf(record->key())));
+  ++leaf.count;
+}
+void EraseRecord(Leaf& leaf, int at) {
+  EraseAt(leaf.records, leaf.count, at);
+  EraseAt(leaf.tags, leaf.count, at);
+  --leaf.count;
+}
+
+}  // namespace
+
+void Garbage::Free() {
+  for (const void* block : blocks_) {
+    std::free(const_cast<void*>(block));
+  }
+  blocks_.clear();
+  bytes_ = 0;
+}
+
+Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
+  if (node->birth == birth_) {
+    return const_cast<Node*>(node);  // born in this version: no reader has seen it
+  }
+  Node* copy;
+  if (node->leaf) {
+    Leaf* leaf = NewNode<Leaf>(birth_);
+    *leaf = AsLeaf(node);
+    copy = leaf;
+  } else {
+    Inner* inner = NewNode<Inner>(birth_);
+    *inner = AsInner(node);
+    copy = inner;
+  }
+  copy->birth = birth_;
+  garbage->Add(node, node->leaf ? sizeof(Leaf) : sizeof(Inner));
+  return copy;
+}
+
+Position TreeEditor::Find(std::string_view key, const Position& hint) const {
+  if (hint.edits == edits_ && hint.record != nullptr && hint.record->key() == key) {
+    return hint;
+  }
+  Position found{.edits = edits_};
+  const Node* node = root_;
+  if (node == nullptr) {
+    return found;
+  }
+  size_t depth = 0;
+  for (; !node->leaf; ++depth) {
+    const Inner& inner = AsInner(node);
+    const int at = ChildOf(inner, key);
+    found.path.at(depth) = static_cast<uint8_t>(at);
+    node = Prefetched(inner.children[at]);
+  }
+  const Leaf& leaf = AsLeaf(node);
+  const int at = PlaceOf(leaf, key);
+  found.path.at(depth) = static_cast<uint8_t>(at);
+  found.record = at < leaf.count ? leaf.records[at] : nullptr;
+  return found;
+}
+
+void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* garbage) {
+  MS_CHECK(old.record->key() == record->key());
+  const int live_delta = (record->live() ? 1 : 0) - (old.record->live() ? 1 : 0);
+  garbage->Add(old.record, old.record->newest.block_bytes());
+  const Node** link = &root_;
+  for (size_t depth = 0;; ++depth) {
+    Node* node = Own(*link, garbage);
+    *link = node;
+    const uint8_t at = old.path[depth];
+    if (node->leaf) {
+      static_cast<Leaf*>(node)->records[at] = record;
+      return;
+    }
+    auto* inner = static_cast<Inner*>(node);
+    inner->counts[at] += live_delta;
+    link = &inner->children[at];
+  }
+}
+
+void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garbage) {
+  MS_CHECK(at.edits == edits_);
+  ++edits_;
+  if (at.record != nullptr) {
+    return Replace(at, record, garbage);
+  }
+  if (root_ == nullptr) {
+    Leaf* leaf = NewNode<Leaf>(birth_);
+    InsertRecord(*leaf, 0, record);
+    root_ = leaf;
+    return;
+  }
+  Split split;
+  Node* root = InsertIn(root_, at.path.data(), record, &split, garbage);
+  if (split.right != nullptr) {
+    Inner* top = NewNode<Inner>(birth_);
+    top->count = 2;
+    top->children[0] = root;
+    top->children[1] = split.right;
+    top->counts[0] = LiveIn(root);
+    top->counts[1] = LiveIn(split.right);
+    top->separators[0] = split.separator;
+    root = top;
+  }
+  root_ = root;
+}
+
+// `path` has the slot in each inner node from this one down.
+Node* TreeEditor::InsertIn(const Node* node,
+                           const uint8_t* path,
+                           const KeyRecord* record,
+                           Split* split,
+                           Garbage* garbage) {
+  if (node->leaf) {
+    Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
+    const int at = LowerBound(*leaf, record->key());
+    MS_CHECK(at == leaf->count || leaf->records[at]->key() != record->key());
+    Leaf* target = leaf;
+    int place = at;
+    if (leaf->count == kFanout) {
+      Leaf* right = NewNode<Leaf>(birth_);
+      // Keys that arrive in order leave full leaves behind.
+      const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
+      right->count = static_cast<uint16_t>(kFanout - keep);
+      std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
+      std::memcpy(right->tags, leaf->tags + keep, right->count);
+      leaf->count = static_cast<uint16_t>(keep);
+      if (at > keep || (at == keep && at == kFanout)) {
+        target = right;
+        place = at - keep;
+      }
+      split->right = right;
+    }
+    InsertRecord(*target, place, record);
+    if (split->right != nullptr) {
+      split->separator = MakeSeparator(AsLeaf(split->right).records[0]->key());
+    }
+    return leaf;
+  }
+  Inner* inner = static_cast<Inner*>(Own(node, garbage));
+  const int at = *path;
+  MS_DCHECK(at == ChildOf(*inner, record->key()));
+  Split below;
+  inner->children[at] = InsertIn(inner->children[at], path + 1, record, &below, garbage);
+  inner->counts[at] += record->live() ? 1 : 0;
+  if (below.right == nullptr) {
+    return inner;
+  }
+  inner->counts[at] = LiveIn(inner->children[at]);
+  Inner* target = inner;
+  int place = at;
+  if (inner->count == kFanout) {
+    Inner* right = NewNode<Inner>(birth_);
+    const int keep = at == kFanout - 1 ? kFanout - 1 : kFanout / 2;
+    right->count = static_cast<uint16_t>(kFanout - keep);
+    std::memcpy(right->children, inner->children + keep, right->count * sizeof(inner->children[0]));
+    std::memcpy(right->counts, inner->counts + keep, right->count * sizeof(inner->counts[0]));
+    std::memcpy(right->separators, inner->separators + keep,
+                (right->count - 1U) * sizeof(inner->separators[0]));
+    split->separator = inner->separators[keep - 1];
+    split->right = right;
+    inner->count = static_cast<uint16_t>(keep);
+    if (at >= keep) {
+      target = right;
+      place = at - keep;
+    }
+  }
+  InsertAt(target->children, target->count, place + 1, below.right);
+  InsertAt(target->counts, target->count, place + 1, LiveIn(below.right));
+  InsertAt(target->separators, target->count - 1, place, below.separator);
+  ++target->count;
+  return inner;
+}
+
+void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
+  MS_CHECK(root_ != nullptr);
+  ++edits_;
+  int live_delta = 0;
+  root_ = RemoveIn(root_, key, &live_delta, garbage);
+  while (root_ != nullptr && !root_->leaf && root_->count == 1) {
+    const Node* child = AsInner(root_).children[0];
+    garbage->Add(root_, sizeof(Inner));
+    root_ = child;
+  }
+}
+
+Node* TreeEditor::RemoveIn(const Node* node,
+                           std::string_view key,
+                           int* live_delta,
+                           Garbage* garbage) {
+  if (node->leaf) {
+    Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
+    const int at = LowerBound(*leaf, key);
+    MS_CHECK(at < leaf->count && leaf->records[at]->key() == key);
+    *live_delta = leaf->records[at]->live() ? -1 : 0;
+    garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
+    EraseRecord(*leaf, at);
+    if (leaf->count == 0) {
+      garbage->Add(leaf, sizeof(Leaf));
+      return nullptr;
+    }
+    return leaf;
+  }
+  Inner* inner = static_cast<Inner*>(Own(node, garbage));
+  const int at = ChildOf(*inner, key);
+  Node* child = RemoveIn(inner->children[at], key, live_delta, garbage);
+  inner->counts[at] += *live_delta;
+  if (child != nullptr) {
+    inner->children[at] = child;
+    return inner;
+  }
+  if (inner->count == 1) {
+    garbage->Add(inner, sizeof(Inner));
+    return nullptr;
+  }
+  const int separator = at > 0 ? at - 1 : 0;
+  garbage->Add(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size());
+  EraseAt(inner->children, inner->count, at);
+  EraseAt(inner->counts, inner->count, at);
+  EraseAt(inner->separators, inner->count - 1, separator);
+  --inner->count;
+  return inner;
+}
+
+namespace {
+
+constexpr int kFill = kFanout - 2;  // room for the first inserts
+
+}  // namespace
+
+void LeafRun::Add(const KeyRecord* record) {
+  if (leaves_.empty() || leaves_.back().node->count == kFill) {
+    // Older than any version: an edit copies it first.
+    leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
+  }
+  Child& last = leaves_.back();
+  auto* leaf = static_cast<Leaf*>(const_cast<Node*>(last.node));
+  leaf->tags[leaf->count] = static_cast<char>(TagOf(record->key()));
+  leaf->records[leaf->count++] = record;
+  last.live += record->live() ? 1 : 0;
+}
+
+void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
+  MS_CHECK(root_ == nullptr);
+  std::vector<LeafRun::Child> level;
+  for (const LeafRun& run : runs) {
+    level.insert(level.end(), run.leaves_.begin(), run.leaves_.end());
+  }
+  if (level.empty()) {
+    return;
+  }
+  while (level.size() > 1) {
+    std::vector<LeafRun::Child> above;
+    for (size_t i = 0; i < level.size(); i += kFill) {
+      Inner* inner = NewNode<Inner>(birth_);
+      inner->count = static_cast<uint16_t>(std::min<size_t>(kFill, level.size() - i));
+      for (int c = 0; c < inner->count; ++c) {
+        const LeafRun::Child& child = level[i + static_cast<size_t>(c)];
+        inner->children[c] = child.node;
+        inner->counts[c] = child.live;
+        if (c > 0) {
+          inner->separators[c - 1] = MakeSeparator(child.first);
+        }
+      }
+      above.push_back({inner, level[i].first, LiveIn(inner)});
+    }
+    level = std::move(above);
+  }
+  root_ = level[0].node;
+}
+
+const KeyRecord* FindKey(const Node* node, std::string_view key) {
+  if (node == nullptr) {
+    return nullptr;
+  }
+  while (!node->leaf) {
+    const Inner& inner = AsInner(node);
+    node = Prefetched(inner.children[ChildOf(inner, key)]);
+  }
+  const Leaf& leaf = AsLeaf(node);
+  const int at = PlaceOf(leaf, key);
+  return at < leaf.count ? leaf.records[at] : nullptr;
+}
+
+int64_t LiveBefore(const Node* node, std::string_view key) {
+  int64_t live = 0;
+  if (node == nullptr) {
+    return 0;
+  }
+  while (!node->leaf) {
+    const Inner& inner = AsInner(node);
+    const int at = ChildOf(inner, key);
+    for (int i = 0; i < at; ++i) {
+      live += inner.counts[i];
+    }
+    node = inner.children[at];
+  }
+  const Leaf& leaf = AsLeaf(node);
+  const int at = LowerBound(leaf, key);
+  for (int i = 0; i < at; ++i) {
+    live += leaf.records[i]->live() ? 1 : 0;
+  }
+  return live;
+}
+
+int64_t LiveTotal(const Node* root) {
+  return root == nullptr ? 0 : LiveIn(root);
+}
+
+void DestroyTree(const Node* node) {
+  if (node == nullptr) {
+    return;
+  }
+  if (node->leaf) {
+    const Leaf& leaf = AsLeaf(node);
+    for (int i = 0; i < leaf.count; ++i) {
+      for (const VersionInfo* v = &leaf.records[i]->newest; v != nullptr;) {
+        std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
+      }
+    }
+  } else {
+    const Inner& inner = AsInner(node);
+    for (int i = 0; i < inner.count; ++i) {
+      DestroyTree(inner.children[i]);
+      if (i > 0) {
+        std::free(const_cast<char*>(inner.separators[i - 1]));
+      }
+    }
+  }
+  std::free(const_cast<Node*>(node));
+}
+
+void TreeCursor::Seek(std::string_view key) {
+  depth_ = 0;
+  const Node* node = root_;
+  if (node == nullptr) {
+    return;
+  }
+  while (!node->leaf) {
+    const Inner& inner = AsInner(node);
+    const int at = ChildOf(inner, key);
+    path_[depth_++] = {node, at};
+    MS_CHECK(depth_ < kTreeDepthMax);
+    node = inner.children[at];
+  }
+  const int at = LowerBound(AsLeaf(node), key);
+  path_[depth_++] = {node, at};
+  if (at == node->count) {
+    Climb();
+  }
+}
+
+void TreeCursor::Descend(const Node* node) {
+  while (!node->leaf) {
+    path_[depth_++] = {node, 0};
+    MS_CHECK(depth_ < kTreeDepthMax);
+    node = AsInner(node).children[0];
+  }
+  path_[depth_++] = {node, 0};
+}
+
+// From the end of a leaf to the next leaf, or to the end of all.
+void TreeCursor::Climb() {
+  --depth_;
+  while (depth_ > 0) {
+    Step& step = path_[depth_ - 1];
+    if (++step.index < step.node->count) {
+      Descend(AsInner(step.node).children[step.index]);
+      return;
+    }
+    --depth_;
+  }
+}
+
+const KeyRecord* TreeCursor::record() const {
+  const Step& step = path_[depth_ - 1];
+  return AsLeaf(step.node).records[step.index];
+}
+
+void TreeCursor::Next() {
+  Step& step = path_[depth_ - 1];
+  if (++step.index == step.node->count) {
+    Climb();
+    return;
+  }
+  // A long walk spends most of its time on cache misses.
+  const Leaf& leaf = AsLeaf(step.node);
+  __builtin_prefetch(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
+}
+
+}  // namespace mainstay::mvcc

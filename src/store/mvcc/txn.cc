@@ -1,0 +1,229 @@
+// Transactions: every compare is judged on the state before the txn, then the operations on the way
+// are validated on that same state, and only then does anything change.
+#include <algorithm>
+
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+
+// Which branch each transaction takes, nested ones in the order in which they are met on the way.
+struct Store::Impl::Path {
+  bool succeeded = false;
+  std::vector<std::unique_ptr<Path>> nested;
+};
+
+namespace {
+
+template <class T>
+bool Judge(CompareResult wanted, const T& a, const T& b) {
+  switch (wanted) {
+    case CompareResult::kEqual:
+      return a == b;
+    case CompareResult::kNotEqual:
+      return a != b;
+    case CompareResult::kGreater:
+      return a > b;
+    case CompareResult::kLess:
+      return a < b;
+  }
+  return true;  // a number that no version defines: etcd lets it pass
+}
+
+// True if the range looks at no more than `keys_max` keys.
+bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t keys_max) {
+  const KeyRange range{request.key, request.range_end};
+  if (range.single()) {
+    return true;
+  }
+  if (request.revision > 0 && request.revision < seen.revision) {
+    return false;
+  }
+  const bool short_page =
+      request.limit > 0 && request.limit <= keys_max && !request.sorts() && !request.has_filters();
+  return request.count_only || short_page ||
+         (range.open_ended() ? LiveTotal(seen.root) : LiveBefore(seen.root, range.end)) -
+                 LiveBefore(seen.root, range.key) <=
+             keys_max;
+}
+
+}  // namespace
+
+bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
+  const KeyVersion newest = record != nullptr ? record->newest.Unpack() : KeyVersion();
+  switch (compare.target) {
+    case CompareTarget::kVersion:
+      return Judge(compare.result, newest.version, compare.number);
+    case CompareTarget::kCreate:
+      return Judge(compare.result, newest.create, compare.number);
+    case CompareTarget::kMod:
+      return Judge(compare.result, newest.mod, compare.number);
+    case CompareTarget::kLease:
+      return Judge(compare.result, newest.lease, compare.number);
+    case CompareTarget::kValue: {
+      if (record == nullptr) {
+        return false;
+      }
+      const Buffer bytes = Record(record->newest);
+      mvcc::Record fields;
+      MS_CHECK(DecodeRecord(bytes.view(), &fields));
+      return Judge(compare.result, fields.value, compare.value);
+    }
+  }
+  return Judge<int64_t>(compare.result, 0, 0);  // an unknown target compares as equal
+}
+
+bool Store::Impl::Holds(const Compare& compare) {
+  const std::vector<const KeyRecord*> records = LiveRecords({compare.key, compare.range_end});
+  if (records.empty()) {
+    if (MS_FAULT(kGuardSeesDeleted)) {
+      return HoldsFor(compare, FindKey(tree.root(), compare.key));
+    }
+    return HoldsFor(compare, nullptr);
+  }
+  return std::all_of(records.begin(), records.end(),
+                     [&](const KeyRecord* r) { return HoldsFor(compare, r); });
+}
+
+bool Store::Impl::Evaluate(const TxnRequest& request, Path* path) {
+  path->succeeded = std::all_of(request.compare.begin(), request.compare.end(),
+                                [&](const Compare& c) { return Holds(c); });
+  for (const Op& op : path->succeeded ? request.success : request.failure) {
+    if (const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
+      path->nested.push_back(std::make_unique<Path>());
+      Evaluate(**txn, path->nested.back().get());
+    }
+  }
+  return path->succeeded;
+}
+
+Error Store::Impl::Validate(const TxnRequest& request,
+                            const Path& path,
+                            const WriteContext& context) {
+  size_t nested = 0;
+  for (const Op& op : path.succeeded ? request.success : request.failure) {
+    if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
+      if (range->revision == 0) {
+        continue;
+      }
+      if (range->revision > revision) {
+        return Error::kFutureRev;
+      }
+      if (range->revision < compact_revision) {
+        return Error::kCompacted;
+      }
+    } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
+      if (put->lease.value() != 0 && !context.leases.Exists(put->lease)) {
+        return Error::kLeaseNotFound;
+      }
+      if (put->ignore_value || put->ignore_lease) {
+        const KeyRecord* old = Find(put->key).record;
+        if (old == nullptr || !old->live()) {
+          return Error::kKeyNotFound;
+        }
+      }
+    } else if (const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
+      if (const Error error = Validate(**txn, *path.nested[nested++], context);
+          error != Error::kOk) {
+        return error;
+      }
+    }
+  }
+  return Error::kOk;
+}
+
+// The records come from the version's successor, the running batch, once that is written.
+RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
+                                    const RangeRequest& request) {
+  RangeResult out;
+  out.revision = seen->revision;
+  tree.NextVersion();  // what the txn changes from here on is not seen
+  // What the batch replaces is freed with the version before it.
+  seen->next = published.lock();
+  const int64_t needed = seen->ReadPoint(request.revision).main;
+  out.deferred = std::make_shared<DeferredRange>(
+      DeferredRange{ReadView(std::move(seen)).Hold(needed), request, std::string(request.key),
+                    std::string(request.range_end)});
+  return out;
+}
+
+// Reads what is short; apply has other writes to do.
+RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
+  ++counts.ranges;
+  std::shared_ptr<PublishedState> seen = State();  // including the running batch
+  seen->revision = Seen(*txn);
+  seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
+  if (!IsShort(*seen, request, options.txn_read_keys_max)) {
+    return DeferRange(std::move(seen), request);
+  }
+  const RecordReader read = [this](const VersionInfo& v) -> StatusOr<Buffer> { return Record(v); };
+  StatusOr<Selection> selection = Select(*seen, request, read);
+  MS_CHECK_MSG(selection.ok(), selection.status().ToString());
+  uint64_t bytes = 0;
+  for (const Selection::Item& item : selection->items) {
+    bytes += request.keys_only ? item.key->key().size() : item.version->bytes;
+  }
+  if (bytes > 0 && txn->record_bytes + bytes > options.txn_read_bytes_max) {
+    return DeferRange(std::move(seen), request);
+  }
+  RangeResult out;
+  out.count = selection->count;
+  out.more = selection->more;
+  out.revision = seen->revision;
+  for (const Selection::Item& item : selection->items) {
+    out.kvs.push_back(request.keys_only ? WithoutValue(item) : Record(*item.version));
+  }
+  txn->record_bytes += BytesOf(out.kvs);
+  return out;
+}
+
+StatusOr<RangeCursor> DeferredRange::Open() const {
+  RangeRequest range = request;
+  range.key = key;
+  range.range_end = range_end;
+  MS_ASSIGN_OR_RETURN(const ReadView resumed, view.Resume());
+  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range));
+  MS_CHECK(opened.ok());  // the txn was validated, and the view keeps what it saw
+  return *std::move(opened);
+}
+
+void Store::Impl::Execute(
+    Txn* txn, const TxnRequest& request, const Path& path, WriteContext& context, TxnResult* out) {
+  out->succeeded = path.succeeded;
+  size_t nested = 0;
+  for (const Op& op : path.succeeded ? request.success : request.failure) {
+    OpResult& result = out->responses.emplace_back();
+    if (const auto* range = std::get_if<RangeRequest>(&op.request)) {
+      result.result = RangeIn(txn, *range);
+    } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
+      result.result = PutIn(txn, Find(put->key), *put, context);
+    } else if (const auto* remove = std::get_if<DeleteRangeRequest>(&op.request)) {
+      DeleteResult done = DeleteRangeIn(txn, *remove, context);
+      txn->record_bytes += BytesOf(done.prev_kvs);
+      result.result = std::move(done);
+    } else if (const auto* inner = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
+      auto below = std::make_unique<TxnResult>();
+      Execute(txn, **inner, *path.nested[nested++], context, below.get());
+      result.result = std::move(below);
+    }
+  }
+}
+
+ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
+  Impl::Path path;
+  impl_->Evaluate(request, &path);
+  context.batch.Invalidate(impl_->read_failure);  // a refusal may rest on the wrong branch
+  if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
+    return error;
+  }
+  Impl::Txn txn;
+  TxnResult out;
+  impl_->Execute(&txn, request, path, context, &out);
+  impl_->Finish(&txn, context);
+  out.revision = impl_->revision;
+  out.record_bytes = txn.record_bytes;
+  return out;
+}
+
+}  // namespace mainstay::mvcc

@@ -1,0 +1,219 @@
+#include "base/common/check.h"
+#include "store/mvcc/store_impl.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+// Records that a loop may look up by itself.
+constexpr int64_t kInlineRecordsMax = 64;
+constexpr int64_t kInlineTombstonesMax = 256;
+constexpr size_t kInlineKeyBytesMax = 256 << 10;
+constexpr uint32_t kInlineReadBytesMax = 32 << 10;
+
+}  // namespace
+
+int64_t ReadView::revision() const {
+  return version_->revision;
+}
+int64_t ReadView::compact_revision() const {
+  return version_->compact_revision;
+}
+
+Error ReadView::CheckRevision(int64_t at) const {
+  if (at <= 0) {
+    return Error::kOk;
+  }
+  if (at > version_->revision) {
+    return Error::kFutureRev;
+  }
+  return at < version_->compact_revision ? Error::kCompacted : Error::kOk;
+}
+
+bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
+  const bool newest = request.revision <= 0 || request.revision == version_->revision;
+  const KeyRange range{request.key, request.range_end};
+  if (request.count_only) {
+    return newest || range.single();
+  }
+  if (request.sorts() || request.has_filters()) {
+    return false;
+  }
+  if (CheckRevision(request.revision) != Error::kOk) {
+    return true;
+  }
+  const int64_t at = newest ? version_->revision : request.revision;
+  if (range.single()) {
+    const KeyRecord* record = FindKey(version_->root, request.key);
+    const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
+    return v == nullptr || request.keys_only || version_->shared->cache.Contains(v->revision());
+  }
+  if (!newest) {
+    return false;
+  }
+  int64_t seen = 0;
+  int64_t tombstones = 0;
+  size_t key_bytes = 0;  // A response without values copies its keys.
+  TreeCursor cursor(version_->root);
+  for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* record = cursor.record();
+    if (!range.open_ended() && record->key() >= range.end) {
+      return true;
+    }
+    if (!record->live()) {
+      if (++tombstones > kInlineTombstonesMax) {
+        return false;
+      }
+      continue;
+    }
+    if (request.limit > 0 && seen >= request.limit) {
+      return true;
+    }
+    key_bytes += record->key().size();
+    if (++seen > kInlineRecordsMax || key_bytes > kInlineKeyBytesMax) {
+      return false;
+    }
+    if (!request.keys_only && !version_->shared->cache.Contains(record->newest.revision())) {
+      return false;
+    }
+  }
+  return true;
+}
+
+std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) const {
+  if (!request.range_end.empty() || request.count_only || request.keys_only ||
+      request.has_filters() || CheckRevision(request.revision) != Error::kOk) {
+    return std::nullopt;
+  }
+  RangeResult out;
+  out.revision = version_->revision;
+  const KeyRecord* const key = FindKey(version_->root, request.key);
+  const VersionInfo* const v =
+      key != nullptr ? key->LiveAt(request.revision > 0 ? request.revision : out.revision)
+                     : nullptr;
+  if (v == nullptr) {
+    return out;
+  }
+  const Shared& shared = *version_->shared;
+  Buffer record = shared.cache.Get(v->revision());
+  if (record.empty() && v->bytes <= kInlineReadBytesMax) {
+    record = shared.backend.ReadCachedRecord(v->ref());
+    if (shared.Admits()) {
+      shared.cache.Put(v->revision(), record);
+    }
+  }
+  if (record.empty()) {
+    return std::nullopt;
+  }
+  out.count = 1;
+  out.kvs.push_back(std::move(record));
+  return out;
+}
+
+std::shared_ptr<const void> ReadView::DelayRemoval() const {
+  return version_->shared->removal_delays;
+}
+
+bool ReadView::sort_budget_half_used() const {
+  return version_->shared->sort_bytes > version_->shared->sort_bytes_max / 2;
+}
+
+int64_t ReadView::Count(KeyRange range) const {
+  return CountLive(*version_, range);
+}
+
+int64_t CountLive(const PublishedState& version, KeyRange range) {
+  if (range.single()) {
+    const KeyRecord* record = FindKey(version.root, range.key);
+    return record != nullptr && record->live() ? 1 : 0;
+  }
+  if (!range.open_ended() && range.key >= range.end) {
+    return 0;
+  }
+  return (range.open_ended() ? LiveTotal(version.root) : LiveBefore(version.root, range.end)) -
+         LiveBefore(version.root, range.key);
+}
+
+StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
+  const KeyRecord* record = FindKey(version_->root, key);
+  const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
+  if (v == nullptr) {
+    return Buffer();
+  }
+  return FetchRecord(*version_->shared, *v);
+}
+
+namespace {
+
+// The version of `record` at exactly `revision`; null if compaction has taken it.
+const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
+  const VersionInfo* const v = record != nullptr ? record->UpTo(revision) : nullptr;
+  return v != nullptr && v->revision() == revision ? v : nullptr;
+}
+
+}  // namespace
+
+StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
+    int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const {
+  if (from < version_->compact_revision) {
+    return ErrorOr<History>(Error::kCompacted);
+  }
+  History out;
+  const Shared& shared = *version_->shared;
+  to = std::min(to, version_->revision);
+  const auto scan =
+      shared.backend.NewIterator(nullptr, RevisionRowLower(from), RevisionRowLower(to + 1));
+  size_t bytes = 0;
+  for (; scan->Valid(); scan->Next()) {
+    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(scan->key(), scan->value()));
+    if (out.batches.empty() || out.batches.back().revision != row.version.mod) {
+      if (!out.batches.empty() && (bytes >= bytes_max || out.batches.size() >= revisions_max)) {
+        out.last_revision = row.version.mod - 1;
+        return ErrorOr<History>(std::move(out));
+      }
+      out.batches.push_back({row.version.mod, {}});
+    }
+    const KeyRecord* record = FindKey(version_->root, row.user_key);
+    const VersionInfo* v = Exactly(record, row.version.revision());
+    if (v == nullptr) {
+      continue;  // superseded at or below the watermark and waiting for its removal
+    }
+    Event event;
+    event.type = v->tombstone ? Event::Type::kDelete : Event::Type::kPut;
+    if (v->tombstone) {
+      const Record told{.key = row.user_key, .mod_revision = row.version.mod};
+      MutableBuffer encoded(EncodedSize(told));
+      EncodeRecord(told, encoded.data());
+      const size_t size = encoded.size();
+      event.kv = std::move(encoded).Finish(size);
+    } else {
+      MS_ASSIGN_OR_RETURN(event.kv, FetchRecord(shared, *v));
+    }
+    Record inside;
+    if (!DecodeRecord(event.kv.view(), &inside)) {
+      return DataLoss("store: a record does not decode");
+    }
+    event.key = inside.key;
+    event.is_create = !v->tombstone && row.version.version == 1;
+    if (!event.is_create) {
+      const VersionInfo* before = v->older();
+      event.prev_revision = before != nullptr ? before->mod : 0;
+      if (prev_kv && before != nullptr && !before->tombstone) {
+        // A compaction that is under way may take the predecessor of an event at the watermark.
+        StatusOr<Buffer> fetched = FetchRecord(shared, *before);
+        if (!absl::IsNotFound(fetched.status()) || v->mod > version_->compact_revision) {
+          MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
+        }
+      } else if (prev_kv && row.version.mod > version_->compact_revision) {
+        return ErrorOr<History>(Error::kCompacted);
+      }
+    }
+    bytes += event.kv.size() + event.prev_kv.size();
+    out.batches.back().events.push_back(std::move(event));
+  }
+  MS_RETURN_IF_ERROR(scan->status());
+  std::erase_if(out.batches, [](const EventBatch& b) { return b.events.empty(); });
+  out.last_revision = to;
+  return ErrorOr<History>(std::move(out));
+}
+
+}  // namespace mainstay::mvcc

@@ -1,0 +1,177 @@
+#include "store/snapshot/export.h"
+
+#include <optional>
+#include <utility>
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "store/mvcc/rows.h"
+#include "store/snapshot/bolt_writer.h"
+#include "store/snapshot/buckets.h"
+#include "store/snapshot/row_stream.h"
+
+namespace mainstay::snapshot {
+namespace {
+
+constexpr size_t kPieceBytes = 256 << 10;
+
+template <class Writer>
+void AddBucket(Writer& writer,
+               std::string_view name,
+               const std::map<std::string, std::string>& rows) {
+  writer.BeginBucket(name);
+  for (const auto& [key, value] : rows) {
+    writer.Add(key, value);
+  }
+  writer.EndBucket();
+}
+
+// What both forms are made of.
+struct ImageContent {
+  BucketRows rows;
+  std::optional<mvcc::RevisionImage> revisions;  // until they are read
+};
+
+template <class Writer>
+class Image : public ByteStream {
+ public:
+  using Measured = decltype(Writer().Finish());
+  // `head` comes before all that the writer makes.
+  Image(std::shared_ptr<ImageContent> content, Measured measured, uint64_t size, std::string head)
+      : content_(std::move(content)),
+        measured_(measured),
+        size_(size),
+        ready_(std::move(head)),
+        writer_(&ready_) {}
+
+  uint64_t size() const override { return size_; }
+
+  Status Read(size_t length, std::string* out) override {
+    while (ready_.size() - taken_ < length && !complete_) {
+      ready_.erase(0, std::exchange(taken_, 0));
+      if (const Status made = Make(); !made.ok()) {
+        complete_ = true;
+        ready_.clear();
+        return made;
+      }
+    }
+    out->assign(ready_, taken_, length);
+    taken_ += out->size();
+    return absl::OkStatus();
+  }
+
+ private:
+  // A bucket, or a piece of the one that is large.
+  Status Make() {
+    if (bucket_ == kBuckets.size()) {
+      complete_ = true;
+      content_->revisions.reset();
+      return writer_.Finish() == measured_ ? absl::OkStatus()
+                                           : Internal("the image is not what was measured");
+    }
+    const std::string_view name = kBuckets[bucket_];
+    if (name != "key") {
+      AddBucket(writer_, name, content_->rows[std::string(name)]);
+      ++bucket_;
+      return absl::OkStatus();
+    }
+    if (!std::exchange(in_keys_, true)) {
+      writer_.BeginBucket(name);
+    }
+    MS_ASSIGN_OR_RETURN(const bool more,
+                        content_->revisions->Read(
+                            kPieceBytes, [this](std::string_view key, std::string_view record) {
+                              writer_.Add(key, record);
+                              return absl::OkStatus();
+                            }));
+    if (!more) {
+      writer_.EndBucket();
+      ++bucket_;
+    }
+    return absl::OkStatus();
+  }
+
+  const std::shared_ptr<ImageContent> content_;
+  const Measured measured_;
+  const uint64_t size_;
+  std::string ready_;  // made, from `taken_` on not read
+  size_t taken_ = 0;
+  Writer writer_;
+  size_t bucket_ = 0;     // of kBuckets, the next one
+  bool in_keys_ = false;  // the large one has begun
+  bool complete_ = false;
+};
+
+// Finds out the sizes, and what a database begins with.
+StatusOr<ImageForms> Measure(mvcc::ReadView view,
+                             BucketRows side,
+                             const std::function<bool()>& wanted) {
+  const auto content = std::make_shared<ImageContent>(ImageContent{std::move(side), std::nullopt});
+  BoltWriter pages;
+  RowStreamWriter rows;
+  const auto add = [&](std::string_view key, size_t bytes) {
+    pages.AddUnread(key, bytes);
+    rows.AddUnread(key, bytes);
+    return wanted() ? absl::OkStatus() : absl::CancelledError("the image is no longer needed");
+  };
+  // All ten buckets always: etcdutl takes them for granted.
+  for (const std::string_view name : kBuckets) {
+    if (name != "key") {
+      AddBucket(pages, name, content->rows[std::string(name)]);
+      AddBucket(rows, name, content->rows[std::string(name)]);
+      continue;
+    }
+    pages.BeginBucket(name);
+    rows.BeginBucket(name);
+    MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionImage::Open(std::move(view), add));
+    pages.EndBucket();
+  }
+  const BoltWriter::Layout layout = pages.Finish();
+  const uint64_t bytes = rows.Finish();
+  return ImageForms{std::make_unique<Image<BoltWriter>>(content, layout, layout.bytes(),
+                                                        BoltWriter::FirstPages(layout)),
+                    std::make_unique<Image<RowStreamWriter>>(content, bytes, bytes, "")};
+}
+
+}  // namespace
+
+StatusOr<ImageForms> OpenImageForms(mvcc::ReadView view,
+                                    BucketRows rows,
+                                    const std::function<bool()>& wanted) {
+  std::map<std::string, std::string>& meta = rows["meta"];
+  // What the image holds is what a finished compaction leaves, however far this store's own removal
+  // is.
+  if (view.compact_revision() >= 0) {
+    meta["scheduledCompactRev"] = meta["finishedCompactRev"] =
+        mvcc::RevisionKey({view.compact_revision(), 0}, false);
+  }
+  std::map<std::string, std::string>& auth = rows["auth"];
+  if (!auth.contains("authRevision")) {
+    auth["authRevision"] = std::string("\0\0\0\0\0\0\0\1", 8);
+  }
+  return Measure(std::move(view), std::move(rows), wanted);
+}
+
+StatusOr<std::unique_ptr<ByteStream>> OpenImage(mvcc::ReadView view,
+                                                BucketRows rows,
+                                                const std::function<bool()>& wanted) {
+  MS_ASSIGN_OR_RETURN(ImageForms forms, OpenImageForms(std::move(view), std::move(rows), wanted));
+  return std::move(forms.database);
+}
+
+Status ExportImage(const mvcc::ReadView& view,
+                   BucketRows rows,
+                   FileSystem& files,
+                   const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image, OpenImage(view, std::move(rows)));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreate));
+  std::string piece;
+  for (uint64_t at = 0; at < image->size(); at += piece.size()) {
+    MS_RETURN_IF_ERROR(image->Read(kPieceBytes, &piece));
+    MS_CHECK(!piece.empty());  // The image has the size that it announced.
+    MS_RETURN_IF_ERROR(file->WriteAt(at, piece));
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace mainstay::snapshot

@@ -1,0 +1,271 @@
+#include "store/snapshot/import.h"
+
+#include <algorithm>
+#include <limits>
+#include <memory>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/semver.h"
+#include "base/env/spooled_file.h"
+#include "store/mvcc/request.h"
+#include "store/mvcc/rows.h"
+#include "store/snapshot/bolt_reader.h"
+#include "store/snapshot/buckets.h"
+#include "store/snapshot/row_stream.h"
+
+namespace mainstay::snapshot {
+namespace {
+
+constexpr std::string_view kScheduled = "scheduledCompactRev";
+constexpr std::string_view kFinished = "finishedCompactRev";
+// Revisions and versions must leave room to count on. A bump leaves room below that, too.
+constexpr int64_t kCounterMax = int64_t{3} << 61;
+constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
+// True if this version cannot read the storage version. What does not parse is left to the boot.
+bool IsNewer(std::string_view version) {
+  return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
+}
+
+StatusOr<uint64_t> Number(std::string_view key, std::string_view value) {
+  if (value.size() != 8) {
+    return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no number", key));
+  }
+  return LoadBE64(value.data());
+}
+
+class Importer {
+ public:
+  Importer(backend::Backend& to, const ImportOptions& options) : to_(to), options_(options) {}
+
+  Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
+    read_bytes_ += key.size() + value.size();
+    if (bucket != "meta" && bucket != "members" && bucket != "members_removed") {
+      AddToChecksum(bucket, key, value);
+    }
+    if (bucket == "key") {
+      MS_RETURN_IF_ERROR(ImportRecord(key, value));
+    } else if (!IsBucket(bucket)) {
+      return FailedPrecondition(fmt::format(
+          "snapshot: bucket \"{}\" is unknown to this version, and what it holds would be lost",
+          bucket));
+    } else if (bucket == "meta") {
+      MS_RETURN_IF_ERROR(ImportMeta(key, value));
+    } else if (bucket == "cluster" && key == "clusterVersion" && IsNewer(value)) {
+      return FailedPrecondition(
+          fmt::format("snapshot: the cluster's version \"{}\" is not supported", value));
+    } else if (options_.with_membership || (bucket != "members" && bucket != "members_removed")) {
+      backend::PutRow(batch_, bucket, key, value);
+    }
+    return batch_.bytes() < options_.batch_bytes ? absl::OkStatus() : Write({});
+  }
+
+  StatusOr<Imported> Finish() {
+    out_.image_revision = std::max({last_.main, out_.compact_revision, int64_t{0}});
+    out_.revision = std::max(out_.image_revision, int64_t{1});
+    if (options_.bump_revision > 0) {
+      MS_RETURN_IF_ERROR(Bump());
+    }
+    for (const ImportOptions::Row& row : options_.rows) {
+      backend::PutRow(batch_, row.bucket, row.key, row.value);
+      if (row.bucket == "auth") {
+        AddToChecksum(row.bucket, row.key, row.value);
+      }
+    }
+    AddToChecksum("meta", kScheduled, std::to_string(out_.compact_revision));
+    out_.image_mark = out_.mark;
+    if (options_.mark) {
+      out_.mark = *options_.mark;
+    } else if (out_.mark.index == Index(0)) {
+      return DataLoss("snapshot: the image does not say at which index of the log it was taken");
+    }
+    MS_RETURN_IF_ERROR(Write(out_.mark));
+    MS_RETURN_IF_ERROR(to_.Flush());
+    return out_;
+  }
+
+ private:
+  void AddToChecksum(std::string_view bucket, std::string_view key, std::string_view value) {
+    for (const std::string_view part : {bucket, key, value}) {
+      out_.content_crc = Crc32cExtend(out_.content_crc, part);
+    }
+  }
+
+  Status ImportRecord(std::string_view key, std::string_view record) {
+    row_key_.assign("r").append(key);
+    const auto id = mvcc::ParseRevisionRowKey(row_key_);
+    if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
+        id->revision.sub > std::numeric_limits<uint32_t>::max()) {
+      return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
+    }
+    const auto damaged = [&id](std::string_view how) {
+      return DataLoss(fmt::format("snapshot: the record at revision {}/{} {}", id->revision.main,
+                                  id->revision.sub, how));
+    };
+    if (id->revision <= last_) {
+      return damaged("is there twice");
+    }
+    mvcc::Record fields;
+    if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
+      return damaged("does not decode");
+    }
+    // The empty record is what an earlier restore with --bump-revision left.
+    if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
+      return damaged("claims another revision");
+    }
+    mvcc::AddRecord(batch_, &address_, id->revision, id->tombstone, fields, record);
+    ++out_.records;
+    last_ = id->revision;
+    return absl::OkStatus();
+  }
+
+  Status ImportMeta(std::string_view key, std::string_view value) {
+    if (key == "consistent_index") {
+      MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
+      out_.mark.index = Index(index);
+      return absl::OkStatus();  // the applied mark says it here
+    }
+    if (key == "term") {
+      MS_ASSIGN_OR_RETURN(const uint64_t term, Number(key, value));
+      out_.mark.term = Term(term);
+      return absl::OkStatus();
+    }
+    if (key == kScheduled || key == kFinished) {
+      const auto id = mvcc::ParseRevisionRowKey("r" + std::string(value));
+      if (!id || id->tombstone || id->revision.main < 0 || id->revision.main > kCounterMax) {
+        return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no revision", key));
+      }
+      out_.compact_revision = std::max(out_.compact_revision, id->revision.main);
+    } else if (key == "storageVersion") {
+      if (IsNewer(value)) {
+        return FailedPrecondition(fmt::format("snapshot: version \"{}\" is not supported", value));
+      }
+      out_.storage_version = value;
+    } else if (key == "confState" && !options_.with_membership) {
+      return absl::OkStatus();
+    }
+    backend::PutRow(batch_, "meta", key, value);
+    return absl::OkStatus();
+  }
+
+  Status Bump() {
+    const auto room =
+        static_cast<uint64_t>(std::max<int64_t>(kBumpedRevisionMax - out_.image_revision, 0));
+    if (options_.bump_revision >= room) {
+      return InvalidArgument(fmt::format("--bump-revision {} on revision {} is out of range",
+                                         options_.bump_revision, out_.image_revision));
+    }
+    const Revision to{out_.image_revision + static_cast<int64_t>(options_.bump_revision), 0};
+    mvcc::AddRecord(batch_, &address_, to, /*tombstone=*/false, {}, "");
+    ++out_.records;
+    backend::PutRow(batch_, "meta", kScheduled, mvcc::RevisionKey(to, false));
+    out_.revision = out_.compact_revision = to.main;
+    return absl::OkStatus();
+  }
+
+  Status Write(backend::AppliedMark mark) {
+    MS_RETURN_IF_ERROR(to_.Write(batch_, mark));
+    batch_.Clear();
+    if (options_.progress) {
+      options_.progress(read_bytes_);
+    }
+    return absl::OkStatus();
+  }
+
+  backend::Backend& to_;
+  const ImportOptions& options_;
+  backend::WriteBatch batch_;
+  Revision last_;
+  uint64_t address_ = 0;
+  uint64_t read_bytes_ = 0;
+  std::string row_key_;
+  Imported out_;
+};
+
+Status RequireEmpty(const backend::Backend& to) {
+  if (to.applied().index != Index(0) || to.NewIterator(nullptr, "", "\xFF")->Valid()) {
+    return FailedPrecondition("snapshot: the store to load into is not empty");
+  }
+  return absl::OkStatus();
+}
+
+class RowImport : public GradualImport {
+ public:
+  RowImport(backend::Backend& to, ImportOptions options)
+      : options_(std::move(options)),
+        importer_(to, options_),
+        reader_(std::bind_front(&Importer::ImportPair, &importer_), options_.row_bytes_max) {}
+  Status Feed(std::string_view bytes) override { return reader_.Feed(bytes); }
+  StatusOr<Imported> Finish() override {
+    MS_RETURN_IF_ERROR(reader_.Finish());
+    return importer_.Finish();
+  }
+
+ private:
+  const ImportOptions options_;
+  Importer importer_;
+  RowStreamReader reader_;
+};
+
+class SpooledImport : public GradualImport {
+ public:
+  SpooledImport(FileSystem& files,
+                std::unique_ptr<File> file,
+                backend::Backend& to,
+                ImportOptions options)
+      : spool_(files, file->path()),
+        file_(std::move(file)),
+        to_(to),
+        options_(std::move(options)) {}
+  Status Feed(std::string_view bytes) override {
+    return file_->WriteAt(std::exchange(size_, size_ + bytes.size()), bytes);
+  }
+  StatusOr<Imported> Finish() override {
+    return ImportImage(spool_.files(), spool_.path(), to_, options_);
+  }
+
+ private:
+  const SpooledFile spool_;
+  const std::unique_ptr<File> file_;
+  backend::Backend& to_;
+  const ImportOptions options_;
+  uint64_t size_ = 0;
+};
+
+}  // namespace
+
+StatusOr<std::unique_ptr<GradualImport>> BeginRowImport(backend::Backend& to,
+                                                        ImportOptions options) {
+  MS_RETURN_IF_ERROR(RequireEmpty(to));
+  return std::make_unique<RowImport>(to, std::move(options));
+}
+
+StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
+                                                            const std::string& spool,
+                                                            backend::Backend& to,
+                                                            ImportOptions options) {
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, files.Open(spool, OpenMode::kCreate));
+  return std::make_unique<SpooledImport>(files, std::move(file), to, std::move(options));
+}
+
+StatusOr<Imported> ImportImage(FileSystem& files,
+                               const std::string& path,
+                               backend::Backend& to,
+                               const ImportOptions& options) {
+  MS_RETURN_IF_ERROR(RequireEmpty(to));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
+  MS_RETURN_IF_ERROR(CheckDigest(*file, options.digest));
+  MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
+  Importer importer(to, options);
+  MS_RETURN_IF_ERROR(
+      reader.Walk([](std::string_view) { return absl::OkStatus(); },
+                  [&](std::string_view bucket, std::string_view key, std::string_view value) {
+                    return importer.ImportPair(bucket, key, value);
+                  }));
+  return importer.Finish();
+}
+
+}  // namespace mainstay::snapshot

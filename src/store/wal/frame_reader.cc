@@ -1,0 +1,67 @@
+#include "store/wal/frame_reader.h"
+
+#include <cstring>
+
+#include "store/wal/entry_offsets.h"
+
+namespace mainstay::wal {
+namespace {
+
+constexpr size_t kReadAheadBytes = Places::kRunBytes + (64 << 10);
+static_assert(kReadAheadBytes % kSectorBytes == 0);
+
+}  // namespace
+
+FrameReader::FrameReader(const File& file, uint64_t offset, uint32_t* crc)
+    : file_(file),
+      crc_(crc),
+      base_(offset / kSectorBytes * kSectorBytes),
+      at_(offset % kSectorBytes) {}
+
+StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
+  size_t wanted = kReadAheadBytes;
+  while (true) {
+    if (at_ < bytes_.size()) {
+      const FrameResult result = ReadFrame(bytes_, at_, crc_, frame);
+      if (result == FrameResult::kFrame) {
+        at_ = frame->end;
+        return result;
+      }
+      if (result != FrameResult::kTorn || at_end_) {
+        return result;
+      }
+      // Perhaps only cut by the end of the piece.
+    } else if (at_end_) {
+      return FrameResult::kEnd;
+    }
+    MS_RETURN_IF_ERROR(Load(wanted));
+    wanted *= 2;
+  }
+}
+
+// `wanted` bytes from the sector on that the next frame begins in: ReadFrame() looks at sectors.
+Status FrameReader::Load(size_t wanted) {
+  base_ += at_ / kSectorBytes * kSectorBytes;
+  at_ %= kSectorBytes;
+  MS_RETURN_IF_ERROR(file_.ReadAt(base_, wanted, &bytes_));
+  at_end_ = bytes_.size() < wanted;
+  return absl::OkStatus();
+}
+
+StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
+  constexpr size_t kPieceBytes = 256 << 10;
+  uint64_t end = offset;
+  std::string piece;
+  do {
+    MS_RETURN_IF_ERROR(file.ReadAt(offset, kPieceBytes, &piece));
+    // Each byte equals the next: one comparison of the piece with itself.
+    if (!piece.empty() &&
+        (piece[0] != '\0' || std::memcmp(piece.data(), piece.data() + 1, piece.size() - 1) != 0)) {
+      end = offset + piece.find_last_not_of('\0') + 1;
+    }
+    offset += piece.size();
+  } while (piece.size() == kPieceBytes);
+  return end;
+}
+
+}  // namespace mainstay::wal

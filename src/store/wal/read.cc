@@ -1,0 +1,72 @@
+// Reading entries back while the log is written.
+#include <algorithm>
+
+#include "fmt/format.h"
+
+#include "raft/codec.h"
+#include "store/wal/frame_reader.h"
+#include "store/wal/wal.h"
+
+namespace mainstay::wal {
+namespace {
+
+// NotFound where nothing was written yet.
+StatusOr<FrameView> NextOf(FrameReader& frames, const std::string& path) {
+  FrameView frame;
+  MS_ASSIGN_OR_RETURN(const FrameResult result, frames.Next(&frame));
+  switch (result) {
+    case FrameResult::kFrame:
+      return frame;
+    case FrameResult::kEnd:
+      return NotFound(fmt::format("wal: {} ends at offset {}", path, frames.offset()));
+    case FrameResult::kTorn:
+    case FrameResult::kBad:
+      break;
+  }
+  return DataLoss(fmt::format("wal: {} at offset {}: walpb: crc mismatch", path, frames.offset()));
+}
+
+}  // namespace
+
+StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t bytes_max) const {
+  std::vector<raft::Entry> out;
+  size_t bytes = 0;
+  Index next = from;
+  while (next < to) {
+    const std::optional<Places::Run> run = places_->Find(next);
+    if (!run) {
+      break;
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                        fs_.Open(dir_ + "/" + run->segment, OpenMode::kRead));
+    uint32_t crc = run->crc;
+    FrameReader frames(*file, run->offset, &crc);
+    const Index end = std::min(run->end, to);
+    while (next < end) {
+      MS_ASSIGN_OR_RETURN(const FrameView frame, NextOf(frames, file->path()));
+      if (frame.type != kEntry) {
+        continue;
+      }
+      MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Copy(frame.data)));
+      if (entry.index < next) {
+        continue;  // the run begins before `from`
+      }
+      if (entry.index > next) {
+        return DataLoss(fmt::format("wal: {}: index {} stands where {} should", file->path(),
+                                    entry.index.value(), next.value()));
+      }
+      bytes += entry.cost_bytes();
+      if (!out.empty() && bytes > bytes_max) {
+        return out;
+      }
+      out.push_back(std::move(entry));
+      next = next.Next();
+    }
+  }
+  if (out.empty()) {
+    return NotFound(fmt::format("wal: {}: index {} is not in the log", dir_, from.value()));
+  }
+  return out;
+}
+
+}  // namespace mainstay::wal

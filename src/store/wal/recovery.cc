@@ -1,0 +1,457 @@
+#include <algorithm>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "raft/codec.h"
+#include "store/wal/frame_reader.h"
+
+namespace mainstay::wal {
+namespace {
+
+// The first frame behind `offset` that continues the checksum stated by the frame before it. Sets
+// `*crc` to that checksum.
+std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offset, uint32_t* crc) {
+  for (; offset + 8 <= segment.size(); offset += 8) {
+    FrameView frame, next;
+    if (LoadLE<uint64_t>(segment.data() + offset) == 0) {
+      continue;
+    }
+    uint32_t running = 0;
+    ReadFrame(segment, offset, &running, &frame);  // fails by its checksum, but fills `frame`
+    running = frame.crc;
+    if (frame.end > offset &&
+        ReadFrame(segment, frame.end, &running, &next) == FrameResult::kFrame &&
+        !next.data.empty()) {
+      *crc = frame.crc;
+      return frame.end;
+    }
+  }
+  return std::nullopt;
+}
+
+// A record's place, for errors: put into words only when there is one.
+struct Where {
+  const std::string& path;
+  uint64_t offset;
+  std::string Text() const { return fmt::format("{} at offset {}", path, offset); }
+};
+
+// Builds the contents of a log from its records, in order.
+class Replay {
+ public:
+  explicit Replay(Index after) : after_(after) {}
+
+  // The records that follow are those of the next segment.
+  void BeginSegment(Index first) {
+    segment_first_ = first;
+    segment_has_entries_ = false;
+    if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
+      last_ = first.Prev();  // what came before is released
+      before_.index = last_;
+    }
+  }
+
+  // Records were skipped: the next entry need not follow the last one.
+  void AllowGap() { first_ = Index(0); }
+
+  Status Add(const FrameView& frame, const Where& where) {
+    switch (frame.type) {
+      case kMetadata: {
+        const auto metadata = DecodeMetadata(frame.data);
+        if (!metadata) {
+          return DataLoss("wal: " + where.Text() + ": the metadata does not decode");
+        }
+        if (has_metadata_ && !(*metadata == metadata_)) {
+          return DataLoss("wal: " + where.Text() +
+                          ": the metadata is that of another member or cluster");
+        }
+        metadata_ = *metadata;
+        has_metadata_ = true;
+        return absl::OkStatus();
+      }
+      case kEntry:
+        return AddEntry(frame.data, where);
+      case kState: {
+        MS_ASSIGN_OR_RETURN(state_, raft::DecodeHardState(frame.data));
+        return absl::OkStatus();
+      }
+      case kSnapshot: {
+        MS_ASSIGN_OR_RETURN(raft::SnapshotMeta meta, DecodeSnapshotRecord(frame.data));
+        AddSnapshot(meta.id());
+        snapshots_.push_back(std::move(meta));
+        return absl::OkStatus();
+      }
+      default:
+        return DataLoss(
+            fmt::format("wal: {}: a record of unknown type {}", where.Text(), frame.type));
+    }
+  }
+
+  bool has_metadata() const { return has_metadata_; }
+  Index last() const { return last_; }
+  Term term() const { return state_.term; }
+  const Metadata& metadata() const { return metadata_; }
+  Contents Finish() {
+    Contents out;
+    out.metadata = metadata_;
+    out.hard_state = state_;
+    for (const raft::SnapshotMeta& meta : snapshots_) {
+      if (meta.index <= state_.commit && meta.index >= out.snapshot.index) {
+        out.snapshot = meta;
+      }
+    }
+    out.before = before_;
+    if (entries_.empty() && before_.index < out.snapshot.index && first_ == Index(0)) {
+      out.before = out.snapshot.id();  // a log that was emptied after a snapshot
+    }
+    out.entries = std::move(entries_);
+    return out;
+  }
+
+ private:
+  // Mostly a mere mark: the log holds the entry, or did. But a snapshot that was installed replaces
+  // the log (wal.h, I4).
+  void AddSnapshot(raft::EntryId id) {
+    const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
+    if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
+      return;
+    }
+    entries_.clear();
+    before_ = id;
+    last_ = id.index;
+    first_ = id.index.Next();
+  }
+
+  Status AddEntry(std::string_view bytes, const Where& where) {
+    // Most entries are in the store already: only those that stay get memory of their own.
+    StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
+    if (!decoded.ok()) {
+      return DataLoss("wal: " + where.Text() + ": an entry does not decode");
+    }
+    raft::Entry& entry = *decoded;
+    if (entry.index == Index(0) || (first_ != Index(0) && entry.index > last_.Next())) {
+      return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
+                                  entry.index.value(), last_.value()));
+    }
+    // A new leader's entry may replace entries of a segment that has been released since.
+    if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
+      first_ = entry.index;
+      before_ = {Term(0), entry.index.Prev()};
+      for (const raft::SnapshotMeta& meta : snapshots_) {
+        if (meta.index == before_.index) {
+          before_ = meta.id();
+        }
+      }
+    }
+    last_ = entry.index;
+    segment_has_entries_ = true;
+    if (entry.index <= after_) {
+      // What came behind it is overwritten with it.
+      entries_.clear();
+      before_ = entry.id();
+      return absl::OkStatus();
+    }
+    while (!entries_.empty() && entries_.back().index >= entry.index) {
+      entries_.pop_back();
+    }
+    MS_ASSIGN_OR_RETURN(raft::Entry kept, raft::DecodeEntry(Buffer::Copy(bytes)));
+    entries_.push_back(std::move(kept));
+    return absl::OkStatus();
+  }
+
+  const Index after_;
+  bool has_metadata_ = false;
+  Metadata metadata_;
+  raft::HardState state_;
+  std::vector<raft::SnapshotMeta> snapshots_;
+  std::vector<raft::Entry> entries_;
+  raft::EntryId before_;
+  Index first_;
+  Index last_;
+  Index segment_first_;
+  bool segment_has_entries_ = false;
+};
+
+}  // namespace
+
+// Reads the segments and holds them against the sync mark.
+class Recovery {
+ public:
+  Recovery(FileSystem& fs, const std::string& dir, Index after, LogOptions options)
+      : fs_(fs), dir_(dir), after_(after), options_(std::move(options)), replay_(after) {}
+
+  StatusOr<Recovered> Recover() {
+    MS_RETURN_IF_ERROR(Scan());
+    if (!damage_.empty()) {
+      return DataLoss(damage_);
+    }
+    std::unique_ptr<Writer> writer(new Writer(fs_, dir_, replay_.metadata(), options_));
+    MS_ASSIGN_OR_RETURN(writer->file_, fs_.Open(path_, OpenMode::kReadWrite));
+    MS_RETURN_IF_ERROR(CutTail(*writer->file_));
+    // What a killed process wrote may be in the page cache alone, and counts as durable from here.
+    MS_RETURN_IF_ERROR(writer->file_->DataSync());
+    MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+    writer->segments_ = std::move(segments_);
+    writer->synced_to_ = writer->offset_ = end_;
+    writer->crc_ = crc_;
+    writer->last_ = replay_.last();
+    writer->places_ = std::move(places_);
+    Contents contents = replay_.Finish();
+    writer->state_ = contents.hard_state;
+    MS_RETURN_IF_ERROR(writer->OpenMarks());
+    return Recovered{std::move(contents), std::move(writer)};
+  }
+
+  StatusOr<Salvaged> Salvage() {
+    skips_damage_ = true;
+    MS_RETURN_IF_ERROR(Scan());
+    return Salvaged{replay_.Finish(), damage_, mark_};
+  }
+
+  Status Shrink() {
+    MS_RETURN_IF_ERROR(Scan());
+    if (!damage_.empty() || !mark_ || replay_.last() < after_) {
+      return absl::OkStatus();
+    }
+    const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
+    for (const Segment& segment : std::span(segments_).first(unneeded)) {
+      const std::string path = dir_ + "/" + segment.name;
+      // Remove() frees the blocks of a large file in the background. Truncate() does it at once.
+      MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
+      MS_RETURN_IF_ERROR(fs_.Remove(path));
+      MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+      MS_RETURN_IF_ERROR(file->Truncate(0));
+      MS_LOG(kInfo, "purged").Str("path", path);
+    }
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> newest, fs_.Open(path_, OpenMode::kReadWrite));
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(*newest, end_));
+    MS_RETURN_IF_ERROR(newest->Truncate(data_end));
+    return newest->DataSync();
+  }
+
+ private:
+  size_t FirstNeededSegment() const {
+    size_t first = segments_.size() - 1;
+    while (first > 0 && segments_[first].first > after_) {
+      --first;
+    }
+    return first;
+  }
+
+  // Fails if the folder cannot be listed or is another member's. All other flaws go to `damage_`.
+  Status Scan() {
+    MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
+    Status mark_error;
+    mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
+    RecordDamage(ReadSegments());
+    // Without the mark, a hole in synced records would be cut off as a torn write.
+    RecordDamage(mark_error);
+    if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
+      return FailedPrecondition(fmt::format(
+          "wal: {} holds a foreign log: it belongs to {}, but {} to {}; check --wal-dir and "
+          "--data-dir",
+          dir_, replay_.metadata().ToString(), options_.marks_dir, mark_->metadata.ToString()));
+    }
+    return absl::OkStatus();
+  }
+
+  void RecordDamage(const Status& status) {
+    if (status.ok() || !damage_.empty()) {
+      return;
+    }
+    damage_ = Message(status);
+    fs_.Evict(path_);  // so that a second attempt gets the bytes from the disk
+    const Index intact = std::max(replay_.last(), after_);
+    if (mark_ && mark_->last > intact) {
+      damage_ += fmt::format("; acknowledged entries {} to {} may be lost", intact.value() + 1,
+                             mark_->last.value());
+    }
+  }
+
+  Status ReadSegments() {
+    if (segments_.empty()) {
+      return DataLoss("the data directory holds data, but there is no log in " + dir_);
+    }
+    const size_t begin = FirstNeededSegment();
+    for (size_t i = begin; i < segments_.size(); ++i) {
+      if (i > begin && segments_[i].sequence != segments_[i - 1].sequence + 1) {
+        return DataLoss(fmt::format("wal: {}: the segment between {} and {} is missing", dir_,
+                                    segments_[i - 1].name, segments_[i].name));
+      }
+      MS_RETURN_IF_ERROR(ReadSegment(segments_[i]));
+    }
+    if (mark_ && mark_->sequence > segments_.back().sequence) {
+      return DataLoss(fmt::format("wal: the newest segment {}/{} is missing", dir_,
+                                  SegmentName(mark_->sequence, mark_->first)));
+    }
+    return absl::OkStatus();
+  }
+
+  Status ReadSegment(const Segment& segment) {
+    previous_end_ = path_.empty() ? "" : Where{path_, end_}.Text();
+    path_ = dir_ + "/" + segment.name;
+    end_ = 0;
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path_, OpenMode::kRead));
+    replay_.BeginSegment(segment.first);
+    places_->BeginSegment(segment.sequence, segment.name);
+    Status status = ReadFrames(*file, segment);
+    std::string bytes;
+    while (absl::IsDataLoss(status) && skips_damage_ && replay_.last() < after_) {
+      RecordDamage(status);
+      if (bytes.empty()) {
+        MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+        MS_RETURN_IF_ERROR(file->ReadAt(0, size, &bytes));
+      }
+      const std::optional<uint64_t> next = NextIntactFrame(bytes, end_, &crc_);
+      if (!next) {
+        break;
+      }
+      end_ = *next;
+      replay_.AllowGap();
+      status = ReadFrames(*file, segment);
+    }
+    return status;
+  }
+
+  // From `end_` on, which is left at the first frame that does not verify.
+  Status ReadFrames(const File& file, const Segment& segment) {
+    const uint64_t synced = mark_ && mark_->sequence == segment.sequence ? mark_->offset : 0;
+    FrameReader frames(file, end_, &crc_);
+    for (;; end_ = frames.offset()) {
+      FrameView frame;
+      const uint32_t crc_before = crc_;
+      MS_ASSIGN_OR_RETURN(const FrameResult result, frames.Next(&frame));
+      if (result != FrameResult::kFrame) {
+        return CheckEnd(file, result, synced, &segment == &segments_.back());
+      }
+      MS_RETURN_IF_ERROR(frame.type == kCrc ? CheckChain(frame.crc)
+                                            : replay_.Add(frame, {path_, end_}));
+      if (frame.type == kEntry) {
+        places_->Record(replay_.last(), end_, crc_before);
+      }
+      if (end_ < synced && frames.offset() >= synced &&
+          (frames.offset() != synced || crc_ != mark_->crc || replay_.last() != mark_->last ||
+           replay_.term() != mark_->term)) {
+        return Flaw("the records up to here are not those that were synced");
+      }
+    }
+  }
+
+  Status CheckChain(uint32_t stated) {
+    if (end_ == 0 && previous_end_.empty()) {
+      crc_ = stated;  // the first segment that is read starts the chain
+    }
+    if (stated == crc_) {
+      return absl::OkStatus();
+    }
+    return Flaw(end_ > 0 ? "walpb: crc mismatch"
+                         : "the checksum does not go on from the end of " + previous_end_);
+  }
+
+  // Whether a segment may end at `end_`. A power cut tears only what was not synced yet.
+  Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
+    if (result == FrameResult::kBad) {
+      return Flaw("walpb: crc mismatch");
+    }
+    if (end_ < synced) {
+      return Flaw(fmt::format("records are missing; the file was synced up to offset {}", synced));
+    }
+    if (end_ == 0 || !replay_.has_metadata()) {
+      return Flaw("the head of the segment is missing");
+    }
+    if (is_last) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
+    return data_end == end_ ? absl::OkStatus()
+                            : Flaw("records are missing, but later segments follow");
+  }
+
+  Status Flaw(const std::string& what) const {
+    return DataLoss("wal: " + Where{path_, end_}.Text() + ": " + what);
+  }
+
+  // Reads the place where the records ended once more. A read that returned zeros by mistake must not
+  // cost the records that follow.
+  Status ConfirmEnd(const File& file) const {
+    fs_.Evict(path_);
+    uint32_t crc = crc_;
+    FrameView frame;
+    MS_ASSIGN_OR_RETURN(const FrameResult again, FrameReader(file, end_, &crc).Next(&frame));
+    return again == FrameResult::kFrame ? Flaw("two reads returned different bytes")
+                                        : absl::OkStatus();
+  }
+
+  // Zeroes what stands behind `end_`, since old bytes behind new records would look like damage.
+  // That takes no space, so it works on a full disk.
+  Status CutTail(File& file) {
+    MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
+    if (data_end > end_) {
+      MS_RETURN_IF_ERROR(ConfirmEnd(file));
+      std::string bytes;
+      MS_RETURN_IF_ERROR(file.ReadAt(end_, data_end - end_, &bytes));
+      const Status kept = WriteFileAtomically(fs_, path_ + ".broken", bytes);
+      MS_LOG(kWarn, "found a torn record at the end of the log; cutting it off")
+          .Str("path", path_)
+          .Unsigned("offset", end_)
+          .Str("kept-as", kept.ok() ? path_ + ".broken" : "nothing: " + std::string(Message(kept)));
+      MS_RETURN_IF_ERROR(Zero(file, end_, data_end));
+    }
+    MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
+    return size < options_.segment_bytes ? PreallocateIfRoom(fs_, file, options_.segment_bytes)
+                                         : absl::OkStatus();
+  }
+
+  FileSystem& fs_;
+  const std::string dir_;
+  const Index after_;
+  const LogOptions options_;
+  bool skips_damage_ = false;
+  std::vector<Segment> segments_;
+  std::optional<SyncMark> mark_;
+  Replay replay_;
+  std::unique_ptr<Places> places_ = std::make_unique<Places>();
+  std::string damage_;
+  // How far the log has been read.
+  std::string path_;
+  uint64_t end_ = 0;
+  uint32_t crc_ = 0;
+  std::string previous_end_;  // of the segment before, in words
+};
+
+StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir) {
+  std::vector<Segment> out;
+  const StatusOr<std::vector<std::string>> names = fs.List(dir);
+  if (absl::IsNotFound(names.status())) {
+    return out;
+  }
+  MS_RETURN_IF_ERROR(names.status());
+  for (const std::string& name : *names) {  // sorted, which is the order of sequences
+    if (const auto id = ParseSegmentName(name)) {
+      out.push_back({id->sequence, id->first, name});
+    }
+  }
+  return out;
+}
+
+StatusOr<Recovered> Recover(FileSystem& fs,
+                            const std::string& dir,
+                            Index after,
+                            LogOptions options) {
+  return Recovery(fs, dir, after, std::move(options)).Recover();
+}
+
+Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options) {
+  return Recovery(fs, dir, after, std::move(options)).Shrink();
+}
+
+StatusOr<Salvaged> Salvage(FileSystem& fs,
+                           const std::string& dir,
+                           Index after,
+                           LogOptions options) {
+  return Recovery(fs, dir, after, std::move(options)).Salvage();
+}
+
+}  // namespace mainstay::wal

@@ -1,0 +1,389 @@
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/crc32c.h"
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+#include "raft/codec.h"
+#include "store/wal/record.h"
+
+namespace mainstay::wal {
+namespace {
+
+constexpr std::chrono::milliseconds kSlowSync{1000};
+// Where a sync writes more than this, a zeroed segment saves it less than it costs to write
+// everything twice.
+constexpr uint64_t kLargeSync = 64 << 10;
+// A large batch is written in such pieces, so that the disk works on one while the next is framed.
+constexpr size_t kPieceBytes = 512 << 10;
+// A start replays from the newest two segments, and followers and backups seldom lag further.
+constexpr size_t kCachedSegments = 2;
+
+std::string TempName(const std::string& dir, uint64_t sequence) {
+  return fmt::format("{}/{}.tmp", dir, sequence % 2);
+}
+
+}  // namespace
+
+Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions options)
+    : fs_(fs),
+      dir_(std::move(dir)),
+      metadata_(metadata),
+      options_(std::move(options)),
+      places_(std::make_unique<Places>()) {}
+
+Writer::~Writer() = default;
+
+StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
+                                                 std::string dir,
+                                                 Metadata metadata,
+                                                 LogOptions options) {
+  MS_ASSIGN_OR_RETURN(const std::vector<Segment> found, ListSegments(fs, dir));
+  if (!found.empty()) {
+    return FailedPrecondition("wal: " + dir + " holds a log already");
+  }
+  std::unique_ptr<Writer> out(new Writer(fs, std::move(dir), metadata, options));
+  out->FrameHead();
+  // etcd's first segment says that there is a snapshot at index 0.
+  out->Frame(kSnapshot, EncodeSnapshot({}), true);
+  MS_RETURN_IF_ERROR(out->Start(0, Index(0)));
+  return out;
+}
+
+// Recovery begins at the newest segment that reaches back far enough, so the new one hides all
+// others from the moment it has its name.
+Status Writer::Rebuild(FileSystem& fs,
+                       std::string dir,
+                       const Contents& contents,
+                       LogOptions options) {
+  MS_RETURN_IF_ERROR(fs.MakeDirs(dir));
+  MS_ASSIGN_OR_RETURN(const std::vector<Segment> old, ListSegments(fs, dir));
+  const std::optional<SyncMark> mark = ReadSyncMark(fs, options.marks_dir);
+  const uint64_t sequence =
+      1 + std::max(old.empty() ? 0 : old.back().sequence, mark ? mark->sequence : 0);
+  Writer writer(fs, dir, contents.metadata, std::move(options));
+  writer.places_->BeginSegment(sequence, {});
+  writer.FrameHead();
+  MS_RETURN_IF_ERROR(writer.SaveSnapshot(contents.snapshot));
+  MS_RETURN_IF_ERROR(writer.Append(contents.entries, contents.hard_state));
+  MS_RETURN_IF_ERROR(writer.Start(sequence, contents.snapshot.index));
+  for (const Segment& segment : old) {
+    const std::string path = dir + "/" + segment.name;
+    MS_RETURN_IF_ERROR(fs.Rename(path, path + ".damaged"));
+  }
+  return fs.SyncDir(dir);
+}
+
+Status Writer::Fail(Status status) {
+  if (failed_.ok()) {
+    failed_ = status;
+  }
+  return failed_;
+}
+
+void Writer::Frame(int64_t type, std::string_view data, bool with_data) {
+  crc_ = Crc32cExtend(crc_, data);
+  AppendFrame(&pending_, type, crc_, data, with_data);
+}
+
+void Writer::FrameHead() {
+  AppendFrame(&pending_, kCrc, crc_, {}, false);
+  Frame(kMetadata, EncodeMetadata(metadata_), true);
+}
+
+void Writer::FrameState() {
+  scratch_.clear();
+  raft::AppendHardState(&scratch_, state_);
+  Frame(kState, scratch_, true);
+}
+
+SyncMark Writer::Mark() const {
+  MS_CHECK(pending_.empty() && synced_to_ == offset_);  // I5
+  const Segment& newest = segments_.back();
+  return {metadata_, newest.sequence, newest.first, offset_, crc_, last_, state_.term};
+}
+
+Status Writer::OpenMarks() {
+  if (options_.marks_dir.empty()) {
+    return absl::OkStatus();
+  }
+  const std::string mark = EncodeSyncMark(Mark());
+  MS_RETURN_IF_ERROR(WriteFileAtomically(fs_, options_.marks_dir + kNewestMarkFile, mark));
+  if (mark_file_ == nullptr) {
+    const std::string path = options_.marks_dir + kSyncedMarkFile;
+    MS_RETURN_IF_ERROR(WriteFileAtomically(fs_, path, mark));
+    MS_ASSIGN_OR_RETURN(mark_file_, fs_.Open(path, OpenMode::kReadWrite));
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
+  {
+    MutexLock lock(mu_);
+    zeroed_ = spare_ == Spare::kReady;
+    if (zeroed_) {
+      spare_ = Spare::kBlocked;  // until it has its new name
+      return std::move(prepared_);
+    }
+  }
+  const std::string temp = TempName(dir_, sequence);
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(temp, OpenMode::kCreateOrOpen));
+  MS_RETURN_IF_ERROR(file->Truncate(0));
+  MS_RETURN_IF_ERROR(PreallocateIfRoom(fs_, *file, options_.segment_bytes));
+  return file;
+}
+
+// Writes what is pending as the head of a new segment and makes the segment part of the log.
+Status Writer::Start(uint64_t sequence, Index first) {
+  MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);  // I6
+  MS_CHECK_EQ(synced_to_, offset_);                                          // I6
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, NextFile(sequence));
+  MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
+  MS_RETURN_IF_ERROR(file->DataSync());
+  const std::string name = SegmentName(sequence, first);
+  if (fs_.Exists(dir_ + "/" + name)) {
+    return FailedPrecondition(
+        fmt::format("wal: {}/{} exists already; does another member use this folder?", dir_, name));
+  }
+  MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
+  if (!MS_FAULT(kSkipDirSync)) {
+    MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
+  }
+  // The name has changed under the open file; opening it again lets errors say the name that is
+  // there now.
+  MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
+  segments_.push_back({sequence, first, name});
+  places_->BeginSegment(sequence, name);
+  synced_to_ = offset_ = pending_.size();
+  pending_.clear();
+  {
+    MutexLock lock(mu_);
+    if (spare_ == Spare::kBlocked) {
+      spare_ = Spare::kNone;
+    }
+  }
+  return OpenMarks();
+}
+
+Status Writer::Append(std::span<const raft::Entry> entries,
+                      const std::optional<raft::HardState>& state) {
+  MS_RETURN_IF_ERROR(failed_);
+  for (const raft::Entry& entry : entries) {
+    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // I2
+    // A batch can be several times as large as a segment, and segments are retained by count.
+    if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
+      MS_RETURN_IF_ERROR(Sync());
+    }
+    places_->Record(entry.index, offset_ + pending_.size(), crc_);
+    scratch_.resize(raft::EntrySize(entry));
+    raft::PutEntry(scratch_.data(), entry);
+    Frame(kEntry, scratch_, true);
+    last_ = entry.index;
+    if (pending_.size() >= kPieceBytes && file_ != nullptr) {  // Rebuild() has none yet
+      MS_RETURN_IF_ERROR(Write());
+    }
+  }
+  if (state) {
+    state_ = *state;
+    FrameState();
+  }
+  return absl::OkStatus();
+}
+
+Status Writer::SaveSnapshot(const raft::SnapshotMeta& meta) {
+  MS_RETURN_IF_ERROR(failed_);
+  Frame(kSnapshot, EncodeSnapshot(meta), true);
+  last_ = std::max(last_, meta.index);
+  return absl::OkStatus();
+}
+
+Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) {
+  MS_CHECK_GT(meta.index, Index(0));  // I4
+  // What is framed is part of the running checksum already.
+  MS_RETURN_IF_ERROR(Sync());
+  FrameHead();
+  // Entries beyond the snapshot may be committed, but they are not written yet.
+  state_ = {state.term, state.vote, meta.index};
+  FrameState();
+  Frame(kSnapshot, EncodeSnapshot(meta), true);
+  last_ = meta.index;
+  places_->Clear();
+  // Named by the snapshot's index, not the next one, so that etcd's tools find it for that
+  // snapshot.
+  if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
+    return Fail(std::move(s));
+  }
+  const Status removed = RemoveOldest(segments_.size() - 1, SegmentsKept());
+  return removed.ok() ? removed : Fail(removed);
+}
+
+Status Writer::Write() {
+  MS_RETURN_IF_ERROR(failed_);
+  if (pending_.empty()) {
+    return absl::OkStatus();
+  }
+  const auto began = std::chrono::steady_clock::now();
+  if (Status s = file_->WriteAt(offset_, pending_); !s.ok()) {
+    return Fail(std::move(s));
+  }
+  if (options_.write_seconds != nullptr) {
+    options_.write_seconds->Observe(Seconds(std::chrono::steady_clock::now() - began));
+  }
+  if (options_.bytes_written != nullptr) {
+    options_.bytes_written->Add(static_cast<double>(pending_.size()));
+  }
+  offset_ += pending_.size();
+  pending_.clear();
+  return absl::OkStatus();
+}
+
+Status Writer::Sync() {
+  MS_RETURN_IF_ERROR(Write());
+  if (synced_to_ == offset_) {
+    return absl::OkStatus();
+  }
+  const auto began = std::chrono::steady_clock::now();
+  if (!options_.unsafe_no_fsync && !MS_FAULT(kSkipSync)) {
+    if (Status s = file_->DataSync(); !s.ok()) {
+      return Fail(std::move(s));
+    }
+  }
+  const auto took = std::chrono::steady_clock::now() - began;
+  if (options_.sync_seconds != nullptr) {
+    options_.sync_seconds->Observe(Seconds(took));
+  }
+  if (took > kSlowSync) {
+    MS_LOG(kWarn, "slow fdatasync").Duration("took", took).Duration("expected-duration", kSlowSync);
+  }
+  const uint64_t bytes = offset_ - std::exchange(synced_to_, offset_);
+  synced_bytes_ += bytes;
+  sync_bytes_ = (sync_bytes_ * 63 + bytes) / 64;
+  if (mark_file_ != nullptr && !options_.unsafe_no_fsync) {
+    if (Status s = mark_file_->WriteAt(0, EncodeSyncMark(Mark())); !s.ok()) {
+      return Fail(std::move(s));
+    }
+  }
+  if (offset_ >= options_.segment_bytes) {
+    return Cut();
+  }
+  return BetterFileWaits() ? Leave() : absl::OkStatus();
+}
+
+// Syncs are cheaper in a zeroed segment.
+bool Writer::BetterFileWaits() const {
+  if (zeroed_) {
+    return false;
+  }
+  MutexLock lock(mu_);
+  return spare_ == Spare::kReady;
+}
+
+// Goes on in the next segment, and gives back what this one has not used.
+Status Writer::Leave() {
+  const std::unique_ptr<File> left = std::move(file_);
+  const uint64_t end = offset_;
+  MS_RETURN_IF_ERROR(Cut());
+  if (const Status s = left->Truncate(end); !s.ok()) {
+    MS_LOG(kWarn, "failed to shorten a log segment").Error(s.ToString());  // it only takes room
+  }
+  return absl::OkStatus();
+}
+
+Status Writer::Cut() {
+  const uint64_t sequence = segments_.back().sequence + 1;
+  FrameHead();
+  FrameState();
+  if (Status s = Start(sequence, last_.Next()); !s.ok()) {
+    return Fail(std::move(s));
+  }
+  if (segments_.size() > kCachedSegments) {
+    cold_segment_ = dir_ + "/" + segments_.rbegin()[kCachedSegments].name;
+  }
+  return absl::OkStatus();
+}
+
+bool Writer::wants_next() const {
+  const bool early = zeroed_ ? offset_ < options_.segment_bytes / 4
+                             : synced_bytes_ < options_.segment_bytes / 1024;
+  if (early || sync_bytes_ > kLargeSync) {
+    return false;
+  }
+  MutexLock lock(mu_);
+  return spare_ == Spare::kNone;
+}
+
+void Writer::PrepareNext() {
+  {
+    MutexLock lock(mu_);
+    if (spare_ != Spare::kNone) {
+      return;
+    }
+    spare_ = Spare::kPreparing;
+  }
+  const std::string path = dir_ + "/next.tmp";
+  const auto prepare = [&]() -> StatusOr<std::unique_ptr<File>> {
+    MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(path, OpenMode::kCreateOrOpen));
+    MS_RETURN_IF_ERROR(file->Truncate(0));
+    MS_RETURN_IF_ERROR(CheckRoom(fs_, dir_, options_.segment_bytes));
+    MS_RETURN_IF_ERROR(Zero(*file, 0, options_.segment_bytes));
+    MS_RETURN_IF_ERROR(file->DataSync());
+    return file;
+  };
+  StatusOr<std::unique_ptr<File>> file = prepare();
+  if (!file.ok()) {
+    // On a full disk the part that was written is space that the store needs.
+    const bool removed = fs_.Remove(path).ok();
+    MS_LOG(kWarn, "failed to prepare the next log segment")
+        .Bool("removed", removed)
+        .Error(file.status().ToString());
+  }
+  MutexLock lock(mu_);
+  spare_ = file.ok() ? Spare::kReady : Spare::kBlocked;
+  if (file.ok()) {
+    prepared_ = *std::move(file);
+  }
+}
+
+Status Writer::Release(Index index) {
+  MS_RETURN_IF_ERROR(failed_);
+  // A segment may go when the next one begins at or below the index: the next then holds everything
+  // from there on.
+  size_t count = 0;
+  while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
+    ++count;
+  }
+  // The segments that stay can still be read, so that a backup that lags needs to hold nothing.
+  constexpr uint64_t kReadableMax = 1024;
+  const uint64_t kept = SegmentsKept();
+  const size_t readable =
+      std::min<uint64_t>({kept == 0 ? kReadableMax : kept, kReadableMax, segments_.size()});
+  places_->Release(segments_[std::min(count, segments_.size() - readable)].sequence);
+  return RemoveOldest(count, kept);
+}
+
+uint64_t Writer::SegmentsKept() const {
+  const bool has_room = CheckRoom(fs_, dir_, options_.segment_bytes).ok();
+  return has_room ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
+}
+
+Status Writer::RemoveOldest(size_t count, uint64_t kept) {
+  if (count == 0 || kept == 0 || segments_.size() <= kept) {
+    return absl::OkStatus();
+  }
+  for (; count > 0 && segments_.size() > kept; --count) {
+    const std::string path = dir_ + "/" + segments_.front().name;
+    // An operator may have archived it.
+    if (Status s = fs_.Remove(path); !s.ok() && !absl::IsNotFound(s)) {
+      return s;
+    }
+    MS_LOG(kInfo, "purged").Str("path", path);
+    segments_.erase(segments_.begin());
+  }
+  return fs_.SyncDir(dir_);
+}
+
+}  // namespace mainstay::wal

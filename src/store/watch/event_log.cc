@@ -1,0 +1,77 @@
+#include "store/watch/event_log.h"
+
+#include <utility>
+
+#include "base/common/check.h"
+
+namespace mainstay::watch {
+namespace {
+
+// What a logged event costs beside its record.
+constexpr size_t kEventOverheadBytes = 320;
+
+}  // namespace
+
+LoggedBatch::LoggedBatch(mvcc::EventBatch batch) : batch_(std::move(batch)) {
+  for (const mvcc::Event& event : batch_.events) {
+    bytes_ += event.kv.size() + event.prev_kv.size() + kEventOverheadBytes;
+  }
+}
+
+void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
+  BatchList logged;
+  logged.reserve(batches.size());
+  for (mvcc::EventBatch& batch : batches) {
+    logged.push_back(std::make_shared<const LoggedBatch>(std::move(batch)));
+  }
+  BatchList dropped;  // freed without the lock
+  MutexLock lock(mu_);
+  for (auto& batch : logged) {
+    MS_CHECK_EQ(batch->revision(), revision_ + 1);
+    revision_ = batch->revision();
+    bytes_ += batch->bytes();
+    batches_.push_back(std::move(batch));
+  }
+  MS_CHECK_EQ(revision_, revision);
+  while (bytes_ > bytes_max_ && batches_.size() > 1) {
+    bytes_ -= batches_.front()->bytes();
+    dropped.push_back(std::move(batches_.front()));
+    batches_.pop_front();
+  }
+}
+
+void EventLog::Reset(int64_t revision) {
+  std::deque<std::shared_ptr<const LoggedBatch>> dropped;  // freed without the lock
+  MutexLock lock(mu_);
+  if (!batches_.empty()) {
+    batches_.swap(dropped);
+  }
+  bytes_ = 0;
+  revision_ = revision;
+}
+
+int64_t EventLog::revision() const {
+  MutexLock lock(mu_);
+  return revision_;
+}
+
+bool EventLog::ReadAfter(
+    int64_t after, size_t count_max, size_t bytes_max, BatchList* out, int64_t* base) const {
+  out->clear();
+  MutexLock lock(mu_);
+  *base = revision_ - static_cast<int64_t>(batches_.size());
+  if (after < *base) {
+    return false;
+  }
+  size_t bytes = 0;
+  for (auto i = static_cast<size_t>(after - *base); i < batches_.size(); ++i) {
+    if (out->size() >= count_max || bytes >= bytes_max) {
+      break;
+    }
+    bytes += batches_[i]->bytes();
+    out->push_back(batches_[i]);
+  }
+  return true;
+}
+
+}  // namespace mainstay::watch

@@ -1,0 +1,686 @@
+// Requests, sending and live events of a shard. Catching up and progress: shard_catch_up.cc.
+#include "store/watch/shard.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+
+namespace mainstay::watch {
+namespace {
+
+// One pass over the log takes at most so much before it sends.
+constexpr size_t kDrainBatchesMax = 256;
+constexpr size_t kDrainBytesMax = 4 << 20;
+// A watcher's message is cut at the next revision once it has so many bytes.
+constexpr size_t kMessageBytesMax = 1 << 20;
+constexpr size_t kStreamBytesMin = 64 << 10;
+constexpr auto kStalledLook = std::chrono::seconds(1);
+constexpr auto kQuiet = std::chrono::milliseconds(100);
+constexpr std::chrono::nanoseconds kProgressDefault = std::chrono::minutes(10);
+constexpr std::chrono::nanoseconds kProgressMin = std::chrono::milliseconds(100);
+
+// etcd's texts.
+constexpr std::string_view kCompactedText =
+    "etcdserver: mvcc: required revision has been compacted";
+constexpr std::string_view kEmptyRangeText = "mvcc: watcher range is empty";
+constexpr std::string_view kDuplicateText = "mvcc: duplicate watch ID provided on the WatchStream";
+
+// False: the range is empty. The bytes as sent become what they mean.
+bool ToRange(CreateRequest* request, KeyRange* out) {
+  static const std::string kZero(1, '\0');
+  out->key = request->key.empty() ? kZero : std::move(request->key);
+  if (request->range_end.empty()) {
+    out->kind = KeyRange::Kind::kSingle;
+  } else if (request->range_end == kZero) {
+    out->kind = KeyRange::Kind::kFromKey;
+  } else {
+    out->kind = KeyRange::Kind::kHalfOpen;
+    out->end = std::move(request->range_end);
+    return out->key < out->end;
+  }
+  return true;
+}
+
+constexpr std::string_view kWatcherBudgetText =
+    "mainstay: the memory budget for watchers is used up";
+
+// The index has an entry of about the watcher's size, with a copy of the range.
+size_t WatcherBytes(const KeyRange& range) {
+  return 2 * (sizeof(Watcher) + range.key.size() + range.end.size());
+}
+
+}  // namespace
+
+bool Inbox::TryPush(ShardMessage message) {
+  const auto result = queue_.TryPush(std::move(message));
+  if (result == BoundedQueue<ShardMessage>::PushResult::kPushedFirst) {
+    Wake();
+  }
+  return result != BoundedQueue<ShardMessage>::PushResult::kFull;
+}
+
+void Inbox::Push(ShardMessage message) {
+  if (queue_.Push(std::move(message)) == BoundedQueue<ShardMessage>::PushResult::kPushedFirst) {
+    Wake();
+  }
+}
+
+void Inbox::Push(Drained drained) {
+  bool wakes = false;
+  {
+    MutexLock lock(drained_mu_);
+    drained_.push_back(drained);
+    wakes = std::exchange(drained_wakes_, false);
+  }
+  if (wakes) {
+    Wake();
+  }
+}
+
+void Inbox::CollectDrained(bool next_wakes, std::vector<Drained>* out) {
+  out->clear();
+  MutexLock lock(drained_mu_);
+  out->swap(drained_);
+  drained_wakes_ = next_wakes;
+}
+
+void Inbox::Wake() {
+  MutexLock lock(mu_);
+  if (handle_ != nullptr) {
+    handle_->Wake();
+  }
+}
+
+void Inbox::SetHandle(TaskHandle* handle) {
+  MutexLock lock(mu_);
+  handle_ = handle;
+}
+
+Shard::Shard(Params params)
+    : p_(std::move(params)),
+      inbox_(std::make_shared<Inbox>(p_.options.inbox_max)),
+      random_(p_.seed),
+      now_(p_.clock.Now()),
+      seen_(p_.revision) {}
+
+Shard::~Shard() {
+  while (!streams_.empty()) {
+    HandleClose(streams_.begin()->first);
+  }
+}
+
+bool Shard::RunOnce() {
+  now_ = p_.clock.Now();
+  bool did = CollectDrained();
+  did |= inbox_->PopAll(&messages_);
+  // The log is read after the inbox: a request sees at least the revision that its sender saw.
+  did |= DrainLog();
+  for (ShardMessage& message : messages_) {
+    Handle(std::move(message));
+  }
+  messages_.clear();
+  did |= RunTimers();
+  did |= EndStalled();
+  did |= CatchUp();
+  did |= AnswerProgress();
+  return did || WantsDrained() != drained_wakes_;
+}
+
+MonoTime Shard::NextWake() const {
+  MonoTime out = ticks_.empty() ? kNever : ticks_.begin()->first;
+  if (!catch_up_.empty() && history_read_ == HistoryRead::kNone) {
+    out = std::min(out, retry_at_);
+  }
+  if (!drained_wakes_) {
+    out = std::min(out, quiet_at_);
+  }
+  return std::min(out, stalled_look_at_);
+}
+
+void Shard::CheckInvariants() const {
+  size_t indexed = 0;
+  size_t runnable = 0;
+  size_t blocked = 0;
+  for (const auto& [number, stream] : streams_) {
+    size_t live = 0;
+    for (const auto& [id, watcher] : stream->watchers) {
+      const bool unsynced = watcher->state == Watcher::State::kUnsynced;
+      MS_CHECK(watcher->stream == stream.get() && watcher->id == id);
+      MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->held == 0);
+      MS_CHECK(stream->unsynced.contains(id) == unsynced);
+      MS_CHECK(!unsynced || watcher->cursor <= seen_);
+      MS_CHECK(watcher->queued == (unsynced && !stream->credit.blocked()));
+      MS_CHECK(watcher->queued == catch_up_.contains(*watcher));
+      live += watcher->state != Watcher::State::kCompacted ? 1 : 0;
+      runnable += watcher->queued ? 1 : 0;
+    }
+    MS_CHECK_EQ(live, stream->live_watchers);
+    MS_CHECK_LE(stream->sent_revision, seen_);
+    indexed += live;
+    blocked += stream->credit.blocked() ? 1 : 0;
+  }
+  MS_CHECK_EQ(indexed, index_.size());
+  MS_CHECK_EQ(runnable, catch_up_.size());
+  MS_CHECK_EQ(blocked, blocked_streams_);
+  MS_CHECK_EQ(ticks_.size(), streams_.size());
+}
+
+// ---- requests
+
+void Shard::Handle(ShardMessage message) {
+  if (auto* open = std::get_if<message::Open>(&message)) {
+    HandleOpen(std::move(*open));
+  } else if (const auto* close = std::get_if<message::Close>(&message)) {
+    HandleClose(close->stream);
+  } else if (const auto* all = std::get_if<message::CancelAllAsCompacted>(&message)) {
+    CancelAllAsCompacted(all->revision);
+  } else if (const auto* end = std::get_if<message::EndAllStreams>(&message)) {
+    EndAllStreams(end->error);
+  } else if (auto* history = std::get_if<message::History>(&message)) {
+    HandleHistory(std::move(*history));
+  } else if (const auto* create = std::get_if<message::Create>(&message)) {
+    const uint64_t number = create->stream;
+    HandleRequest(number, std::move(message));
+  } else if (const auto* cancel = std::get_if<message::Cancel>(&message)) {
+    HandleRequest(cancel->stream, std::move(message));
+  } else if (const auto* progress = std::get_if<message::Progress>(&message)) {
+    HandleRequest(progress->stream, std::move(message));
+  }
+}
+
+Stream* Shard::Find(uint64_t number) {
+  const auto at = streams_.find(number);
+  return at == streams_.end() ? nullptr : at->second.get();
+}
+
+void Shard::HandleOpen(message::Open message) {
+  auto stream = std::make_unique<Stream>();
+  stream->number = message.stream;
+  stream->sink = std::move(message.sink);
+  stream->options = message.options;
+  const auto asked = p_.options.progress_interval;
+  const std::chrono::nanoseconds interval =
+      asked.count() == 0 ? kProgressDefault : std::max(asked, kProgressMin);
+  const auto tenth = static_cast<uint64_t>(interval.count() / 10);
+  stream->tick_interval = interval + std::chrono::nanoseconds(random_.Below(tenth + 1));
+  stream->next_tick = p_.clock.Now() + stream->tick_interval;
+  ticks_.emplace(stream->next_tick, stream->number);
+  ++p_.stats->streams;
+  streams_[message.stream] = std::move(stream);
+}
+
+void Shard::HandleRequest(uint64_t number, ShardMessage message) {
+  Stream* stream = Find(number);
+  if (stream == nullptr || stream->stopped) {
+    return;
+  }
+  if (!stream->credit.blocked() && stream->deferred.empty()) {
+    RunRequest(*stream, std::move(message));
+    return;
+  }
+  stream->deferred.push_back(std::move(message));
+  if (stream->deferred.size() > p_.options.stream_requests_max) {
+    FailStream(*stream, Error::kTooManyRequests);
+  }
+}
+
+void Shard::RunRequest(Stream& stream, ShardMessage message) {
+  if (auto* create = std::get_if<message::Create>(&message)) {
+    HandleCreate(stream, std::move(create->request));
+  } else if (const auto* cancel = std::get_if<message::Cancel>(&message)) {
+    HandleCancel(stream, cancel->watch_id);
+  } else if (progress_wanted_.insert(stream.number).second) {
+    stream.progress_from = seen_;
+  }
+  stream.sink->OnRequestHandled();
+}
+
+void Shard::RefuseCreate(Stream& stream, std::string_view reason) {
+  PostHead(stream, {.header = MakeHeader(seen_),
+                    .watch_id = -1,
+                    .created = true,
+                    .canceled = true,
+                    .cancel_reason = reason});
+}
+
+void Shard::HandleCreate(Stream& stream, CreateRequest request) {
+  if (!request.refused.empty()) {
+    RefuseCreate(stream, request.refused);
+    return;
+  }
+  if (request.start_revision < 0) {
+    RefuseCreate(stream, kCompactedText);
+    return;
+  }
+  KeyRange range;
+  if (!ToRange(&request, &range)) {
+    RefuseCreate(stream, kEmptyRangeText);
+    return;
+  }
+  const size_t bytes = WatcherBytes(range);
+  if (stream.watcher_bytes + bytes > p_.options.watcher_bytes_max / 2 ||
+      p_.stats->watcher_bytes + bytes > p_.options.watcher_bytes_max) {
+    RefuseCreate(stream, kWatcherBudgetText);
+    return;
+  }
+  int64_t id = request.watch_id;
+  if (id == 0) {
+    while (stream.watchers.contains(stream.next_id)) {
+      ++stream.next_id;
+    }
+    id = stream.next_id++;
+  } else if (stream.watchers.contains(id)) {
+    RefuseCreate(stream, kDuplicateText);
+    return;
+  }
+  auto owned = std::make_unique<Watcher>();
+  Watcher& watcher = *owned;
+  watcher.stream = &stream;
+  watcher.id = id;
+  watcher.range = std::move(range);
+  watcher.progress_notify = request.progress_notify;
+  watcher.no_put = request.no_put;
+  watcher.no_delete = request.no_delete;
+  watcher.prev_kv = request.prev_kv;
+  watcher.fragment = request.fragment;
+  watcher.start_revision = request.start_revision;
+  stream.watchers.emplace(id, std::move(owned));
+  ++stream.live_watchers;
+  ++p_.stats->watchers;
+  stream.watcher_bytes += bytes;
+  p_.stats->watcher_bytes += bytes;
+  index_.Add(watcher.range, &watcher, &watcher.index_slot);
+  PostHead(stream, {.header = MakeHeader(seen_), .watch_id = id, .created = true});
+  StartWatcher(watcher);
+}
+
+// Where a new watcher starts: live, from history, or nowhere.
+void Shard::StartWatcher(Watcher& watcher) {
+  const int64_t start = watcher.start_revision;
+  watcher.stream->sent_revision = seen_;
+  // A store begins at revision 1, without an event.
+  watcher.cursor = start == 0 ? seen_ + 1 : std::max<int64_t>(start, 2);
+  if (start > seen_) {
+    watcher.stream->future_starts.insert(start);
+    watcher.in_future_starts = true;
+  }
+  const int64_t compacted = p_.history.compacted_revision();
+  watcher.starts_at_compaction = start != 0 && start == compacted;
+  const bool gone = start != 0 && start <= seen_ && start < compacted;
+  if (gone || watcher.cursor <= seen_) {
+    MarkUnsynced(watcher, std::min(watcher.cursor, seen_));
+  }
+  if (gone) {
+    MarkCompacted(watcher, compacted);
+  }
+}
+
+void Shard::HandleCancel(Stream& stream, int64_t watch_id) {
+  const auto at = stream.watchers.find(watch_id);
+  if (at == stream.watchers.end()) {
+    return;  // etcd gives no answer either
+  }
+  RemoveWatcher(*at->second);
+  PostHead(stream, {.header = MakeHeader(seen_), .watch_id = watch_id, .canceled = true});
+}
+
+void Shard::HandleClose(uint64_t number) {
+  Stream* stream = Find(number);
+  if (stream == nullptr) {
+    return;
+  }
+  DropWatchers(*stream);
+  ReturnCredit(*stream, stream->credit.bytes());
+  ticks_.erase({stream->next_tick, number});
+  progress_wanted_.erase(number);
+  blocked_streams_ -= stream->credit.blocked() ? 1 : 0;
+  --p_.stats->streams;
+  --open_streams_;
+  streams_.erase(number);
+}
+
+bool Shard::WantsDrained() const {
+  return blocked_streams_ > 0 || now_ >= quiet_at_ || OverByteLimit();
+}
+
+bool Shard::CollectDrained() {
+  drained_wakes_ = WantsDrained();
+  inbox_->CollectDrained(drained_wakes_, &drained_);
+  for (const Drained& drained : drained_) {
+    HandleDrained(drained);
+  }
+  return !drained_.empty();
+}
+
+void Shard::ReturnCredit(Stream& stream, size_t bytes) {
+  p_.stats->pending_events -= static_cast<int64_t>(stream.credit.OnDrained(bytes));
+  p_.stats->unwritten_bytes -= static_cast<int64_t>(bytes);
+}
+
+void Shard::HandleDrained(const Drained& drained) {
+  Stream* stream = Find(drained.stream);
+  if (stream == nullptr) {
+    return;
+  }
+  ReturnCredit(*stream, drained.bytes);
+  UpdateBlocked(*stream);
+  FailIfDrained(*stream);
+  while (!stream->credit.blocked() && !stream->stopped && !stream->deferred.empty()) {
+    ShardMessage request = std::move(stream->deferred.front());
+    stream->deferred.pop_front();
+    RunRequest(*stream, std::move(request));
+  }
+}
+
+void Shard::CancelAllAsCompacted(int64_t revision) {
+  for (const auto& [number, stream] : streams_) {
+    for (const auto& [id, watcher] : stream->watchers) {
+      if (stream->stopped || watcher->state == Watcher::State::kCompacted) {
+        continue;
+      }
+      if (watcher->state == Watcher::State::kSynced) {
+        MarkUnsynced(*watcher, std::min(watcher->cursor, seen_));
+      }
+      MarkCompacted(*watcher, revision);
+    }
+    stream->sent_revision = std::min(stream->sent_revision, revision);
+    stream->progress_from = std::min(stream->progress_from, revision);
+  }
+  // The diverged store may have been ahead. Nothing that was read from it is used again.
+  seen_ = std::min(seen_, revision);
+  chunk_.reset();
+  if (history_read_ == HistoryRead::kRunning) {
+    history_read_ = HistoryRead::kObsolete;
+  }
+  DrainLog();
+}
+
+void Shard::RemoveWatcher(Watcher& watcher) {
+  Stream& stream = *watcher.stream;
+  if (watcher.state != Watcher::State::kCompacted) {
+    if (watcher.state == Watcher::State::kUnsynced) {
+      MarkSynced(watcher);
+    }
+    index_.Remove(watcher.range, watcher.index_slot);
+    --stream.live_watchers;
+    if (watcher.in_future_starts) {
+      stream.future_starts.erase(stream.future_starts.find(watcher.start_revision));
+    }
+  }
+  --p_.stats->watchers;
+  stream.watcher_bytes -= WatcherBytes(watcher.range);
+  p_.stats->watcher_bytes -= WatcherBytes(watcher.range);
+  stream.watchers.erase(watcher.id);
+}
+
+void Shard::DropWatchers(Stream& stream) {
+  while (!stream.watchers.empty()) {
+    RemoveWatcher(*stream.watchers.begin()->second);
+  }
+}
+
+void Shard::StopStream(Stream& stream) {
+  DropWatchers(stream);
+  stream.deferred.clear();
+  stream.stopped = true;
+}
+
+void Shard::FailStream(Stream& stream, Error error) {
+  StopStream(stream);
+  stream.ending = Error::kOk;
+  stream.sink->Fail(error);
+}
+
+void Shard::EndAllStreams(Error error) {
+  for (const auto& [number, stream] : streams_) {
+    if (!stream->stopped) {
+      StopStream(*stream);
+      stream->ending = error;
+      FailIfDrained(*stream);
+    }
+  }
+}
+
+// Failing drops what is unwritten, which may be the notice that a watcher was cancelled.
+void Shard::FailIfDrained(Stream& stream) {
+  if (stream.ending != Error::kOk && stream.credit.bytes() == 0) {
+    FailStream(stream, stream.ending);
+  }
+}
+
+// ---- sending
+
+Header Shard::MakeHeader(int64_t revision) const {
+  return {p_.header.cluster_id(), p_.header.member_id(), revision, p_.header.raft_term()};
+}
+
+size_t Shard::StreamBytesMax() const {
+  const auto streams = static_cast<size_t>(std::max<int64_t>(1, p_.stats->streams.load()));
+  return std::min(p_.options.stream_bytes_max,
+                  std::max(kStreamBytesMin, p_.options.all_streams_bytes_max / streams));
+}
+
+bool Shard::OverByteLimit() const {
+  return p_.stats->unwritten_bytes.load() >= static_cast<int64_t>(p_.options.all_streams_bytes_max);
+}
+
+bool Shard::EndStalled() {
+  if (!OverByteLimit()) {
+    stalled_look_at_ = kNever;
+    return false;
+  }
+  if (stalled_look_at_ != kNever && now_ < stalled_look_at_) {
+    return false;
+  }
+  stalled_look_at_ = now_ + kStalledLook;
+  auto over =
+      p_.stats->unwritten_bytes.load() -
+      static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
+  std::vector<Stream*> stalled;
+  for (const auto& [number, stream] : streams_) {
+    if (stream->stopped && stream->ending == Error::kOk) {
+      over -= static_cast<int64_t>(stream->credit.bytes());  // on their way out
+    } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
+      stalled.push_back(stream.get());
+    }
+  }
+  // The largest go first, and no more than necessary.
+  std::sort(stalled.begin(), stalled.end(), [](const Stream* a, const Stream* b) {
+    return std::pair(b->credit.bytes(), a->number) < std::pair(a->credit.bytes(), b->number);
+  });
+  size_t ended = 0;
+  for (Stream* stream : stalled) {
+    if (over <= 0) {
+      break;
+    }
+    over -= static_cast<int64_t>(stream->credit.bytes());
+    FailStream(*stream, Error::kTooManyRequests);
+    ++ended;
+  }
+  p_.stats->ended_unread += static_cast<int64_t>(ended);
+  if (ended > 0) {
+    MS_LOG(kWarn, "ended watch streams whose clients do not read")
+        .Num("streams", static_cast<int64_t>(ended))
+        .Num("unwritten-bytes", p_.stats->unwritten_bytes.load());
+  }
+  return ended > 0;
+}
+
+void Shard::Post(Stream& stream, BufferChain body, size_t events) {
+  MS_CHECK(!stream.stopped);  // I5
+  stream.credit.OnPosted(body.size(), events, now_);
+  p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
+  quiet_at_ = now_ + kQuiet;
+  p_.stats->pending_events += static_cast<int64_t>(events);
+  p_.stats->events += static_cast<int64_t>(events);
+  stream.sink->Send(std::move(body));
+  UpdateBlocked(stream);
+  if (stalled_look_at_ == kNever && OverByteLimit()) {
+    stalled_look_at_ = now_ + kStalledLook;
+  }
+}
+
+void Shard::PostHead(Stream& stream, const ResponseHead& head) {
+  Post(stream, BufferChain(EncodeHead(head, &arena_)), 0);
+}
+
+void Shard::UpdateBlocked(Stream& stream) {
+  if (!stream.credit.ApplyLimit(OverByteLimit() ? kStreamBytesMin : StreamBytesMax())) {
+    return;
+  }
+  const bool blocked = stream.credit.blocked();
+  if (blocked) {
+    ++blocked_streams_;
+  } else {
+    --blocked_streams_;
+  }
+  for (const int64_t id : stream.unsynced) {
+    catch_up_.SetQueued(*stream.watchers.at(id), !blocked);
+  }
+}
+
+// ---- live events
+
+bool Shard::DrainLog() {
+  const int64_t target = p_.log.revision();
+  if (seen_ >= target) {
+    return false;
+  }
+  if (index_.size() == 0) {
+    seen_ = target;
+    return true;
+  }
+  flush_revision_.reset();
+  while (seen_ < target) {
+    int64_t base = 0;
+    if (!p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base)) {
+      MarkAllUnsynced(base);
+      continue;
+    }
+    if (batches_.empty()) {
+      break;  // the log went back meanwhile, and CancelAllAsCompacted() follows
+    }
+    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // I1
+    for (const auto& batch : batches_) {
+      for (uint32_t i = 0; i < batch->events().size(); ++i) {
+        index_.ForEach(batch->events()[i].key, [&](Watcher* watcher) {
+          if (watcher->state == Watcher::State::kSynced) {
+            Offer(*watcher, *batch, i);
+          }
+        });
+      }
+    }
+    seen_ = batches_.back()->revision();
+    SettleLive();
+  }
+  batches_.clear();
+  return true;
+}
+
+// The event log no longer reaches back to this shard's revision: live watchers read history now.
+void Shard::MarkAllUnsynced(int64_t base) {
+  const int64_t next = seen_ + 1;
+  seen_ = base;
+  for (auto& [number, stream] : streams_) {
+    for (auto& [id, watcher] : stream->watchers) {
+      if (watcher->state == Watcher::State::kSynced && watcher->cursor <= base) {
+        MarkUnsynced(*watcher, std::max(watcher->cursor, next));
+      }
+    }
+  }
+}
+
+void Shard::Touch(Watcher& watcher) {
+  if (!watcher.touched) {
+    watcher.touched = true;
+    touched_.push_back(&watcher);
+  }
+}
+
+void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
+  const mvcc::Event& e = batch.events()[event];
+  const bool is_put = e.type == mvcc::Event::Type::kPut;
+  if (watcher.held != 0 || batch.revision() < watcher.cursor ||
+      (is_put ? watcher.no_put : watcher.no_delete)) {
+    return;
+  }
+  Touch(watcher);
+  const bool omit_prev_kv =
+      watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
+  if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
+    // A revision goes out whole or not at all.
+    while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
+      watcher.pending.pop_back();
+    }
+    watcher.held = batch.revision();
+    watcher.lacks_prev = true;
+    return;
+  }
+  if (MS_FAULT(kSplitRevision) && !watcher.pending.empty()) {
+    FlushWatcher(watcher);
+  }
+  if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {
+    FlushWatcher(watcher);
+    if (watcher.held != 0) {
+      return;
+    }
+  }
+  watcher.pending.push_back({&batch, event, omit_prev_kv});
+  watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
+}
+
+// REQUIRES: the offered batches are still alive.
+void Shard::FlushTouched() {
+  // By revision, so that a stream's headers do not step back from one watcher to the next.
+  std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
+    const auto last = [](const Watcher* w) {
+      return w->pending.empty() ? 0 : w->pending.back().batch->revision();
+    };
+    return last(a) < last(b);
+  });
+  for (Watcher* watcher : touched_) {
+    FlushWatcher(*watcher);
+  }
+  encoder_.Forget();
+}
+
+void Shard::FlushWatcher(Watcher& watcher) {
+  if (watcher.pending.empty()) {
+    return;
+  }
+  Stream& stream = *watcher.stream;
+  if (stream.credit.blocked()) {
+    watcher.held = watcher.pending.front().batch->revision();
+    watcher.lacks_prev = false;
+  } else {
+    const int64_t last = watcher.pending.back().batch->revision();
+    const ResponseHead head{.header = MakeHeader(flush_revision_.value_or(last)),
+                            .watch_id = watcher.id};
+    EventMessages messages(head, watcher.prev_kv,
+                           watcher.fragment ? stream.options.fragment_bytes : 0, &encoder_,
+                           &arena_);
+    messages.Build(watcher.pending,
+                   [&](BufferChain body, size_t events) { Post(stream, std::move(body), events); });
+    watcher.sent_since_tick = true;
+    stream.sent_revision = std::max(stream.sent_revision, last);
+  }
+  watcher.pending.clear();
+  watcher.pending_bytes = 0;
+}
+
+void Shard::SettleLive() {
+  FlushTouched();
+  for (Watcher* watcher : touched_) {
+    watcher->touched = false;
+    if (watcher->held != 0) {
+      watcher->log_lacks_prev_at = watcher->lacks_prev ? watcher->held : 0;
+      MarkUnsynced(*watcher, std::exchange(watcher->held, 0));
+      watcher->lacks_prev = false;
+    }
+  }
+  touched_.clear();
+}
+
+}  // namespace mainstay::watch

@@ -1,0 +1,282 @@
+// Goal: the gateway's JSON is grpc-gateway's: what it accepts, what it prints, and how a body is
+// cut into documents. Method: examples, each as etcd 3.7.1 answered it; and every split of a body
+// into two pieces.
+#include "api/http/json.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "api/http/json_scan.h"
+#include "api/http/query.h"
+#include "api/rpc/method.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+
+namespace mainstay::http {
+namespace {
+
+etcdserverpb::RangeRequest ParseRange(std::string_view json) {
+  StatusOr<std::string> bytes = JsonToBytes("etcdserverpb.RangeRequest", json);
+  EXPECT_TRUE(bytes.ok()) << json;
+  etcdserverpb::RangeRequest request;
+  EXPECT_TRUE(request.ParseFromString(bytes.ok() ? *bytes : "x"));
+  return request;
+}
+
+TEST(JsonTest, AcceptsProtoNamesAndCamelCase) {
+  EXPECT_EQ(ParseRange(R"({"key":"Zm9v","range_end":"AA==","sort_order":"DESCEND"})").range_end(),
+            std::string(1, '\0'));
+  EXPECT_EQ(ParseRange(R"({"rangeEnd":"AA==","sortOrder":2})").sort_order(),
+            etcdserverpb::RangeRequest::DESCEND);
+}
+
+TEST(JsonTest, AcceptsNumbersAsTextAndAsNumbers) {
+  EXPECT_EQ(ParseRange(R"({"limit":"2"})").limit(), 2);
+  EXPECT_EQ(ParseRange(R"({"limit":2})").limit(), 2);
+  EXPECT_EQ(ParseRange(R"({"revision":"-9223372036854775808"})").revision(), INT64_MIN);
+}
+
+TEST(JsonTest, AcceptsUrlSafeAndUnpaddedBase64) {
+  EXPECT_EQ(ParseRange(R"({"key":"_-8="})").key(), "\xff\xef");
+  EXPECT_EQ(ParseRange(R"({"key":"/+8"})").key(), "\xff\xef");
+}
+
+TEST(JsonTest, IgnoresUnknownFieldsAndEnumNames) {
+  const auto request = ParseRange(R"({"key":"Zm9v","bogus":{"a":[1]},"sort_order":"NOPE"})");
+  EXPECT_EQ(request.key(), "foo");
+  EXPECT_EQ(request.sort_order(), etcdserverpb::RangeRequest::NONE);
+}
+
+TEST(JsonTest, EmptyTextIsTheEmptyMessage) {
+  EXPECT_EQ(ParseRange("").ByteSizeLong(), 0u);
+  EXPECT_EQ(ParseRange(" \n").ByteSizeLong(), 0u);
+}
+
+TEST(JsonTest, RefusesWhatIsNoJson) {
+  EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", R"({"key":)").ok());
+  EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", R"({"limit":"x"})").ok());
+  EXPECT_FALSE(JsonToBytes("etcdserverpb.RangeRequest", "[]").ok());
+}
+
+// What etcd 3.7.1 says to `json` as a range, but for the no-break space that its build puts behind
+// "proto:".
+struct Refusal {
+  std::string_view json;
+  std::string_view text;
+};
+
+void ExpectRefused(std::string_view type, const std::vector<Refusal>& cases) {
+  for (const Refusal& c : cases) {
+    const Status status = JsonToBytes(type, c.json).status();
+    EXPECT_EQ(FromAbsl(status.message()), c.text) << c.json;
+  }
+}
+
+TEST(JsonTest, RefusesFieldsInGosWords) {
+  ExpectRefused(
+      "etcdserverpb.RangeRequest",
+      {{R"({"key":"Zm9v","key":"Zm9v"})", R"(proto: (line 1:15): duplicate field "key")"},
+       {R"({"range_end":"AA==","rangeEnd":"AA=="})",
+        R"(proto: (line 1:21): duplicate field "rangeEnd")"},
+       {R"({"serializable":"true"})",
+        R"(proto: (line 1:17): invalid value for bool field serializable: "true")"},
+       {R"({"serializable":1})",
+        "proto: (line 1:17): invalid value for bool field serializable: 1"},
+       {"[]", "proto: syntax error (line 1:1): unexpected token ["},
+       {"null", "proto: syntax error (line 1:1): unexpected token null"},
+       {"\n{\"\xC3\xA9\":\"\xC3\xBC\",\n\n \"key\":1}",
+        "proto: (line 3:8): invalid value for bytes field key: 1"},
+       {R"({"é":"ü","key":1})", "proto: (line 1:16): invalid value for bytes field key: 1"},
+       {R"({"key":"*"})", R"(proto: (line 1:8): invalid value for bytes field key: "*")"},
+       {R"({"key":"Zm9=="})", R"(proto: (line 1:8): invalid value for bytes field key: "Zm9==")"},
+       {R"({"key":"Zm_/"})", R"(proto: (line 1:8): invalid value for bytes field key: "Zm_/")"},
+       {R"({"limit":1.5})", "proto: (line 1:10): invalid value for int64 field limit: 1.5"},
+       {R"({"limit":" 1"})", R"(proto: (line 1:10): invalid value for int64 field limit: " 1")"},
+       {R"({"limit":"01"})", R"(proto: (line 1:10): invalid value for int64 field limit: "01")"},
+       {R"({"limit":9223372036854775808})",
+        "proto: (line 1:10): invalid value for int64 field limit: 9223372036854775808"},
+       {R"({"limit":{}})", "proto: (line 1:10): invalid value for int64 field limit: {"},
+       {R"({"sort_order":true})",
+        "proto: (line 1:15): invalid value for enum field sortOrder: true"},
+       {R"({"bogus":"\ud800"})", "proto: unexpected EOF"},
+       {R"({"bogus":"\ud800\u1234"})",
+        R"(proto: syntax error (line 1:10): invalid escape code "\\u1234" in string)"},
+       {"{\"key\":\"\xff\"}", "proto: syntax error (line 1:8): invalid UTF-8 in string"}});
+  ExpectRefused(
+      "etcdserverpb.TxnRequest",
+      {{R"({"success":[null]})", "proto: syntax error (line 1:13): unexpected token null"},
+       {R"({"success":{}})", "proto: syntax error (line 1:12): unexpected token {"},
+       {R"({"success":[{"requestPut":{},"requestRange":{}}]})",
+        "proto: (line 1:30): error parsing \"requestRange\", oneof "
+        "etcdserverpb.RequestOp.request is already set"}});
+  ExpectRefused("etcdserverpb.MemberAddRequest",
+                {{R"({"peerURLs":["http://a:1",null]})",
+                  "proto: (line 1:27): invalid value for string field peerURLs: null"}});
+  ExpectRefused(
+      "etcdserverpb.AlarmRequest",
+      {{R"({"memberID":-1})", "proto: (line 1:13): invalid value for uint64 field memberID: -1"}});
+}
+
+TEST(JsonTest, RefusesSyntaxInGosWords) {
+  ExpectRefused(
+      "etcdserverpb.RangeRequest",
+      {{R"({"key":"Zm9v",})", "invalid character '}' looking for beginning of object key string"},
+       {"{'key':1}", "invalid character '\\'' looking for beginning of object key string"},
+       {R"({"a":[{},]})", "invalid character ']' looking for beginning of value"},
+       {R"({"a":01})", "invalid character '1' after object key:value pair"},
+       {R"({"a":+1})", "invalid character '+' looking for beginning of value"},
+       {R"({"a":1.})", "invalid character '}' after decimal point in numeric literal"},
+       {R"({"a":-})", "invalid character '}' in numeric literal"},
+       {R"({"a":1e})", "invalid character '}' in exponent of numeric literal"},
+       {R"({"a":tru})", "invalid character '}' in literal true (expecting 'e')"},
+       {R"({"a" "b"})", "invalid character '\"' after object key"},
+       {R"({"a":[1 2]})", "invalid character '2' after array element"},
+       {R"({"a":"\x"})", "invalid character 'x' in string escape code"},
+       {R"({"a":"\u12x4"})", "invalid character 'x' in \\u hexadecimal character escape"},
+       {"{\"a\":\"\t\"}", "invalid character '\\t' in string literal"},
+       {"\xff", "invalid character 'ÿ' looking for beginning of value"},
+       {"\x80", "invalid character '\\u0080' looking for beginning of value"},
+       {R"({"key":)", "unexpected EOF"},
+       {"{\"a\":\"b", "unexpected EOF"}});
+}
+
+TEST(JsonTest, AcceptsWhatProtojsonAccepts) {
+  EXPECT_EQ(ParseRange(R"({"limit":1.0})").limit(), 1);
+  EXPECT_EQ(ParseRange(R"({"limit":"1e2"})").limit(), 100);
+  EXPECT_EQ(ParseRange(R"({"limit":100e-2})").limit(), 1);
+  EXPECT_EQ(ParseRange(R"({"limit":"0.05e2"})").limit(), 5);
+  EXPECT_EQ(ParseRange(R"({"limit":"1 x"})").limit(), 1);
+  EXPECT_EQ(ParseRange(R"({"limit":-0})").limit(), 0);
+  EXPECT_EQ(ParseRange(R"({"key":"Zm9v\n","serializable":null})").key(), "foo");
+  EXPECT_EQ(ParseRange(R"({"key":"Zm9"})").key(), "fo");
+  EXPECT_EQ(ParseRange(R"({"k\u0065y":"Y\u0051=="})").key(), "a");
+  EXPECT_EQ(ParseRange(R"({"":1,"key":"YQ==","x":1e999,"x":{"a":[1,{"a":1,"a":2}]}} x)").key(),
+            "a");
+  EXPECT_EQ(ParseRange(R"({"sort_order":"1"})").sort_order(), etcdserverpb::RangeRequest::NONE);
+  StatusOr<std::string> bytes =
+      JsonToBytes("etcdserverpb.DowngradeRequest", R"({"version":"\ud83d\ude00\"\\\/\b\u00fc"})");
+  ASSERT_TRUE(bytes.ok());
+  EXPECT_EQ(bytes->substr(2), "\xF0\x9F\x98\x80\"\\/\b\xC3\xBC");
+}
+
+std::string NestedTxn(int depth) {
+  std::string json = R"({"success":[{"request_put":{"key":"YQ=="}}]})";
+  for (int i = 0; i < depth; ++i) {
+    json = R"({"success":[{"request_txn":)" + json + "}]}";
+  }
+  return json;
+}
+
+TEST(JsonTest, ReadsAndPrintsTxnsAsDeepAsAServerTakesThem) {
+  const std::string json = NestedTxn(127);
+  StatusOr<std::string> bytes = JsonToBytes("etcdserverpb.TxnRequest", json);
+  ASSERT_TRUE(bytes.ok());
+  EXPECT_EQ(*BytesToJson("etcdserverpb.TxnRequest", *bytes), json);
+  // Deeper ones are the server's to refuse, up to what Go reads of JSON.
+  EXPECT_TRUE(JsonToBytes("etcdserverpb.TxnRequest", NestedTxn(3332)).ok());
+  ExpectRefused("etcdserverpb.TxnRequest",
+                {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});
+}
+
+TEST(JsonTest, PrintsProtoNamesWithoutDefaults) {
+  etcdserverpb::RangeResponse response;
+  response.mutable_header()->set_cluster_id(14841639068965178418u);
+  mvccpb::KeyValue* kv = response.add_kvs();
+  kv->set_key("foo");
+  kv->set_create_revision(2);
+  response.set_count(1);
+  StatusOr<std::string> json =
+      BytesToJson("etcdserverpb.RangeResponse", response.SerializeAsString());
+  ASSERT_TRUE(json.ok());
+  EXPECT_EQ(*json, R"({"header":{"cluster_id":"14841639068965178418"},)"
+                   R"("kvs":[{"key":"Zm9v","create_revision":"2"}],"count":"1"})");
+}
+
+TEST(JsonTest, PrintsHashesAsNumbersAndEmptyMessagesAsObjects) {
+  etcdserverpb::HashKVResponse hash;
+  hash.set_hash(3305255506u);
+  hash.set_compact_revision(-1);
+  EXPECT_EQ(*BytesToJson("etcdserverpb.HashKVResponse", hash.SerializeAsString()),
+            R"({"hash":3305255506,"compact_revision":"-1"})");
+  etcdserverpb::StatusResponse status;
+  status.mutable_downgradeinfo();
+  EXPECT_EQ(*BytesToJson("etcdserverpb.StatusResponse", status.SerializeAsString()),
+            R"({"downgradeInfo":{}})");
+}
+
+TEST(JsonTest, EveryMethodsMessagesAreKnown) {
+  for (const rpc::Method& method : rpc::AllMethods()) {
+    EXPECT_TRUE(JsonToBytes(method.request_type, "{}").ok()) << method.request_type;
+    EXPECT_TRUE(BytesToJson(method.response_type, "").ok()) << method.response_type;
+  }
+}
+
+TEST(JsonTest, ErrorsCarryCodeAndMessage) {
+  EXPECT_EQ(StatusJson(rpc::Code::kInvalidArgument, "etcdserver: key is not provided"),
+            R"({"code":3,"message":"etcdserver: key is not provided"})");
+  EXPECT_EQ(HttpStatus(rpc::Code::kOutOfRange), 400);
+  EXPECT_EQ(HttpStatus(rpc::Code::kCancelled), 499);
+  EXPECT_EQ(HttpStatus(rpc::Code::kUnimplemented), 501);
+  EXPECT_EQ(HttpStatus(rpc::Code::kUnavailable), 503);
+  EXPECT_EQ(HttpStatus(rpc::Code::kDeadlineExceeded), 504);
+}
+
+TEST(DocumentSplitterTest, CutsABodyTheSameHoweverItArrives) {
+  const std::string body = "  {\"a\":\"}\\\"{\"} {\"b\":[{}]}\n{}  ";
+  const std::vector<std::string> wanted = {R"({"a":"}\"{"})", R"({"b":[{}]})", "{}"};
+  for (size_t cut = 0; cut <= body.size(); ++cut) {
+    DocumentSplitter splitter(1000);
+    std::vector<std::string> found;
+    for (const std::string& piece : {body.substr(0, cut), body.substr(cut)}) {
+      splitter.Add(piece);
+      while (std::optional<std::string> document = splitter.Next()) {
+        found.push_back(*document);
+      }
+    }
+    EXPECT_EQ(found, wanted) << "cut at " << cut;
+    EXPECT_FALSE(splitter.pending());
+  }
+}
+
+TEST(DocumentSplitterTest, StopsAtTheFirstByteThatIsNoJson) {
+  DocumentSplitter splitter(1000);
+  splitter.Add("{} 12 \"a\" {x {}");
+  for (const std::string_view wanted : {"{}", "12", "\"a\""}) {
+    EXPECT_EQ(splitter.Next(), wanted);
+  }
+  EXPECT_FALSE(splitter.Next().has_value());
+  EXPECT_EQ(splitter.error(), "invalid character 'x' looking for beginning of object key string");
+  splitter.Add("{}");
+  EXPECT_FALSE(splitter.Next().has_value());
+  EXPECT_FALSE(splitter.End().has_value());
+}
+
+TEST(DocumentSplitterTest, TheEndOfTheBodyEndsANumber) {
+  DocumentSplitter splitter(1000);
+  splitter.Add(" 12");
+  EXPECT_FALSE(splitter.Next().has_value());
+  EXPECT_EQ(splitter.End(), "12");
+  EXPECT_FALSE(splitter.pending());
+}
+
+TEST(DocumentSplitterTest, TellsOfADocumentThatDidNotEnd) {
+  DocumentSplitter splitter(8);
+  splitter.Add("{\"a\":1");
+  EXPECT_FALSE(splitter.Next().has_value());
+  EXPECT_TRUE(splitter.pending());
+  EXPECT_FALSE(splitter.too_long());
+  splitter.Add("1111");
+  EXPECT_TRUE(splitter.too_long());
+}
+
+TEST(QueryTest, DecodesNamesAndValues) {
+  const Query query("exclude=NOSPACE&exclude=a%2Fb+c&verbose&=x&&z=");
+  EXPECT_EQ(query.All("exclude"), (std::vector<std::string>{"NOSPACE", "a/b c"}));
+  EXPECT_TRUE(query.Has("verbose"));
+  EXPECT_FALSE(query.Has("exclud"));
+  EXPECT_EQ(query.First("z"), "");
+}
+
+}  // namespace
+}  // namespace mainstay::http

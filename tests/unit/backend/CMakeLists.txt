@@ -1,1 +1,0 @@
-mainstay_test(backend_test SRCS memtable_test.cc record_log_test.cc DEPS backend env sim_disk)

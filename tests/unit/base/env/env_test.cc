@@ -1,0 +1,329 @@
+// Goal: the POSIX seams keep their contracts.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <sys/resource.h>
+
+#include <atomic>
+#include <cstdlib>
+#include <filesystem>
+#include <latch>
+#include <optional>
+#include <thread>
+#include <vector>
+
+#include "base/env/executor.h"
+#include "base/env/file_system.h"
+#include "base/env/this_thread.h"
+
+namespace mainstay {
+namespace {
+
+class FileSystemTest : public testing::Test {
+ protected:
+  FileSystemTest() {
+    std::string name = testing::TempDir() + "mainstay-env-XXXXXX";
+    dir_ = mkdtemp(name.data());
+  }
+  ~FileSystemTest() override { std::filesystem::remove_all(dir_); }
+  FileSystem& fs_ = PosixFileSystem();
+  std::string dir_;
+};
+
+TEST_F(FileSystemTest, WriteReadTruncate) {
+  auto file = fs_.Open(dir_ + "/a", OpenMode::kCreate);
+  ASSERT_TRUE(file.ok());
+  ASSERT_TRUE((*file)->WriteAt(4, "data").ok());
+  ASSERT_TRUE((*file)->DataSync().ok());
+  std::string out;
+  ASSERT_TRUE((*file)->ReadAt(0, 100, &out).ok());
+  EXPECT_EQ(out, std::string_view("\0\0\0\0data", 8));
+  ASSERT_TRUE((*file)->Preallocate(100).ok());
+  EXPECT_EQ((*file)->Size().value(), 100u);
+  ASSERT_TRUE((*file)->Truncate(6).ok());
+  EXPECT_EQ((*file)->Size().value(), 6u);
+}
+
+TEST_F(FileSystemTest, OpenModes) {
+  EXPECT_TRUE(absl::IsNotFound(fs_.Open(dir_ + "/a", OpenMode::kRead).status()));
+  EXPECT_TRUE(fs_.Open(dir_ + "/a", OpenMode::kCreate).ok());
+  EXPECT_TRUE(absl::IsAlreadyExists(fs_.Open(dir_ + "/a", OpenMode::kCreate).status()));
+  EXPECT_TRUE(fs_.Open(dir_ + "/a", OpenMode::kCreateOrOpen).ok());
+}
+
+TEST_F(FileSystemTest, AtomicWriteReplaces) {
+  ASSERT_TRUE(WriteFileAtomically(fs_, dir_ + "/a", "old and long").ok());
+  ASSERT_TRUE(WriteFileAtomically(fs_, dir_ + "/a", "new").ok());
+  EXPECT_EQ(ReadWholeFile(fs_, dir_ + "/a", 100).value(), "new");
+  EXPECT_THAT(fs_.List(dir_).value(), testing::ElementsAre("a"));
+}
+
+// The blocks of a large file are freed by a thread of their own, piece by piece: never under a
+// reader.
+TEST_F(FileSystemTest, ARemovedFileIsWholeForWhoeverHasItOpen) {
+  const std::string path = dir_ + "/a";
+  const std::string text(40 << 20, 'x');
+  {
+    auto file = fs_.Open(path, OpenMode::kCreate);
+    ASSERT_TRUE((*file)->WriteAt(0, text).ok());
+  }
+  auto reader = fs_.Open(path, OpenMode::kRead);
+  const auto descriptors = [&path] {
+    int count = 0;
+    for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
+      std::error_code gone_meanwhile;
+      count += std::filesystem::read_symlink(entry, gone_meanwhile) == path + " (deleted)";
+    }
+    return count;
+  };
+  ASSERT_TRUE(fs_.Remove(path).ok());
+  EXPECT_FALSE(fs_.Exists(path));
+  while (descriptors() > 1) {
+  }
+  std::string out;
+  ASSERT_TRUE((*reader)->ReadAt(0, text.size(), &out).ok());
+  EXPECT_TRUE(out == text);
+  reader->reset();
+  while (descriptors() > 0) {
+  }
+}
+
+TEST(ThisThreadTest, ShortTurnsLeaveThePriorityAsItIs) {
+  std::thread([] {
+    SetNice(3);
+    UseShortTimeSlice();
+    EXPECT_EQ(getpriority(PRIO_PROCESS, 0), 3);
+  }).join();
+}
+
+TEST_F(FileSystemTest, LockIsExclusive) {
+  auto first = fs_.Lock(dir_ + "/lock");
+  ASSERT_TRUE(first.ok());
+  EXPECT_TRUE(absl::IsUnavailable(fs_.Lock(dir_ + "/lock").status()));
+  *first = nullptr;
+  EXPECT_TRUE(fs_.Lock(dir_ + "/lock").ok());
+}
+
+class CountingTask : public Task {
+ public:
+  bool RunOnce() override {
+    const int wanted = wanted_.load();
+    if (done_.load() == wanted) {
+      return false;
+    }
+    done_.store(wanted);
+    done_.notify_all();
+    return true;
+  }
+  std::atomic<int> wanted_{0};
+  std::atomic<int> done_{0};
+};
+
+TEST(ThreadExecutorTest, NoWakeIsLost) {
+  CountingTask task;
+  auto executor = NewThreadExecutor(SystemClock());
+  auto handle = executor->Start("counting", task);
+  for (int i = 1; i <= 20000; ++i) {
+    task.wanted_.store(i);
+    handle->Wake();
+    for (int seen = task.done_.load(); seen < i; seen = task.done_.load()) {
+      task.done_.wait(seen);
+    }
+  }
+}
+
+// Says on which thread it ran last, and never runs on two at a time.
+class PlacedTask : public Task {
+ public:
+  explicit PlacedTask(Cost cost) : cost_(cost) {}
+  bool RunOnce() override {
+    EXPECT_EQ(inside_.exchange(true), false);
+    const int asked = asked_.load();
+    const bool any = asked != done_.load();
+    if (any) {
+      place_.store(std::this_thread::get_id());
+      done_.store(asked);
+      done_.notify_all();
+    }
+    inside_.store(false);
+    return any;
+  }
+  Cost cost() const override { return cost_; }
+  void Ask(TaskHandle& handle) {
+    ++asked_;
+    handle.Wake();
+  }
+  void Await(int count) {
+    for (int seen = done_.load(); seen < count; seen = done_.load()) {
+      done_.wait(seen);
+    }
+  }
+  bool ran_here() const { return place_.load() == std::this_thread::get_id(); }
+
+ private:
+  const Cost cost_;
+  std::atomic<bool> inside_{false};
+  std::atomic<int> asked_{0}, done_{0};
+  std::atomic<std::thread::id> place_;
+};
+
+TEST(LendingTest, WhatIsLongRunsOnItsOwnThread) {
+  PlacedTask task(Cost::kUnbounded);
+  auto executor = NewThreadExecutor(SystemClock());
+  auto handle = executor->Start("long", task);
+  for (int i = 1; i <= 100; ++i) {
+    {
+      const InlineRunner inline_runner;
+      task.Ask(*handle);
+    }
+    task.Await(i);
+    EXPECT_FALSE(task.ran_here());
+  }
+}
+
+// Most rounds find the task asleep; one that does not is the thread's own affair.
+TEST(LendingTest, WhatIsShortRunsHereWhileItsThreadSleeps) {
+  PlacedTask task(Cost::kCpuOnly);
+  auto executor = NewThreadExecutor(SystemClock());
+  auto handle = executor->Start("short", task);
+  int here = 0;
+  for (int i = 1; i <= 2000; ++i) {
+    {
+      const InlineRunner inline_runner;
+      task.Ask(*handle);
+    }
+    task.Await(i);
+    here += task.ran_here() ? 1 : 0;
+  }
+  EXPECT_GT(here, 0);
+}
+
+TEST(LendingTest, WhatMayWaitRunsHereOnlyIfAnotherStandsIn) {
+  struct Ready : InlineRunner::Standby {
+    bool TakeOver() override {
+      alone = there;
+      return there;
+    }
+    void GiveBack() override { alone = false; }
+    bool there = false, alone = false;
+  } standby;
+  PlacedTask task(Cost::kMayBlock);
+  auto executor = NewThreadExecutor(SystemClock());
+  auto handle = executor->Start("may wait", task);
+  int done = 0, here = 0;
+  const auto ask = [&] {
+    {
+      const InlineRunner inline_runner;
+      task.Ask(*handle);
+    }
+    task.Await(++done);
+    here += task.ran_here() ? 1 : 0;
+  };
+  for (int i = 0; i < 100; ++i) {
+    ask();
+  }
+  EXPECT_EQ(here, 0);
+  std::thread([&] {
+    InlineRunner::SetStandby(&standby);
+    for (int i = 0; i < 100; ++i) {
+      ask();
+    }
+    EXPECT_EQ(here, 0);
+    standby.there = true;
+    while (here == 0) {
+      ask();
+      EXPECT_FALSE(standby.alone);
+    }
+  }).join();
+}
+
+TEST(LendingTest, WhoeverWantsMoreAndMoreIsSentHome) {
+  struct Greedy : InlineTask, std::enable_shared_from_this<Greedy> {
+    void RunInline() override {
+      ++runs;
+      EXPECT_TRUE(InlineRunner::Offer(shared_from_this(), Cost::kCpuOnly));
+    }
+    void RunOnOwnThread() override { ++sent_home; }
+    int runs = 0, sent_home = 0;
+  };
+  const auto greedy = std::make_shared<Greedy>();
+  {
+    const InlineRunner inline_runner;
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));
+    EXPECT_TRUE(InlineRunner::Offer(greedy, Cost::kCpuOnly));  // once is enough
+    EXPECT_EQ(greedy->runs, 0);
+  }
+  EXPECT_EQ(greedy->runs, InlineRunner::kRunsMax);
+  EXPECT_EQ(greedy->sent_home, 1);
+  EXPECT_FALSE(InlineRunner::Offer(greedy, Cost::kCpuOnly)) << "nobody lends itself here";
+}
+
+TEST(LendingTest, WhoHasWokenATaskLongAgoHoldsUpNobody) {
+  PlacedTask task(Cost::kCpuOnly);
+  auto executor = NewThreadExecutor(SystemClock());
+  auto handle = executor->Start("short", task);
+  for (int i = 0; i < 100; ++i) {
+    std::latch woken(1), hold(1);
+    std::thread slow([&] {
+      const InlineRunner inline_runner;
+      task.Ask(*handle);
+      woken.count_down();
+      hold.wait();
+    });
+    woken.wait();
+    task.Ask(*handle);
+    task.Await(2 * i + 2);
+    hold.count_down();
+    slow.join();
+  }
+}
+
+// Each task wakes the next one, half of the callers lend themselves, and tasks come and go.
+TEST(LendingTest, NothingIsLostAmongManyWhoLend) {
+  auto executor = NewThreadExecutor(SystemClock());
+  for (int round = 0; round < 20; ++round) {
+    PlacedTask first(Cost::kCpuOnly), second(Cost::kCpuOnly);
+    auto first_handle = executor->Start("first", first);
+    auto second_handle = executor->Start("second", second);
+    std::vector<std::thread> callers;
+    for (int caller = 0; caller < 4; ++caller) {
+      callers.emplace_back([&, lends = caller % 2 == 0] {
+        for (int i = 0; i < 500; ++i) {
+          std::optional<InlineRunner> inline_runner;
+          if (lends) {
+            inline_runner.emplace();
+          }
+          first.Ask(*first_handle);
+          second.Ask(*second_handle);
+        }
+      });
+    }
+    for (std::thread& caller : callers) {
+      caller.join();
+    }
+    first.Await(2000);
+    second.Await(2000);
+  }
+}
+
+TEST(ThreadPoolTest, RunsWhatItTookAndRefusesWhenFull) {
+  std::latch hold(1);
+  std::atomic<int> ran{0};
+  {
+    auto pool = NewThreadPool("bg", 1, 2);
+    std::latch started(1);
+    ASSERT_TRUE(pool->TrySubmit([&] {
+      started.count_down();
+      hold.wait();
+      ++ran;
+    }));
+    started.wait();
+    EXPECT_TRUE(pool->TrySubmit([&] { ++ran; }));
+    EXPECT_TRUE(pool->TrySubmit([&] { ++ran; }));
+    EXPECT_FALSE(pool->TrySubmit([&] { ++ran; }));
+    hold.count_down();
+  }
+  EXPECT_EQ(ran, 3);
+}
+
+}  // namespace
+}  // namespace mainstay

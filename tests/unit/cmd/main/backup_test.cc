@@ -1,0 +1,616 @@
+// The parts of backups that need a chosen clock or forged bytes. tests/integration/backup has the rest.
+#include <algorithm>
+#include <chrono>
+#include <cstdlib>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+
+#include "base/common/coding.h"
+#include "base/env/file_system.h"
+#include "member/backup/backup_lease.h"
+#include "member/backup/catalog.h"
+#include "member/backup/crypto.h"
+#include "member/backup/placement.h"
+#include "member/backup/rebuild.h"
+#include "member/backup/redact.h"
+#include "member/backup/retention.h"
+#include "member/backup/s3_protocol.h"
+#include "member/backup/settings.h"
+#include "member/backup/wal_archiver.h"
+#include "member/request/entry_codec.h"
+#include "member/request/request_kinds.h"
+#include "store/backend/backend.h"
+
+namespace mainstay::backup {
+namespace {
+
+using namespace std::chrono_literals;
+using server::RequestKind;
+using testing::HasSubstr;
+using testing::Not;
+
+// An hourly backup with a piece before it, pruned each time.
+struct HourlyBackups {
+  void Run(int hours) {
+    for (int i = 0; i < hours; ++i) {
+      time += 1h;
+      index += 10;
+      pieces.push_back({series, index + 1, time, 0, index - 8});
+      backups.push_back({series, index, time, static_cast<int64_t>(index)});
+      const Expired expired = FindExpired(retention, backups, pieces);
+      for (const Label& label : expired.backups) {
+        std::erase(backups, label);
+      }
+      for (const Label& label : expired.pieces) {
+        std::erase(pieces, label);
+      }
+      const Label& oldest = pieces.front();
+      ASSERT_TRUE(std::any_of(backups.begin(), backups.end(), [&](const Label& base) {
+        return base.series == oldest.series && base.index + 1 >= oldest.first &&
+               base.index < oldest.index;
+      }));
+    }
+  }
+  Retention retention;
+  WallTime time = *ParseTimeText("2025-12-31T23:30:00Z");
+  uint32_t series = 1;
+  uint64_t index = 0;
+  std::vector<Label> backups{}, pieces{};
+};
+
+TEST(BackupRetentionTest, KeepsTheLastOfEachHourDayAndWeek) {
+  HourlyBackups h{*ParseRetention("24h 7d 4w", "1h")};
+  h.Run(31 * 24);
+  ASSERT_EQ(h.backups.size(), 32u);
+  size_t at = 0;
+  for (const int day : {11, 18, 25, 26, 27, 28, 29, 30}) {  // the first three are Sundays
+    EXPECT_EQ(TimeText(h.backups[at++].time), "2026-01-" + std::to_string(day) + "T23:30:00.000Z");
+  }
+  EXPECT_EQ(TimeText(h.backups[at].time), "2026-01-31T00:30:00.000Z");
+}
+
+TEST(BackupRetentionTest, TheLogKeepsItsBasesAndOutlivesJumpsOfTheClock) {
+  HourlyBackups h{*ParseRetention("1h", "7d")};
+  h.Run(10 * 24);
+  EXPECT_GE(h.pieces.size(), 7u * 24);
+  EXPECT_LE(h.pieces.size(), 8u * 24 + 1);
+  EXPECT_LE(h.backups.size(), 10u);
+  for (const auto jump : {100000h, -200000h}) {
+    h.time += jump;
+    h.Run(2);
+    EXPECT_GE(h.pieces.size(), 6u * 24);
+    EXPECT_EQ(h.backups.back().index, h.index);
+  }
+}
+
+TEST(BackupRetentionTest, AClusterThatStartedEmptyNeverPushesOutTheOldOne) {
+  HourlyBackups h{*ParseRetention("2h", "7h")};
+  h.Run(20);
+  const Label last = h.backups.back();
+  h.series = 2;
+  h.index = 0;
+  h.Run(100);
+  EXPECT_EQ(h.backups.front(), last);
+}
+
+TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
+  // The only backup of series 1 is as empty as the first one of series 2.
+  HourlyBackups h{*ParseRetention("2h", "7h")};
+  const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
+  h.series = 2;
+  h.Run(100);
+  h.backups.insert(h.backups.begin(), {backup, {2, 5, backup.time + 1min, 1}});
+  h.pieces.insert(h.pieces.begin(), writes);
+  const Expired expired = FindExpired(h.retention, h.backups, h.pieces);
+  EXPECT_THAT(expired.backups, Not(testing::Contains(backup)));
+  EXPECT_THAT(expired.pieces, Not(testing::Contains(writes)));
+}
+
+// ---- redaction
+
+std::string Field(uint32_t number, std::string_view bytes) {
+  std::string out;
+  AppendBytesField(&out, number, bytes);
+  return out;
+}
+
+raft::Entry RawEntry(std::string_view data) {
+  return {.term = Term(1), .index = Index(1), .data = Buffer::Copy(data)};
+}
+
+raft::Entry RequestEntry(RequestKind kind, std::string_view request, std::string_view user = "") {
+  const server::EntryHeader header{
+      .id = 7, .username = user, .auth_revision = user.empty() ? 0u : 3u, .wall_time_ns = 9};
+  return RawEntry(server::EncodeEntry(header, static_cast<uint32_t>(kind), request).view());
+}
+
+TEST(BackupRedactionTest, SecretsGoAndFingerprintsStay) {
+  const raft::Entry put = RequestEntry(RequestKind::kPut, Field(1, "key"));
+  const std::string put_bytes(put.data.view());
+  const raft::Entry change = RequestEntry(RequestKind::kAuthUserChangePassword,
+                                          Field(1, "u") + Field(2, "secret") + Field(3, "hash"));
+  const std::vector<std::pair<raft::Entry, std::string>> requests_left = {
+      {RequestEntry(RequestKind::kAuthenticate, Field(1, "u") + Field(3, "secret")), ""},
+      {RequestEntry(RequestKind::kAuthenticate, Field(1, "u") + Field(2, "secret")), ""},
+      {RequestEntry(RequestKind::kAuthUserAdd, Field(1, "u") + Field(2, "secret") + Field(3, "")),
+       Field(1, "u") + Field(3, "")},
+      {change, Field(1, "u") + Field(3, "hash")},
+      {RequestEntry(RequestKind::kRange, Field(1, "secret")), ""},
+      {RequestEntry(RequestKind::kPut, Field(1, "key") + Field(99, "secret")), Field(1, "key")},
+      {RawEntry(put_bytes + Field(30000, "secret")), Field(1, "key")},
+      {RawEntry(put_bytes + Field(100, Field(9, "secret"))), Field(1, "key")},   // in the header
+      {RawEntry(put_bytes + Field(1012, Field(3, "secret"))), Field(1, "key")},  // a second request
+      {RawEntry("secret, and not a request"), ""}};
+  for (const auto& [original, request] : requests_left) {
+    raft::Entry entry = original;
+    RedactEntries({&entry, 1}, false);
+    EXPECT_THAT(entry.data.view(), Not(HasSubstr("secret")));
+    EXPECT_EQ(Advance({}, {&entry, 1}), Advance({}, {&original, 1}));
+    server::DecodedEntry decoded;
+    ASSERT_TRUE(server::DecodeEntry(entry.data.view(), &decoded));
+    EXPECT_EQ(decoded.request, request);
+  }
+  raft::Entry unchanged = put;
+  RedactEntries({&unchanged, 1}, false);
+  EXPECT_EQ(unchanged, put);
+}
+
+TEST(BackupRedactionTest, AnonymousWritesGoOnlyWhileAuthenticationIsKnownToBeEnabled) {
+  const raft::Entry put = RequestEntry(RequestKind::kPut, Field(1, "key"));
+  const std::vector<raft::Entry> originals = {
+      put,
+      RequestEntry(RequestKind::kAuthDisable, ""),
+      put,
+      RequestEntry(RequestKind::kPut, Field(1, "key"), "root"),
+      RequestEntry(RequestKind::kLeaseRevoke,
+                   "\x08\x01"),  // as a leader that runs etcd 3.5 writes it
+      RequestEntry(RequestKind::kAuthDisable, "", "root"),
+      put};
+  std::vector<raft::Entry> entries = originals;
+  EXPECT_FALSE(RedactEntries(entries, true));
+  for (size_t i = 0; i < entries.size(); ++i) {
+    EXPECT_EQ(entries[i] == originals[i], i > 2) << i;
+  }
+  EXPECT_THAT(entries[2].data.view(), Not(HasSubstr("key")));
+  // This is the header for a certificate without a common name.
+  raft::Entry nameless =
+      RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
+                                   static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
+                   .view());
+  RedactEntries({&nameless, 1}, true);
+  EXPECT_THAT(nameless.data.view(), Not(HasSubstr("key")));
+}
+
+// ---- the choice between histories
+
+// A history of cluster 1 that was alive from hour `id` to hour `id` + 1/2.
+StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
+  const WallTime began = std::chrono::hours(id);
+  const History history{id, parent != nullptr ? parent->id : 0,
+                        parent != nullptr ? HistoryStart::kRestored : HistoryStart::kBootstrapped,
+                        first};
+  return {.dir = {ClusterId(1), id},
+          .id = id,
+          .record = HistoryRecord{history, "m", parent != nullptr ? parent->last_seen : 0h},
+          .backups = {{1, 5, began, first}},
+          .highest_revision = highest,
+          .last_seen = began + 30min};
+}
+
+// Returns the chosen history's ID, or 0 if the choice is refused.
+uint64_t Chosen(const Catalog& catalog, const Moment& moment, const HistoryFilter& filter = {}) {
+  const StatusOr<HistoryChoice> choice = ChooseHistory(catalog, filter, moment);
+  return choice.ok() ? choice->history->id : 0;
+}
+
+TEST(BackupCatalogTest, ALineageIsFollowedToTheHistoryThatHasTheMoment) {
+  const StoredHistory first = Stored(1, nullptr, 1, 50), second = Stored(2, &first, 1020, 1090);
+  const Catalog catalog = {second, Stored(3, &second, 1080, 1200), first};
+  EXPECT_EQ(Chosen(catalog, {}), 3u);
+  EXPECT_EQ(Chosen(catalog, {.time = 1h + 10min}), 1u);
+  EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
+  EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
+  EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
+  EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);  // Two histories have it.
+  EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
+  EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
+  EXPECT_EQ(Chosen(catalog, {}, {.history = 9}), 0u);
+}
+
+TEST(BackupCatalogTest, WithoutAProvenLineageTheOperatorChooses) {
+  const StoredHistory parent = Stored(1, nullptr, 1, 50), child = Stored(2, &parent, 50, 60);
+  StoredHistory still_running = parent, without_backup = child;
+  still_running.last_seen += 1ms;
+  without_backup.backups.clear();
+  for (const Catalog& catalog :
+       {Catalog{parent, Stored(2, nullptr, 1, 99)}, Catalog{still_running, child},
+        Catalog{parent, child, Stored(3, &parent, 40, 45)}, Catalog{parent, without_backup}}) {
+    EXPECT_THAT(Message(ChooseHistory(catalog, {}, {.confirmed = true}).status()),
+                testing::AllOf(HasSubstr("0000000000000002 in"), HasSubstr("--history ID")));
+    EXPECT_EQ(Chosen(catalog, {}, {.history = 1}), 1u);
+  }
+}
+
+TEST(BackupCatalogTest, ABumpPassesEveryHistoryThatIsNotProvablyUnrelated) {
+  const StoredHistory own = Stored(1, nullptr, 1, 50);
+  Catalog catalog = {own, Stored(2, &own, 1020, 1090), Stored(3, nullptr, 1, 7000)};
+  EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
+  catalog[2].dir.cluster = ClusterId(2);
+  EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 1090);
+  catalog[2].record->history.start = HistoryStart::kRestored;  // from a file of unknown origin
+  EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
+  catalog[2].error = Unavailable("EIO");
+  EXPECT_FALSE(HighestRelatedRevision(catalog, catalog[0]).ok());
+  EXPECT_EQ(BumpAbove(20, 20, 1000), 1000u);
+  EXPECT_EQ(BumpAbove(20, 520, 1000), 1000u);
+  EXPECT_EQ(BumpAbove(20, 521, 1000), 2000u);
+  EXPECT_EQ(BumpAbove(20, 21, 1), 2u);
+}
+
+TEST(BackupSettingsTest, BadValuesAreNamedAndNotQuoted) {
+  EXPECT_EQ(CheckSettings({.url = "s3://b/p/?endpoint=https://h:1&region=r&ca-file=/c"}), "");
+  for (const char* url : {"/hush", "file://hush", "s3://a:hush@b", "s3://b?secret=hush",
+                          "s3:///hush", "s3://b/../hush", "s3://b?endpoint=hush"}) {
+    EXPECT_THAT(CheckSettings({.url = url}),
+                testing::AllOf(HasSubstr("--backup-to"), testing::Not(HasSubstr("hush"))));
+  }
+  for (const char* keep : {"", "0h", "24", "h", "1y", "-1d", "1001w"}) {
+    EXPECT_THAT(CheckSettings({.keep = keep}), HasSubstr("--backup-keep must"));
+  }
+  EXPECT_THAT(CheckSettings({.every = 0s}), HasSubstr("--backup-every"));
+  EXPECT_THAT(CheckSettings({.keep_log = "99w"}), HasSubstr("raise --backup-log-every"));
+}
+
+// The example "GET Bucket Lifecycle" of the S3 API reference.
+TEST(S3ProtocolTest, SignsAsAmazonDocuments) {
+  S3Request request{.path = "/",
+                    .query = {{"lifecycle", ""}},
+                    .headers = {{"host", "examplebucket.s3.amazonaws.com"}}};
+  EXPECT_EQ(SignS3Request({"id", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1",
+                          *ParseTimeText("2013-05-24T00:00:00Z"), &request),
+            "/?lifecycle=");
+  EXPECT_THAT(request.headers["authorization"],
+              HasSubstr("fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543"));
+}
+
+TEST(S3ProtocolTest, XmlEntitiesCannotBeDeclared) {
+  EXPECT_EQ(ParseXml("<a><b>x&amp;y</b></a>")->First("/a/b"), "x&y");
+  EXPECT_FALSE(ParseXml("<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>").ok());
+}
+
+class BackupArchiveTest : public testing::Test, public Clock {
+ protected:
+  static std::string NewDir() {
+    std::string path = testing::TempDir() + "backup-XXXXXX";
+    EXPECT_NE(::mkdtemp(path.data()), nullptr);
+    EXPECT_EQ(WriteFileAtomically(PosixFileSystem(), path + "/key", std::string(64, 'a')),
+              Status());
+    return path;
+  }
+  ~BackupArchiveTest() override { EXPECT_EQ(PosixFileSystem().RemoveTree(dir_), Status()); }
+  MonoTime Now() const override { return now_; }
+  WallTime WallNow() const override { return now_; }
+
+  Label AddBackup(uint64_t index, WallTime time) { return AddBackup({1, index, time, 1}); }
+  Label AddBackup(const Label& label) {
+    const std::string name = archive_.SnapshotName(label);
+    const std::string frame = packer_.Pack(name, 0, "x");
+    EXPECT_EQ(target_->Put(name, frame), Status());
+    EXPECT_EQ(
+        archive_.WriteManifest(
+            {.label = label, .size = 1, .packed_size = frame.size(), .sha256 = Hex(Sha256Of("x"))}),
+        Status());
+    return label;
+  }
+  // Returns whether the member is on duty.
+  bool Round(Duty& duty, uint64_t member, bool offered = false) {
+    now_ += 2s;
+    EXPECT_EQ(duty.Read(), Status());
+    EXPECT_EQ(duty.Write({MemberId(member), offered}, [](const LogPoint&) { return true; }),
+              Status());
+    return duty.held();
+  }
+
+  MonoTime now_{0};
+  const std::string dir_ = NewDir();
+  const Packer packer_ = *Packer::Load(dir_ + "/key");
+  const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, absl::OkStatus);
+  Archive archive_{*target_, packer_, {ClusterId(1)}};
+};
+
+TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
+  const std::string frame = packer_.Pack("n", 1, "content");
+  const std::string document = packer_.Sign("n", R"({"a":1})");
+  EXPECT_EQ(*packer_.Unpack("n", 1, frame, 7), "content");
+  EXPECT_EQ((*packer_.Verify("n", document))["a"].Signed(), 1);
+  EXPECT_NE(frame, packer_.Pack("n", 1, "content"));
+  std::vector<std::string> forged = {
+      Packer().Pack("n", 1, "content"),  Packer().Sign("n", "{}"),
+      packer_.Pack("m", 1, "content"),   packer_.Pack("n", 2, "content"),
+      packer_.Pack("n", 1, "too large"), packer_.Sign("m", "{}")};
+  for (const std::string& whole : {frame, document}) {
+    for (size_t i = 0; i < whole.size(); ++i) {
+      forged.emplace_back(whole)[i] ^= 1;
+      forged.push_back(whole.substr(0, i));
+    }
+  }
+  for (const std::string& bytes : forged) {
+    EXPECT_TRUE(IsBadObject(packer_.Unpack("n", 1, bytes, 7).status()));
+    EXPECT_TRUE(IsBadObject(packer_.Verify("n", bytes).status()));
+  }
+}
+
+TEST_F(BackupArchiveTest, ForgedBackupsDoNotPushOutGoodOnes) {
+  AddBackup(1, 1h);
+  std::vector<Label> kept = {AddBackup(2, 2h), AddBackup(3, 3h)};
+  for (uint64_t index = 4; index < 8; ++index) {
+    kept.push_back({1, index, 9h, 1});
+    ASSERT_EQ(Archive(*target_, Packer(), {ClusterId(1)}).WriteManifest({.label = kept.back()}),
+              Status());
+  }
+  const Retention retention = *ParseRetention("1h", "0");
+  EXPECT_TRUE(absl::IsDataLoss(Prune(archive_, retention, {1, 99, 9h, 1})));
+  EXPECT_EQ(archive_.ListBackups()->size(), 7u);
+  EXPECT_EQ(Prune(archive_, retention, kept[1]), Status());
+  EXPECT_EQ(*archive_.ListBackups(), kept);
+}
+
+// A target whose first listing lacks the names that contain `hidden`.
+class ForgetfulTarget : public Target {
+ public:
+  ForgetfulTarget(Target& real, std::string hidden) : real_(real), hidden_(std::move(hidden)) {}
+  StatusOr<std::vector<std::string>> List(const std::string& folder,
+                                          const std::string& after) override {
+    MS_ASSIGN_OR_RETURN(std::vector<std::string> names, real_.List(folder, after));
+    if (!std::exchange(listed_, true)) {
+      std::erase_if(names, [this](const std::string& name) { return name.starts_with(hidden_); });
+    }
+    return names;
+  }
+  Status Put(const std::string& name, std::string bytes) override { return real_.Put(name, bytes); }
+  StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name, uint64_t bytes) override {
+    return real_.BeginUpload(name, bytes);
+  }
+  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
+    return real_.Get(name, offset, length);
+  }
+  Status Remove(const std::string& name) override { return real_.Remove(name); }
+  Status AbortUploads(const std::string& folder) override { return real_.AbortUploads(folder); }
+
+ private:
+  Target& real_;
+  const std::string hidden_;
+  bool listed_ = false;
+};
+
+TEST_F(BackupArchiveTest, ABackupThatIsMissedOrUnreadableOnceKeepsItsWal) {
+  const Label base = AddBackup(1, 1h);
+  ASSERT_EQ(archive_.WritePiece(
+                {.label = {1, 2, 2h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
+            Status());
+  AddBackup(3, 3h);
+  const Label newest = AddBackup(4, 4h);
+  const Retention retention = *ParseRetention("1h", "1d");
+  ForgetfulTarget forgetful(*target_, base.Text());
+  Archive stale(forgetful, packer_, archive_.dir());
+  EXPECT_EQ(Prune(stale, retention, newest), Status());
+  EXPECT_EQ(archive_.ListPieces({})->size(), 1u);
+  ASSERT_EQ(target_->Put(archive_.SnapshotName(base), ""), Status());
+  EXPECT_EQ(Prune(archive_, retention, newest), Status());
+  EXPECT_EQ(archive_.ListPieces({})->size(), 1u);
+}
+
+TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
+  const Label first = AddBackup(1, 1h);
+  ASSERT_EQ(archive_.WritePiece(
+                {.label = {1, 2, 2h, 101, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
+            Status());
+  AddBackup({2, 5, 3h, 1});
+  EXPECT_THAT(
+      Message(Rebuild(archive_, {}, dir_ + "/a").status()),
+      HasSubstr("reached revision 101; add --at latest for the later history, or --backup " +
+                first.Text()));
+  EXPECT_THAT(Rebuild(archive_, {.confirmed = true}, dir_ + "/b")->doubt, HasSubstr("lease"));
+}
+
+TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
+  AddBackup(1, 1h);
+  int files = 0;
+  const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
+    Duty duty(archive_, *this, 1s);
+    EXPECT_EQ(duty.Read(), Status());
+    EXPECT_EQ(duty.Write({.point = {index}, .revision = revision, .log_every = log_every},
+                         [](const LogPoint&) { return true; }),
+              Status());
+    return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
+  };
+  EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
+  EXPECT_EQ(doubt(3, 2, 0s), "");  // This cluster does not archive its WAL.
+  EXPECT_EQ(doubt(1, 1, 5s), "");
+  ASSERT_EQ(archive_.WritePiece(
+                {.label = {2, 9, 2h, 5, 9}, .before = {8}, .entries = {{Term(1), Index(9)}}}),
+            Status());
+  EXPECT_THAT(doubt(1, 1, 5s), HasSubstr("later WAL segments"));
+}
+
+// A member whose WAL is a list of puts. Members with different seeds have different requests.
+class FakeMember : public MemberSource {
+ public:
+  void Append(uint64_t seed, int count, size_t value_bytes = 1) {
+    for (int i = 0; i < count; ++i) {
+      const uint64_t index = wal.size() + 1;
+      wal.push_back({.term = Term(1),
+                     .index = Index(index),
+                     .data = server::EncodeEntry(
+                         {.id = seed * 1000 + index}, static_cast<uint32_t>(RequestKind::kPut),
+                         Field(1, "k") + Field(2, std::string(value_bytes, 'v')))});
+    }
+  }
+  Condition condition() const override { return {.sound = true}; }
+  History history() const override { return own_history; }
+  std::string member_names() const override { return "m"; }
+  Status CatchUp(const Proceed&) override { return absl::OkStatus(); }
+  server::PinnedState Pin() const override {
+    return {store_->View(), Index(wal.size()), Term(1), {}, nullptr, backend_, nullptr};
+  }
+  StatusOr<std::vector<raft::Entry>> ReadLog(Index from, Index to, size_t) const override {
+    MS_RETURN_IF_ERROR(read_error);
+    if (from.value() < first_index || from.value() > wal.size()) {
+      return NotFound("not in the WAL");
+    }
+    return std::vector(&wal[from.value() - 1], &wal[to.value() - 2] + 1);
+  }
+
+  History own_history;
+  std::vector<raft::Entry> wal;
+  uint64_t first_index = 1;
+  Status read_error;
+
+ private:
+  const std::shared_ptr<backend::Backend> backend_ = backend::NewMemoryBackend();
+  const std::unique_ptr<mvcc::Store> store_ = *mvcc::Store::Open(*backend_, {});
+};
+
+class BackupMemberTest : public BackupArchiveTest {
+ protected:
+  LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, absl::OkStatus); }
+  // Archives two entries of `member_` in the directory without a history ID.
+  void SetUp() override {
+    member_.Append(1, 2);
+    ASSERT_TRUE(shipper_.Resume(Head(), {}, false)->ready);
+    member_.Append(1, 2);
+    ASSERT_TRUE(*shipper_.Ship(Head(), {}, 1 << 20));
+  }
+  // Returns the directory that the member finds, and sets `waited_` if it does not do so at once.
+  HistoryDir Placed(MemberSource& member) {
+    Placement placement(*target_, packer_, member, ClusterId(1), *this, 1s);
+    std::optional<Place> place = *placement.Find(absl::OkStatus);
+    waited_ = !place;
+    now_ += 1min;
+    return (place ? place : *placement.Find(absl::OkStatus)).value().dir;
+  }
+
+  FakeMember member_;
+  LogShipper shipper_{archive_, member_};
+  bool waited_ = false;
+};
+
+TEST_F(BackupMemberTest, OnlyAnInheritedHistoryWithAProofContinuesAnOlderVersionsDirectory) {
+  member_.Append(1, 3);
+  for (const uint64_t id : {0u, 7u}) {
+    member_.own_history.id = id;
+    EXPECT_EQ(Placed(member_), archive_.dir());
+    EXPECT_FALSE(waited_);
+  }
+  const HistoryDir own{ClusterId(1), 7};
+  member_.own_history.start = HistoryStart::kForced;
+  EXPECT_EQ(Placed(member_), own);
+  member_.own_history.start = HistoryStart::kInherited;
+  member_.first_index = 6;
+  EXPECT_EQ(Placed(member_), own);
+  EXPECT_TRUE(waited_);  // Another member might have had the proof.
+}
+
+TEST_F(BackupMemberTest, AClusterWithoutAHistoryIdDoesNotTakeOverAnotherOnesDirectory) {
+  FakeMember other;
+  other.Append(2, 9);
+  EXPECT_NE(Placed(other), archive_.dir());
+  EXPECT_TRUE(waited_);
+}
+
+TEST_F(BackupMemberTest, AFailedReadOfTheWalLeavesNoGap) {
+  member_.Append(1, 2);
+  const LogHead head = Head();
+  member_.read_error = DataLoss("crc mismatch");
+  EXPECT_TRUE(absl::IsOutOfRange(shipper_.Ship(head, {}, 1 << 20).status()));
+  EXPECT_FALSE(shipper_.Resume(head, {}, false)->ready);
+  member_.read_error = Internal("EIO");
+  EXPECT_FALSE(shipper_.Resume(head, {}, true).ok());
+  member_.read_error = absl::OkStatus();
+  EXPECT_TRUE(shipper_.Resume(head, {}, true)->ready);
+  EXPECT_EQ(shipper_.series(), 1u);
+  EXPECT_EQ(shipper_.shipped_index(), 4u);
+}
+
+TEST_F(BackupMemberTest, AnEmptyListingDoesNotOverruleTheLease) {
+  Archive empty(*target_, packer_, {ClusterId(2)});
+  LogShipper shipper(empty, member_);
+  EXPECT_FALSE(shipper.Resume(Head(), {3, 4}, false)->ready);
+  EXPECT_TRUE(shipper.Resume(Head(), {3, 4}, true)->ready);
+  EXPECT_EQ(shipper.series(), 4u);
+}
+
+TEST_F(BackupMemberTest, AVeryLargeLastEntryLeavesNoGap) {
+  member_.Append(1, 1, 33 << 20);
+  ASSERT_TRUE(*shipper_.Ship(Head(), {}, 1 << 20));
+  EXPECT_TRUE(shipper_.Resume(Head(), {}, false)->ready);
+}
+
+TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLeaveAGap) {
+  Duty leader(archive_, *this, 4s), behind(archive_, *this, 4s);
+  const auto round_behind = [&] {
+    EXPECT_EQ(behind.Read(), Status());
+    EXPECT_EQ(behind.Write({.member = MemberId(2), .offered = true, .gap = true},
+                           [](const LogPoint&) { return true; }),
+              Status());
+    return behind.held();
+  };
+  round_behind();
+  now_ += 1min;
+  round_behind();
+  EXPECT_TRUE(round_behind());
+  Round(leader, 1, /*offered=*/true);
+  for (int i = 0; i < 10; ++i) {
+    EXPECT_TRUE(Round(leader, 1, /*offered=*/true));
+    EXPECT_FALSE(round_behind());
+  }
+}
+
+TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
+  const auto error = [this](WallTime time, const char* file) {
+    return std::string(Message(Rebuild(archive_, {.time = time}, dir_ + file).status()));
+  };
+  AddBackup(1, 5h);
+  ASSERT_EQ(archive_.WritePiece(
+                {.label = {1, 2, 1h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
+            Status());
+  EXPECT_THAT(error(6h, "/a"), HasSubstr("a clock went back after revision 1"));
+  AddBackup(2, 2h);
+  EXPECT_THAT(error(3h, "/b"), HasSubstr("a clock went back, so"));
+}
+
+TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
+  AddBackup(1, 1h);
+  const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
+  ASSERT_EQ(archive_.WritePiece({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
+            Status());
+  EXPECT_EQ(Rebuild(archive_, {.time = 1h + 5s}, dir_ + "/a").status(), Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(Rebuild(archive_, {.time = 2h}, dir_ + "/b").status()));
+}
+
+TEST_F(BackupArchiveTest, DutyMovesOnlyWhenItIsOfferedOrLapses) {
+  Duty a(archive_, *this, 4s), b(archive_, *this, 4s);
+  EXPECT_FALSE(Round(a, 1));  // a claim is not yet the duty
+  for (int i = 0; i < 10; ++i) {
+    EXPECT_TRUE(Round(a, 1));
+    EXPECT_FALSE(Round(b, 2));
+  }
+  EXPECT_TRUE(Round(a, 1, /*offered=*/true));
+  EXPECT_FALSE(Round(b, 2));
+  EXPECT_FALSE(Round(a, 1));
+  EXPECT_TRUE(Round(b, 2));
+  EXPECT_FALSE(Round(a, 1));
+  now_ += 14s;
+  EXPECT_FALSE(Round(a, 1));
+  EXPECT_TRUE(Round(a, 1));
+  EXPECT_FALSE(Round(b, 2));
+}
+
+}  // namespace
+}  // namespace mainstay::backup

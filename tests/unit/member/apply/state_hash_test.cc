@@ -1,0 +1,265 @@
+// Goal: members that applied the same have sums that grew alike, whatever they began with and
+// however
+//       their batches were cut; who differs is named only by a quorum.
+// Method: sums fed by hand with rows as apply writes them; verdicts over reports of made-up
+// members.
+#include "member/apply/state_hash.h"
+
+#include <gtest/gtest.h>
+
+#include <functional>
+
+#include "base/common/crc32c.h"
+#include "store/mvcc/rows.h"
+
+namespace mainstay::server {
+namespace {
+
+using Kind = HashVerdict::Kind;
+
+// What a put of `key` writes: the record, and the revision row that stands for it.
+void PutRows(backend::WriteBatch& batch, uint64_t revision, const std::string& key) {
+  const Revision id{static_cast<int64_t>(revision), 0};
+  const std::string record = key + " at " + std::to_string(revision);
+  static uint64_t address = 0;  // differs among members
+  mvcc::AddRecord(batch, &address, id, false, {.key = key}, record);
+}
+
+// Applies entries (from, to] of term 1, each a put.
+void Apply(StateHash& hash, uint64_t from, uint64_t to) {
+  for (uint64_t i = from + 1; i <= to; ++i) {
+    backend::WriteBatch batch;
+    PutRows(batch, i, "key" + std::to_string(i % 7));
+    hash.Add({Term(1), Index(i)}, batch, 0);
+  }
+}
+
+HashReport Report(uint64_t member, const StateHash& hash, bool votes = true) {
+  return {MemberId(member), votes, {.samples = hash.samples()}};
+}
+
+TEST(StateHashTest, OnlyWhatAnEntryWroteCounts) {
+  backend::WriteBatch one, two;
+  PutRows(one, 5, "a");
+  const size_t behind = one.count();
+  PutRows(one, 6, "b");  // the same batch
+  PutRows(two, 6, "b");  // a batch of its own
+  StateHash a, b;
+  a.Add({Term(1), Index(1)}, one, behind);
+  b.Add({Term(1), Index(1)}, two, 0);
+  EXPECT_EQ(a.samples(), b.samples());
+  // Another term, another value, another revision, one more row, a deletion.
+  const std::function<Term(backend::WriteBatch&)> others[] = {
+      [](backend::WriteBatch& batch) { return PutRows(batch, 6, "b"), Term(2); },
+      [](backend::WriteBatch& batch) { return PutRows(batch, 6, "c"), Term(1); },
+      [](backend::WriteBatch& batch) { return PutRows(batch, 7, "b"), Term(1); },
+      [](backend::WriteBatch& batch) {
+        PutRows(batch, 6, "b");
+        return backend::PutRow(batch, "members", "1", "x"), Term(1);
+      },
+      [](backend::WriteBatch& batch) {
+        return batch.Delete(mvcc::RevisionRowKey({6, 0}, false)), Term(1);
+      },
+  };
+  for (const auto& write : others) {
+    StateHash other;
+    backend::WriteBatch batch;
+    const Term term = write(batch);
+    other.Add({term, Index(1)}, batch, 0);
+    EXPECT_NE(a.samples(), other.samples()) << &write - others;
+  }
+}
+
+TEST(StateHashTest, TtlsOfLeasesMayDiffer) {
+  const auto grant = [](const std::string& id, const std::string& ttl) {
+    backend::WriteBatch batch;
+    backend::PutRow(batch, "lease", id, ttl);
+    StateHash hash;
+    hash.Add({Term(1), Index(1)}, batch, 0);
+    return hash.samples();
+  };
+  EXPECT_EQ(grant("1", "2 s"), grant("1", "5 s"));
+  EXPECT_NE(grant("1", "2 s"), grant("2", "2 s"));
+}
+
+TEST(StateHashTest, SamplesGetRarerWithAge) {
+  StateHash hash;
+  Apply(hash, 0, 10000);
+  std::vector<uint64_t> indexes;
+  for (const HashSample& sample : hash.samples()) {
+    indexes.push_back(sample.index.value());
+  }
+  EXPECT_EQ(indexes,
+            (std::vector<uint64_t>{0, 4096, 8192, 9536, 9600, 9664, 9728, 9792, 9856, 9920, 9984,
+                                   9993, 9994, 9995, 9996, 9997, 9998, 9999, 10000}));
+}
+
+TEST(StateHashTest, FactsTravel) {
+  const StateFacts facts{{{Index(1), 5}, {Index(2), ~uint64_t{0}}}, {{7, -1, 20}, {8, 20, 30}}};
+  const std::string bytes = EncodeFacts(facts);
+  const std::optional<StateFacts> decoded = DecodeFacts(bytes);
+  ASSERT_TRUE(decoded);
+  EXPECT_EQ(decoded->samples, facts.samples);
+  ASSERT_EQ(decoded->compactions.size(), 2u);
+  EXPECT_EQ(decoded->compactions[0].hash, 7u);
+  EXPECT_EQ(decoded->compactions[0].compact_revision, -1);
+  EXPECT_EQ(decoded->compactions[1].hash_revision, 30);
+
+  for (size_t size = 0; size < bytes.size(); ++size) {
+    const bool whole = size == bytes.size() - 24 || size == bytes.size() - 48;
+    EXPECT_EQ(DecodeFacts(bytes.substr(0, size)).has_value(), whole) << size;
+  }
+  std::string other = bytes;
+  ++other[7];  // another version
+  EXPECT_FALSE(DecodeFacts(other));
+  other = bytes;
+  other[23] = 2;  // indexes that do not ascend
+  EXPECT_FALSE(DecodeFacts(other));
+  other = bytes;
+  other[8] = 1;  // more samples than bytes
+  EXPECT_FALSE(DecodeFacts(other));
+}
+
+// Bytes that rotted where no entry looks: the comparison at compactions finds them.
+TEST(StateHashTest, ACompactionIsVotedOnToo) {
+  const StateFacts own{{}, {{1, 10, 20}, {5, 20, 30}}};
+  const auto report = [](uint64_t member, uint32_t hash, int64_t watermark = 20,
+                         bool votes = true) {
+    return HashReport{MemberId(member), votes, {{}, {{hash, watermark, 30}}}};
+  };
+  const HashReport against[] = {report(2, 6), report(3, 6)};
+  EXPECT_EQ(OutvotedAtCompaction(own, against, 2), 30);
+  EXPECT_EQ(OutvotedAtCompaction(own, {against, 1}, 2), std::nullopt);
+  const HashReport apart[] = {report(2, 6), report(3, 7)};
+  EXPECT_EQ(OutvotedAtCompaction(own, apart, 2), std::nullopt);
+  const HashReport other_watermark[] = {report(2, 6), report(3, 6, 10)};
+  EXPECT_EQ(OutvotedAtCompaction(own, other_watermark, 2), std::nullopt);
+  const HashReport learner[] = {report(2, 6), report(3, 6, 20, /*votes=*/false)};
+  EXPECT_EQ(OutvotedAtCompaction(own, learner, 2), std::nullopt);
+}
+
+TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
+  StateHash never_stopped, before;
+  Apply(never_stopped, 0, 5000);
+  Apply(before, 0, 4500);
+  // A crash: the store stands at 4500, and the log is replayed from there.
+  StateHash after(backend::AppliedMark{Index(4500), Term(1), before.notes()});
+  Apply(after, 4500, 5000);
+  EXPECT_EQ(after.notes(), never_stopped.notes());
+  const HashReport reports[] = {Report(1, never_stopped), Report(2, after),
+                                Report(3, never_stopped)};
+  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+
+  // What went wrong just before the restart is still found behind it.
+  StateHash wrong = before;
+  backend::WriteBatch batch;
+  PutRows(batch, 4501, "another key");
+  wrong.Add({Term(1), Index(4501)}, batch, 0);
+  StateHash restarted(backend::AppliedMark{Index(4501), Term(1), wrong.notes()});
+  Apply(restarted, 4501, 5000);
+  const HashReport found[] = {Report(1, never_stopped), Report(2, restarted),
+                              Report(3, never_stopped)};
+  const HashVerdict verdict = JudgeHashes(found, 2);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
+  EXPECT_EQ(verdict.after, Index(4096));
+}
+
+// A store that came as a snapshot, from an etcd or from a version that kept no sum.
+TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
+  StateHash old, fresh(backend::AppliedMark{Index(777), Term(1)});
+  Apply(old, 0, 900);
+  Apply(fresh, 777, 900);
+  EXPECT_NE(old.notes(), fresh.notes());
+  HashReport reports[] = {Report(1, old), Report(2, fresh), Report(3, old)};
+  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+  backend::WriteBatch batch;
+  PutRows(batch, 901, "x");
+  fresh.Add({Term(1), Index(901)}, batch, 0);
+  Apply(old, 900, 901);
+  reports[0] = Report(1, old);
+  reports[1] = Report(2, fresh);
+  reports[2] = Report(3, old);
+  const HashVerdict verdict = JudgeHashes(reports, 2);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
+  EXPECT_EQ(verdict.after, Index(900));
+  EXPECT_EQ(verdict.to, Index(901));
+}
+
+class JudgeHashesTest : public ::testing::Test {
+ protected:
+  // Holds something else since `wrong_at`, if that is not 0.
+  static StateHash At(uint64_t index, uint64_t wrong_at = 0) {
+    StateHash hash;
+    if (wrong_at != 0) {
+      Apply(hash, 0, wrong_at - 1);
+      backend::WriteBatch batch;
+      PutRows(batch, wrong_at, "something else");
+      hash.Add({Term(1), Index(wrong_at)}, batch, 0);
+    }
+    Apply(hash, wrong_at, index);
+    return hash;
+  }
+};
+
+TEST_F(JudgeHashesTest, MembersAreComparedWhileTheyLag) {
+  const HashReport reports[] = {Report(1, At(20000)), Report(2, At(19000, 12000)),
+                                Report(3, At(13000))};
+  const HashVerdict verdict = JudgeHashes(reports, 2);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
+  EXPECT_EQ(verdict.after, Index(8192));
+  EXPECT_EQ(verdict.to, Index(12288));
+}
+
+TEST_F(JudgeHashesTest, NobodyIsNamedWithoutAQuorum) {
+  // The third is away.
+  const HashReport two[] = {Report(1, At(100)), Report(2, At(100, 50))};
+  HashVerdict verdict = JudgeHashes(two, 2);
+  EXPECT_EQ(verdict.kind, Kind::kUndecided);
+  EXPECT_TRUE(verdict.wrong.empty());
+  // It may decide when it comes back; a learner may not.
+  const HashReport with_learner[] = {two[0], two[1], Report(4, At(100), /*votes=*/false)};
+  EXPECT_EQ(JudgeHashes(with_learner, 2).kind, Kind::kUndecided);
+  const HashReport three[] = {two[0], two[1], Report(3, At(100))};
+  verdict = JudgeHashes(three, 2);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
+  // Each has gone another way.
+  const HashReport apart[] = {two[0], two[1], Report(3, At(100, 60))};
+  EXPECT_EQ(JudgeHashes(apart, 2).kind, Kind::kUndecided);
+}
+
+TEST_F(JudgeHashesTest, ALearnerIsNamedToo) {
+  const HashReport reports[] = {Report(1, At(100)), Report(2, At(100)), Report(3, At(100)),
+                                Report(4, At(100, 99), /*votes=*/false)};
+  const HashVerdict verdict = JudgeHashes(reports, 2);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(4)});
+}
+
+TEST_F(JudgeHashesTest, SeveralOfFiveAreNamedAtOnce) {
+  const HashReport reports[] = {Report(1, At(5000)), Report(2, At(5000, 70)), Report(3, At(5000)),
+                                Report(4, At(5000)), Report(5, At(5000, 4990))};
+  const HashVerdict verdict = JudgeHashes(reports, 3);
+  EXPECT_EQ(verdict.kind, Kind::kFound);
+  EXPECT_EQ(verdict.wrong, (std::vector<MemberId>{MemberId(2), MemberId(5)}));
+}
+
+TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
+  StateHash a = At(100), b = At(100, 50);
+  a.Forget();
+  b.Forget();
+  Apply(a, 100, 120);
+  Apply(b, 100, 120);
+  const HashReport reports[] = {Report(1, a), Report(2, b)};
+  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+  // Nor after a restart.
+  const StateHash again(backend::AppliedMark{Index(120), Term(1), b.notes()});
+  const HashReport later[] = {Report(1, a), Report(2, again)};
+  EXPECT_EQ(JudgeHashes(later, 2).kind, Kind::kSame);
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,210 @@
+// Goal: a data directory is used only if it is ours, whole, writable and nobody else's.
+// Method: real directories under the test's own temporary folder.
+#include "member/datadir/data_dir.h"
+
+#include <gtest/gtest.h>
+#include <sys/stat.h>
+
+#include "member/datadir/log_salvage.h"
+
+namespace mainstay::server {
+namespace {
+
+class DataDirTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    root_ = ::testing::TempDir() + "/mainstay_data_dir_test_" +
+            ::testing::UnitTest::GetInstance()->current_test_info()->name();
+    ASSERT_TRUE(files_.RemoveTree(root_).ok());
+    options_.data_dir = root_ + "/data";
+  }
+  void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
+  void Touch(const std::string& path) {
+    ASSERT_TRUE(files_.MakeDirs(path.substr(0, path.rfind('/'))).ok());
+    ASSERT_TRUE(WriteFileAtomically(files_, path, "x").ok());
+  }
+  std::string RefusalText() {
+    StatusOr<DataDir> dir = OpenDataDir(files_, options_);
+    return dir.ok() ? "" : std::string(Message(dir.status()));
+  }
+
+  FileSystem& files_ = PosixFileSystem();
+  std::string root_;
+  Options options_;
+};
+
+TEST_F(DataDirTest, MakesWhatIsMissingForTheOwnerOnly) {
+  StatusOr<DataDir> dir = OpenDataDir(files_, options_);
+  ASSERT_TRUE(dir.ok()) << dir.status();
+  EXPECT_FALSE(dir->has_log);
+  EXPECT_FALSE(dir->has_store);
+  EXPECT_EQ(files_.Permissions(options_.data_dir), 0700u);
+  EXPECT_EQ(files_.Permissions(dir->wal), 0700u);
+  EXPECT_FALSE(files_.Exists(options_.data_dir + "/.touch"));
+}
+
+TEST_F(DataDirTest, SecondUserIsRefusedUntilTheFirstLetsGo) {
+  {
+    StatusOr<DataDir> first = OpenDataDir(files_, options_);
+    ASSERT_TRUE(first.ok());
+    StatusOr<DataDir> second = OpenDataDir(files_, options_);
+    EXPECT_EQ(second.status().code(), absl::StatusCode::kUnavailable);
+  }
+  EXPECT_TRUE(OpenDataDir(files_, options_).ok());
+}
+
+TEST_F(DataDirTest, StockEtcdDirectoryIsRefusedByName) {
+  Touch(options_.data_dir + "/member/snap/db");
+  Touch(options_.data_dir + "/member/wal/0000000000000000-0000000000000000.wal");
+  EXPECT_NE(RefusalText().find("was made by etcd"), std::string::npos) << RefusalText();
+}
+
+TEST_F(DataDirTest, LogWithoutItsStoreIsRefused) {
+  Touch(options_.data_dir + "/member/wal/0000000000000000-0000000000000000.wal");
+  EXPECT_NE(RefusalText().find("of the backend is missing"), std::string::npos) << RefusalText();
+}
+
+TEST_F(DataDirTest, SeparateLogDirectoryIsSeen) {
+  options_.wal_dir = root_ + "/elsewhere";
+  Touch(options_.wal_dir + "/0000000000000000-0000000000000000.wal");
+  Touch(options_.data_dir + "/member/store/CURRENT");
+  StatusOr<DataDir> dir = OpenDataDir(files_, options_);
+  ASSERT_TRUE(dir.ok()) << dir.status();
+  EXPECT_TRUE(dir->has_log);
+  EXPECT_TRUE(dir->has_store);
+}
+
+TEST_F(DataDirTest, TheStoreOfASnapshotTakesOverAndTheOthersGo) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store/CURRENT");
+  Touch(member + "/spool/in-1.snap.db");
+  const std::string installed = NewStoreDir(files_, member, Index(0x50)).value();
+  EXPECT_EQ(installed, member + "/store-0000000000000050-1");
+  Touch(installed + "/CURRENT");
+  const std::string unwanted = NewStoreDir(files_, member, Index(0x50)).value();
+  EXPECT_EQ(unwanted, member + "/store-0000000000000050-2");
+  Touch(unwanted + "/CURRENT");
+  ASSERT_TRUE(SetCurrentStore(files_, member, installed, {Term(3), Index(0x50)}).ok());
+  const StatusOr<DataDir> dir = OpenDataDir(files_, options_);
+  ASSERT_TRUE(dir.ok()) << dir.status();
+  EXPECT_EQ(dir->store, installed);
+  EXPECT_EQ(dir->installed, (raft::EntryId{Term(3), Index(0x50)}));
+  EXPECT_TRUE(dir->has_store);
+  EXPECT_EQ(*files_.List(member), (std::vector<std::string>{"spool", "store-0000000000000050-1",
+                                                            "store.current", "store.lock"}));
+  EXPECT_TRUE(files_.List(dir->spool)->empty());
+}
+
+TEST_F(DataDirTest, ADamagedNameOfTheStoreIsAFaultAndNothingIsRemoved) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store/CURRENT");
+  for (const char* content : {"", "store-1", "store-1 5", "store-1 5 3", "../store-1 5 3\n",
+                              "store-1 x 3\n", "store-1 5 3\nmore"}) {
+    ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.current", content).ok());
+    EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("does not name a store"))
+        << content;
+    EXPECT_TRUE(files_.Exists(member + "/store/CURRENT"));
+  }
+}
+
+TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store-0000000000000050-1/CURRENT");
+  ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
+  EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("is missing"));
+  EXPECT_TRUE(files_.Exists(member + "/store-0000000000000050-1/CURRENT"));
+  Touch(member + "/store-0000000000000050-1" + kMemberIdFile);
+  EXPECT_NE(HowToMendStore(files_, OpenDataDir(files_, options_).value())
+                .find("write the line \"store-0000000000000050-1 0 0\" to"),
+            std::string::npos);
+}
+
+TEST_F(DataDirTest, ADamagedNoteOfAFaultyStoreNamesNothingToRemove) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/wal/0.wal");
+  for (const std::string& content : {std::string(20, '\0'), std::string("wal x")}) {
+    ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.faulty", content).ok());
+    ASSERT_TRUE(MarkStoreFaulty(files_, member, member + "/store", "rotten").ok());
+    EXPECT_TRUE(files_.Exists(member + "/wal/0.wal"));
+  }
+}
+
+TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
+  constexpr uint64_t kMoreThanAnyDisk = uint64_t{1} << 60;
+  const std::string member = options_.data_dir + "/member";
+  const std::string store = member + "/store";
+  const std::string records = store + "/0000000000000000.rec";
+  Touch(records);
+  Touch(store + "/000007.sst");
+  const auto left = [&](const std::string& spared, uint64_t bytes) {
+    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, {.room_bytes = bytes}).ok());
+    return ReadWholeFile(files_, records, 10).value();
+  };
+  EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "it is not marked";
+  ASSERT_TRUE(MarkStoreFaulty(files_, member, store, "rotten").ok());
+  EXPECT_EQ(left("", 0), "x") << "there is room";
+  EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
+  const std::string newer = store + "/0000000000000001.rec";
+  Touch(newer);
+  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 1}).value(), 1u);
+  EXPECT_EQ(left("", 0), "") << "the oldest goes first";
+  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.room_bytes = kMoreThanAnyDisk}).value(), 0u);
+  EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
+  EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
+  ASSERT_TRUE(RemoveStore(files_, store).ok());
+  EXPECT_TRUE(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 0}).ok()) << "it is gone";
+}
+
+TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
+  const std::string path = options_.data_dir + "/member/member.id";
+  Touch(path);
+  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 4 and what else it holds").ok());
+  EXPECT_NE(RefusalText().find("says format 4"), std::string::npos) << RefusalText();
+}
+
+TEST_F(DataDirTest, AFlippedBitIsNoNewerFormat) {
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + kMemberIdFile);
+  ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
+  std::string text = ReadWholeFile(files_, member + kMemberIdFile, 4096).value();
+  text[text.find(' ') + 1] ^= 4;
+  ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
+  EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt);
+}
+
+TEST_F(DataDirTest, CopiesThatAnOperatorHasMadeStay) {
+  const std::string member = options_.data_dir + "/member";
+  const char* const copies[] = {"/store-2026-12-25/CURRENT", "/store-bad/CURRENT", "/store-1-1/x"};
+  for (const char* file : {"/wal/0.wal", "/store/CURRENT", copies[0], copies[1], copies[2]}) {
+    Touch(member + file);
+  }
+  ASSERT_TRUE(ConfirmDataDir(files_, OpenDataDir(files_, options_).value(), {}).ok());
+  for (const char* file : copies) {
+    EXPECT_TRUE(files_.Exists(member + file)) << file;
+  }
+}
+
+TEST(PredatesInstallTest, OnlyALogThatHasNotCommittedTheSnapshotMayBeDropped) {
+  const raft::EntryId installed{Term(3), Index(50)};
+  DataDir dir;
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(40), Index(40)));
+  dir.installed = installed;
+  EXPECT_TRUE(PredatesInstall(dir, installed, Index(40), Index(40))) << "a follower that lagged";
+  EXPECT_TRUE(PredatesInstall(dir, installed, Index(50), Index(40))) << "a deposed leader's tail";
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(60), Index(40)));
+  EXPECT_FALSE(PredatesInstall(dir, installed, Index(50), Index(50)));
+}
+
+TEST_F(DataDirTest, WideDirectoryAndStrangersInItAreOnlyWarnedOf) {
+  ASSERT_TRUE(files_.MakeDirs(options_.data_dir + "/lost+found").ok());
+  ASSERT_EQ(::chmod(options_.data_dir.c_str(), 0755), 0);
+  EXPECT_TRUE(OpenDataDir(files_, options_).ok());
+}
+
+TEST_F(DataDirTest, FileInTheWayIsAnErrorWithItsName) {
+  Touch(root_ + "/data");
+  EXPECT_NE(RefusalText().find(root_ + "/data"), std::string::npos) << RefusalText();
+}
+
+}  // namespace
+}  // namespace mainstay::server

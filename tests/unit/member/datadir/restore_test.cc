@@ -1,0 +1,210 @@
+// Goal: a snapshot file becomes members that start as one new cluster with the old data; what is in
+// the way is named and left as it was.
+// Method: the worked example of the image format, restored on a real disk and opened by the log and
+// store of production, stepped by hand.
+#include "member/datadir/restore.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "base/common/coding.h"
+#include "member/datadir/data_dir.h"
+#include "member/server/server.h"
+#include "store/membership/member.h"
+#include "store/snapshot/bolt_writer.h"
+#include "tests/sim/disk.h"
+#include "tests/support/file_backend.h"
+#include "tests/support/manual_executor.h"
+#include "tests/support/silent_peers.h"
+
+namespace mainstay::server {
+namespace {
+
+using ::testing::HasSubstr;
+
+class RestoreTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    root_ = ::testing::TempDir() + "/mainstay_restore_test_" +
+            ::testing::UnitTest::GetInstance()->current_test_info()->name() + "_" +
+            std::to_string(::getpid());
+    ASSERT_TRUE(files_.RemoveTree(root_).ok());
+    ASSERT_TRUE(files_.MakeDirs(root_).ok());
+    WriteImage();
+    options_.snapshot = root_ + "/snap.db";
+    options_.skip_hash_check = true;
+    options_.member.name = "m1";
+    options_.member.data_dir = root_ + "/m1";
+    options_.member.initial_cluster = {{"m1", {"http://127.0.0.1:23880"}}};
+  }
+  void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
+
+  // Put foo (2), put k (3), delete foo (4), by a member that is gone.
+  void WriteImage() {
+    const auto file = files_.Open(root_ + "/snap.db", OpenMode::kCreate);
+    ASSERT_TRUE(file.ok());
+    std::string pages;
+    snapshot::BoltWriter writer(&pages);
+    const auto revision = [](uint64_t main, bool tombstone = false) {
+      std::string key;
+      AppendBE64(&key, main);
+      key += "_";
+      AppendBE64(&key, 0);
+      return tombstone ? key + "t" : key;
+    };
+    writer.BeginBucket("key");
+    writer.Add(revision(2), *Unhex("0a03666f6f1002180220012a03626172"));
+    writer.Add(revision(3), *Unhex("0a016b1003180320012a0176"));
+    writer.Add(revision(4, true), *Unhex("0a03666f6f"));
+    writer.EndBucket();
+    writer.BeginBucket("members");
+    writer.Add("1", R"({"id":1,"peerURLs":["http://a:1"],"name":"old"})");
+    writer.EndBucket();
+    writer.BeginBucket("meta");
+    writer.Add("confState", R"({"voters":[1]})");
+    writer.EndBucket();
+    const std::string first = snapshot::BoltWriter::FirstPages(writer.Finish());
+    ASSERT_TRUE((*file)->WriteAt(0, first + pages).ok());
+  }
+  Status Restore() { return RestoreMember(files_, OpenStore, options_); }
+  std::string Refusal() { return std::string(Message(Restore())); }
+  static StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
+    return backend::OpenRocks(dir, {});
+  }
+
+  void Start(transport::Peers* peers = nullptr) {
+    Options member = options_.member;
+    member.initial_cluster.clear();  // the directory says who it is
+    StatusOr<std::unique_ptr<Server>> opened = Server::Open(
+        member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore, peers});
+    ASSERT_TRUE(opened.ok()) << opened.status();
+    server_ = *std::move(opened);
+    server_->Start();
+    for (int i = 0; i < 30; ++i) {
+      executor_.RunFor(clock_, std::chrono::milliseconds(100));
+      pool_.Run();
+    }
+  }
+  void Stop() {
+    server_->Stop();
+    server_.reset();
+  }
+
+  FileSystem& files_ = PosixFileSystem();
+  std::string root_;
+  RestoreOptions options_;
+  testing::FakeClock clock_;
+  SeededRandom random_{1};
+  testing::ManualExecutor executor_;
+  testing::ManualPool pool_;
+  MetricRegistry metrics_;
+  std::unique_ptr<Server> server_;
+};
+
+TEST_F(RestoreTest, M34NoMemberStartsWhileTheSnapshotIsStillFetched) {
+  options_.make_snapshot = [this] { return OpenDataDir(files_, options_.member).status(); };
+  EXPECT_THAT(Refusal(), HasSubstr("is a snapshot restore that was interrupted or still runs"));
+  EXPECT_FALSE(files_.Exists(options_.member.data_dir));
+}
+
+TEST_F(RestoreTest, OneMemberStartsWithTheData) {
+  ASSERT_EQ(Refusal(), "");
+  EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";
+  Start();
+  EXPECT_TRUE(server_->ready());
+  // The ids that etcdutl gives this URL and token.
+  EXPECT_EQ(server_->Header().member_id, MemberId(0x581bc0976fc55bb9));
+  EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x384fcd853a983039));
+  ASSERT_EQ(server_->Members()->members.size(), 1u);
+  EXPECT_EQ(server_->View().revision(), 4);
+  Stop();
+}
+
+TEST_F(RestoreTest, ThreeMembersKnowEachOther) {
+  options_.member.initial_cluster = {{"m1", {"http://127.0.0.1:12380"}},
+                                     {"m2", {"http://127.0.0.1:22380"}},
+                                     {"m3", {"http://127.0.0.1:32380"}}};
+  options_.member.name = "m2";
+  options_.member.wal_dir = root_ + "/wal";
+  ASSERT_EQ(Refusal(), "");
+  testing::SilentPeers peers;
+  Start(&peers);
+  EXPECT_EQ(server_->Header().member_id, MemberId(0x9e737febb6b99eee));
+  EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x73841b4a9097c907));
+  EXPECT_EQ(server_->Members()->members.size(), 3u);
+  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u) << "one entry a member, as etcdutl";
+  EXPECT_FALSE(server_->has_leader()) << "two of three are missing";
+  Stop();
+}
+
+// Case C50.
+TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
+  options_.bump_revision = 1000;
+  ASSERT_EQ(Refusal(), "");
+  Start();
+  EXPECT_EQ(server_->View().revision(), 1004);
+  EXPECT_EQ(server_->View().compact_revision(), 1004);
+  Stop();
+}
+
+TEST_F(RestoreTest, M35TheRootOfANewVolumeIsEmpty) {
+  options_.member.wal_dir = root_ + "/wal";
+  ASSERT_TRUE(files_.MakeDirs(root_ + "/m1/lost+found").ok());
+  ASSERT_TRUE(files_.MakeDirs(root_ + "/wal/lost+found").ok());
+  options_.skip_hash_check = false;
+  EXPECT_THAT(Refusal(), HasSubstr("missing hash"));
+  EXPECT_THAT(*files_.List(root_ + "/m1"), ::testing::ElementsAre("lost+found"));
+  options_.skip_hash_check = true;
+  EXPECT_EQ(Refusal(), "");
+}
+
+TEST_F(RestoreTest, M34AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
+  const std::string image = ReadWholeFile(files_, options_.snapshot, 1 << 20).value();
+  options_.member.wal_segment_bytes = 4096;
+  for (uint64_t step = 1, done = 0; done < 2; ++step) {
+    SCOPED_TRACE(step);
+    options_.member.wal_dir = step % 2 == 0 ? "/wal" : "";
+    sim::Disk disk;
+    disk.SetContent(options_.snapshot, image);
+    const auto open = [&](const std::string& dir) { return testing::FileBackend::Open(disk, dir); };
+    disk.PowerOffAt((step + 1) / 2);
+    done += RestoreMember(disk, open, options_).ok() ? 1 : 0;
+    disk.PowerOn(sim::Survival::kRandom, random_);
+    if (const Status start = OpenDataDir(disk, options_.member).status(); !start.ok()) {
+      ASSERT_THAT(start.ToString(), HasSubstr("restore that was interrupted"));
+      ASSERT_EQ(RestoreMember(disk, open, options_), Status());
+    }
+    MetricRegistry metrics;
+    const auto server = Server::Open(
+        options_.member, {clock_, disk, random_, executor_, pool_, pool_, metrics, open});
+    ASSERT_TRUE(server.ok()) << server.status();
+    EXPECT_EQ((*server)->View().revision(), 4);
+  }
+}
+
+TEST_F(RestoreTest, M34ARestoredMemberWithAnEmptiedStoreIsRefused) {
+  ASSERT_EQ(Refusal(), "");
+  const std::string store = root_ + "/m1/member/store";
+  ASSERT_TRUE(files_.RemoveTree(store).ok() && files_.MakeDirs(store).ok());
+  const auto server = Server::Open(
+      options_.member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore});
+  EXPECT_THAT(server.status().ToString(), HasSubstr("is at index 0, but has been at 1"));
+}
+
+TEST_F(RestoreTest, WhatIsInTheWayIsNamedAndStays) {
+  options_.skip_hash_check = false;
+  EXPECT_EQ(Refusal(), "snapshot missing hash but --skip-hash-check=false");
+  EXPECT_FALSE(files_.Exists(root_ + "/m1")) << "nothing half-made stays behind";
+  options_.skip_hash_check = true;
+  options_.member.name = "x";
+  EXPECT_EQ(Refusal(), "couldn't find local name \"x\" in the initial cluster configuration");
+  options_.member.name = "m1";
+  options_.member.wal_dir = root_;
+  EXPECT_EQ(Refusal(), "wal-dir \"" + root_ + "\" exists");
+  options_.member.wal_dir.clear();
+  EXPECT_EQ(Refusal(), "");
+  EXPECT_EQ(Refusal(), "data-dir \"" + root_ + "/m1\" not empty or could not be read");
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,90 @@
+// Goal: rows are read and written byte for byte as etcd does, and damaged ones
+// are named. Method: literal bytes.
+#include <gtest/gtest.h>
+
+#include "member/datadir/conf_state_json.h"
+#include "member/datadir/side_state.h"
+#include "member/request/alarms.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "store/backend/backend.h"
+
+namespace mainstay::server {
+namespace {
+
+TEST(ConfStateJsonTest, IsWhatEtcd37Stores) {
+  raft::ConfState state;
+  state.voters = {MemberId(10276657743932975437u)};
+  EXPECT_EQ(ConfStateToJson(state), "{\"voters\":[10276657743932975437],\"auto_leave\":false}");
+  state.learners = {MemberId(1), MemberId(2)};
+  state.auto_leave = true;
+  EXPECT_EQ(ConfStateToJson(state),
+            "{\"voters\":[10276657743932975437],\"learners\":[1,2],\"auto_leave\":true}");
+  EXPECT_EQ(ConfStateToJson({}), "{\"auto_leave\":false}");
+}
+
+TEST(ConfStateJsonTest, ReadsWhatItWritesAndWhat36Wrote) {
+  raft::ConfState state;
+  state.voters = {MemberId(1), MemberId(2)};
+  state.voters_outgoing = {MemberId(2), MemberId(3)};
+  state.learners_next = {MemberId(3)};
+  state.auto_leave = true;
+  StatusOr<raft::ConfState> back = ConfStateFromJson(ConfStateToJson(state));
+  ASSERT_TRUE(back.ok()) << back.status();
+  EXPECT_EQ(*back, state);
+  back = ConfStateFromJson("{\"voters\":[7],\"learners\":null, \"auto_leave\":false}");
+  ASSERT_TRUE(back.ok()) << back.status();
+  EXPECT_EQ(back->voters, std::vector<MemberId>{MemberId(7)});
+  EXPECT_TRUE(ConfStateFromJson("{}").ok());
+}
+
+TEST(ConfStateJsonTest, DamageIsDataLoss) {
+  for (const char* bad : {"", "{", "{\"voters\":[1}", "{\"voters\":[1]} x", "{\"other\":[1]}", "[]",
+                          "{\"voters\":[99999999999999999999]}"}) {
+    EXPECT_EQ(ConfStateFromJson(bad).status().code(), absl::StatusCode::kDataLoss) << bad;
+  }
+}
+
+TEST(AlarmsTest, RowsAreEncodedAlarmMembers) {
+  MetricRegistry metrics;
+  Alarms alarms(metrics);
+  backend::WriteBatch batch;
+  EXPECT_TRUE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch));
+  EXPECT_FALSE(alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch)) << "it stands already";
+  ASSERT_EQ(batch.count(), 1u);
+  etcdserverpb::AlarmMember row;
+  row.set_memberid(5);
+  row.set_alarm(etcdserverpb::NOSPACE);
+  EXPECT_EQ(batch.at(0).key, backend::StateKey("alarm", row.SerializeAsString()));
+  EXPECT_TRUE(batch.at(0).value.empty());
+  EXPECT_TRUE(alarms.no_space());
+  EXPECT_FALSE(alarms.corrupt());
+  Alarms loaded(metrics);
+  EXPECT_TRUE(loaded.Load(row.SerializeAsString()).ok());
+  EXPECT_EQ(loaded.Get(AlarmType::kNone), alarms.Get(AlarmType::kNone));
+  EXPECT_FALSE(loaded.Load("\x08").ok());
+}
+
+TEST(AlarmsTest, LeaveWithTheirMember) {
+  MetricRegistry metrics;
+  Alarms alarms(metrics);
+  backend::WriteBatch batch;
+  alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch);
+  alarms.Activate({MemberId(5), AlarmType::kCorrupt}, batch);
+  alarms.Activate({MemberId(6), AlarmType::kNoSpace}, batch);
+  alarms.DropMember(MemberId(5), batch);
+  EXPECT_EQ(alarms.Get(AlarmType::kNone),
+            (std::vector<AlarmMember>{{MemberId(6), AlarmType::kNoSpace}}));
+  EXPECT_FALSE(alarms.corrupt());
+  EXPECT_TRUE(alarms.no_space());
+}
+
+TEST(AlarmRowsTest, ADamagedOneIsFoundBeforeItsStoreIsPutToUse) {
+  const auto store = backend::NewMemoryBackend();
+  backend::WriteBatch batch;
+  backend::PutRow(batch, kAlarmBucket, "\xff", "");
+  ASSERT_TRUE(store->Write(batch, {Index(1), Term(1)}).ok());
+  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "alarm row is no AlarmMember");
+}
+
+}  // namespace
+}  // namespace mainstay::server

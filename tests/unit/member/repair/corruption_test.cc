@@ -1,0 +1,292 @@
+// Goal: a member whose history differs is found and named, and nobody else is (operations 8.7; case
+// C51). Method: a monitor over hashes that the test sets; peers answer as etcd's do, at once.
+#include "member/repair/corruption.h"
+
+#include <gtest/gtest.h>
+
+#include <map>
+
+#include "store/membership/cluster.h"
+#include "tests/support/manual_executor.h"
+
+namespace mainstay::server {
+namespace {
+
+using mvcc::ReadView;
+using std::chrono::seconds;
+
+constexpr MemberId kSelf(1);
+
+struct Peer {
+  int status = 200;
+  std::string body{};  // not empty: the answer, whatever the hashes say
+  ReadView::KvHash hash{};
+  int64_t revision = 0;
+  std::chrono::nanoseconds takes{0};
+};
+
+class FakePeers : public transport::Peers {
+ public:
+  void Start(transport::Host&, ClusterId, MemberId, transport::Members) override {}
+  void Stop() override {}
+  void SetMembers(transport::Members) override {}
+  void Send(std::vector<raft::Message>) override {}
+  void SendSnapshot(raft::Message, transport::OutgoingImage) override {}
+  MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
+  void Ask(MemberId to,
+           transport::Call call,
+           std::chrono::nanoseconds timeout,
+           transport::CallDone done) override {
+    EXPECT_EQ(call.path, "/members/hashkv");
+    asked.push_back(call.body);
+    const Peer& peer = peers.at(to);
+    if (peer.status == 0 || timeout < peer.takes) {
+      done(Unavailable("connection refused"));
+      return;
+    }
+    transport::CallAnswer answer{peer.status, "application/json", peer.body};
+    if (peer.body.empty()) {
+      answer.body = "{\"header\":{\"cluster_id\":9,\"member_id\":2,\"revision\":" +
+                    std::to_string(peer.revision) +
+                    ",\"raft_term\":2},\"hash\":" + std::to_string(peer.hash.hash) +
+                    ",\"compact_revision\":" + std::to_string(peer.hash.compact_revision) +
+                    ",\"hash_revision\":" + std::to_string(peer.hash.hash_revision) + "}\n";
+    }
+    done(std::move(answer));
+  }
+  std::map<MemberId, Peer> peers;
+  std::vector<std::string> asked;
+};
+
+class CorruptionMonitorTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    shared_.accepting.store(true);
+    shared_.leadership.Set(MemberId(1), Term(1), true, {});
+    for (uint64_t id = 1; id <= 3; ++id) {
+      const std::string context = "{\"id\":" + std::to_string(id) + ",\"peerURLs\":[\"http://h" +
+                                  std::to_string(id) + ":1\"],\"name\":\"m\"}";
+      const membership::Change add{membership::ChangeType::kAddNode, MemberId(id), context};
+      ASSERT_EQ(cluster_.Validate(add), Error::kOk);
+      backend::WriteBatch batch;
+      cluster_.Apply(add, batch);
+      if (MemberId(id) != kSelf) {
+        peers_.peers[MemberId(id)] = {.hash = {77, 5, 20}, .revision = 20};
+      }
+    }
+  }
+  CorruptionMonitor Make(bool was_initialised = false) {
+    return CorruptionMonitor(
+        {.options = options_,
+         .clock = clock_,
+         .shared = shared_,
+         .cluster = cluster_,
+         .peers = &peers_,
+         .self = kSelf,
+         .was_initialised = was_initialised,
+         .hash =
+             [this](int64_t, CorruptionMonitor::HashThen then) {
+               clock_.Advance(own_takes_);
+               then(own_);
+             },
+         .compactions = [this] { return compactions_; },
+         .barrier = [this](absl::AnyInvocable<void(bool)> then) { then(caught_up_); },
+         .raise_alarm = [this](MemberId id) { alarms_.push_back(id); },
+         .diverged = [this](const std::string& reason) { diverged_ = reason; }});
+  }
+  void Later(CorruptionMonitor& monitor) {
+    clock_.Advance(seconds(61));
+    monitor.Tick(clock_.Now());
+  }
+
+  Options options_;
+  testing::FakeClock clock_;
+  SharedState shared_;
+  membership::Cluster cluster_{{}};
+  FakePeers peers_;
+  HashAnswer own_{Error::kOk, {77, 5, 20}, 20};
+  std::chrono::nanoseconds own_takes_{0};
+  std::vector<ReadView::KvHash> compactions_;
+  std::vector<MemberId> alarms_;
+  std::string diverged_;
+  bool caught_up_ = true;
+};
+
+TEST_F(CorruptionMonitorTest, PeriodicCheckNamesThePeerThatDiffers) {
+  options_.corrupt_check_time = seconds(60);
+  CorruptionMonitor monitor = Make();
+  monitor.Tick(clock_.Now());
+  EXPECT_TRUE(peers_.asked.empty());  // not before its time
+  Later(monitor);
+  EXPECT_EQ(peers_.asked, (std::vector<std::string>{"{\"revision\":20}", "{\"revision\":20}"}));
+  EXPECT_TRUE(alarms_.empty());
+  peers_.peers[MemberId(3)].hash.hash = 78;
+  Later(monitor);
+  EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
+}
+
+TEST_F(CorruptionMonitorTest, PeriodicCheckHoldsOnlyComparableHashesAgainstEachOther) {
+  options_.corrupt_check_time = seconds(60);
+  CorruptionMonitor monitor = Make();
+  // Compacted less far than the leader: another base, so another hash.
+  peers_.peers[MemberId(2)].hash = {1, 3, 20};
+  peers_.peers[MemberId(3)] = {
+      .status = 400, .body = "etcdserver: mvcc: required revision is a future revision\n"};
+  Later(monitor);
+  EXPECT_TRUE(alarms_.empty());
+  // A follower cannot be ahead of the leader that it follows.
+  peers_.peers[MemberId(2)].revision = 21;
+  Later(monitor);
+  EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(2)});
+}
+
+TEST_F(CorruptionMonitorTest, FollowersCheckNobody) {
+  options_.corrupt_check_time = seconds(60);
+  options_.compact_hash_check = true;
+  shared_.leadership.Set(MemberId(2), Term(2), false, {});
+  CorruptionMonitor monitor = Make();
+  Later(monitor);
+  EXPECT_TRUE(peers_.asked.empty());
+}
+
+TEST_F(CorruptionMonitorTest, TheMajorityOfACompactionNamesTheMinority) {
+  options_.compact_hash_check = true;
+  compactions_ = {{50, 10, 15}, {40, 5, 10}};
+  CorruptionMonitor monitor = Make();
+  peers_.peers[MemberId(2)].hash = {50, 10, 15};
+  peers_.peers[MemberId(3)].hash = {50, 10, 15};
+  Later(monitor);
+  EXPECT_TRUE(alarms_.empty());
+  const size_t asked = peers_.asked.size();
+  EXPECT_EQ(asked, 2u);  // the newest one was enough
+  Later(monitor);
+  EXPECT_EQ(peers_.asked.size(), asked);  // and is not asked for again
+  compactions_.insert(compactions_.begin(), {60, 15, 30});
+  peers_.peers[MemberId(2)].hash = {61, 15, 30};
+  peers_.peers[MemberId(3)].hash = {61, 15, 30};
+  Later(monitor);
+  EXPECT_EQ(alarms_, std::vector<MemberId>{kSelf});  // the leader itself is in the minority
+}
+
+TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmNamesNobody) {
+  options_.compact_hash_check = true;
+  compactions_ = {{50, 10, 15}};
+  CorruptionMonitor monitor = Make();
+  peers_.peers[MemberId(2)].hash = {51, 10, 15};
+  peers_.peers[MemberId(3)].status = 0;
+  Later(monitor);
+  EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(0)});
+}
+
+TEST_F(CorruptionMonitorTest, AStartWaitsForTheComparison) {
+  options_.initial_corrupt_check = true;
+  EXPECT_TRUE(Make(/*was_initialised=*/false).start_checked());
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  EXPECT_FALSE(monitor.start_checked());
+  peers_.peers[MemberId(2)].status = 0;  // a peer that is down does not keep the others down
+  monitor.Tick(clock_.Now());
+  EXPECT_TRUE(monitor.start_checked());
+  EXPECT_FALSE(shared_.fatal.raised());
+}
+
+TEST_F(CorruptionMonitorTest, PeersWithLargeStoresGetTimeToHashThem) {
+  options_.initial_corrupt_check = true;
+  options_.corrupt_check_time = seconds(60);
+  own_takes_ = seconds(40);
+  for (auto& [id, peer] : peers_.peers) {
+    peer.takes = seconds(100);
+    peer.hash.hash = 78;
+  }
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  Later(monitor);
+  EXPECT_FALSE(diverged_.empty()) << "by the check at the start";
+  EXPECT_EQ(alarms_.size(), 1U) << "by the periodic check";
+}
+
+TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
+  options_.initial_corrupt_check = true;
+  options_.name = "m1";
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  own_.hash.hash = 1;
+  peers_.peers[MemberId(3)].status = 0;  // one against one
+  Status fatal;
+  shared_.fatal.OnRaise([&](const Status& status) { fatal = status; });
+  for (int round = 0; round < CorruptionMonitor::kStartRoundsMax; ++round) {
+    EXPECT_EQ(fatal, Status()) << "the third member may still come";
+    monitor.Tick(clock_.Now());
+  }
+  EXPECT_FALSE(monitor.start_checked());
+  EXPECT_EQ(Message(fatal), "checkInitialHashKV failed: m1 found data inconsistency with peers");
+  EXPECT_EQ(diverged_, "");
+}
+
+TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  own_.hash.hash = 1;
+  monitor.Tick(clock_.Now());
+  EXPECT_TRUE(monitor.start_checked());
+  EXPECT_FALSE(shared_.fatal.raised());
+  EXPECT_EQ(diverged_, "another history than the majority's at revision 20");
+}
+
+TEST_F(CorruptionMonitorTest, AStartIsCheckedOnlyWhenTheMemberHasCaughtUp) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  caught_up_ = false;
+  Later(monitor);
+  EXPECT_TRUE(peers_.asked.empty());
+  EXPECT_FALSE(monitor.start_checked());
+  caught_up_ = true;
+  Later(monitor);
+  EXPECT_TRUE(monitor.start_checked());
+}
+
+TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  own_.hash = {1, 3, 20};
+  Later(monitor);
+  EXPECT_FALSE(monitor.start_checked());
+  own_.hash = {1, 5, 20};
+  Later(monitor);
+  EXPECT_NE(diverged_, "");
+}
+
+TEST_F(CorruptionMonitorTest, AStartThatAMajorityConfirmsPassesBesideACorruptPeer) {
+  options_.initial_corrupt_check = true;
+  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  peers_.peers[MemberId(3)].hash.hash = 78;
+  Later(monitor);
+  EXPECT_TRUE(monitor.start_checked());
+  EXPECT_FALSE(shared_.fatal.raised());
+}
+
+TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreAskedForTheirNewestHash) {
+  options_.corrupt_check_time = seconds(60);
+  CorruptionMonitor monitor = Make();
+  own_.hash = {77, 20, 20};
+  peers_.peers[MemberId(2)] = {.hash = {1, 20, 19}, .revision = 19};  // it is behind
+  peers_.peers[MemberId(3)].hash = {78, 20, 20};
+  Later(monitor);
+  EXPECT_EQ(peers_.asked.front(), "{\"revision\":0}");
+  EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
+}
+
+TEST(ParseHashAnswerTest, OnlyWhatEtcdSaysCounts) {
+  EXPECT_EQ(ParseHashAnswer({200, "", "{}"}), std::nullopt);
+  EXPECT_EQ(ParseHashAnswer({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
+  EXPECT_EQ(ParseHashAnswer({500, "", "boom"}), std::nullopt);
+  EXPECT_EQ(
+      ParseHashAnswer({400, "", "etcdserver: mvcc: required revision has been compacted\n"})->error,
+      Error::kCompacted);
+  const auto answer = ParseHashAnswer(
+      {200, "", R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1})"});
+  ASSERT_TRUE(answer);
+  EXPECT_EQ(answer->revision, 3);
+  EXPECT_EQ(answer->hash.hash, 4294967295u);
+  EXPECT_EQ(answer->hash.compact_revision, -1);
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,466 @@
+// Goal: a member whose store is damaged, or is not what the majority has, answers nobody, gets
+// another
+//       store from the others while its log goes on to count, and then serves again; nobody else is
+//       touched, and without a majority nobody is.
+// Method: three members on simulated disks, stepped by hand (install_harness.h). Rows are taken out
+// of
+//         a store while its member is down, which it cannot see itself.
+#include "member/repair/store_repair.h"
+
+#include "store/mvcc/rows.h"
+#include "tests/unit/member/install_harness.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::seconds;
+
+class StoreRepairTest : public DiskClusterTest {
+ protected:
+  void StartAllAnswering() {
+    StartAll();
+    for (size_t i = 0; i < nodes_.size(); ++i) {
+      net_.answering.insert(Id(i));
+    }
+    Pass(seconds(5));
+  }
+  size_t Follower(size_t n = 1) { return (*Leader() + n) % nodes_.size(); }
+  static std::string StoreDir(size_t) { return "/data/member/store"; }
+
+  // Changes rows of a member's first store while it is down.
+  template <class Change>
+  void ChangeStore(size_t i, Change change) {
+    Stop(*nodes_[i]);
+    StatusOr<std::unique_ptr<backend::Backend>> store =
+        testing::FileBackend::Open(nodes_[i]->disk, StoreDir(i));
+    ASSERT_TRUE(store.ok());
+    backend::WriteBatch batch;
+    change(**store, batch);
+    ASSERT_TRUE((*store)->Write(batch, (*store)->applied()).ok());
+    ASSERT_TRUE((*store)->Flush().ok());
+    store->reset();
+    Start(i);
+  }
+  // The member forgets that `key` was ever written, and does not know it.
+  void Lose(size_t i, const std::string& key) {
+    ChangeStore(i, [&](backend::Backend& store, backend::WriteBatch& batch) {
+      for (const auto it = store.NewIterator(nullptr, "r", "s"); it->Valid(); it->Next()) {
+        if (mvcc::DecodeRevisionRow(it->key(), it->value()).value().user_key == key) {
+          batch.Delete(it->key());
+        }
+      }
+      ASSERT_GT(batch.count(), 0u);
+    });
+  }
+  // A row that makes no sense: what a flipped bit is for the engine.
+  void Damage(size_t i) {
+    ChangeStore(i, [](backend::Backend&, backend::WriteBatch& batch) { batch.Put("r?", "?"); });
+  }
+
+  bool Faulty(size_t i) { return !At(i).store_ok(); }
+  void ExpectHealthy() {
+    for (size_t i = 0; i < nodes_.size(); ++i) {
+      EXPECT_TRUE(At(i).store_ok()) << i;
+      EXPECT_TRUE(At(i).ready()) << i;
+      EXPECT_TRUE(At(i).GetHealth().serving) << i;
+    }
+    ExpectEqual();
+  }
+  double Metric(size_t i, const std::string& name) {
+    const std::string page = nodes_[i]->metrics->RenderText();
+    const size_t at = page.find("\n" + name + " ");
+    EXPECT_NE(at, std::string::npos) << name;
+    return at == std::string::npos ? -1 : std::stod(page.substr(at + name.size() + 2));
+  }
+  Error TryPut(size_t i) {
+    etcdserverpb::PutRequest put;
+    put.set_key("x");
+    Proposal proposal;
+    proposal.kind = RequestKind::kPut;
+    proposal.request = Buffer::Copy(put.SerializeAsString());
+    proposal.responder = {nodes_[i].get(), next_call_};
+    At(i).Propose({&proposal, 1});
+    return Await(i, next_call_++).error;
+  }
+  Error Disarm(size_t i) {
+    etcdserverpb::AlarmRequest request;
+    request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
+    request.set_alarm(etcdserverpb::CORRUPT);
+    return Do(i, RequestKind::kAlarm, request.SerializeAsString()).error;
+  }
+};
+
+TEST_F(StoreRepairTest, EqualMembersAgreeAndThenKeepQuiet) {
+  StartAllAnswering();
+  for (int i = 0; i < 200; ++i) {
+    Put(static_cast<size_t>(i) % 3, "k" + std::to_string(i % 9), std::to_string(i));
+  }
+  Pass(seconds(5));
+  const double before = Metric(0, "mainstay_state_hash_comparisons_total");
+  EXPECT_GT(before, 1);
+  Pass(seconds(60));
+  EXPECT_EQ(Metric(0, "mainstay_state_hash_comparisons_total"), before) << "nothing was applied";
+  Put(0, "k", "v");
+  Pass(seconds(3));
+  EXPECT_GT(Metric(0, "mainstay_state_hash_comparisons_total"), before);
+  for (size_t i = 0; i < nodes_.size(); ++i) {
+    EXPECT_EQ(Metric(i, "mainstay_state_hash_differences_total"), 0);
+  }
+  ExpectHealthy();
+}
+
+TEST_F(StoreRepairTest, ADivergedFollowerAnswersNobodyUntilItHasAnotherStore) {
+  StartAllAnswering();
+  const size_t bad = Follower();
+  Put(bad, "a", "1");
+  Put(bad, "b", "1");
+  Lose(bad, "a");
+  Pass(seconds(5));
+  EXPECT_FALSE(Faulty(bad)) << "what was lost was not touched yet";
+  net_.hold_images = true;
+  Put(*Leader(), "a", "2");  // the second version everywhere else, the first one there
+  Pass(seconds(3));
+  ASSERT_TRUE(Faulty(bad));
+  EXPECT_EQ(TryPut(bad), Error::kStoreFault);
+  At(bad).ReadBarrier({nodes_[bad].get(), next_call_});
+  EXPECT_EQ(Await(bad, next_call_++).error, Error::kStoreFault);
+  EXPECT_FALSE(At(bad).GetHealth().serving);
+  EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 1);
+
+  // Its log counts, also while it is half of the majority; but it does not lead.
+  const size_t other = 3 - bad - *Leader();
+  net_.Cut(Id(other));
+  Put(*Leader(), "c", "1");
+  net_.Heal();
+  Pass(seconds(3));
+  const size_t old_leader = *Leader();
+  net_.Cut(Id(old_leader));
+  Pass(seconds(5));
+  ASSERT_EQ(Leader(), other);
+  Put(other, "d", "1");
+  net_.Heal();
+  Pass(seconds(3));
+  EXPECT_TRUE(Faulty(bad));
+
+  net_.hold_images = false;
+  Pass(seconds(5));
+  ExpectHealthy();
+  EXPECT_GE(net_.snapshots(), 1);
+  EXPECT_EQ(Metric(bad, "mainstay_store_faulty"), 0);
+  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+  EXPECT_TRUE(nodes_[bad]->disk.Exists("/data/member/store")) << "kept for the operator";
+  Put(bad, "a", "3");
+  Pass(seconds(3));
+  ExpectHealthy();
+  // Also behind another start.
+  Stop(*nodes_[bad]);
+  Start(bad);
+  Pass(seconds(5));
+  ExpectHealthy();
+  EXPECT_TRUE(nodes_[bad]->disk.Exists("/data/member/store"));
+}
+
+// No entry touches what is gone, but a compaction looks at everything.
+TEST_F(StoreRepairTest, WhatNobodyTouchesIsMissedAtTheNextCompaction) {
+  StartAllAnswering();
+  const size_t bad = Follower();
+  Put(bad, "a", "1");
+  Put(bad, "b", "1");
+  Lose(bad, "a");
+  Put(bad, "b", "2");
+  Pass(seconds(10));
+  EXPECT_FALSE(Faulty(bad));
+  etcdserverpb::CompactionRequest request;
+  request.set_revision(At(bad).View().revision());
+  ASSERT_EQ(Do(bad, RequestKind::kCompaction, request.SerializeAsString()).error, Error::kOk);
+  Put(*Leader(), "b", "3");
+  Pass(seconds(5));
+  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+  ExpectHealthy();
+}
+
+// What a diverged member told its watchers may never have been: their clients have to read anew.
+TEST_F(StoreRepairTest, WatchersOfADivergedMemberReadAnew) {
+  StartAllAnswering();
+  const size_t bad = Follower();
+  Put(bad, "a", "1");
+  Put(bad, "b", "1");
+  Lose(bad, "a");
+  Pass(seconds(3));
+  auto sink = std::make_shared<WatchSink>();
+  const std::optional<watch::StreamId> stream = At(bad).hub().OpenStream(sink);
+  ASSERT_TRUE(stream.has_value());
+  ASSERT_TRUE(At(bad).hub().Create(*stream, {.key = "a"}));
+  Run();
+  Put(*Leader(), "a", "2");
+  Pass(kStep);
+  EXPECT_EQ(sink->revisions, std::vector<int64_t>{4}) << "as a creation, which it was not";
+  EXPECT_FALSE(sink->canceled);
+  net_.hold_images = true;
+  Pass(seconds(5));
+  ASSERT_TRUE(Faulty(bad)) << "the client does not wait for the new store";
+  EXPECT_TRUE(sink->canceled);
+  EXPECT_EQ(sink->compact_revision, 4);
+  At(bad).hub().OnDrained(*stream, sink->unread);
+  Pass(seconds(1));
+  EXPECT_TRUE(sink->failed);
+  At(bad).hub().CloseStream(*stream);
+  Run();
+}
+
+TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  const size_t asker = Follower(2);
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Pass(seconds(3));
+  net_.hold_images = true;
+  transport::Call call{.method = "POST", .path = kStorePath};
+  call.body = EncodeStoreRequest({Id(asker), Index(0)});
+  int status = 0;
+  nodes_[asker]->links->Ask(Id(bad), call, seconds(1),
+                            [&](const StatusOr<transport::CallAnswer>& answer) {
+                              status = answer.ok() ? answer->status : -1;
+                            });
+  Pass(seconds(1));
+  ASSERT_EQ(status, 202);
+  Put(*Leader(), "a", "2");
+  Pass(seconds(3));
+  ASSERT_TRUE(Faulty(bad));
+  net_.hold_images = false;
+  Pass(seconds(5));
+  ExpectHealthy();
+  EXPECT_EQ(net_.snapshots(), 1) << "only the one that replaces it";
+}
+
+TEST_F(StoreRepairTest, ADivergedLeaderHandsOverFirst) {
+  StartAllAnswering();
+  const size_t bad = *Leader();
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Pass(seconds(5));
+  // It leads again, unseen.
+  const uint64_t call = next_call_++;
+  const size_t leader = *Leader();
+  if (leader != bad) {
+    At(leader).MoveLeader(Id(bad), {nodes_[leader].get(), call});
+    ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  }
+  const uint64_t term = At(bad).GetStatus().raft_term;
+  Put(bad, "a", "2");
+  Pass(seconds(10));
+  EXPECT_NE(Leader(), bad);
+  EXPECT_EQ(At(bad).GetStatus().raft_term, term + 1) << "one election";
+  ExpectHealthy();
+  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+}
+
+TEST_F(StoreRepairTest, WithoutAMajorityNobodyIsFencedAndTheAlarmIsRaised) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  const size_t away = Follower(2);
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Pass(seconds(3));
+  Stop(*nodes_[away]);
+  Put(bad, "a", "2");
+  Pass(seconds(5));
+  EXPECT_TRUE(At(bad).GetStatus().alarms.empty()) << "the third may soon be back";
+  Pass(seconds(15));
+  const std::vector<AlarmMember> unknown{{MemberId(0), AlarmType::kCorrupt}};
+  EXPECT_EQ(At(bad).GetStatus().alarms, unknown);
+  EXPECT_FALSE(Faulty(bad) || Faulty(*Leader()));
+  // It decides when it comes back.
+  Start(away);
+  Pass(seconds(10));
+  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+  ASSERT_EQ(Disarm(*Leader()), Error::kOk);
+  Put(bad, "a", "3");
+  Pass(seconds(30));
+  EXPECT_TRUE(At(bad).GetStatus().alarms.empty());
+  ExpectHealthy();
+}
+
+// An operator who disarms the alarm has decided; the same difference does not raise it again.
+TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  const size_t away = Follower(2);
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Pass(seconds(3));
+  Stop(*nodes_[away]);
+  Put(bad, "a", "2");
+  Pass(seconds(20));
+  ASSERT_EQ(At(bad).GetStatus().alarms.size(), 1u);
+  ASSERT_EQ(Disarm(*Leader()), Error::kOk);
+  Pass(seconds(60));
+  EXPECT_TRUE(At(bad).GetStatus().alarms.empty());
+  Start(away);
+  Pass(seconds(5));
+}
+
+// A stock etcd and an older version say nothing of their state: they are no reason for anything.
+TEST_F(StoreRepairTest, WhoDoesNotAnswerCountsForNothing) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  net_.answering = {Id(*Leader())};
+  Put(bad, "a", "1");
+  for (int i = 0; i < 100; ++i) {
+    Put(bad, "b", std::to_string(i));
+  }
+  Pass(seconds(60));
+  for (size_t i = 0; i < nodes_.size(); ++i) {
+    EXPECT_EQ(Metric(i, "mainstay_state_hash_differences_total"), 0);
+  }
+  ExpectHealthy();
+}
+
+TEST_F(StoreRepairTest, ADamagedStoreIsReplacedAtTheStart) {
+  StartAllAnswering();
+  const size_t bad = Follower();
+  for (int i = 0; i < 50; ++i) {
+    Put(bad, "k" + std::to_string(i), "v");
+  }
+  Pass(seconds(3));
+  net_.hold_images = true;
+  Damage(bad);
+  Pass(seconds(3));
+  EXPECT_TRUE(Faulty(bad));
+  EXPECT_FALSE(At(bad).ready());
+  EXPECT_EQ(At(bad).Members()->members.size(), 3u);
+  // The cluster changes meanwhile, and goes on with this member's log alone.
+  MemberChange add;
+  add.kind = MemberChange::Kind::kAdd;
+  add.peer_urls = {"http://127.0.0.1:9999"};
+  add.is_learner = true;
+  const uint64_t call = next_call_++;
+  const size_t leader = *Leader();
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
+  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  net_.Cut(Id(3 - bad - leader));
+  Put(leader, "meanwhile", "v");
+  net_.Heal();
+  // Stopped and started before it had another store.
+  Stop(*nodes_[bad]);
+  Start(bad);
+  Pass(seconds(3));
+  EXPECT_TRUE(Faulty(bad));
+  net_.hold_images = false;
+  Pass(seconds(10));
+  ExpectHealthy();
+  EXPECT_EQ(At(bad).Members()->members.size(), 4u);
+  Put(bad, "after", "v");
+  Pass(seconds(2));
+  ExpectHealthy();
+  // It can lead again.
+  const uint64_t move = next_call_++;
+  At(*Leader()).MoveLeader(Id(bad), {nodes_[*Leader()].get(), move});
+  Pass(seconds(2));
+  EXPECT_EQ(Leader(), bad);
+}
+
+// Found by the simulator: the second one came while the first waited for a thread that was late.
+TEST_F(StoreRepairTest, OfTwoStoresThatComeTogetherOneIsTaken) {
+  StartAllAnswering();
+  const size_t bad = Follower();
+  Put(bad, "a", "1");
+  Pass(seconds(3));
+  net_.hold_images = true;
+  Damage(bad);
+  Pass(seconds(7));  // it has asked several times
+  executor_.Hang("apply");
+  net_.hold_images = false;
+  Pass(seconds(1));
+  executor_.Hang("");
+  Pass(seconds(10));
+  ExpectHealthy();
+}
+
+// As where a stock etcd leads: it knows no such wish.
+TEST_F(StoreRepairTest, AnotherMemberHelpsWhereTheLeaderCannot) {
+  StartAllAnswering();
+  const size_t bad = Follower(1);
+  const size_t leader = *Leader();
+  Put(bad, "a", "1");
+  Pass(seconds(3));
+  net_.answering.erase(Id(leader));
+  Damage(bad);
+  Pass(seconds(15));
+  EXPECT_EQ(Leader(), leader);
+  ExpectHealthy();
+  EXPECT_EQ(At(bad).GetStatus().leader, Id(leader));
+  EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+}
+
+TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
+  uint64_t steps = 1;
+  for (uint64_t step = 1; step <= steps; ++step) {
+    SCOPED_TRACE(::testing::Message() << "step " << step << " of " << steps);
+    nodes_.clear();
+    options_.initial_cluster.clear();
+    net_.answering.clear();
+    SetUp();
+    StartAllAnswering();
+    const size_t bad = Follower();
+    for (int i = 0; i < 10; ++i) {
+      Put(bad, "k" + std::to_string(i), "v");
+    }
+    Pass(seconds(3));
+    sim::Disk& disk = nodes_[bad]->disk;
+    Damage(bad);
+    const uint64_t first = disk.steps();
+    if (step > 1) {
+      disk.PowerOffAt(first + step);
+    }
+    Pass(seconds(5));
+    if (step == 1) {
+      ASSERT_FALSE(Faulty(bad));
+      steps = disk.steps() - first;
+      ASSERT_GT(steps, 10u);
+    }
+    disk.PowerOff();
+    Stop(*nodes_[bad]);
+    SeededRandom random(step);
+    disk.PowerOn(sim::Survival::kRandom, random);
+    const Status started = TryStart(bad);
+    ASSERT_TRUE(started.ok()) << started;
+    Pass(seconds(5));
+    Put(bad, "after", "x");
+    Pass(seconds(1));
+    ExpectHealthy();
+    for (const auto& node : nodes_) {
+      Stop(*node);
+    }
+    if (HasFailure()) {
+      return;
+    }
+  }
+}
+
+TEST_F(StoreRepairTest, AMemberThatIsAloneSaysWhatToDo) {
+  options_.initial_cluster.resize(1);
+  nodes_.resize(1);
+  StartAll();
+  Put(0, "a", "1");
+  Stop(*nodes_[0]);
+  {
+    auto store = testing::FileBackend::Open(nodes_[0]->disk, StoreDir(0));
+    ASSERT_TRUE(store.ok());
+    backend::WriteBatch batch;
+    batch.Put("r?", "?");
+    ASSERT_TRUE((*store)->Write(batch, (*store)->applied()).ok());
+    ASSERT_TRUE((*store)->Flush().ok());
+  }
+  const Status status = TryStart(0);
+  EXPECT_TRUE(absl::IsDataLoss(status));
+  EXPECT_EQ(
+      Message(status),
+      "store: a revision row does not decode; no other member has the data: make "
+      "/data/member/store whole and readable again, or restore a snapshot into a new --data-dir");
+  EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,486 @@
+// Goal: a member that was away for longer than the log reaches back gets the whole state, while its
+//       clients and watchers stay; whatever happens meanwhile, nothing is lost, repeated or split.
+// Method: three members on simulated disks, stepped by hand (cluster_harness.h); the power goes at
+//         every disk step of an installation. Cases C08 and C47.
+#include <algorithm>
+#include <numeric>
+
+#include "base/common/coding.h"
+#include "proto/membershippb/membership.pb.h"
+#include "tests/unit/member/install_harness.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::seconds;
+
+class InstallTest : public DiskClusterTest {
+ protected:
+  static std::string CompactBytes(int64_t revision) {
+    etcdserverpb::CompactionRequest request;
+    request.set_revision(revision);
+    return request.SerializeAsString();
+  }
+  void Grant(size_t i, int64_t id) {
+    etcdserverpb::LeaseGrantRequest request;
+    request.set_id(id);
+    request.set_ttl(3600);
+    ASSERT_EQ(Do(i, RequestKind::kLeaseGrant, request.SerializeAsString()).error, Error::kOk);
+  }
+  // One that does not lead.
+  size_t Follower() { return (*Leader() + 1) % nodes_.size(); }
+  // Writes so much that the log behind `lagging` is gone at all others.
+  void LeaveBehind(size_t lagging, int puts = 100) {
+    net_.Cut(Id(lagging));
+    Pass(seconds(5));
+    const size_t leader = *Leader();
+    for (int i = 0; i < puts; ++i) {
+      Put(leader, "k" + std::to_string(i % 17), std::string(300, static_cast<char>('a' + i % 26)));
+    }
+    Pass(seconds(65));  // the store is flushed once a minute, and then the log is released
+  }
+  bool Installed(size_t i) { return nodes_[i]->disk.Exists("/data/member/store.current"); }
+  ptrdiff_t Stores(size_t i) {
+    const std::vector<std::string> names = nodes_[i]->disk.List("/data/member").value();
+    return std::count_if(names.begin(), names.end(), [](const std::string& name) {
+      return name == "store" || name.starts_with("store-");
+    });
+  }
+  size_t Spooled(size_t i) { return nodes_[i]->disk.List("/data/member/spool").value().size(); }
+  // Enough for the log to be released once more.
+  void WriteSome() {
+    for (int i = 0; i < 30; ++i) {
+      Put(*Leader(), "k" + std::to_string(i), "x");
+    }
+  }
+  void Drain(size_t i, watch::StreamId stream, WatchSink& sink) {
+    while (sink.unread > 0) {
+      At(i).hub().OnDrained(stream, std::exchange(sink.unread, 0));
+      Run();
+    }
+  }
+};
+
+TEST_F(InstallTest, LaggingFollowerGetsTheStateAndItsWatchersNeitherMissNorRepeat) {
+  StartAll();
+  const size_t lagging = Follower();
+  Grant(*Leader(), 7);
+  Grant(*Leader(), 8);
+  Put(*Leader(), "a", "1", 7);
+  Put(*Leader(), "b", "1", 8);
+  auto sink = std::make_shared<WatchSink>();
+  const std::optional<watch::StreamId> stream = At(lagging).hub().OpenStream(sink);
+  ASSERT_TRUE(stream.has_value());
+  ASSERT_TRUE(At(lagging).hub().Create(
+      *stream,
+      {.key = std::string(1, '\0'), .range_end = std::string(1, '\0'), .start_revision = 2}));
+  Run();
+  EXPECT_EQ(sink->revisions, (std::vector<int64_t>{2, 3}));
+  mvcc::ReadView before = At(lagging).View();
+
+  LeaveBehind(lagging);
+  const size_t leader = *Leader();
+  Put(leader, "a", "2", 8);
+  etcdserverpb::LeaseRevokeRequest revoke;
+  revoke.set_id(7);
+  ASSERT_EQ(Do(leader, RequestKind::kLeaseRevoke, revoke.SerializeAsString()).error, Error::kOk);
+  ASSERT_EQ(Do(leader, RequestKind::kCompaction, CompactBytes(3)).error, Error::kOk);
+  EXPECT_EQ(At(lagging).View().revision(), 3);
+  EXPECT_EQ(net_.snapshots(), 0);
+
+  net_.Heal();
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  EXPECT_TRUE(Installed(lagging));
+  Put(lagging, "after", "x");
+  Pass(seconds(2));
+  Drain(lagging, *stream, *sink);
+  const int64_t revision = At(leader).View().revision();
+  std::vector<int64_t> all(static_cast<size_t>(revision) - 1);
+  std::iota(all.begin(), all.end(), 2);
+  EXPECT_EQ(sink->revisions, all);
+  EXPECT_FALSE(sink->canceled || sink->failed);
+  ExpectEqual();
+
+  // Whoever reads the old store may go on; its directory goes after that.
+  EXPECT_EQ(before.revision(), 3);
+  EXPECT_FALSE((*before.Get("a", 3)).empty());
+  EXPECT_TRUE(nodes_[lagging]->disk.Exists("/data/member/store"));
+  before = mvcc::ReadView();
+  Pass(seconds(3));
+  EXPECT_FALSE(nodes_[lagging]->disk.Exists("/data/member/store"));
+
+  At(lagging).hub().CloseStream(*stream);
+  Run();
+  for (const auto& node : nodes_) {
+    Stop(*node);
+  }
+  StartAll();
+  EXPECT_EQ(At(lagging).View().revision(), revision);
+  ExpectEqual();
+}
+
+// C47. The second snapshot comes while the first one's store is still being compacted by an
+// operator's defragmentation.
+TEST_F(InstallTest, TwoSnapshotsAndADefragmentationInAShortTime) {
+  StartAll();
+  const size_t lagging = Follower();
+  for (int round = 0; round < 3; ++round) {
+    SCOPED_TRACE(round);
+    LeaveBehind(lagging);
+    const size_t leader = *Leader();
+    net_.Heal();
+    net_.on_snapshot = [&](MemberId) {
+      At(lagging).Defragment({nodes_[lagging].get(), next_call_++});
+    };
+    if (round == 1) {
+      // Its successor sends one of its own.
+      for (int i = 0; i < 8; ++i) {
+        Run();
+        clock_.Advance(kStep);
+      }
+      net_.Cut(Id(leader));
+      Pass(seconds(5));
+      ASSERT_NE(*Leader(), leader);
+      net_.Heal();
+    }
+    Pass(seconds(5));
+    net_.on_snapshot = nullptr;
+    Put(lagging, "r" + std::to_string(round), "x");
+    Pass(seconds(2));
+    ExpectEqual();
+  }
+  EXPECT_GE(net_.snapshots(), 3);
+  Stop(*nodes_[lagging]);
+  Start(lagging);
+  Pass(seconds(5));
+  ExpectEqual();
+}
+
+// What the cluster has become in the meantime comes with the state: members, and who votes.
+TEST_F(InstallTest, ChangesOfTheClusterAreInside) {
+  options_.strict_reconfig_check = false;  // one member is away
+  StartAll();
+  const size_t lagging = Follower();
+  net_.Cut(Id(lagging));
+  Pass(seconds(5));
+  const size_t leader = *Leader();
+  MemberChange add;
+  add.kind = MemberChange::Kind::kAdd;
+  add.peer_urls = {"http://127.0.0.1:9999"};
+  add.is_learner = true;
+  const uint64_t call = next_call_++;
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
+  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  EXPECT_EQ(At(leader).Members()->members.size(), 4u);
+  LeaveBehind(lagging);
+  EXPECT_EQ(At(lagging).Members()->members.size(), 3u);
+  net_.Heal();
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  EXPECT_EQ(At(lagging).Members()->members.size(), 4u);
+  EXPECT_EQ(nodes_[lagging]->links->members().members.size(), 4u);
+  EXPECT_EQ(At(lagging).PinState().conf_state, At(leader).PinState().conf_state);
+  ExpectEqual();
+}
+
+// The image of a moment ago does not name the newcomer, who would ignore it again and again; a
+// stock etcd does so too.
+TEST_F(InstallTest, WhoJoinsSoonAfterASnapshotGetsOneThatNamesIt) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.Heal();
+  Pass(seconds(5));
+  ASSERT_EQ(net_.snapshots(), 1);
+  const size_t leader = *Leader();
+  for (const MemberId voter : At(leader).Members()->Voters()) {
+    net_.answering.insert(voter);  // the addition probes them
+  }
+  MemberChange add;
+  add.kind = MemberChange::Kind::kAdd;
+  add.peer_urls = {"http://127.0.0.1:9999"};
+  const uint64_t call = next_call_++;
+  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
+  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  JoinedCluster join{At(leader).Header().cluster_id, MemberId(0), {}};
+  for (const auto& [id, member] : At(leader).Members()->members) {
+    join.members.push_back({id, member.peer_urls});
+    if (member.peer_urls.front() == "http://127.0.0.1:9999") {
+      join.self = id;
+    }
+  }
+  options_.join = std::move(join);
+  nodes_.push_back(std::make_unique<Node>());
+  Start(3);
+  Pass(seconds(5));
+  // What it asked of the cluster while it had no store may have come inside the snapshot.
+  EXPECT_TRUE(At(3).ready());
+  EXPECT_EQ(net_.snapshots(), 2);
+  ExpectEqual();
+}
+
+// The log behind a snapshot waits for the follower that installs it; but not for ever.
+TEST_F(InstallTest, ASlowInstallationIsFollowedByTheLogForAnHourAtMost) {
+  StartAll();
+  const size_t lagging = Follower();
+  for (const auto& [wait, snapshots] :
+       {std::pair(std::chrono::minutes(50), 1), std::pair(std::chrono::minutes(61), 3)}) {
+    LeaveBehind(lagging);
+    net_.hold_images = true;
+    net_.Heal();
+    Pass(seconds(5));
+    for (int i = 0; i < 100; ++i) {
+      Put(*Leader(), "later" + std::to_string(i), "x");
+    }
+    Pass(wait);
+    // Asks for the log to be released once more.
+    for (int i = 0; i < 30; ++i) {
+      Put(*Leader(), "latest" + std::to_string(i), "x");
+    }
+    Pass(seconds(65));
+    net_.hold_images = false;
+    Pass(seconds(40));
+    EXPECT_EQ(net_.snapshots(), snapshots) << wait.count() << " minutes";
+    ExpectEqual();
+  }
+}
+
+TEST_F(InstallTest, AnImageThatMovesMayTakeHoursAndOutlivesCompactions) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
+  net_.Heal();
+  for (int piece = 0; piece < 2; ++piece) {
+    Pass(seconds(2));
+    clock_.Advance(std::chrono::minutes(31));
+    Pass(seconds(5));
+    WriteSome();
+    const int64_t revision = At(*Leader()).View().revision();
+    ASSERT_EQ(Do(*Leader(), RequestKind::kCompaction, CompactBytes(revision)).error, Error::kOk);
+    Pass(seconds(65));
+    net_.hold_images = false;
+  }
+  EXPECT_EQ(net_.snapshots(), 0);
+  EXPECT_EQ(Stores(lagging), 2);
+  EXPECT_EQ(Spooled(lagging) + Spooled(*Leader()), 0u);
+  net_.on_piece = nullptr;
+  Pass(seconds(10));
+  EXPECT_EQ(net_.snapshots(), 1);
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, TheLogWaitsForAFollowerThatCatchesUpSlowly) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.hold_images = true;
+  net_.Heal();
+  Pass(seconds(5));
+  for (int i = 0; i < 8; ++i) {
+    Put(*Leader(), "large", std::string(520 << 10, 'x'));  // a message each
+  }
+  Pass(seconds(1));
+  // The message that the follower needs gets through once in 20 s.
+  MonoTime next = clock_.Now();
+  net_.lose = [&](const raft::Message& message) {
+    if (message.to != Id(lagging) || message.entries.empty()) {
+      return false;
+    }
+    const bool early =
+        clock_.Now() < next || message.index.value() != At(lagging).GetStatus().raft_index;
+    next = early ? next : clock_.Now() + seconds(20);
+    return early;
+  };
+  net_.hold_images = false;
+  Pass(seconds(35));
+  WriteSome();
+  Pass(seconds(65));
+  EXPECT_LT(At(lagging).View().revision(), At(*Leader()).View().revision() - 30);
+  net_.lose = nullptr;
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, TheImageOfALeaderThatVanishedGivesWay) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  const MemberId old = Id(*Leader());
+  net_.on_piece = [&](std::string*) { net_.silent = old; };
+  net_.Heal();
+  Pass(seconds(2));
+  ASSERT_EQ(Stores(lagging), 2);
+  net_.Cut(old);
+  Pass(seconds(20));
+  EXPECT_TRUE(Installed(lagging));
+  net_.on_piece = nullptr;
+  net_.silent = {};
+  net_.Heal();
+  Pass(seconds(5));
+  EXPECT_EQ(net_.snapshots(), 1);
+  EXPECT_EQ(Stores(lagging), 1);
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, AnImageGivesWayIfItTricklesButNotIfOurDiskIsSlow) {
+  StartAll();
+  const size_t to = Follower();
+  raft::Message message{
+      .type = raft::MessageType::kSnap, .to = Id(to), .from = Id(*Leader()), .term = Term(2)};
+  message.snapshot = raft::Snapshot{.meta = {At(to).PinState().conf_state, Index(1000), Term(2)}};
+  const auto begin = [&] {
+    return nodes_[to]->links->host().OnSnapshot(message, transport::ImageForm::kDatabase);
+  };
+  const auto sink = begin().value();
+  for (const size_t bytes : {100'000u, 1u}) {
+    sink->Write({Buffer::Copy(std::string(bytes, 'x'))},
+                [](const Status& status) { EXPECT_TRUE(status.ok()); });
+    clock_.Advance(seconds(6));
+    EXPECT_FALSE(begin().ok());
+    pool_.Run();
+    EXPECT_EQ(begin().ok(), bytes == 1);
+  }
+}
+
+TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  net_.on_piece = [&](std::string*) { net_.hold_images = true; };
+  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+    net_.form = form;
+    net_.Heal();
+    Pass(seconds(5));
+    EXPECT_EQ(Stores(lagging), 2);
+    EXPECT_EQ(Spooled(lagging), form == transport::ImageForm::kRows ? 0u : 1u);
+    net_.Cut(Id(lagging));
+    net_.hold_images = false;
+    Run();
+    EXPECT_EQ(Stores(lagging), 1);
+    EXPECT_EQ(Spooled(lagging), 0u);
+  }
+}
+
+// The image would fit, but then the log could not begin its next segment.
+TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
+  StartAll();
+  const size_t lagging = Follower();
+  net_.Cut(Id(lagging));
+  for (int i = 0; i < 17; ++i) {
+    Put(*Leader(), "large" + std::to_string(i), std::string(1 << 20, 'v'));
+  }
+  LeaveBehind(lagging);
+  nodes_[lagging]->disk.SetCapacity(90 << 20);
+  int images = 0;
+  net_.on_snapshot = [&](MemberId) { ++images; };
+  net_.Heal();
+  for (int step = 0; step < 600 && images == 0; ++step) {
+    Pass(kStep);
+  }
+  EXPECT_GE(images, 1);
+  EXPECT_FALSE(Installed(lagging));
+  EXPECT_EQ(Stores(lagging), 1);
+  nodes_[lagging]->disk.SetCapacity(200 << 20);
+  Pass(seconds(40));
+  EXPECT_TRUE(Installed(lagging));
+  ExpectEqual();
+}
+
+TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
+  StartAll();
+  const size_t lagging = Follower();
+  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+    LeaveBehind(lagging);
+    int images = 0;
+    int pieces = 0;
+    net_.form = form;
+    net_.on_snapshot = [&](MemberId) { ++images; };
+    net_.on_piece = [&](std::string* piece) {
+      if (++pieces == 1 && form == transport::ImageForm::kRows) {
+        piece->at(piece->find("aaaa")) = 'b';  // only the checksum can tell
+      } else if (pieces == 1) {
+        piece->at(16 + 16) ^= 8;  // the root page's number, in both meta pages
+        piece->at(4096 + 16 + 16) ^= 8;
+      }
+    };
+    net_.Heal();
+    Pass(seconds(40));
+    EXPECT_EQ(images, 2);
+    EXPECT_EQ(Stores(lagging), 1);
+    ExpectEqual();
+  }
+}
+
+TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {
+  uint64_t steps = 1;
+  for (uint64_t step = 1; step <= steps; ++step) {
+    for (const sim::Survival survival : {sim::Survival::kNothing, sim::Survival::kRandom}) {
+      SCOPED_TRACE(::testing::Message() << "step " << step << " of " << steps);
+      nodes_.clear();
+      options_.initial_cluster.clear();
+      SetUp();
+      StartAll();
+      const size_t lagging = Follower();
+      LeaveBehind(lagging, 60);
+      sim::Disk& disk = nodes_[lagging]->disk;
+      const uint64_t first = disk.steps();
+      net_.Heal();
+      if (step == 1) {
+        Pass(seconds(2));
+        ASSERT_TRUE(Installed(lagging));
+        steps = disk.steps() - first;
+        ASSERT_GT(steps, 20u);
+      } else {
+        disk.PowerOffAt(first + step);
+        Pass(seconds(2));
+      }
+      disk.PowerOff();
+      Stop(*nodes_[lagging]);
+      SeededRandom random(step);
+      disk.PowerOn(survival, random);
+      const Status started = TryStart(lagging);
+      ASSERT_TRUE(started.ok()) << started;
+      Pass(seconds(5));
+      Put(lagging, "after", "x");
+      Pass(seconds(1));
+      ExpectEqual();
+      for (const auto& node : nodes_) {
+        Stop(*node);
+      }
+      if (HasFailure()) {
+        return;
+      }
+    }
+  }
+}
+
+TEST_F(InstallTest, M47MetricsFollowTheSnapshot) {
+  StartAll();
+  const size_t lagging = Follower();
+  net_.Cut(Id(lagging));
+  membershippb::DowngradeInfoSetRequest downgrade;
+  downgrade.set_enabled(true);
+  downgrade.set_ver("3.6.0");
+  ASSERT_EQ(Do(*Leader(), RequestKind::kDowngradeInfoSet, downgrade.SerializeAsString()).error,
+            Error::kOk);
+  membershippb::ClusterVersionSetRequest version;
+  version.set_ver("3.6.0");
+  ASSERT_EQ(Do(*Leader(), RequestKind::kClusterVersionSet, version.SerializeAsString()).error,
+            Error::kOk);
+  LeaveBehind(lagging);
+  net_.Heal();
+  Pass(seconds(5));
+  ASSERT_TRUE(Installed(lagging));
+  const std::string text = nodes_[lagging]->metrics->RenderText();
+  EXPECT_NE(text.find("etcd_cluster_version{cluster_version=\"3.6\"} 1"), std::string::npos);
+  EXPECT_EQ(text.find("etcd_cluster_version{cluster_version=\"3.7\"} 1"), std::string::npos);
+  EXPECT_NE(text.find("etcd_network_known_peers{Local=\"" + HexId(Id(lagging).value()) +
+                      "\",Remote=\"" + HexId(Id(*Leader()).value()) + "\"} 1"),
+            std::string::npos);
+}
+
+}  // namespace
+}  // namespace mainstay::server

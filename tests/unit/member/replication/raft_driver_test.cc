@@ -1,0 +1,412 @@
+// Goal: the driver moves proposals and reads through the core in order, answers each once, and
+// keeps its promises about time, without a thread, a disk or a store. Method: its two neighbours
+// are played by hand: "wal" acknowledges or does not, "apply" counts what arrives.
+#include "member/replication/raft_driver.h"
+
+#include <gtest/gtest.h>
+
+#include <map>
+
+#include "member/replication/snapshot_file.h"
+#include "member/request/entry_codec.h"
+#include "member/request/reply.h"
+#include "raft/codec.h"
+#include "tests/support/manual_executor.h"
+#include "tests/unit/member/memory_log.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+constexpr MemberId kDriven{7};
+
+class Answers : public ReplySink {
+ public:
+  void Deliver(uint64_t a, Reply&& reply) override {
+    EXPECT_FALSE(by_call.contains(a)) << "answered twice: " << a;
+    by_call[a] = reply.error;
+    last = a;
+  }
+  void Flush() override { ++flushes; }
+  std::map<uint64_t, Error> by_call;
+  uint64_t last = 0;
+  int flushes = 0;
+};
+
+class RaftDriverTest : public ::testing::Test {
+ protected:
+  void Make(std::vector<MemberId> voters) {
+    raft::CoreOptions core;
+    core.id = kDriven;
+    core.seed = 1;
+    core.tail_bytes_max = tail_bytes_max_;
+    core.apply_bytes_max = apply_bytes_max_;
+    raft::InitialState initial;
+    initial.conf_state.voters = std::move(voters);
+    driver_ = std::make_unique<RaftDriver>(RaftDriver::Params{options_, clock_, metrics_, shared_,
+                                                              log_, pool_, nullptr, core, initial});
+  }
+
+  void Run() {
+    while (driver_->RunOnce()) {
+    }
+  }
+  // The disk acknowledges everything it was given.
+  void Persist() {
+    std::vector<WalItem> items;
+    shared_.wal_queue.PopAll(&items);
+    for (const WalItem& item : items) {
+      EXPECT_TRUE(log_.Append(item.entries, item.hard_state).ok());
+      EXPECT_TRUE(log_.Sync().ok());
+      shared_.persisted_seq.store(item.seq);
+    }
+    Run();
+  }
+  // The store applies everything it was given.
+  std::vector<ApplyItem> Apply() {
+    std::vector<ApplyItem> items;
+    shared_.apply_queue.PopAll(&items);
+    for (const ApplyItem& item : items) {
+      if (item.kind == ApplyItem::Kind::kEntry) {
+        shared_.applied_index.store(item.entry.index.value());
+      }
+    }
+    Run();
+    return items;
+  }
+  // Answers the entry's waiter, as apply would, and returns the call that got the answer.
+  uint64_t Answer(ApplyItem& item) {
+    item.waiter.value().responder.Send(Error::kOk);
+    return answers_.last;
+  }
+  void Lead() {
+    Run();
+    for (int i = 0; i < 5; ++i) {
+      Persist();
+      Apply();
+    }
+    ASSERT_TRUE(shared_.leadership.leads());
+  }
+  PendingProposal Request(uint64_t call) {
+    PendingProposal p;
+    p.waiter.id = 1000 + call;
+    p.waiter.kind = 4;
+    p.waiter.started = clock_.Now();
+    p.waiter.deadline = clock_.Now() + options_.request_timeout();
+    p.waiter.responder = {&answers_, call};
+    EntryHeader header;
+    header.id = p.waiter.id;
+    p.data = EncodeEntry(header, 4, "x");
+    return p;
+  }
+  void Propose(uint64_t call) {
+    PendingProposal p = Request(call);
+    driver_->proposals().Submit({&p, 1});
+  }
+  void Read(uint64_t call) { driver_->reads().Submit({&answers_, call}); }
+  void Pass(std::chrono::nanoseconds span) {
+    for (std::chrono::nanoseconds t{0}; t < span; t += options_.heartbeat) {
+      clock_.Advance(options_.heartbeat);
+      Run();
+    }
+  }
+
+  Options options_;
+  testing::FakeClock clock_;
+  MetricRegistry metrics_;
+  SharedState shared_;
+  Answers answers_;
+  std::unique_ptr<RaftDriver> driver_;
+  LogDisk disk_;
+  MemoryLog log_{disk_};
+  testing::ManualPool pool_;
+  size_t tail_bytes_max_ = 32 << 20;
+  size_t apply_bytes_max_ = 64 << 20;
+};
+
+TEST_F(RaftDriverTest, SoleVoterLeadsWithoutWaitingForATimeout) {
+  Make({kDriven});
+  Lead();
+  EXPECT_EQ(shared_.leadership.leader().value(), kDriven.value());
+  EXPECT_EQ(shared_.commit_index.load(), 1u) << "the empty entry of its term";
+}
+
+TEST_F(RaftDriverTest, ProposalReachesApplyWithItsWaiterOnlyAfterTheSync) {
+  Make({kDriven});
+  Lead();
+  Propose(1);
+  Run();
+  EXPECT_TRUE(Apply().empty()) << "not on disk yet, so not committed";
+  Persist();
+  std::vector<ApplyItem> items = Apply();
+  ASSERT_EQ(items.size(), 1u);
+  ASSERT_TRUE(items[0].waiter.has_value());
+  EXPECT_TRUE(answers_.by_call.empty()) << "answering is apply's";
+  EXPECT_EQ(Answer(items[0]), 1u);
+  EXPECT_EQ(PeekRequestId(items[0].entry.data.view()), 1001u);
+}
+
+TEST_F(RaftDriverTest, ProposalsKeepTheirOrder) {
+  Make({kDriven});
+  Lead();
+  for (uint64_t call = 1; call <= 100; ++call) {
+    Propose(call);
+    if (call % 7 == 0) {
+      Run();
+    }
+  }
+  Run();
+  Persist();
+  std::vector<ApplyItem> items = Apply();
+  ASSERT_EQ(items.size(), 100u);
+  for (uint64_t i = 0; i < 100; ++i) {
+    EXPECT_EQ(Answer(items[i]), i + 1);
+    EXPECT_EQ(items[i].entry.index.value(), 2 + i);
+  }
+}
+
+TEST_F(RaftDriverTest, WithoutALeaderProposalsWaitAndThenSayDeadlineExceeded) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  Run();
+  Propose(1);
+  Pass(options_.request_timeout() - milliseconds(200));
+  EXPECT_TRUE(answers_.by_call.empty());
+  Pass(milliseconds(500));
+  EXPECT_EQ(answers_.by_call[1], Error::kContextDeadlineExceeded);
+}
+
+TEST_F(RaftDriverTest, AcceptedButNeverDurableSaysTimeout) {
+  Make({kDriven});
+  Lead();
+  Propose(1);
+  Pass(options_.request_timeout() + milliseconds(200));
+  EXPECT_EQ(answers_.by_call[1], Error::kTimeout);
+  Persist();
+  std::vector<ApplyItem> items = Apply();
+  ASSERT_EQ(items.size(), 1u) << "it may still be applied";
+  EXPECT_FALSE(items[0].waiter.has_value()) << "but it is not answered again";
+}
+
+TEST_F(RaftDriverTest, ProposalJustBeforeALeadIsBlamedOnTheLostLeader) {
+  Make({kDriven});
+  options_.initial_election_tick_advance = false;
+  PendingProposal early = Request(1);
+  early.waiter.deadline = clock_.Now() + seconds(60);
+  driver_->proposals().Submit({&early, 1});
+  // A sole voter that has to wait for its election timeout; then its disk hangs.
+  Pass(milliseconds(1500));
+  for (int i = 0; i < 30 && !shared_.leadership.leads(); ++i) {
+    Pass(milliseconds(100));
+    Persist();
+  }
+  ASSERT_TRUE(shared_.leadership.leads());
+  Pass(seconds(61));
+  EXPECT_EQ(answers_.by_call[1], Error::kTimeoutDueToLeaderFail);
+}
+
+TEST_F(RaftDriverTest, FencedProposalIsRefusedInAnotherTerm) {
+  Make({kDriven});
+  Lead();
+  const Term term(shared_.leadership.term().value());
+  PendingProposal stale = Request(1);
+  stale.only_term = term.Next();
+  PendingProposal fresh = Request(2);
+  fresh.only_term = term;
+  std::vector<PendingProposal> both;
+  both.push_back(std::move(stale));
+  both.push_back(std::move(fresh));
+  driver_->proposals().Submit(both);
+  Run();
+  EXPECT_EQ(answers_.by_call[1], Error::kNotLeader);
+  Persist();
+  std::vector<ApplyItem> items = Apply();
+  ASSERT_EQ(items.size(), 1u);
+  EXPECT_EQ(Answer(items[0]), 2u);
+}
+
+TEST_F(RaftDriverTest, ReadsOfOneRoundReachApplyTogether) {
+  Make({kDriven});
+  Lead();
+  Read(1);
+  Read(2);
+  Run();
+  std::vector<ApplyItem> items = Apply();
+  ASSERT_EQ(items.size(), 1u);
+  ASSERT_EQ(items[0].kind, ApplyItem::Kind::kReads);
+  EXPECT_EQ(items[0].reads->index.value(), shared_.commit_index.load());
+  EXPECT_EQ(items[0].reads->reads.size(), 2u);
+  for (PendingRead& read : items[0].reads->reads) {
+    read.responder.Send(Error::kOk);
+  }
+}
+
+TEST_F(RaftDriverTest, ReadsWithoutALeaderTimeOut) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  Run();
+  Read(1);
+  Pass(options_.request_timeout() + milliseconds(300));
+  EXPECT_EQ(answers_.by_call[1], Error::kTimeout);
+  EXPECT_EQ(shared_.reads_pending.load(), 0u);
+}
+
+TEST_F(RaftDriverTest, InlineReadsBeginWithTheFirstEntryOfTheTerm) {
+  Make({kDriven});
+  Run();
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
+  Lead();
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 1u);
+}
+
+TEST_F(RaftDriverTest, ConfChangeIsAnsweredAndEndsInlineReads) {
+  Make({kDriven});
+  Lead();
+  raft::ConfChange add;
+  add.id = 5;
+  add.type = raft::ConfChangeType::kAddNode;
+  add.node_id = MemberId(8);
+  PendingProposal p;
+  p.type = raft::EntryType::kConfChange;
+  p.data = raft::EncodeConfChange(add);
+  p.waiter.id = 5;
+  p.waiter.responder = {&answers_, 9};
+  driver_->proposals().Submit({&p, 1});
+  Run();
+  Persist();
+  std::vector<ApplyItem> items;
+  shared_.apply_queue.PopAll(&items);
+  ASSERT_EQ(items.size(), 1u);
+  EXPECT_EQ(Answer(items[0]), 9u);
+  driver_->Configure({raft::ToV2(add), items[0].entry.index});
+  Run();
+  EXPECT_TRUE(driver_->ConsumeConfigured());
+  EXPECT_FALSE(driver_->ConsumeConfigured());
+  EXPECT_EQ(shared_.leadership.sole_voter_from().value(), 0u);
+}
+
+TEST_F(RaftDriverTest, PauseOfTheProcessIsNotMadeUpForInTicks) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  Run();
+  clock_.Advance(seconds(100));
+  Run();
+  std::vector<WalItem> items;
+  shared_.wal_queue.PopAll(&items);
+  EXPECT_TRUE(items.empty()) << "one late tick is no reason to campaign";
+  EXPECT_EQ(driver_->NextWake(), clock_.Now() + options_.heartbeat);
+}
+
+TEST_F(RaftDriverTest, StoppingAnswersEverythingThatWaits) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  Run();
+  Propose(1);
+  Run();
+  Propose(2);
+  Read(3);
+  driver_->FailAll(Error::kStopped);
+  EXPECT_EQ(answers_.by_call.size(), 3u);
+  for (const auto& [call, error] : answers_.by_call) {
+    EXPECT_EQ(error, Error::kStopped) << call;
+  }
+  EXPECT_GE(answers_.flushes, 1);
+}
+
+TEST_F(RaftDriverTest, EntriesThatMemoryLetGoAreReadBackForApply) {
+  tail_bytes_max_ = 500;
+  apply_bytes_max_ = 500;
+  Make({kDriven});
+  Lead();
+  for (uint64_t call = 1; call <= 200; ++call) {
+    Propose(call);
+  }
+  Run();
+  Persist();
+  uint64_t next = 2;
+  for (int round = 0; round < 1000 && next < 202; ++round) {
+    for (ApplyItem& item : Apply()) {
+      EXPECT_EQ(item.entry.index.value(), next++);
+      ASSERT_TRUE(item.waiter.has_value());
+      EXPECT_EQ(PeekRequestId(item.entry.data.view()), 1000 + Answer(item));
+    }
+    pool_.Run();
+    Run();
+  }
+  EXPECT_EQ(next, 202u);
+}
+
+TEST_F(RaftDriverTest, FullInboxTakesAsManyAsFit) {
+  Make({kDriven});
+  std::vector<PendingProposal> many(kProposalsPendingMax + 10);
+  many.back() = Request(1);
+  driver_->proposals().Submit(many);
+  EXPECT_EQ(driver_->proposals().inbox_size(), kProposalsPendingMax);
+  EXPECT_EQ(answers_.by_call.at(1), Error::kTooManyRequests);
+}
+
+TEST_F(RaftDriverTest, RequestsThatRaceWithTheStopAreAnsweredToo) {
+  Make({kDriven});
+  driver_->FailAll(Error::kStopped);
+  Propose(1);
+  Read(2);
+  driver_->transfers().Submit(kDriven, seconds(1), {&answers_, 3});
+  EXPECT_EQ(answers_.by_call.size(), 3u);
+}
+
+TEST_F(RaftDriverTest, TransfersThatCannotBeginSayWhy) {
+  Make({kDriven});
+  auto transfer = [this, call = uint64_t{0}](MemberId to) mutable {
+    driver_->transfers().Submit(to, seconds(1), {&answers_, ++call});
+    Run();
+    return answers_.by_call.at(call);
+  };
+  EXPECT_EQ(transfer(MemberId(8)), Error::kNotLeader);
+  Lead();
+  EXPECT_EQ(transfer(kDriven), Error::kOk);
+  EXPECT_EQ(transfer(MemberId(8)), Error::kBadLeaderTransferee);
+  EXPECT_EQ(transfer(raft::kNoMember), Error::kUnhealthy);
+}
+
+TEST_F(RaftDriverTest, SnapshotReachesApplyOnlyAfterTheLogHasSwitchedToIt) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  const auto install = [this] {
+    IncomingSnapshot incoming;
+    incoming.prepared = std::make_shared<PreparedStore>();
+    incoming.prepared->meta.conf_state.voters = {kDriven, MemberId(8), MemberId(9)};
+    incoming.prepared->meta.index = Index(50);
+    incoming.prepared->meta.term = incoming.message.term = Term(2);
+    incoming.message.type = raft::MessageType::kSnap;
+    incoming.message.from = MemberId(8);
+    incoming.message.to = kDriven;
+    incoming.message.snapshot = raft::Snapshot{.meta = incoming.prepared->meta};
+    std::optional<bool> taken;
+    incoming.decided = [&](std::shared_ptr<PreparedStore> unwanted) { taken = !unwanted; };
+    driver_->snapshots().Install(std::move(incoming));
+    Run();
+    return taken;
+  };
+  EXPECT_EQ(install(), true);
+  EXPECT_TRUE(Apply().empty());
+  Persist();
+  EXPECT_EQ(Apply().at(0).kind, ApplyItem::Kind::kInstall);
+  EXPECT_EQ(install(), false) << "a store that is not needed comes back";
+}
+
+TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
+  Make({kDriven, MemberId(8), MemberId(9)});
+  raft::Message forwarded;
+  forwarded.type = raft::MessageType::kProp;
+  forwarded.from = MemberId(8);
+  forwarded.to = kDriven;
+  forwarded.entries.push_back({.data = Buffer::Copy(std::string(1 << 20, 'x'))});
+  int taken = 0;
+  while (driver_->Step(forwarded)) {
+    ++taken;
+  }
+  EXPECT_EQ(taken, 256) << "in the inbox";
+  Run();
+  EXPECT_EQ(driver_->proposals().size(), 64U) << "held while there is no leader";
+  EXPECT_TRUE(driver_->Step(forwarded));
+}
+
+}  // namespace
+}  // namespace mainstay::server

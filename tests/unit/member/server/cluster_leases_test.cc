@@ -1,0 +1,187 @@
+// Goal: a lease can be kept alive and looked at through any member, and outlives its leader
+// (grpc-api 4; case C27). Method: whole members on one clock; the leader is frozen as by SIGSTOP.
+#include "tests/unit/member/cluster_harness.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+class ClusterLeasesTest : public ClusterTest {
+ protected:
+  void SetUp() override {
+    ClusterTest::SetUp();
+    StartCluster(3);
+    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  }
+  Error ErrorOf(const Reply& reply) { return reply.error; }
+  int64_t Renew(int i, int64_t id) {
+    const Reply reply = Await(StartRenew(i, id));
+    EXPECT_EQ(reply.error, Error::kOk);
+    return std::get<LeaseRenewResult>(reply.body).ttl_s;
+  }
+  LeaseTimeToLiveResult TimeToLive(int i, int64_t id, bool keys = false) {
+    const Reply reply = Await(
+        Begin([&](Responder to) { At(i).LeaseTimeToLive(LeaseId(id), keys, std::move(to)); }));
+    EXPECT_EQ(reply.error, Error::kOk);
+    return std::get<LeaseTimeToLiveResult>(reply.body);
+  }
+};
+
+TEST_F(ClusterLeasesTest, EveryMemberAnswersForTheLeader) {
+  ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
+  ASSERT_EQ(Put(2, "a", "", 7).error, Error::kOk);
+  ASSERT_EQ(Put(2, "b", "", 7).error, Error::kOk);
+  Pass(seconds(10));
+  for (int i = 1; i <= 3; ++i) {
+    const LeaseTimeToLiveResult left = TimeToLive(i, 7, /*keys=*/true);
+    EXPECT_GE(left.ttl_s, 49);
+    EXPECT_LE(left.ttl_s, 51);
+    EXPECT_EQ(left.granted_ttl_s, 60);
+    EXPECT_EQ(left.keys, (std::vector<std::string>{"a", "b"}));
+    EXPECT_TRUE(TimeToLive(i, 7).keys.empty());
+    EXPECT_EQ(TimeToLive(i, 8).ttl_s, -1);
+    EXPECT_EQ(Renew(i, 8), 0);
+  }
+  for (int i = 1; i <= 3; ++i) {
+    Pass(seconds(40));
+    EXPECT_EQ(Renew(i, 7), 60);
+  }
+  Pass(seconds(62));
+  EXPECT_EQ(Get(1, "a"), "<none>");
+}
+
+// Better than etcd 3.7.1, which loses this lease: a keep-alive that the stopped leader holds goes
+// to its successor.
+TEST_F(ClusterLeasesTest, ShortLeaseOutlivesAStoppedLeader) {
+  ASSERT_EQ(Grant(1, 4, 7).error, Error::kOk);
+  ASSERT_EQ(Put(1, "k", "v", 7).error, Error::kOk);
+  const int old = Leader();
+  const int through = Follower();
+  Freeze(old);
+  // A client renews every third of the time to live, one after the other.
+  for (int i = 0; i < 5; ++i) {
+    const uint64_t renewal = StartRenew(through, 7);
+    const Reply reply = Await(renewal, seconds(4));
+    EXPECT_EQ(reply.error, Error::kOk);
+    EXPECT_EQ(std::get<LeaseRenewResult>(reply.body).ttl_s, 4);
+    Pass(milliseconds(1333));
+  }
+  EXPECT_EQ(Get(through, "k"), "v");
+  Thaw(old);
+  Pass(seconds(2));
+  EXPECT_EQ(Get(old, "k"), "v");
+}
+
+// Case C27.
+TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
+  constexpr int kLeases = 100;
+  for (int id = 1; id <= kLeases; ++id) {
+    ASSERT_EQ(Grant(1, 5, id).error, Error::kOk);
+    ASSERT_EQ(Put(1, "k" + std::to_string(id), "v", id).error, Error::kOk);
+  }
+  const int old = Leader();
+  const int through = Follower();
+  Freeze(old);
+  for (int round = 0; round < 12; ++round) {
+    std::vector<uint64_t> renewals;
+    for (int id = 1; id <= kLeases; ++id) {
+      renewals.push_back(StartRenew(through, id));
+    }
+    for (const uint64_t renewal : renewals) {
+      EXPECT_EQ(std::get<LeaseRenewResult>(Await(renewal, seconds(5)).body).ttl_s, 5);
+    }
+    Pass(milliseconds(1666));
+  }
+  Thaw(old);
+  // At its first moment it still takes itself for the leader: what it says must be true all the
+  // same.
+  const Reply late = Await(StartRenew(old, 1));
+  EXPECT_EQ(late.error, Error::kOk);
+  EXPECT_EQ(std::get<LeaseRenewResult>(late.body).ttl_s, 5);
+  const LeaseTimeToLiveResult left = TimeToLive(old, 2);
+  EXPECT_GE(left.ttl_s, 2);
+  EXPECT_LE(left.ttl_s, 5);
+  Pass(seconds(1));
+  for (int i = 1; i <= 3; ++i) {
+    EXPECT_EQ(At(i).Leases().size(), static_cast<size_t>(kLeases));
+  }
+}
+
+// Found by the simulator: others elect a leader at once when the connections to theirs are gone,
+// while that one goes on renewing leases until it has missed them for an election timeout, which it
+// looks at once an election timeout.
+TEST_F(ClusterLeasesTest, RenewalsOfALeaderThatNobodyFollowsAnyMoreCount) {
+  constexpr milliseconds kStep(50);
+  for (int phase = 0; phase < 10; ++phase) {
+    const int64_t id = 100 + phase;
+    ASSERT_EQ(Grant(1, 2, id).error, Error::kOk);
+    Pass(kStep * phase * 2);
+    const int old = Leader();
+    network_.HangUp(IdOf(old));
+    MonoTime renewed{0};
+    bool leads = true;
+    while (leads) {
+      const uint64_t renewal = StartRenew(old, id);
+      leads = Answered(renewal) && At(old).GetHealth().is_leader;
+      if (leads) {
+        ASSERT_EQ(std::get<LeaseRenewResult>(Await(renewal).body).ttl_s, 2);
+        renewed = clock_.Now();
+        Pass(kStep);
+      }
+    }
+    const int next = Leader();
+    ASSERT_NE(next, 0);
+    while (clock_.Now() < renewed + seconds(2) - kStep) {
+      ASSERT_EQ(At(next).Leases().size(), 1u) << "phase " << phase;
+      Pass(kStep);
+    }
+    network_.Heal();
+    ASSERT_TRUE(PassUntil(
+        seconds(10), [&] { return At(next).Leases().empty() && Leader() != 0 && AllReady(); }));
+  }
+}
+
+// Found by the simulator: followers commit and answer a grant while the leader's own disk has yet
+// to take it, so that the leader does not know the lease.
+TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
+  const int leader = Leader();
+  const int through = Follower();
+  nodes_.at(leader)->executor.Hang("wal");
+  ASSERT_EQ(Grant(through, 60, 7).error, Error::kOk);
+  const uint64_t renewal = StartRenew(through, 7);
+  const uint64_t own = StartRenew(leader, 7);
+  Pass(milliseconds(300));
+  EXPECT_FALSE(Answered(renewal));
+  EXPECT_FALSE(Answered(own));
+  nodes_.at(leader)->executor.Hang("");
+  EXPECT_EQ(std::get<LeaseRenewResult>(Await(renewal, seconds(1)).body).ttl_s, 60);
+  EXPECT_EQ(std::get<LeaseRenewResult>(Await(own, seconds(1)).body).ttl_s, 60);
+}
+
+TEST_F(ClusterLeasesTest, WithoutALeaderTheClientHearsOfIt) {
+  ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
+  network_.Isolate(IdOf(1));
+  ASSERT_TRUE(PassUntil(seconds(5), [&] { return !At(1).has_leader(); }));
+  const uint64_t renewal = StartRenew(1, 7);
+  Pass(seconds(6));
+  EXPECT_FALSE(Answered(renewal));
+  EXPECT_EQ(Await(renewal, seconds(2)).error, Error::kNoLeader);
+}
+
+TEST_F(ClusterLeasesTest, M44RenewalClearsTheCheckpointForTheNextLeader) {
+  ASSERT_EQ(Grant(1, 3600, 7).error, Error::kOk);
+  etcdserverpb::LeaseCheckpointRequest request;
+  request.add_checkpoints()->set_id(7);
+  request.mutable_checkpoints(0)->set_remaining_ttl(300);
+  ASSERT_EQ(Await(Propose(1, RequestKind::kLeaseCheckpoint, request.SerializeAsString())).error,
+            Error::kOk);
+  EXPECT_EQ(Renew(Follower(), 7), 3600);
+  Stop(Leader());
+  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0; }));
+  EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "and no more than was granted (M45)";
+}
+
+}  // namespace
+}  // namespace mainstay::server

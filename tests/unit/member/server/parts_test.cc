@@ -1,0 +1,351 @@
+// Goal: the parts of a member keep their contracts without a member around them.
+// Method: Raft is a script: the test sees each question to it and gives the answer.
+#include <gtest/gtest.h>
+
+#include <deque>
+#include <optional>
+#include <string>
+
+#include "base/env/random.h"
+#include "member/apply/state_machine.h"
+#include "member/server/downgrade.h"
+#include "member/server/flush_scheduler.h"
+#include "member/server/lease_router.h"
+#include "member/server/membership_changes.h"
+#include "member/server/store_jobs.h"
+#include "proto/etcdserverpb/rpc.pb.h"
+#include "proto/membershippb/membership.pb.h"
+#include "tests/support/file_backend.h"
+#include "tests/support/manual_executor.h"
+#include "tests/support/silent_peers.h"
+
+namespace mainstay::server {
+namespace {
+
+using std::chrono::seconds;
+
+class ScriptedConsensus : public Consensus {
+ public:
+  void ReadBarrier(Responder r) override { open_.emplace_back("barrier", std::move(r)); }
+  void ProposeOwn(RequestKind kind, Buffer, Term, Responder r) override {
+    open_.emplace_back(RequestTypeName(static_cast<uint32_t>(kind)), std::move(r));
+  }
+  void ProposeConfChange(raft::ConfChange, Responder r) override {
+    open_.emplace_back("change", std::move(r));
+  }
+  void TransferLeadership(MemberId, std::chrono::nanoseconds, Responder r) override {
+    open_.emplace_back("transfer", std::move(r));
+  }
+
+  // Answers the oldest question and returns what it was.
+  std::string Answer(Error outcome = Error::kOk) {
+    if (open_.empty()) {
+      return "nothing";
+    }
+    auto question = std::move(open_.front());
+    open_.pop_front();
+    question.second.Send(outcome);
+    return question.first;
+  }
+
+ private:
+  std::deque<std::pair<std::string, Responder>> open_;
+};
+
+class NoLeases : public mvcc::LeaseLookup {
+ public:
+  bool Exists(LeaseId) const override { return false; }
+};
+
+// Something happens while its space is given back.
+class InterruptedBackend : public testing::FileBackend {
+ public:
+  explicit InterruptedBackend(std::function<void()> meanwhile)
+      : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
+  Status Reclaim(const backend::ReclaimJob& job) override {
+    meanwhile_();
+    told_to_end = *job.canceled;
+    return told_to_end ? absl::CancelledError() : absl::OkStatus();
+  }
+  bool told_to_end = false;
+
+ private:
+  const std::function<void()> meanwhile_;
+};
+
+class PartsTest : public ::testing::Test {
+ protected:
+  static constexpr MemberId kThis{1}, kOther{2};
+  static constexpr LeaseId kLease{7};
+
+  PartsTest() {
+    options_.strict_reconfig_check = false;
+    shared_.accepting = true;
+    membership::View view;
+    view.cluster_version = "3.7.0";
+    for (const MemberId id : {kThis, kOther}) {
+      view.members[id].id = id;
+    }
+    cluster_.Adopt(view);
+    EXPECT_TRUE(lessor_.Grant(kLease, 10, clock_.Now(), batch_).ok());
+    lessor_.Promote(Term(2), seconds(0), clock_.Now());
+    SetLeader(kThis);
+  }
+  void SetLeader(MemberId leader) {
+    shared_.leadership.Set(leader, Term(2), leader == kThis, clock_.Now());
+    shared_.leadership.OnTick(clock_.Now(), options_.heartbeat);
+  }
+  Responder Client() {
+    reply_.reset();
+    return Responder::Calling([this](Reply&& reply) { reply_ = std::move(reply); });
+  }
+  Error Outcome() const { return reply_.value().error; }
+  int64_t RenewedTtl() const { return std::get<LeaseRenewResult>(reply_.value().body).ttl_s; }
+
+  Options options_;
+  testing::FakeClock clock_;
+  testing::SilentPeers peers_;
+  testing::ManualPool pool_;
+  MetricRegistry metrics_;
+  SharedState shared_;
+  ScriptedConsensus raft_;
+  backend::WriteBatch batch_;
+  membership::Cluster cluster_{{}};
+  lease::Lessor lessor_{{}, metrics_};
+  StoreRegistry stores_{PosixFileSystem(), {"", backend::NewMemoryBackend(), nullptr}};
+  std::unique_ptr<mvcc::Store> store_ = mvcc::Store::Open(*stores_.backend(), {}).value();
+  LeaderCalls calls_{{options_, clock_, shared_, &peers_, kThis}};
+  LeaseRouter leases_{{clock_, shared_, lessor_, raft_, calls_}};
+  MembershipChanges changes_{
+      {options_, clock_, metrics_, shared_, cluster_, raft_, &peers_, kThis}};
+  std::optional<Reply> reply_;
+};
+
+TEST(ResponderDeathTest, RequestThatIsNeverAnsweredIsABug) {
+  EXPECT_DEATH(Responder::Calling([](Reply&&) {}), "every request is answered");
+  EXPECT_DEATH(Responder::Calling([](Reply&&) {}) = Responder(), "every request is answered");
+}
+
+TEST_F(PartsTest, LeaderThatWasPausedAsksAQuorumBeforeItRenews) {
+  leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
+  EXPECT_EQ(RenewedTtl(), 10);
+  clock_.Advance(seconds(1));
+  leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
+  EXPECT_EQ(raft_.Answer(Error::kTimeout), "barrier");
+  EXPECT_EQ(Outcome(), Error::kNotPrimaryLessor);
+  leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
+  EXPECT_EQ(raft_.Answer(), "barrier");
+  EXPECT_EQ(RenewedTtl(), 10);
+}
+
+TEST_F(PartsTest, FollowerPassesOnAClientsCallOnlyAndAnswersItOnceItLeads) {
+  SetLeader(kOther);
+  leases_.TimeToLive(kLease, false, LeaseRouter::From::kMember, Client());
+  EXPECT_EQ(Outcome(), Error::kNotPrimaryLessor);
+  leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
+  EXPECT_FALSE(reply_);
+  SetLeader(kThis);
+  calls_.Run(clock_.Now());
+  EXPECT_EQ(RenewedTtl(), 10);
+}
+
+TEST_F(PartsTest, RenewalOfAnExpiredLeaseWaitsForItsRevocation) {
+  clock_.Advance(seconds(11));
+  SetLeader(kThis);
+  leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
+  EXPECT_FALSE(reply_);
+  EXPECT_TRUE(lessor_.Revoke(kLease, batch_).ok());
+  EXPECT_EQ(RenewedTtl(), 0);
+}
+
+TEST_F(PartsTest, LeaderIsRemovedAfterATransferEvenIfThatFails) {
+  changes_.Change({.kind = MemberChange::Kind::kRemove, .id = kThis}, Client());
+  EXPECT_EQ(raft_.Answer(Error::kLeaderTransferTimeout), "transfer");
+  EXPECT_EQ(raft_.Answer(), "change");
+  EXPECT_EQ(Outcome(), Error::kOk);
+}
+
+TEST_F(PartsTest, OnlyVoterIsNotRemovedEvenWithoutTheStrictCheck) {
+  membership::View view = *cluster_.view();
+  view.members[kOther].is_learner = true;
+  cluster_.Adopt(view);
+  changes_.Change({.kind = MemberChange::Kind::kRemove, .id = kThis}, Client());
+  EXPECT_EQ(raft_.Answer(), "nothing") << "an etcd learner would panic at the entry";
+  EXPECT_EQ(Outcome(), Error::kLastVoter);
+}
+
+TEST_F(PartsTest, DowngradeIsProposedOnlyToTheVersionBefore) {
+  RunDowngrade(cluster_, raft_, Server::DowngradeAction::kEnable, "3.5", Client());
+  EXPECT_EQ(raft_.Answer(), "barrier");
+  EXPECT_EQ(Outcome(), Error::kInvalidDowngradeTargetVersion);
+  RunDowngrade(cluster_, raft_, Server::DowngradeAction::kEnable, "3.6", Client());
+  EXPECT_EQ(raft_.Answer(), "barrier");
+  EXPECT_EQ(raft_.Answer(), "DowngradeInfoSet");
+  EXPECT_EQ(std::get<DowngradeResult>(reply_.value().body).version, "3.7");
+}
+
+TEST_F(PartsTest, JobThatHasNotBegunIsAnsweredByTheStop) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  jobs.HashKv(99, Client());
+  pool_.Run();
+  EXPECT_EQ(Outcome(), Error::kFutureRev);
+  jobs.Hash(Client());
+  jobs.Stop();
+  pool_.Run();
+  EXPECT_EQ(Outcome(), Error::kStopped);
+}
+
+TEST_F(PartsTest, JobOnAStoreThatIsReplacedBeginsAgainOnTheNewOne) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  int reclaims_of_next = 0;
+  const auto next = std::make_shared<InterruptedBackend>([&] { ++reclaims_of_next; });
+  const auto old = std::make_shared<InterruptedBackend>([&] {
+    stores_.Replace("next", next, nullptr, nullptr);
+    ++shared_.installs;
+    jobs.Tick(clock_.Now());
+  });
+  stores_.Replace("old", old, nullptr, nullptr);
+  jobs.Defragment(Client());
+  pool_.Run();
+  EXPECT_TRUE(old->told_to_end);
+  EXPECT_FALSE(next->told_to_end);
+  EXPECT_EQ(reclaims_of_next, 1);
+  EXPECT_EQ(Outcome(), Error::kOk);
+}
+
+TEST_F(PartsTest, JobsEndWhenTheStoreTurnsOutFaulty) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  const auto faulty = std::make_shared<InterruptedBackend>([&] {
+    shared_.repair.Advance(RepairEvent::kStoreDiverged);
+    jobs.Tick(clock_.Now());
+  });
+  stores_.Replace("faulty", faulty, nullptr, nullptr);
+  jobs.Defragment(Client());
+  pool_.Run();
+  EXPECT_TRUE(faulty->told_to_end);
+  EXPECT_EQ(Outcome(), Error::kStoreFault);
+  jobs.HashKv(0, Client());
+  pool_.Run();
+  EXPECT_EQ(Outcome(), Error::kStoreFault);
+}
+
+TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
+  options_.snapshot_count = 100;
+  options_.snapshot_catchup_entries = 10;
+  Index released;
+  std::optional<Index> held = Index(50);
+  StoreUpkeep upkeep(
+      {options_, shared_, stores_,
+       [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; }, [&] { return held; },
+       [&](Index index) { released = index; }, [] { return uint64_t{0}; }, [] { return Index(0); }},
+      {}, clock_.Now());
+  for (const auto& [applied, expected] : {std::pair{200u, 50u}, {400u, 390u}}) {
+    ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
+    upkeep.Tick(clock_.Now());
+    EXPECT_LT(released.value(), expected) << "not flushed yet";
+    ASSERT_TRUE(stores_.backend()->Flush().ok());
+    upkeep.Tick(clock_.Now());
+    EXPECT_EQ(released.value(), expected);
+    held.reset();
+  }
+}
+
+TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
+  constexpr uint64_t kEntryBytes = 1 << 20;
+  options_.snapshot_count = 100;
+  options_.snapshot_catchup_entries = 10;
+  Index released;
+  uint64_t applied = 0;
+  StoreUpkeep upkeep({options_, shared_, stores_,
+                      [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
+                      [] { return std::nullopt; }, [&](Index index) { released = index; },
+                      [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
+                     {}, clock_.Now());
+  const auto kept_after = [&](uint64_t entries) {
+    for (const uint64_t end = applied + entries; applied < end;) {
+      applied += 100;
+      EXPECT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
+      EXPECT_TRUE(stores_.backend()->Flush().ok());
+      upkeep.Tick(clock_.Now());
+    }
+    return applied - released.value();
+  };
+  shared_.store_used_bytes = 16 * 2000 * kEntryBytes;
+  EXPECT_EQ(kept_after(1500), 1500U);
+  EXPECT_EQ(kept_after(5000), 2000U);
+  shared_.store_used_bytes = 16 * 500 * kEntryBytes;
+  EXPECT_EQ(kept_after(100), 500U);
+  shared_.store_used_bytes = 1000 * kEntryBytes;
+  EXPECT_EQ(kept_after(100), 10U) << "a small store keeps what the flag says";
+}
+
+TEST_F(PartsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
+  StoreJobs jobs({clock_, metrics_, shared_, stores_, *store_, pool_});
+  std::vector<mvcc::LeaseChange> changes;
+  const NoLeases leases;
+  mvcc::WriteContext context{batch_, leases, changes};
+  const std::string key(256 << 10, 'k');  // counts as a thousand rows
+  for (int i = 0; i < 10; ++i) {
+    ASSERT_TRUE(store_->Put({.key = key}, context).ok());
+  }
+  ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(1), Term(2), {}}).ok());
+  store_->Publish([](std::vector<mvcc::EventBatch>&&) {});
+  const auto hash_at = [&](int64_t revision) {
+    jobs.HashCompaction({revision, -1, store_->View()});
+  };
+  for (int i = 0; i < 100; ++i) {
+    hash_at(2);
+  }
+  hash_at(3);
+  pool_.Run();
+  EXPECT_TRUE(jobs.compaction_hashes().Find(2));
+  EXPECT_FALSE(jobs.compaction_hashes().Find(3));
+  hash_at(4);
+  pool_.Run();
+  EXPECT_TRUE(jobs.compaction_hashes().Find(4));
+}
+
+TEST_F(PartsTest, ClusterVersionsAreComparedAsNumbers) {
+  Alarms alarms(metrics_);
+  auth::Store users;
+  SeededRandom random(1);
+  Logins logins(options_, users, clock_, random);
+  const Authorizer authorizer(users, lessor_);
+  const StateMachine state{*store_, lessor_,    cluster_, alarms, users,
+                           logins,  authorizer, kThis,    -1};
+  for (const std::string version : {"3.5.0", "3.6.0", "3.10.0", "4.0.0"}) {
+    membershippb::ClusterVersionSetRequest request;
+    request.set_ver(version);
+    const std::string bytes = request.SerializeAsString();
+    ApplyEffects effects;
+    batch_.Clear();
+    state.Apply({{}, static_cast<uint32_t>(RequestKind::kClusterVersionSet), bytes}, Index(1), {},
+                batch_, &effects);
+    EXPECT_EQ(batch_.at(0).key, backend::StateKey("meta", "storageVersion"));
+    EXPECT_EQ(batch_.at(0).is_delete, version == "3.5.0") << version;
+  }
+}
+
+TEST_F(PartsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
+  Alarms alarms(metrics_);
+  auth::Store users;
+  SeededRandom random(1);
+  Logins logins(options_, users, clock_, random);
+  const Authorizer authorizer(users, lessor_);
+  const StateMachine state{*store_, lessor_,    cluster_, alarms,           users,
+                           logins,  authorizer, kThis,    /*quota_bytes=*/1};
+  etcdserverpb::PutRequest put;
+  put.set_key("k");
+  const std::string bytes = put.SerializeAsString();
+  const DecodedEntry entry{{}, static_cast<uint32_t>(RequestKind::kPut), bytes};
+  ApplyEffects effects;
+  EXPECT_EQ(state.Apply(entry, Index(1), {}, batch_, &effects).error, Error::kNoSpace);
+  EXPECT_TRUE(effects.over_quota);
+  EXPECT_EQ(store_->revision(), 2);
+  alarms.Activate({kThis, AlarmType::kNoSpace}, batch_);
+  EXPECT_EQ(state.Apply(entry, Index(2), {}, batch_, &effects).error, Error::kNoSpace);
+  EXPECT_EQ(store_->revision(), 2);
+}
+
+}  // namespace
+}  // namespace mainstay::server

@@ -1,0 +1,456 @@
+// Goal: a takeover of etcd's data directory loses nothing, wherever it is cut off, and what it
+// refuses stays as it was. An export keeps the member's Raft state.
+// Method: a directory that a real etcd 3.5 left after kill -9, on the simulated disk.
+#include "member/takeover/takeover.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/log.h"
+#include "member/datadir/etcd_guard.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/server/server.h"
+#include "member/takeover/etcd_dir.h"
+#include "member/takeover/etcd_log.h"
+#include "member/takeover/export.h"
+#include "raft/codec.h"
+#include "store/snapshot/bolt_reader.h"
+#include "store/snapshot/bolt_writer.h"
+#include "store/snapshot/export.h"
+#include "store/wal/record.h"
+#include "tests/sim/disk.h"
+#include "tests/support/file_backend.h"
+#include "tests/support/manual_executor.h"
+#include "tests/support/silent_peers.h"
+
+namespace mainstay::takeover {
+namespace {
+
+using ::testing::HasSubstr;
+
+constexpr char kSnap[] = "/data/member/snap";
+constexpr char kDatabase[] = "/data/member/snap/db";
+// By write_history() in tests/integration/disk/member_state.py. The last three are only in the log.
+constexpr int64_t kRevision = 17;
+
+class TakeoverTest : public ::testing::Test {
+ protected:
+  using Files = std::map<std::string, std::string>;
+
+  void SetUp() override {
+    SetLogLevel(LogLevel::kError);
+    Reset();
+  }
+  void TearDown() override { SetLogLevel(LogLevel::kInfo); }
+
+  void Reset(const std::string& wal_dir = "/data/member/wal") {
+    disk_ = std::make_unique<sim::Disk>();
+    options_.name = "m1";
+    options_.data_dir = "/data";
+    options_.wal_dir = wal_dir;
+    options_.wal_segment_bytes = 16 << 10;
+    for (const auto& [from, to] : Files{{"/snap", kSnap}, {"/wal", wal_dir}}) {
+      const std::string dir = ETCD35_MEMBER_DIR + from;
+      const auto names = PosixFileSystem().List(dir).value();
+      for (const std::string& name : names) {
+        disk_->SetContent(to + "/" + name,
+                          ReadWholeFile(PosixFileSystem(), dir + "/" + name, 1 << 20).value());
+      }
+    }
+  }
+  server::BackendFactory Stores() {
+    return [this](const std::string& dir) { return testing::FileBackend::Open(*disk_, dir); };
+  }
+  Status TakeOver(V2Data v2_data = V2Data::kRefuse) {
+    return TakeOverEtcdDir(
+        options_, {*disk_, clock_, random_, Stores(), [](const std::string&) { return false; }},
+        v2_data);
+  }
+  StatusOr<EtcdMember> Read() {
+    return ReadEtcdDir(*disk_, server::SurveyDataDir(*disk_, options_).value(), options_,
+                       V2Data::kLeaveBehind);
+  }
+  std::string Segment() const { return options_.wal_dir + "/" + wal::SegmentName(0, Index(0)); }
+  Files Below(const std::string& dir) const {
+    Files out;
+    for (const std::string& path : disk_->FilesBelow(dir)) {
+      out[path.substr(dir.size())] = disk_->Content(path);
+    }
+    return out;
+  }
+
+  void ExpectServes() {
+    ASSERT_EQ(TakeOver(), Status());
+    testing::ManualExecutor executor;
+    testing::ManualPool pool;
+    testing::SilentPeers peers;
+    MetricRegistry metrics;
+    const auto member = server::Server::Open(
+        options_, {clock_, *disk_, random_, executor, pool, pool, metrics, Stores(), &peers});
+    ASSERT_EQ(member.status(), Status());
+    (*member)->Start();
+    for (int i = 0; i < 30 && !(*member)->ready(); ++i) {
+      executor.RunFor(clock_, std::chrono::milliseconds(100));
+      pool.Run();
+    }
+    EXPECT_TRUE((*member)->ready());
+    EXPECT_EQ((*member)->View().revision(), kRevision);
+    EXPECT_EQ((*member)->Members()->members.size(), 2u);
+    EXPECT_EQ((*member)->Members()->removed.size(), 1u);
+    (*member)->Stop();
+  }
+  // Starts over with the fixture afterwards.
+  void ExpectRefusal(const std::string& words) {
+    const Files before = Below("/data");
+    EXPECT_THAT(TakeOver().ToString(), HasSubstr(words));
+    EXPECT_TRUE(Below("/data") == before) << words;
+    EXPECT_THAT(disk_->List("/data/member").value(), ::testing::ElementsAre("snap", "wal"));
+    EXPECT_FALSE(disk_->Exists(options_.wal_dir + kLogFence));
+    Reset();
+  }
+
+  void EditDatabase(const std::function<void(snapshot::BucketRows&)>& edit) {
+    snapshot::BucketRows rows;
+    const auto file = disk_->Open(kDatabase, OpenMode::kRead).value();
+    const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+      rows[std::string(bucket)].emplace(key, value);
+      return Status();
+    };
+    ASSERT_EQ(snapshot::BoltReader::Open(*file)->Walk([](auto) { return Status(); }, row),
+              Status());
+    edit(rows);
+    std::string pages;
+    snapshot::BoltWriter writer(&pages);
+    for (const auto& [bucket, pairs] : rows) {
+      writer.BeginBucket(bucket);
+      for (const auto& [key, value] : pairs) {
+        writer.Add(key, value);
+      }
+      writer.EndBucket();
+    }
+    const std::string first = snapshot::BoltWriter::FirstPages(writer.Finish());
+    disk_->SetContent(kDatabase, first + pages);
+  }
+  void SetApplied(raft::EntryId id) {
+    EditDatabase([&](snapshot::BucketRows& rows) {
+      AppendBE64(&rows["meta"]["consistent_index"].erase(), id.index.value());
+      AppendBE64(&rows["meta"]["term"].erase(), id.term.value());
+    });
+  }
+  void AppendRecord(wal::RecordType type, std::string_view data) {
+    std::string bytes = disk_->Content(Segment());
+    uint32_t crc = 0;
+    uint64_t end = 0;
+    for (wal::FrameView f; wal::ReadFrame(bytes, end, &crc, &f) == wal::FrameResult::kFrame;) {
+      end = f.end;
+    }
+    bytes.resize(end);
+    wal::AppendFrame(&bytes, type, Crc32cExtend(crc, data), data, true);
+    disk_->SetContent(Segment(), bytes);
+  }
+  void AppendState(const raft::HardState& state) {
+    std::string bytes;
+    raft::AppendHardState(&bytes, state);
+    AppendRecord(wal::kState, bytes);
+  }
+  void AppendEntry(std::string_view data) {
+    raft::Entry entry = Read().value().log.entries.back();
+    entry.index = entry.index.Next();
+    entry.data = Buffer::Copy(data);
+    AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
+  }
+
+  // Appends a committed v2 request. `fields` are its further fields, encoded.
+  void CommitV2(const std::string& method,
+                const std::string& path,
+                const std::string& fields = "") {
+    AppendEntry(fmt::format("\x08\x01\x12{:c}{}\x1a{:c}{}{}", method.size(), method, path.size(),
+                            path, fields));
+    wal::Contents log = Read().value().log;
+    log.hard_state.commit = log.entries.back().index;
+    AppendState(log.hard_state);
+  }
+  // Adds children to the root of the v2 store in the newest snapshot.
+  void AddToV2Store(const std::string& children) {
+    const raft::SnapshotMeta at = ScanEtcdLog(*disk_, options_.wal_dir).value().snapshot;
+    std::string json(ReadSnapFile(*disk_, kSnap, at.id()).value().view());
+    constexpr std::string_view kChildren = R"("Children":{)";
+    json.insert(json.find(kChildren) + kChildren.size(), children + ",");
+    ASSERT_EQ(WriteSnapFile(*disk_, kSnap, {at, Buffer::Copy(json)}), Status());
+  }
+
+  std::unique_ptr<sim::Disk> disk_;
+  server::Options options_;
+  testing::FakeClock clock_;
+  SeededRandom random_{1};
+};
+
+TEST_F(TakeoverTest, ThePowerMayGoAtEveryStep) {
+  const Files snap = Below(kSnap), log = Below(options_.wal_dir);
+  ASSERT_EQ(TakeOver(), Status());
+  const uint64_t steps = disk_->steps();
+  for (uint64_t step = 1; step <= steps + 1 && !HasFailure(); ++step) {
+    for (const auto survival :
+         {sim::Survival::kNothing, sim::Survival::kEverything, sim::Survival::kRandom}) {
+      SCOPED_TRACE(fmt::format("step {}, survival {}", step, static_cast<int>(survival)));
+      Reset(random_.Below(2) == 0 ? "/wal" : "/data/member/wal");
+      // The second cut hits the start that goes on.
+      for (const uint64_t cut : {step, 1 + random_.Below(steps + 2 - step)}) {
+        disk_->PowerOffAt(disk_->steps() + cut);
+        const Status status = TakeOver();
+        EXPECT_TRUE(status.ok() || !disk_->powered()) << status;
+        disk_->PowerOn(survival, random_);
+        EXPECT_TRUE(server::HasMember(*disk_, options_));
+        if (!disk_->Exists(options_.wal_dir + kLogFence)) {
+          ASSERT_TRUE(Below(kSnap) == snap && disk_->Content(Segment()) == log.begin()->second)
+              << "etcd could start, but not with its own files";
+        }
+      }
+      ExpectServes();
+      EXPECT_TRUE(Below(std::string("/data/member") + kKeptSnapDir) == snap);
+      EXPECT_TRUE(Below(options_.wal_dir + kKeptLogDir) == log);
+      EXPECT_THAT(disk_->Content(kSnap), HasSubstr("belongs to Mainstay"));
+    }
+  }
+}
+
+TEST_F(TakeoverTest, EveryStepMayFail) {
+  const Files before = Below("/data");
+  for (uint64_t step = 1; !HasFailure(); ++step) {
+    SCOPED_TRACE(step);
+    Reset();
+    disk_->FailAt(step, ResourceExhausted("no space left on device"));
+    const std::string error = TakeOver().ToString();
+    if (disk_->steps() < step) {
+      return;
+    }
+    EXPECT_THAT(error, HasSubstr("no space left"));
+    const bool untouched = Below("/data") == before && !disk_->Exists(options_.wal_dir + kLogFence);
+    EXPECT_THAT(error, HasSubstr(untouched ? "stays as it was" : "goes on at the next start"));
+    ExpectServes();
+  }
+}
+
+TEST_F(TakeoverTest, EtcdMayBeStartedAfterAnInterruption) {
+  const std::string kept = std::string("/data/member") + kKeptSnapDir;
+  for (uint64_t step = 1; !HasFailure(); ++step) {
+    Reset();
+    disk_->PowerOffAt(step);
+    ASSERT_FALSE(TakeOver().ok());
+    disk_->PowerOn(sim::Survival::kEverything, random_);
+    if (disk_->Exists(kept)) {
+      break;
+    }
+    const raft::HardState voted{Term(9), MemberId(7), Read().value().log.hard_state.commit};
+    AppendState(voted);
+    ASSERT_EQ(TakeOver(), Status());
+    EXPECT_EQ(ScanEtcdLog(*disk_, options_.wal_dir).value().hard_state, voted);
+  }
+  disk_->SetContent(kDatabase, "what etcd makes before it reads its log");
+  const std::string right = std::exchange(options_.wal_dir, "/elsewhere");
+  EXPECT_THAT(TakeOver().ToString(), HasSubstr("check --wal-dir"));
+  options_.wal_dir = right;
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, DamageIsRefusedByName) {
+  disk_->FlipBit(Segment(), 1000, 1);
+  ExpectRefusal("crc mismatch");
+  const size_t sector = disk_->Content(Segment()).find("vvvv") / 512 * 512 + 512;
+  disk_->SetContent(Segment(), disk_->Content(Segment()).replace(sector, 512, 512, '\0'));
+  ExpectRefusal("the log has a hole");
+  disk_->SetContent(Segment(), disk_->Content(Segment()).substr(0, 1024));
+  ExpectRefusal("the log lost its end");
+  disk_->SetContent(options_.wal_dir + "/" + wal::SegmentName(2, Index(99)), "");
+  ExpectRefusal("the segment before");
+  ASSERT_EQ(disk_->Remove(kDatabase), Status());
+  ExpectRefusal("of the backend is missing");
+  disk_->SetContent(kDatabase, disk_->Content(kDatabase).substr(0, 8192));
+  ExpectRefusal("bbolt");
+  disk_->FlipBit(*std::next(disk_->FilesBelow(kSnap).rbegin()), 100, 1);
+  ExpectRefusal("snap: crc mismatch");
+  SetApplied({Term(2), Index(5)});
+  ExpectRefusal("entries between them are missing");
+  EditDatabase([](auto& rows) { rows["key"].begin()->second = "\xff"; });
+  ExpectRefusal("does not decode");
+  EditDatabase([](auto& rows) { rows["lease"].begin()->second = "\xff"; });
+  ExpectRefusal("lease");
+}
+
+TEST_F(TakeoverTest, WhatCannotBeServedIsRefusedByName) {
+  EditDatabase([](auto& rows) { rows["meta"].erase("term"); });
+  ExpectRefusal("etcd 3.4 or older");
+  EditDatabase([](auto& rows) { rows["meta"]["storageVersion"] = "3.8.0"; });
+  ExpectRefusal("\"3.8.0\" is not supported");
+  AppendEntry("\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\0053.4.0");
+  ExpectRefusal("the cluster runs etcd 3.4");
+  AppendEntry("\x08\x01\x12\x03PUT\x1a\x04/1/k\x22\x01v");
+  ExpectRefusal("v2 data, such as the key /1/k");
+  AppendEntry("\x7a\x01x");  // a request in field 15
+  ExpectRefusal("cannot apply");
+  std::set<std::string> v2_keys;
+  membership::View view;
+  view.cluster_version = "3.5.0";
+  const std::string tree = server::EncodeV2Store(view);
+  EXPECT_TRUE(server::DecodeV2Store(tree, &v2_keys).ok());
+  EXPECT_THAT(
+      server::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
+      HasSubstr("too much v2 data"));
+}
+
+TEST_F(TakeoverTest, V2KeysAreLeftBehindOnlyOnRequest) {
+  constexpr char kKey[] = R"("3":{"Children":{"k":{"Children":null}}})";
+  AddToV2Store(kKey);
+  ExpectRefusal("such as the key /3/k");
+  CommitV2("POST", "/1/queue");
+  ExpectRefusal("--v2-deprecation=write-only-skip-check");
+  CommitV2("PUT", "/1/k");
+  CommitV2("DELETE", "/1/k", "\x38\x05");  // if its index is 5
+  ExpectRefusal("such as the key /1/k");
+  AddToV2Store(kKey);
+  CommitV2("PUT", "/1/k");
+  ASSERT_EQ(TakeOver(V2Data::kLeaveBehind), Status());
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, DeletedV2KeysAndRolesDoNotCount) {
+  AddToV2Store(R"("2":{"Children":{"enabled":{"Value":"false","Children":null},)"
+               R"("users":{"Children":{}},"roles":{"Children":{"old":{"Children":null}}}}})");
+  CommitV2("DELETE", "/2/roles/old");
+  CommitV2("PUT", "/2/roles/", "\x28\x01");  // a directory
+  CommitV2("PUT", "/2/enabled");
+  CommitV2("PUT", "/2/roles/new");
+  CommitV2("DELETE", "/2/roles/new");
+  CommitV2("POST", "/1/queue");
+  CommitV2("DELETE", "/1/queue", "\x60\x01");  // recursive
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, MembersThatOnlyTheDatabaseKnowsGetNoVote) {
+  const auto add_stale = [](snapshot::BucketRows& rows) {
+    rows["members"]["7"] = R"({"id":7,"peerURLs":["http://gone:1"]})";
+    rows["meta"]["confState"] = R"({"voters":[7]})";
+  };
+  EditDatabase(add_stale);
+  EditDatabase([](auto& rows) { rows["meta"]["storageVersion"] = "3.6.0"; });
+  ExpectRefusal("disagree about member 7");
+  EditDatabase(add_stale);
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, ATornLastRecordIsLeftOut) {
+  AppendEntry(std::string(3000, 'x'));
+  std::string bytes = disk_->Content(Segment());
+  bytes.resize(bytes.size() / 512 * 512 - 1024);
+  disk_->SetContent(Segment(), bytes.append(4096, '\0'));
+  ExpectServes();
+}
+
+// etcd stores the leader's database, then the snapshot record, then the hard state, and only then
+// renames the database.
+TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
+  for (const uint64_t ahead : {1u, 100u}) {  // inside a log that disagrees with it, and beyond it
+    Reset();
+    const Index commit = Read().value().log.entries.back().index;
+    AppendEntry("");
+    AppendEntry("");
+    const EtcdMember before = Read().value();
+    const raft::SnapshotMeta sent{before.log.snapshot.conf_state, commit + ahead, Term(9)};
+    const std::string old = disk_->Content(kDatabase);
+    const std::string received = fmt::format("{}/{:016x}.snap.db", kSnap, sent.index.value());
+    SetApplied(sent.id());
+    disk_->SetContent(received, disk_->Content(kDatabase));
+    disk_->SetContent(kDatabase, old);
+    ASSERT_EQ(
+        WriteSnapFile(*disk_, kSnap, {sent, Buffer::Copy(server::EncodeV2Store(before.cluster))}),
+        Status());
+    AppendRecord(wal::kSnapshot, wal::EncodeSnapshot(sent));
+    EXPECT_TRUE(Read().value().log.entries == before.log.entries);
+    AppendState({sent.term, raft::kNoMember, sent.index});
+    const EtcdMember after = Read().value();
+    EXPECT_EQ(after.database, received);
+    EXPECT_TRUE(after.log.snapshot == sent && after.log.entries.empty());
+  }
+}
+
+TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
+  AppendEntry("");
+  AppendState({Term(9), MemberId(7), Read().value().log.hard_state.commit});
+  const EtcdMember before = Read().value();
+  ASSERT_EQ(TakeOver(), Status());
+  const server::Options own = options_;
+  Status exported = Internal("not yet");
+  for (uint64_t step = 1; !exported.ok(); ++step) {
+    options_.data_dir = fmt::format("/out{}", step);
+    options_.wal_dir.clear();
+    const server::DataDir dir = server::OpenDataDir(*disk_, own).value();
+    disk_->PowerOffAt(disk_->steps() + step);
+    exported = ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(),
+                             {options_.data_dir, server::kEtcd35});
+    ASSERT_TRUE(exported.ok() || !disk_->powered()) << exported;
+    disk_->PowerOn(exported.ok() ? sim::Survival::kNothing : sim::Survival::kRandom, random_);
+    if (exported.ok() || disk_->Exists(options_.data_dir + "/member")) {
+      const EtcdMember after = Read().value();
+      EXPECT_TRUE(after.log.metadata == before.log.metadata);
+      EXPECT_TRUE(after.log.hard_state == before.log.hard_state);
+      EXPECT_TRUE(after.log.entries == before.log.entries);
+      EXPECT_TRUE(after.cluster.members == before.cluster.members);
+    }
+  }
+  ExpectServes();
+}
+
+TEST_F(TakeoverTest, AnExportInPlaceMayBeCutOffAtEveryStep) {
+  const std::string ready = std::string("/data/member") + server::kExportedDir;
+  const auto run = [&]() -> Status {
+    if (!disk_->List(ready).ok()) {
+      MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(*disk_, options_));
+      MS_ASSIGN_OR_RETURN(const auto store, Stores()(dir.store));
+      MS_RETURN_IF_ERROR(ExportEtcdDir(*disk_, dir, *store, {"", server::kEtcd35}));
+    }
+    return FinishExport(*disk_, options_);
+  };
+  const EtcdMember before = Read().value();
+  bool done = false;
+  for (uint64_t step = 1; !done && !HasFailure(); ++step) {
+    SCOPED_TRACE(step);
+    Reset(step % 2 == 0 ? "/wal" : "/data/member/wal");
+    ASSERT_EQ(TakeOver(), Status());
+    disk_->PowerOffAt(disk_->steps() + step);
+    done = run().ok();
+    ASSERT_TRUE(done || !disk_->powered());
+    disk_->PowerOn(sim::Survival::kRandom, random_);
+    const bool committed = disk_->List(ready).ok();
+    const bool fenced = disk_->Exists(options_.wal_dir + kLogFence);
+    EXPECT_TRUE(fenced || disk_->Exists(kDatabase)) << "etcd could start without its data";
+    if (committed) {
+      EXPECT_THAT(TakeOver().ToString(), HasSubstr("is being handed back"));
+    }
+    ASSERT_EQ(committed || fenced ? run() : Status(), Status());
+    const EtcdMember after = Read().value();
+    EXPECT_TRUE(after.log.hard_state == before.log.hard_state &&
+                after.log.entries == before.log.entries);
+    ExpectServes();
+  }
+}
+
+TEST_F(TakeoverTest, CommittedEntriesMayStandBeforeTheirSnapshotsRecord) {
+  const raft::Entry entry{Term(9), Index(101)};
+  AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
+  AppendState({entry.term, raft::kNoMember, entry.index});
+  AppendRecord(wal::kSnapshot, wal::EncodeSnapshot({{}, Index(100), entry.term}));
+  const EtcdLog log = ScanEtcdLog(*disk_, options_.wal_dir).value();
+  EXPECT_EQ(ReadEtcdEntries(*disk_, log, [](const auto&) { return true; }).value().size(), 1u);
+}
+
+}  // namespace
+}  // namespace mainstay::takeover

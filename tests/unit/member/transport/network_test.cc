@@ -1,0 +1,415 @@
+// Goal: members that talk over real sockets hear each other in order, and hear of each other's end.
+// Method: Networks on loopback ports, with hosts that write down what comes.
+#include "member/transport/network.h"
+
+#include <gtest/gtest.h>
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <future>
+#include <iterator>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/env/executor.h"
+#include "base/env/random.h"
+#include "raft/codec.h"
+#include "tests/unit/member/transport/node.h"
+#include "tests/unit/member/transport/relay.h"
+
+namespace mainstay::transport {
+namespace {
+
+using raft::Message;
+using raft::MessageType;
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+// What a server says to these bytes, until it closes.
+std::string Converse(int port, const std::string& text) {
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const sockaddr_in address = Loopback(port);
+  EXPECT_EQ(::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
+  const timeval patience{20, 0};
+  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+  ::send(fd, text.data(), text.size(), MSG_NOSIGNAL);
+  std::string out;
+  std::array<char, 4096> buffer;
+  for (ssize_t n = 0; (n = ::recv(fd, buffer.data(), buffer.size(), 0)) > 0;) {
+    out.append(buffer.data(), static_cast<size_t>(n));
+  }
+  ::close(fd);
+  return out;
+}
+
+TEST(NetworkTest, ThreeMembersHearEachOtherInOrder) {
+  Node a(1), b(2), c(3);
+  const std::vector<Node*> all{&a, &b, &c};
+  StartAll(all);
+  ASSERT_TRUE(AllConnected(all));
+  constexpr uint64_t kCount = 2000;
+  for (uint64_t i = 1; i <= kCount; ++i) {
+    for (Node* from : all) {
+      std::vector<Message> batch;
+      for (Node* to : all) {
+        if (from != to) {
+          batch.push_back(Numbered(MessageType::kHeartbeat, *from, *to, i));
+          batch.push_back(Numbered(MessageType::kApp, *from, *to, i));
+        }
+      }
+      from->network->Send(std::move(batch));
+    }
+  }
+  for (Node* node : all) {
+    ASSERT_TRUE(node->host->WaitForMessages(4 * kCount));
+    std::map<std::pair<MemberId, MessageType>, uint64_t> last;
+    for (const Message& message : node->host->TakeMessages()) {
+      EXPECT_EQ(message.to, node->id);
+      uint64_t& previous = last[{message.from, message.type}];
+      ASSERT_EQ(message.index.value(), previous + 1);
+      previous = message.index.value();
+    }
+    EXPECT_EQ(last.size(), 4u);
+  }
+}
+
+TEST(NetworkTest, TheEndOfAProcessIsToldAndItsReturn) {
+  Node a(1);
+  auto b = std::make_unique<Node>(2);
+  StartAll({&a, b.get()});
+  ASSERT_TRUE(AllConnected({&a, b.get()}));
+  EXPECT_NE(a.network->ActiveSince(b->id), kNever);
+  EXPECT_EQ(a.network->ActiveSince(a.id), kNever);
+  EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 0u);
+  const int port = b->port();
+  b = nullptr;
+  ASSERT_TRUE(a.host->WaitForEvent(MemberId(2), "disconnected"));
+  EXPECT_EQ(a.network->ActiveSince(MemberId(2)), kNever);
+  // What is sent meanwhile is told as undeliverable.
+  const size_t before = a.host->CountOf(MemberId(2), "unreachable");
+  a.network->Send({{.type = MessageType::kHeartbeat, .to = MemberId(2), .from = a.id}});
+  ASSERT_TRUE(a.host->WaitForEvent(MemberId(2), "unreachable", before + 1));
+
+  b = std::make_unique<Node>(2, NetworkOptions{}, port);
+  b->network->Start(*b->host, kCluster, b->id, Of({&a, b.get()}));
+  ASSERT_TRUE(a.host->WaitForEvent(b->id, "connected", 2 * kStreams));
+  a.network->Send({Numbered(MessageType::kHeartbeat, a, *b, 7)});
+  ASSERT_TRUE(b->host->WaitForMessages(1));
+  EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 1u);
+}
+
+// Half-open: the connections stand, and nothing passes. The reader dials again within the election
+// timeout; the member's process is not called dead.
+TEST(NetworkTest, ASilentLinkIsReplaced) {
+  NetworkOptions quick;
+  quick.election_timeout = milliseconds(400);
+  Node a(1, quick), b(2, quick);
+  Relay relay;
+  relay.Start(b.port());
+  b.peer_urls = {fmt::format("http://127.0.0.1:{}", relay.port())};
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  const MonoTime frozen_at = SystemClock().Now();
+  relay.Freeze();
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected", kStreams + 2));
+  // Twice the timeout: the machine that runs the tests may be busy.
+  EXPECT_LT(SystemClock().Now() - frozen_at, 2 * quick.election_timeout);
+  b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
+  ASSERT_TRUE(a.host->WaitForMessages(1));
+  EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
+}
+
+TEST(NetworkTest, EveryUrlOfAMemberIsTried) {
+  Node a(1), b(2);
+  int dead_port = 0;
+  ::close(ListenOnLoopback(&dead_port));
+  b.peer_urls = {fmt::format("http://127.0.0.1:{}", dead_port), b.url()};
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
+}
+
+TEST(NetworkTest, AnotherClusterIsNotHeard) {
+  Node a(1), b(2);
+  a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+  b.network->Start(*b.host, ClusterId(0xdef), b.id, Of({&a, &b}));
+  // Both ways of a message are refused, and neither member believes that it was removed.
+  b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
+  ASSERT_TRUE(b.host->WaitForEvent(a.id, "unreachable"));
+  a.network->Send({Numbered(MessageType::kHeartbeat, a, b, 1)});
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "unreachable"));
+  for (Node* node : {&a, &b}) {
+    EXPECT_TRUE(node->host->TakeMessages().empty());
+    EXPECT_EQ(node->host->CountOf({}, "removed"), 0u);
+    EXPECT_EQ(node->host->CountOf(a.id, "connected") + node->host->CountOf(b.id, "connected"), 0u);
+  }
+}
+
+TEST(NetworkTest, ARemovedMemberIsToldSo) {
+  Node a(1), b(2), c(3);
+  StartAll({&a, &b, &c});
+  ASSERT_TRUE(AllConnected({&a, &b, &c}));
+  Members members = Of({&a, &c});
+  members.removed = {b.id};
+  a.network->SetMembers(members);
+  ASSERT_TRUE(b.host->WaitForEvent({}, "removed"));
+  // By POST too.
+  const size_t before = b.host->CountOf({}, "removed");
+  for (uint64_t i = 1; i < 20 && b.host->CountOf({}, "removed") < before + 2; ++i) {
+    b.network->Send({Numbered(MessageType::kHeartbeat, b, a, i)});
+    b.host->WaitForEvent({}, "removed", before + i);
+  }
+  EXPECT_TRUE(a.host->TakeMessages().empty());
+  EXPECT_EQ(a.host->CountOf({}, "removed") + c.host->CountOf({}, "removed"), 0u);
+}
+
+// A member that is behind does not know who joined; it can answer all the same.
+TEST(NetworkTest, AnUnknownSenderIsAnswered) {
+  Node a(1);
+  NetworkOptions options;
+  int port = 0;
+  ::close(ListenOnLoopback(&port));
+  options.advertise_urls = {fmt::format("http://127.0.0.1:{}", port)};
+  Node b(2, options, port);
+  a.network->Start(*a.host, kCluster, a.id, Of({&a}));
+  b.network->Start(*b.host, kCluster, b.id, Of({&a, &b}));
+  b.network->Send({Numbered(MessageType::kVote, b, a, 1)});
+  ASSERT_TRUE(a.host->WaitForMessages(1));
+  a.network->Send({Numbered(MessageType::kVoteResp, a, b, 2)});
+  ASSERT_TRUE(b.host->WaitForMessages(1));
+  EXPECT_EQ(b.host->TakeMessages()[0].index, Index(2));
+  // Once it is a member, streams come up.
+  a.network->SetMembers(Of({&a, &b}));
+  EXPECT_TRUE(AllConnected({&a, &b}));
+}
+
+TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
+  Node a(1), b(2);
+  a.host->answer = [](const Call& call) {
+    return CallAnswer{.status = 200, .content_type = "text/x", .body = call.path + call.body};
+  };
+  StartAll({&a, &b});
+  const auto ask = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
+    auto promise = std::make_shared<std::promise<StatusOr<CallAnswer>>>();
+    from.network->Ask(to, std::move(call), timeout, [promise](StatusOr<CallAnswer> answer) {
+      promise->set_value(std::move(answer));
+    });
+    return promise->get_future();
+  };
+  const StatusOr<CallAnswer> echo =
+      ask(b, a.id, {.method = "POST", .path = "/leases", .body = "xyz"}, seconds(20)).get();
+  ASSERT_TRUE(echo.ok()) << echo.status();
+  EXPECT_EQ(echo->body, "/leasesxyz");
+  EXPECT_EQ(echo->content_type, "text/x");
+  EXPECT_EQ(a.host->CountOf(b.id, "POST /leases xyz"), 1u);
+  EXPECT_EQ(
+      ask(b, a.id, {.method = "POST", .path = "/x", .body = std::string(70000, 'x')}, seconds(20))
+          .get()
+          ->status,
+      413);
+  EXPECT_TRUE(absl::IsUnavailable(ask(b, MemberId(9), {}, seconds(20)).get().status()));
+  // b's host never answers.
+  EXPECT_TRUE(
+      absl::IsDeadlineExceeded(ask(a, b.id, {.path = "/slow"}, milliseconds(50)).get().status()));
+  auto open = ask(a, b.id, {.path = "/slow"}, seconds(600));
+  ASSERT_TRUE(b.host->WaitForEvent(a.id, "GET /slow ", 2));
+  a.network->Stop();
+  EXPECT_TRUE(absl::IsUnavailable(open.get().status()));
+  EXPECT_TRUE(absl::IsUnavailable(ask(a, b.id, {}, seconds(20)).get().status()));
+
+  const auto from_outside = CallUrl(b.url(), {.path = "/raft/probing"}, {}, seconds(20));
+  ASSERT_TRUE(from_outside.ok()) << from_outside.status();
+  EXPECT_TRUE(from_outside->answer.body.starts_with(R"({"OK":true,"Now":")"));
+  EXPECT_TRUE(absl::IsUnavailable(CallUrl(a.url(), {}, {}, seconds(20)).status()));
+  EXPECT_TRUE(absl::IsInvalidArgument(CallUrl("ftp://x", {}, {}, seconds(20)).status()));
+}
+
+// Statuses and texts as a stock etcd's dialler compares them (docs/peer-protocol.md).
+TEST(NetworkTest, RefusalsAreEtcds) {
+  Node a(1), b(2);
+  Members members = Of({&a, &b});
+  members.removed = {MemberId(0x33)};
+  a.network->Start(*a.host, kCluster, a.id, members);
+  const std::string good =
+      "X-Server-Version: 3.6.0\r\nX-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\n";
+  const auto ask = [&](const std::string& line, const std::string& headers,
+                       const std::string& body = "") {
+    const std::string out = Converse(
+        a.port(), fmt::format("{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{}Content-Length: "
+                              "{}\r\n\r\n{}",
+                              line, headers, body.size(), body));
+    const size_t text = out.find("\r\n\r\n");
+    return out.size() < 12 ? out : out.substr(9, 3) + " " + out.substr(text + 4);
+  };
+  const std::string stream = "GET /raft/stream/message/2";
+  EXPECT_EQ(ask("GET /raft", good), "405 Method Not Allowed\n");
+  EXPECT_EQ(ask("POST /raft/stream/message/2", good), "405 Method Not Allowed\n");
+  EXPECT_EQ(ask(stream, ""), "412 incompatible version\n");
+  EXPECT_EQ(ask(stream, "X-Server-Version: junk\r\n"), "412 incompatible version\n");
+  EXPECT_EQ(ask(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
+            "412 incompatible version\n");
+  EXPECT_EQ(ask(stream,
+                "X-Server-Version: 3.7.4\r\nX-Min-Cluster-Version: 3.0.0\r\n"
+                "X-Etcd-Cluster-ID: abd\r\n"),
+            "412 cluster ID mismatch\n");
+  EXPECT_EQ(ask(stream, good + "X-Raft-To: 7\r\n"), "412 to field mismatch\n");
+  EXPECT_EQ(ask("GET /raft/stream/message/33", good), "410 removed member\n");
+  EXPECT_EQ(ask("GET /raft/stream/message/44", good), "404 error sender not found\n");
+  EXPECT_EQ(ask("GET /raft/stream/message/xyz", good), "404 invalid from\n");
+  EXPECT_EQ(ask("GET /raft/stream/other/2", good), "404 invalid path\n");
+  EXPECT_EQ(ask("GET /members", "X-Etcd-Cluster-ID: abd\r\n"), "412 cluster ID mismatch\n");
+
+  const auto encoded = [](const Message& message) {
+    std::string out;
+    raft::AppendMessage(&out, message);
+    return out;
+  };
+  const Message vote{.type = MessageType::kVote, .to = a.id, .from = b.id};
+  Message removed = vote;
+  removed.from = MemberId(0x33);
+  Message astray = vote;
+  astray.to = MemberId(9);
+  EXPECT_EQ(ask("POST /raft", good, encoded(vote)), "204 ");
+  EXPECT_EQ(ask("POST /raft", good, "\x0f"), "400 error unmarshalling raft message\n");
+  EXPECT_EQ(ask("POST /raft", good, encoded(removed)),
+            "403 cannot process message from removed member\n");
+  // 403 would end a stock etcd's server.
+  EXPECT_EQ(ask("POST /raft", good, encoded(astray)).substr(0, 3), "412");
+  a.host->SetDeaf(true);
+  EXPECT_EQ(ask("POST /raft", good, encoded(vote)), "500 error processing raft message\n");
+
+  const auto framed = [&](const Message& message) {
+    std::string out;
+    AppendBE64(&out, encoded(message).size());
+    return out + encoded(message);
+  };
+  EXPECT_EQ(ask("POST /raft/snapshot", good, framed(vote)), "400 wrong raft message type\n");
+  EXPECT_EQ(ask("POST /raft/snapshot", good, std::string(8, '\x7f')).substr(0, 3), "400");
+  EXPECT_EQ(ask("POST /raft/snapshot", good, "abc").substr(0, 3), "400");
+  EXPECT_EQ(a.host->TakeMessages().size(), 1u);
+  EXPECT_TRUE(Converse(a.port(), std::string(1000, '\xff') + "\n").starts_with("HTTP/1.1 400"));
+}
+
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+constexpr bool kMemoryIsOurs = false;  // freed memory is kept for a while, and shadowed
+#else
+constexpr bool kMemoryIsOurs = true;
+#endif
+
+// Goal: a snapshot passes through both members in pieces.
+TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
+  Node a(1), b(2);
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  constexpr size_t kBytes = 50 << 20;
+  auto image = std::make_shared<SpooledFile>(PosixFileSystem(), a.dir + "/image");
+  {
+    std::ofstream out(image->path(), std::ios::binary);
+    SeededRandom random(5);
+    for (size_t i = 0; i < kBytes / 8; ++i) {
+      const uint64_t number = random.Next64();
+      out.write(reinterpret_cast<const char*>(&number), sizeof number);
+    }
+  }
+  Message message{.type = MessageType::kSnap, .to = b.id, .from = a.id, .term = Term(3)};
+  message.snapshot = raft::Snapshot{.meta = {.index = Index(77), .term = Term(3)},
+                                    .data = Buffer::Copy("members")};
+  rusage before{};
+  ::getrusage(RUSAGE_SELF, &before);
+  a.network->SendSnapshot(message, ImageOf(*image));
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "sent"));
+  rusage after{};
+  ::getrusage(RUSAGE_SELF, &after);
+  if (kMemoryIsOurs) {
+    EXPECT_LT(after.ru_maxrss - before.ru_maxrss, 24 << 10) << "KiB";
+  }
+  const auto [got, file] = b.host->TakeSnapshots().at(0);
+  EXPECT_EQ(got, message);
+  std::ifstream sent(image->path(), std::ios::binary);
+  std::ifstream came(file->path(), std::ios::binary);
+  EXPECT_TRUE(std::equal(std::istreambuf_iterator<char>(sent), std::istreambuf_iterator<char>(),
+                         std::istreambuf_iterator<char>(came), std::istreambuf_iterator<char>()));
+
+  // The fate of a snapshot that the store does not take, that breaks off, that has no member.
+  b.host->snapshot_answer = Internal("no");
+  a.network->SendSnapshot(message, ImageOf(*image));
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent"));
+  a.network->SendSnapshot(message, ImageOf(*image, 1));
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent", 2));
+  ASSERT_TRUE(b.host->WaitForEvent(a.id, "sink closed", 3));
+  EXPECT_EQ(b.host->CountOf(a.id, "rows"), 3u);
+  EXPECT_EQ(b.host->TakeSnapshots().size(), 1u);
+  message.to = MemberId(9);
+  a.network->SendSnapshot(message, ImageOf(*image));
+  ASSERT_TRUE(a.host->WaitForEvent(MemberId(9), "not sent"));
+  EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
+}
+
+// A member that dials its streams and never reads them costs a bounded queue, and nobody else.
+TEST(NetworkTest, ASlowReaderLosesMessagesAloneAndIsNamed) {
+  NetworkOptions options;
+  options.queue_bytes_max = 4 << 20;
+  options.election_timeout = seconds(30);  // its kernel acknowledges nothing for a while
+  Node a(1, options), b(2), c(3);
+  StartAll({&a, &c});
+  ASSERT_TRUE(AllConnected({&a, &c}));
+  Members members = Of({&a, &b, &c});
+  a.network->SetMembers(members);
+  const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const sockaddr_in address = Loopback(a.port());
+  ASSERT_EQ(::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
+  const std::string request =
+      "GET /raft/stream/message/2 HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.4\r\n"
+      "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\nX-Raft-To: 1\r\n\r\n";
+  ASSERT_EQ(::send(fd, request.data(), request.size(), 0), static_cast<ssize_t>(request.size()));
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected"));
+  // A frozen process looks the same: its connection stays open, and nothing comes from it.
+  EXPECT_EQ(a.network->ActiveSince(b.id), kNever);
+
+  const Buffer payload = Buffer::Copy(std::string(10000, 'x'));
+  constexpr uint64_t kCount = 3000;
+  for (uint64_t i = 1; i <= kCount; ++i) {
+    Message slow = Numbered(MessageType::kApp, a, b, i);
+    slow.entries = {{.term = Term(1), .index = Index(i + 1), .data = payload}};
+    a.network->Send({slow, Numbered(MessageType::kHeartbeat, a, c, i)});
+  }
+  ASSERT_TRUE(a.host->WaitForEvent(b.id, "unreachable"));
+  ASSERT_TRUE(c.host->WaitForMessages(kCount));
+  EXPECT_EQ(a.host->CountOf(c.id, "unreachable"), 0u);
+  ::close(fd);
+}
+
+// A server that answers with what is no stream harms nobody.
+TEST(NetworkTest, GarbageOnAStreamEndsTheStreamOnly) {
+  Node a(1), b(2);
+  int port = 0;
+  const int listener = ListenOnLoopback(&port);
+  b.peer_urls = {fmt::format("http://127.0.0.1:{}", port)};
+  a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+  const std::string head =
+      "HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.4\r\nContent-Length: 100000\r\n\r\n";
+  SeededRandom random(3);
+  for (int i = 0; i < 40; ++i) {
+    const int fd = ::accept(listener, nullptr, nullptr);
+    ASSERT_GE(fd, 0);
+    std::string answer = i % 4 == 0 ? "" : head;
+    for (int k = 0; k < 200; ++k) {
+      answer.push_back(static_cast<char>(random.Next64()));
+    }
+    ::send(fd, answer.data(), answer.size(), MSG_NOSIGNAL);
+    ::close(fd);
+  }
+  ::close(listener);
+  b.peer_urls = {b.url()};
+  a.network->SetMembers(Of({&a, &b}));
+  b.network->Start(*b.host, kCluster, b.id, Of({&a, &b}));
+  b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
+  EXPECT_TRUE(a.host->WaitForMessages(1));
+}
+
+}  // namespace
+}  // namespace mainstay::transport

@@ -1,0 +1,160 @@
+// A member that only writes down what its links tell it, and waits for what a test expects.
+#pragma once
+
+#include <chrono>
+#include <filesystem>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/common/mutex.h"
+#include "base/env/file_system.h"
+#include "base/env/spooled_file.h"
+#include "member/transport/peers.h"
+
+namespace mainstay::transport {
+
+// The file's bytes in both forms, announced as `missing` bytes more than there are.
+inline OutgoingImage ImageOf(const SpooledFile& file, uint64_t missing = 0) {
+  struct FileBytes : ByteStream {
+    FileBytes(const SpooledFile& of, uint64_t more)
+        : from(of.files().Open(of.path(), OpenMode::kRead).value()),
+          bytes(from->Size().value() + more) {}
+    uint64_t size() const override { return bytes; }
+    Status Read(size_t length, std::string* out) override {
+      return from->ReadAt(std::exchange(at, at + length), length, out);
+    }
+    std::unique_ptr<File> from;
+    uint64_t bytes, at = 0;
+  };
+  return {std::make_unique<FileBytes>(file, missing), std::make_unique<FileBytes>(file, missing)};
+}
+
+class RecordingHost : public Host {
+ public:
+  explicit RecordingHost(std::string spool_dir = {}) : spool_dir_(std::move(spool_dir)) {}
+
+  std::string HistoryClaimFor(MemberId) const override { return "a claim"; }
+  Status AdmitHistory(MemberId, std::string_view) override { return absl::OkStatus(); }
+  bool Refuses(MemberId) const override { return false; }
+  bool OnMessage(raft::Message message) override {
+    return Note([&] {
+      if (deaf_) {
+        return false;
+      }
+      messages_.push_back(std::move(message));
+      return true;
+    });
+  }
+  StatusOr<std::unique_ptr<ImageSink>> OnSnapshot(raft::Message message, ImageForm form) override {
+    Event(message.from, form == ImageForm::kRows ? "rows" : "database");
+    return std::make_unique<RecordingSink>(*this, std::move(message));
+  }
+  virtual void OnWholeSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
+    Note([&] {
+      snapshots_.emplace_back(std::move(message), std::move(image));
+      return true;
+    });
+  }
+  void OnSnapshotSent(MemberId to, bool ok) override { Event(to, ok ? "sent" : "not sent"); }
+  void OnUnreachable(MemberId peer) override { Event(peer, "unreachable"); }
+  void OnConnected(MemberId peer) override { Event(peer, "connected"); }
+  void OnDisconnected(MemberId peer) override { Event(peer, "disconnected"); }
+  void OnRemoved(MemberId) override { Event({}, "removed"); }
+  void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) override {
+    Event(from, call.method + " " + call.path + " " + call.body);
+    if (answer) {
+      done(answer(call));
+    }
+  }
+
+  // ---- for tests, any thread
+  // False if `enough` does not come true in time.
+  bool Wait(const std::function<bool()>& enough,
+            std::chrono::seconds patience = std::chrono::seconds(20)) {
+    MutexLock lock(mu_);
+    return changed_.wait_for(mu_, patience, enough);
+  }
+  bool WaitForEvent(MemberId peer, const std::string& what, size_t count = 1) {
+    return Wait([&] { return events_[{peer, what}] >= count; });
+  }
+  size_t CountOf(MemberId peer, const std::string& what) {
+    MutexLock lock(mu_);
+    return events_[{peer, what}];
+  }
+  bool WaitForMessages(size_t count) {
+    return Wait([&] { return messages_.size() >= count; });
+  }
+  std::vector<raft::Message> TakeMessages() {
+    MutexLock lock(mu_);
+    return std::exchange(messages_, {});
+  }
+  auto TakeSnapshots() {
+    MutexLock lock(mu_);
+    return std::exchange(snapshots_, {});
+  }
+  bool WaitForSnapshots(size_t count) {
+    return Wait([&] { return snapshots_.size() >= count; });
+  }
+  void SetDeaf(bool deaf) {
+    MutexLock lock(mu_);
+    deaf_ = deaf;
+  }
+
+  // Set before the links start.
+  Status snapshot_answer;
+  std::function<CallAnswer(const Call&)> answer;  // none: calls stay open
+
+ private:
+  class RecordingSink : public ImageSink {
+   public:
+    RecordingSink(RecordingHost& host, raft::Message message)
+        : host_(host),
+          message_(std::move(message)),
+          image_(std::make_shared<SpooledFile>(
+              PosixFileSystem(), host.spool_dir_ + "/spool-" + std::to_string(++host.spools_))),
+          file_(PosixFileSystem().Open(image_->path(), OpenMode::kCreate).value()) {}
+    ~RecordingSink() override { host_.Event(message_.from, "sink closed"); }
+    void Write(std::vector<Buffer> pieces, Done done) override {
+      Status status;
+      for (const Buffer& piece : pieces) {
+        status.Update(file_->WriteAt(file_->Size().value(), piece.view()));
+      }
+      done(status);
+    }
+    void Finish(Done done) override {
+      host_.OnWholeSnapshot(message_, image_);
+      done(host_.snapshot_answer);
+    }
+
+   private:
+    RecordingHost& host_;
+    const raft::Message message_;
+    const std::shared_ptr<SpooledFile> image_;
+    const std::unique_ptr<File> file_;
+  };
+
+  template <class Work>
+  bool Note(Work work) {
+    MutexLock lock(mu_);
+    const bool out = work();
+    changed_.notify_all();
+    return out;
+  }
+  void Event(MemberId peer, const std::string& what) {
+    Note([&] { return ++events_[{peer, what}] > 0; });
+  }
+
+  const std::string spool_dir_;
+  int spools_ = 0;
+  Mutex mu_;
+  CondVar changed_;
+  bool deaf_ = false;
+  std::vector<raft::Message> messages_;
+  std::vector<std::pair<raft::Message, std::shared_ptr<SpooledFile>>> snapshots_;
+  std::map<std::pair<MemberId, std::string>, size_t> events_;
+};
+
+}  // namespace mainstay::transport

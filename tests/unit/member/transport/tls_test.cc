@@ -1,0 +1,221 @@
+// Goal: members hear only whom their certificates, allow-lists and revocation lists admit, with the
+// files as they are now.
+// Method: two members over mutual TLS; the test's own authority signs, revokes and signs again.
+#include "net/io/backoff.h"
+#include "tests/support/authority.h"
+#include "tests/unit/member/transport/node.h"
+#include "tests/unit/member/transport/relay.h"
+
+namespace mainstay::transport {
+namespace {
+
+using std::chrono::seconds;
+
+class PeerTlsTest : public ::testing::Test {
+ protected:
+  PeerTlsTest() {
+    char pattern[] = "/tmp/transport-tls-XXXXXX";
+    dir_ = ::mkdtemp(pattern);
+    authority_ = std::make_unique<testing::Authority>(dir_);
+    authority_->Issue("a", "member", "IP:127.0.0.1", 10);
+    authority_->Issue("b", "member", "IP:127.0.0.1", 11);
+    authority_->Issue("b-dials", "member", "IP:127.0.0.1", 12);
+  }
+  ~PeerTlsTest() override { std::filesystem::remove_all(dir_); }
+
+  // As etcd has it with --peer-client-cert-auth; b dials with a certificate of its own.
+  NetworkOptions Options(const std::string& serves, const std::string& dials) const {
+    NetworkOptions out;
+    out.listen_urls = {"https://127.0.0.1:0"};
+    out.server_tls = net::TlsOptions{.cert_file = dir_ + "/" + serves + ".cert",
+                                     .key_file = dir_ + "/" + serves + ".key",
+                                     .ca_file = authority_->ca_file(),
+                                     .client_auth = true};
+    out.client_tls = {.cert_file = dir_ + "/" + dials + ".cert",
+                      .key_file = dir_ + "/" + dials + ".key",
+                      .ca_file = authority_->ca_file()};
+    return out;
+  }
+  // Starts both. `refused`: a lets no connection of b in, and its own to b stand.
+  void Run(bool refused) {
+    a_ = std::make_unique<Node>(1, a_options_);
+    b_ = std::make_unique<Node>(2, b_options_);
+    StartAll({a_.get(), b_.get()});
+    if (!refused) {
+      ASSERT_TRUE(AllConnected({a_.get(), b_.get()}));
+      return;
+    }
+    ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
+    // b hears nothing from a on streams that it cannot dial: that goes by POST.
+    b_->network->Ask(a_->id, {}, seconds(20), [&](const StatusOr<CallAnswer>& answer) {
+      EXPECT_TRUE(absl::IsUnavailable(answer.status())) << answer.status();
+      b_->host->OnUnreachable(MemberId(99));
+    });
+    ASSERT_TRUE(b_->host->WaitForEvent(MemberId(99), "unreachable"));
+    EXPECT_EQ(a_->host->CountOf(b_->id, "connected"), 2u);
+  }
+
+  std::string dir_;
+  std::unique_ptr<testing::Authority> authority_;
+  NetworkOptions a_options_, b_options_;
+  std::unique_ptr<Node> a_, b_;
+};
+
+TEST_F(PeerTlsTest, MembersOfOneAuthorityTalk) {
+  a_options_ = Options("a", "a");
+  b_options_ = Options("b", "b-dials");
+  Run(false);
+  a_->network->Send({Numbered(raft::MessageType::kApp, *a_, *b_, 1)});
+  ASSERT_TRUE(b_->host->WaitForMessages(1));
+  const auto answer =
+      CallUrl(b_->url(), {.path = "/raft/probing"}, a_options_.client_tls, seconds(20));
+  ASSERT_TRUE(answer.ok()) << answer.status();
+  EXPECT_EQ(answer->answer.status, 200);
+  // Without a certificate; at a server of an unknown authority; by a name that it does not have.
+  net::ClientTlsOptions other = a_options_.client_tls;
+  other.cert_file = other.key_file = "";
+  EXPECT_FALSE(CallUrl(b_->url(), {.path = "/raft/probing"}, other, seconds(20)).ok());
+  other = a_options_.client_tls;
+  other.ca_file = "";
+  EXPECT_FALSE(CallUrl(b_->url(), {.path = "/raft/probing"}, other, seconds(20)).ok());
+  other = a_options_.client_tls;
+  other.server_name = "elsewhere";
+  EXPECT_FALSE(CallUrl(b_->url(), {.path = "/raft/probing"}, other, seconds(20)).ok());
+  other.skip_verify = true;
+  EXPECT_TRUE(CallUrl(b_->url(), {.path = "/raft/probing"}, other, seconds(20)).ok());
+}
+
+TEST_F(PeerTlsTest, ARevokedMemberComesBackWithANewCertificate) {
+  a_options_ = Options("a", "a");
+  a_options_.server_tls->crl_file = authority_->Revoke(12);
+  b_options_ = Options("b", "b-dials");
+  Run(true);
+  // Its process goes on: the next connection shows the new files.
+  authority_->Issue("b-dials", "member", "IP:127.0.0.1", 13);
+  EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
+}
+
+TEST_F(PeerTlsTest, OnlyAllowedCommonNamesAreHeard) {
+  authority_->Issue("b-dials", "stranger", "IP:127.0.0.1", 12);
+  a_options_ = Options("a", "a");
+  a_options_.server_tls->allowed_common_names = {"member"};
+  a_options_.client_tls.allowed_common_names = {"member"};
+  b_options_ = Options("b", "b-dials");
+  Run(true);
+  authority_->Issue("b-dials", "member", "IP:127.0.0.1", 13);
+  EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
+}
+
+TEST_F(PeerTlsTest, ACertificateMustNameWhereItsClientComesFrom) {
+  authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
+  a_options_ = Options("a", "a");
+  b_options_ = Options("b", "b-dials");
+  Run(true);
+  // A name that leads to the address will do.
+  authority_->Issue("b-dials", "member", "IP:192.0.2.1,DNS:localhost", 13);
+  EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
+}
+
+TEST_F(PeerTlsTest, TheAddressIsNotAskedForWhenTheOperatorSaysSo) {
+  authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
+  a_options_ = Options("a", "a");
+  a_options_.check_client_san = false;
+  b_options_ = Options("b", "b-dials");
+  Run(false);
+}
+
+TEST_F(PeerTlsTest, M01ANameWithAZeroByteLeadsToNoAddress) {
+  // The only alternative name is DNS:"localhost\0.x".
+  authority_->Issue("b-dials", "member", "DER:300e820c6c6f63616c686f7374002e78", 12);
+  a_options_ = Options("a", "a");
+  b_options_ = Options("b", "b-dials");
+  Run(true);
+}
+
+TEST_F(PeerTlsTest, M03AnIntermediateIsAnAnchorInBothDirections) {
+  testing::Authority middle(dir_, authority_.get(), {{"middle"}});  // replaces the trusted file
+  middle.Issue("a", "member", "IP:127.0.0.1", 20);
+  a_options_ = b_options_ = Options("a", "a");
+  Run(false);
+  EXPECT_FALSE(CallUrl(a_->url(), {}, Options("b", "b").client_tls, seconds(20)).ok());
+}
+
+TEST_F(PeerTlsTest, M05TheDiallerSaysWhyItRefusesAServer) {
+  a_options_ = b_options_ = Options("a", "a");
+  Run(false);
+  const auto error = [&] {
+    return CallUrl(b_->url(), {}, a_options_.client_tls, seconds(20)).status().ToString();
+  };
+  a_options_.client_tls.server_name = "elsewhere";
+  EXPECT_NE(error().find("valid for 127.0.0.1, not elsewhere (subject CN=member"),
+            std::string::npos);
+  a_options_.client_tls.crl_file = authority_->Revoke(10);
+  EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
+}
+
+// Either end may be the one that refuses.
+TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
+  for (const bool server_refuses : {true, false}) {
+    a_options_ = b_options_ = Options("a", "a");
+    (server_refuses ? b_options_.server_tls->allowed_common_names
+                    : a_options_.client_tls.allowed_common_names) = {"another"};
+    Relay relay;
+    Node a(1, a_options_), b(2, b_options_);
+    relay.Start(b.port());
+    b.peer_urls = {fmt::format("https://127.0.0.1:{}", relay.port())};
+    const MonoTime began = SystemClock().Now();
+    StartAll({&b});
+    a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
+    for (size_t calls = 1; calls <= 300; ++calls) {
+      a.network->Ask(b.id, {}, seconds(20), [&](const StatusOr<CallAnswer>& answer) {
+        EXPECT_FALSE(answer.ok());
+        a.host->OnUnreachable(MemberId(99));
+      });
+      ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
+    }
+    // After each pause the two streams, the prober and one call may dial.
+    const int dials = relay.accepted();
+    EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
+  }
+}
+
+TEST(BackoffTest, M06PausesDoubleUpToTheirLimit) {
+  net::Backoff backoff;
+  int attempts = 0;
+  for (MonoTime now{}; now < MonoTime{} + seconds(60); now += std::chrono::milliseconds(1)) {
+    attempts += backoff.Paused(now) ? 0 : 1;
+    backoff.Failed(now);
+  }
+  EXPECT_EQ(attempts, 10 + 14);
+  EXPECT_EQ(backoff.pause(), net::Backoff::kPauseMax);
+}
+
+TEST_F(PeerTlsTest, M52MembersTalkOverUnixSocketsWithTls) {
+  authority_->Issue("a", "member", "DNS:localhost,DNS:m2", 20);
+  a_options_ = b_options_ = Options("a", "a");
+  a_options_.listen_urls = {"unixs://" + dir_ + "/socket"};
+  b_options_.listen_urls = {"unixs:" + dir_ + "/m2:2380"};
+  Node a(1, a_options_), b(2, b_options_);
+  a.peer_urls = a_options_.listen_urls;
+  b.peer_urls = b_options_.listen_urls;
+  StartAll({&a, &b});
+  EXPECT_TRUE(AllConnected({&a, &b}));
+}
+
+TEST_F(PeerTlsTest, WhoNamesNoFilesTrustsTheSystemsAuthorities) {
+  b_options_ = Options("b", "b-dials");
+  b_options_.server_tls->client_auth = false;
+  b_options_.server_tls->ca_file = "";
+  b_ = std::make_unique<Node>(2, b_options_);
+  StartAll({b_.get()});
+  const auto call = [&] {
+    return CallUrl(b_->url(), {.path = "/raft/probing"}, {}, seconds(20)).ok();
+  };
+  EXPECT_FALSE(call());
+  ASSERT_EQ(::setenv("SSL_CERT_FILE", authority_->ca_file().c_str(), 1), 0);
+  EXPECT_TRUE(call());
+  ::unsetenv("SSL_CERT_FILE");
+}
+
+}  // namespace
+}  // namespace mainstay::transport

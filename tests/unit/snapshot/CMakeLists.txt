@@ -1,2 +1,0 @@
-find_package(OpenSSL REQUIRED)
-mainstay_test(snapshot_test SRCS bolt_test.cc image_test.cc import_test.cc DEPS snapshot sim_disk LIBS OpenSSL::Crypto)

@@ -1,0 +1,44 @@
+// Goal: hashes that etcd made are understood, and ours are what etcd would have made.
+// Method: a vector of golang.org/x/crypto/bcrypt's tests, whose texts lie in etcd's stores.
+#include "store/auth/password.h"
+
+#include <gtest/gtest.h>
+
+namespace mainstay::auth {
+namespace {
+
+const std::string kAllMine = "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
+
+TEST(PasswordTest, KnowsEtcdsHashes) {
+  EXPECT_TRUE(IsPassword("allmine", kAllMine));
+  EXPECT_FALSE(IsPassword("allmin", kAllMine));
+  EXPECT_FALSE(IsPassword("allmine", kAllMine.substr(0, 59) + "b"));
+  EXPECT_FALSE(IsPassword("", ""));
+  EXPECT_FALSE(IsPassword("x", std::string(60, 'x')));
+}
+
+TEST(PasswordTest, HashesHaveEtcdsFormAndAreTheirPasswords) {
+  const Salt salt{'s', 'a', 'l', 't'};
+  for (const std::string password : {"", "pass",
+                                     "\xff\xa3"
+                                     "345",
+                                     "pa\xc3\x9fwort"}) {
+    const ErrorOr<std::string> hash = HashPassword(password, kCostMin, salt);
+    ASSERT_TRUE(hash.ok());
+    EXPECT_EQ(hash->size(), 60u);
+    EXPECT_EQ(hash->substr(0, 7), "$2a$04$");
+    EXPECT_TRUE(IsPassword(password, *hash));
+    EXPECT_FALSE(IsPassword(password + "x", *hash));
+  }
+}
+
+TEST(PasswordTest, RefusesWhatWouldCountOnlyInPart) {
+  EXPECT_TRUE(HashPassword(std::string(72, 'x'), kCostMin, {}).ok());
+  EXPECT_EQ(HashPassword(std::string(73, 'x'), kCostMin, {}).error(), Error::kPasswordTooLong);
+  EXPECT_EQ(HashPassword(std::string_view("a\0b", 3), kCostMin, {}).error(), Error::kAuthFailed);
+  const ErrorOr<std::string> a = HashPassword("a", kCostMin, {});
+  EXPECT_FALSE(IsPassword(std::string_view("a\0b", 3), *a));
+}
+
+}  // namespace
+}  // namespace mainstay::auth

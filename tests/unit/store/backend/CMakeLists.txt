@@ -1,0 +1,1 @@
+mainstay_test(backend_test SRCS memtable_test.cc value_log_test.cc DEPS backend env sim_disk)

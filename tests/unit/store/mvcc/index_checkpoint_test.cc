@@ -1,0 +1,143 @@
+// Goal: an index that was saved is the one that comes back, or none does.
+// Method: a tree with keys, versions and numbers of all sizes; then every way in which the file may
+// not be what was written.
+#include "store/mvcc/index_checkpoint.h"
+
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <map>
+
+#include "base/env/random.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+constexpr uint64_t kStoreId = 17;
+constexpr IndexTotals kTotals{.next_address = uint64_t{1} << 56, .next_removal = 987};
+
+class SavedIndexTest : public testing::Test {
+ protected:
+  SavedIndexTest() {
+    std::filesystem::remove(path_);
+    Garbage garbage;
+    while (keys_.size() < 20'000) {
+      std::string key = "/registry/" + std::to_string(random_.Below(1'000'000));
+      key += std::string("\0\xFF", random_.Below(3));
+      if (keys_.contains(key)) {
+        continue;
+      }
+      std::vector<KeyVersion> versions(random_.Below(10) == 0 ? 1 + random_.Below(5) : 1);
+      for (KeyVersion& v : versions) {
+        v = {.mod = Number(),
+             .create = Number(),
+             .version = Number(),
+             .lease = -Number(),
+             .address = static_cast<uint64_t>(Number()) >> 8,
+             .sub = static_cast<uint32_t>(Number()),
+             .bytes = static_cast<uint32_t>(Number()) & 0x7FFFFFFF,
+             .tombstone = random_.Below(2) == 0,
+             .short_crc = static_cast<uint16_t>(random_.Next64())};
+      }
+      tree_.Set(tree_.Find(key), KeyRecord::MakeWithHistory(key, versions), &garbage);
+      keys_[key] = std::move(versions);
+    }
+  }
+  ~SavedIndexTest() override {
+    DestroyTree(tree_.root());
+    std::filesystem::remove(path_);
+  }
+  // Of any length in bits.
+  int64_t Number() { return static_cast<int64_t>(random_.Next64() >> (1 + random_.Below(63))); }
+  Status Save() { return Save(tree_.root()); }
+  Status Save(const Node* root) {
+    auto state = std::make_shared<PublishedState>();
+    state->root = root;
+    state->totals = kTotals;
+    return WriteIndex(*files_.Open(path_, OpenMode::kCreate).value(), kStoreId,
+                      [&] { return state; });
+  }
+  Status Load() {
+    const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
+    if (index.ok()) {
+      Free(*index);
+    }
+    return index.status();
+  }
+  void ExpectSame(const Node* root) const {
+    TreeCursor cursor(root);
+    cursor.Seek("");
+    for (const auto& [key, versions] : keys_) {
+      ASSERT_TRUE(cursor.Valid());
+      ASSERT_EQ(cursor.record()->key(), key);
+      const VersionInfo* found = &cursor.record()->newest;
+      for (const KeyVersion& v : versions) {
+        ASSERT_NE(found, nullptr);
+        ASSERT_EQ(found->Unpack(), v);
+        ASSERT_EQ(found->revision(), v.revision());
+        found = found->older();
+      }
+      ASSERT_EQ(found, nullptr);
+      cursor.Next();
+    }
+    EXPECT_FALSE(cursor.Valid());
+    EXPECT_EQ(LiveTotal(root), LiveTotal(tree_.root()));
+  }
+
+  FileSystem& files_ = PosixFileSystem();
+  const std::string path_ = testing::TempDir() + "mainstay-key-index-" +
+                            testing::UnitTest::GetInstance()->current_test_info()->name();
+  SeededRandom random_{5};
+  TreeEditor tree_{nullptr};
+  std::map<std::string, std::vector<KeyVersion>> keys_;  // newest first
+};
+
+TEST_F(SavedIndexTest, ComesBackAsItWas) {
+  ASSERT_TRUE(Save().ok());
+  const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
+  ASSERT_TRUE(index.ok()) << index.status();
+  EXPECT_GT(index->keys.size(), 2U) << "several blocks were meant";
+  EXPECT_EQ(index->place.records_end, kTotals.next_address);
+  EXPECT_EQ(index->place.removals_from, kTotals.next_removal);
+  TreeEditor loaded(nullptr);
+  loaded.BulkLoad(index->keys);
+  ExpectSame(loaded.root());
+  DestroyTree(loaded.root());
+}
+
+TEST_F(SavedIndexTest, MayBeEmpty) {
+  ASSERT_TRUE(Save(nullptr).ok());
+  const StatusOr<LoadedIndex> index = ReadIndex(files_, path_, kStoreId);
+  ASSERT_TRUE(index.ok()) << index.status();
+  EXPECT_TRUE(index->keys.empty());
+}
+
+TEST_F(SavedIndexTest, IsOfNoUseForAnotherStore) {
+  EXPECT_TRUE(absl::IsNotFound(Load()));
+  ASSERT_TRUE(Save().ok());
+  EXPECT_TRUE(absl::IsFailedPrecondition(ReadIndex(files_, path_, kStoreId + 1).status()));
+}
+
+TEST_F(SavedIndexTest, DamageAndTornEndsAreSeen) {
+  ASSERT_TRUE(Save().ok());
+  const StatusOr<std::string> good = ReadWholeFile(files_, path_, 1 << 30);
+  ASSERT_TRUE(good.ok());
+  for (int i = 0; i < 100; ++i) {
+    // The first bytes and the last are the most special.
+    uint64_t at = random_.Below(good->size());
+    if (i < 40) {
+      at = i < 20 ? static_cast<uint64_t>(i) : good->size() - static_cast<uint64_t>(i - 19);
+    }
+    std::string bad = *good;
+    if (i % 3 == 0) {
+      bad.resize(at);
+    } else {
+      bad[at] = static_cast<char>(bad[at] ^ (1 << random_.Below(8)));
+    }
+    ASSERT_TRUE(WriteFileAtomically(files_, path_, bad).ok());
+    ASSERT_FALSE(Load().ok()) << "at " << at << (i % 3 == 0 ? " cut" : " changed");
+  }
+}
+
+}  // namespace
+}  // namespace mainstay::mvcc

@@ -1,0 +1,425 @@
+// Goal: what only many rows bring about, on the real engine: an index of many blocks, lists of
+// which the record cache holds little, and the upgrade from records in rows.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <atomic>
+#include <filesystem>
+#include <fstream>
+#include <future>
+#include <iterator>
+#include <map>
+#include <thread>
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/env/random.h"
+#include "store/mvcc/rows.h"
+#include "store/mvcc/store.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+class NoLeases : public LeaseLookup {
+ public:
+  bool Exists(LeaseId) const override { return false; }
+};
+
+class ManyKeysTest : public testing::Test {
+ protected:
+  ManyKeysTest() {
+    std::filesystem::remove_all(dir_);
+    Open();
+  }
+  ~ManyKeysTest() override {
+    store_ = nullptr;
+    backend_ = nullptr;
+    std::filesystem::remove_all(dir_);
+  }
+  size_t sort_bytes_max_ = Store::Options().sort_bytes_max;
+  backend::RocksOptions rocks_{.memtable_bytes = 1 << 20, .record_file_bytes_min = 1 << 20};
+  void Open() {
+    store_ = nullptr;
+    backend_ = nullptr;
+    auto backend = backend::OpenRocks(dir_, rocks_);
+    ASSERT_TRUE(backend.ok()) << backend.status();
+    backend_ = *std::move(backend);
+    auto store = Store::Open(*backend_, {.record_cache_bytes = 4 << 20,
+                                         .sort_bytes_max = sort_bytes_max_,
+                                         .saved_index = saved_index_});
+    ASSERT_TRUE(store.ok()) << store.status();
+    store_ = *std::move(store);
+  }
+  void Put(const std::string& key, size_t value_bytes) {
+    std::string value(value_bytes, ' ');
+    for (char& c : value) {
+      c = static_cast<char>(random_.Below(256));  // nothing to compress
+    }
+    WriteContext context{batch_, leases_, changes_};
+    ASSERT_TRUE(store_->Put({.key = key, .value = value}, context).ok());
+    values_[key] = std::move(value);
+    if (++puts_ % 100 == 0) {
+      EndBatch();
+    }
+  }
+  void EndBatch() {
+    ASSERT_TRUE(backend_->Write(batch_, {Index(++applied_), Term(1)}).ok());
+    batch_.Clear();
+    store_->Publish({});
+  }
+  // Some keys with a zero in them, with many versions, or with a big value.
+  void Fill(uint64_t keys) {
+    for (uint64_t i = 0; i < keys; ++i) {
+      std::string key = "/objects/" + std::to_string(i * 7919 % keys + 1'000'000);
+      if (i % 50 == 0) {
+        key += std::string("\0\xFF\0x", 4);
+      }
+      const int versions = i % 97 == 0 ? 20 : 1;
+      for (int v = 0; v < versions; ++v) {
+        Put(key, i % 333 == 0 ? 5000 : 200);
+      }
+    }
+    EndBatch();
+  }
+  void ExpectAll(size_t chunk_bytes) {
+    auto opened = store_->View().OpenRange({.key = "/", .range_end = "0"});
+    ASSERT_TRUE(opened.ok() && opened->ok());
+    RangeCursor& cursor = **opened;
+    BufferChain all;
+    while (!cursor.done()) {
+      const size_t had = all.size();
+      BufferChain chunk;
+      ASSERT_TRUE(cursor.Read(chunk_bytes, &chunk).ok());
+      all.Append(std::move(chunk));
+      ASSERT_GT(all.size(), had);
+    }
+    EXPECT_EQ(all.size(), cursor.encoded_bytes());
+    const Buffer bytes = all.Flatten();
+    WireReader reader(bytes.view());
+    auto expected = values_.begin();
+    for (; reader.Next(); ++expected) {
+      ASSERT_NE(expected, values_.end());
+      Record record;
+      ASSERT_TRUE(DecodeRecord(reader.bytes(), &record));
+      ASSERT_EQ(record.key, expected->first);
+      ASSERT_EQ(record.value, expected->second);
+    }
+    EXPECT_TRUE(reader.ok());
+    EXPECT_EQ(expected, values_.end());
+  }
+
+  // Changes and deletes some keys, and compacts all history away.
+  void Churn() {
+    for (int i = 0; i < 300; ++i) {
+      const std::string key = "/objects/" + std::to_string(1'000'000 + random_.Below(31'000));
+      Put(key, 10);
+      if (i % 2 == 0) {
+        WriteContext context{batch_, leases_, changes_};
+        store_->DeleteRange({.key = key}, context);
+        values_.erase(key);
+      }
+    }
+    ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
+    for (EndBatch(); store_->compacting(); EndBatch()) {
+      ASSERT_TRUE(store_->CompactSome(batch_)) << "a view is held";
+    }
+  }
+  void ExpectSameAfterOpen() {
+    const int64_t revision = store_->revision();
+    const int64_t bytes = store_->logical_bytes();
+    ASSERT_TRUE(backend_->Flush().ok());
+    Open();
+    EXPECT_EQ(store_->revision(), revision);
+    EXPECT_EQ(store_->logical_bytes(), bytes);
+    store_->CheckInvariants();
+    ExpectAll(256 << 10);
+  }
+  void CloseAndDamage(std::string_view extension) {
+    ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
+    store_ = nullptr;
+    backend_ = nullptr;
+    for (const auto& file : std::filesystem::directory_iterator(dir_)) {
+      if (file.path().extension() == extension) {
+        std::fstream out(file.path(), std::ios::in | std::ios::out | std::ios::binary);
+        out.seekp(static_cast<std::streamoff>(file.file_size() / 4));
+        out << "damage";
+      }
+    }
+  }
+
+  // As the engine's newest file of options says.
+  bool EngineCompacts() const {
+    std::filesystem::path newest;
+    for (const auto& file : std::filesystem::directory_iterator(dir_)) {
+      if (file.path().filename().string().starts_with("OPTIONS-")) {
+        newest = std::max(newest, file.path());
+      }
+    }
+    std::ifstream in(newest);
+    const std::string text((std::istreambuf_iterator<char>(in)), {});
+    EXPECT_TRUE(text.find("disable_auto_compactions=") != std::string::npos);
+    return text.find("disable_auto_compactions=false") != std::string::npos;
+  }
+
+  const std::string dir_ =
+      std::filesystem::temp_directory_path() /
+      ("mainstay-many-keys-" +
+       std::string(testing::UnitTest::GetInstance()->current_test_info()->name()));
+  const IndexFile saved_index_{&PosixFileSystem(), dir_ + "/key-index"};
+  std::unique_ptr<backend::Backend> backend_;
+  std::unique_ptr<Store> store_;
+  backend::WriteBatch batch_;
+  NoLeases leases_;
+  std::vector<LeaseChange> changes_;
+  SeededRandom random_{11};
+  std::map<std::string, std::string> values_;
+  uint64_t applied_ = 0;
+  uint64_t puts_ = 0;
+};
+
+TEST_F(ManyKeysTest, M20SortedRangesShareABudget) {
+  sort_bytes_max_ = 24'000;  // 1,500 selected keys
+  Open();
+  Fill(1000);
+  RangeRequest range{.key = "/", .range_end = "0"};
+  range.sort_order = SortOrder::kDescend;
+  {
+    const auto unread = store_->View().OpenRange(range);
+    ASSERT_TRUE(unread.ok());
+    EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(range).status()));
+    RangeRequest last_key = range;
+    last_key.limit = 1;
+    EXPECT_TRUE(store_->View().OpenRange(last_key).ok());
+    ExpectAll(1000);
+  }
+  range.sort_target = SortTarget::kValue;
+  EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(range).status()));
+  range.sort_target = SortTarget::kMod;
+  EXPECT_TRUE(store_->View().OpenRange(range).ok()) << "all of it was given back";
+}
+
+TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
+  Fill(30'000);
+  Churn();
+  Churn();
+  ExpectSameAfterOpen();
+  EXPECT_EQ(store_->index_lag().changes, store_->index_lag().size);
+  const auto removals = backend_->NewIterator(nullptr, kRemovalRows, kRemovalRowsEnd);
+  removals->Next();
+  EXPECT_FALSE(removals->Valid()) << "only the last removal row is needed";
+}
+
+TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
+  Fill(30'000);
+  int blocks = 0;
+  ASSERT_EQ(store_->SaveIndex([&] {
+    Churn();
+    return ++blocks > 0;
+  }),
+            absl::OkStatus());
+  EXPECT_GT(blocks, 2);
+  Churn();
+  for (int start = 0; start < 2; ++start, Churn()) {
+    ExpectSameAfterOpen();
+    EXPECT_GT(store_->index_lag().changes, 0);
+    EXPECT_LT(store_->index_lag().changes, 5'000);
+  }
+}
+
+TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
+  Fill(3'000);
+  ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
+  EXPECT_TRUE(absl::IsUnavailable(store_->SaveIndex([] { return false; })));
+  EXPECT_TRUE(std::filesystem::exists(saved_index_.path));
+  EXPECT_FALSE(std::filesystem::exists(saved_index_.path + ".tmp"));
+  Churn();
+  ExpectSameAfterOpen();
+  EXPECT_FALSE(std::filesystem::exists(saved_index_.path));
+}
+
+TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
+  Fill(3'000);
+  size_t left = 0;
+  RevisionImage image = RevisionImage::Open(store_->View(), [&](std::string_view, size_t bytes) {
+                          if (std::exchange(left, left + bytes) == 0) {
+                            Churn();
+                          }
+                          return absl::OkStatus();
+                        }).value();
+  const uint64_t before = backend_->RecordFilesBytes();
+  ASSERT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
+  EXPECT_LT(backend_->RecordFilesBytes(), before);
+  EXPECT_FALSE(image
+                   .Read(SIZE_MAX,
+                         [&](std::string_view, std::string_view record) {
+                           left -= record.size();
+                           return absl::OkStatus();
+                         })
+                   .value());
+  EXPECT_EQ(left, 0U);
+}
+
+TEST_F(ManyKeysTest, AnImageLosesNoRowBesideLongStretchesOfRemovedOnes) {
+  for (const char* key : {"/a", "/b"}) {
+    Put(key, 17 << 20);
+    Put(key, 1);
+  }
+  ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
+  EndBatch();
+  RevisionImage image = RevisionImage::Open(store_->View(), [](std::string_view, size_t) {
+                          return absl::OkStatus();
+                        }).value();
+  std::string keys;
+  EXPECT_FALSE(image
+                   .Read(SIZE_MAX,
+                         [&](std::string_view key, std::string_view) {
+                           keys += key;
+                           return absl::OkStatus();
+                         })
+                   .value());
+  EXPECT_EQ(keys, RevisionKey({3, 0}, false) + RevisionKey({5, 0}, false));
+}
+
+TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
+  Fill(3'000);
+  std::atomic<bool> done = false;
+  std::thread upkeep([&] {
+    while (!done) {
+      EXPECT_EQ(ReclaimSpace(*backend_, true, nullptr), absl::OkStatus());
+    }
+  });
+  for (int i = 0; i < 30; ++i) {
+    Churn();
+    ExpectAll(256 << 10);
+  }
+  done = true;
+  upkeep.join();
+  ExpectSameAfterOpen();
+}
+
+// The index alone would not show it until somebody reads there.
+TEST_F(ManyKeysTest, DamageIsFoundAtTheStartWithASavedIndexToo) {
+  for (const std::string_view extension : {".sst", ".rec"}) {
+    Fill(3'000);
+    CloseAndDamage(extension);
+    backend_ = backend::OpenRocks(dir_, {}).value();
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.saved_index = saved_index_}).status()));
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
+    backend_ = nullptr;
+    std::filesystem::remove_all(dir_);
+    Open();
+  }
+}
+
+TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
+  Put("/k", 1000);
+  EndBatch();
+  CloseAndDamage(".rec");
+  const auto found = std::make_shared<std::promise<Status>>();
+  std::future<Status> damage = found->get_future();
+  rocks_.check_at_once_bytes_max = 0;
+  rocks_.on_error = [found](const Status& status) { found->set_value(status); };
+  Open();
+  EXPECT_TRUE(absl::IsDataLoss(damage.get()));
+  EXPECT_FALSE(store_->View().TryPointRead({.key = "/k"}));
+  EXPECT_TRUE(absl::IsDataLoss(store_->View().Range({.key = "/k"}).status()));
+  WriteContext context{batch_, leases_, changes_};
+  TxnRequest refused;
+  refused.compare.emplace_back().key = "/k";
+  refused.compare.back().target = CompareTarget::kValue;
+  refused.success.push_back({PutRequest{.key = "/absent", .ignore_value = true}});
+  ASSERT_FALSE(store_->Txn(refused, context).ok());
+  EXPECT_TRUE(absl::IsDataLoss(batch_.status()));
+  batch_.Clear();
+  ASSERT_TRUE(store_->Put({.key = "/k", .ignore_value = true}, context).ok());
+  EXPECT_TRUE(absl::IsDataLoss(backend_->Write(batch_, {Index(++applied_), Term(1)})));
+}
+
+TEST_F(ManyKeysTest, AnUpgradeGoesOnWhereItStopped) {
+  backend::WriteBatch last;
+  for (int64_t main = 2; main < 3'000; ++main) {
+    const std::string name = "/" + std::to_string(main * 7919 % 3001), key = name + '\0';
+    const Record fields{key, values_[key] = name + std::string(1000, 'v'), main, main, 1};
+    std::string record(EncodedSize(fields), '\0'), row(4, '\0');
+    EncodeRecord(fields, record.data());
+    StoreBE32(row.data(), Crc32c(record));
+    AppendVarint(&row, record.size());
+    batch_.Put(RevisionRowKey({main, 0}, false), row + key);
+    std::string record_key = "k" + name + std::string("\0\xFF\0\1", 4);
+    AppendBE64(&record_key, ~static_cast<uint64_t>(main));
+    AppendBE64(&record_key, ~uint64_t{0});
+    (main == 2'500 ? last : batch_).Put(record_key, record);
+  }
+  EndBatch();
+  EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
+  EXPECT_GT(backend_->records_end(), 0U) << "a part is done";
+  ASSERT_TRUE(backend_->Write(last, backend_->applied()).ok());
+  ASSERT_TRUE(backend_->Flush().ok());
+  Open();
+  EXPECT_EQ(store_->revision(), 2'999);
+  ExpectSameAfterOpen();
+}
+
+// A member that was defragmenting took a minute to stop.
+TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
+  Status compacted;
+  while (compacted.ok()) {  // it may be done before
+    Fill(3'000);
+    std::atomic<bool> canceled = false;
+    std::thread compacts([&] { compacted = ReclaimSpace(*backend_, true, &canceled); });
+    canceled = true;
+    compacts.join();
+  }
+  EXPECT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
+}
+
+TEST_F(ManyKeysTest, TheEngineLeavesLoadingTheCoresAndCompactsFromTheFirstWriteOn) {
+  Fill(100);
+  Open();
+  EXPECT_FALSE(EngineCompacts());
+  Fill(100);
+  EXPECT_TRUE(EngineCompacts());
+}
+
+TEST_F(ManyKeysTest, AListThatComesAgainIsSoonCached) {
+  Fill(30'000);
+  const auto pages_cached = [&] {
+    int cached = 0;
+    for (int page = 0; page < 50; ++page) {
+      const std::string from = "/objects/" + std::to_string(1'005'000 + page * 60);
+      const std::string to = "/objects/" + std::to_string(1'005'060 + page * 60);
+      cached += store_->View().AnswersWithoutDisk({.key = from, .range_end = to}) ? 1 : 0;
+    }
+    return cached;
+  };
+  EXPECT_LT(pages_cached(), 10);
+  for (int i = 0; i < 200; ++i) {
+    auto list =
+        store_->View().OpenRange({.key = "/objects/1005000", .range_end = "/objects/1008000"});
+    ASSERT_TRUE(list.ok() && list->ok());
+    ASSERT_EQ((*list)->kv_count(), 3'000U);
+    for (BufferChain all; !(*list)->done();) {
+      ASSERT_TRUE((*list)->Read(256 << 10, &all).ok());
+    }
+  }
+  EXPECT_EQ(pages_cached(), 50);
+}
+
+TEST_F(ManyKeysTest, ListsAreRightWhereverRecordsLie) {
+  Fill(30'000);
+  ExpectAll(256 << 10);
+  // A stretch in the middle that the cache holds, and one that it holds in part.
+  for (int i = 0; i < 4'000; ++i) {
+    Put("/objects/" + std::to_string(1'010'000 + i), 200);
+    if (i % 3 == 0) {
+      Put("/objects/" + std::to_string(1'020'000 + i), 200);
+    }
+  }
+  EndBatch();
+  ExpectAll(1);
+  ExpectAll(10'000);
+  ExpectAll(1 << 30);
+}
+
+}  // namespace
+}  // namespace mainstay::mvcc

@@ -1,0 +1,131 @@
+// Goal: the cache answers with the right record or with none, whatever was written and pushed out
+// since, and keeps of what was just written only what somebody reads.
+#include "store/mvcc/record_cache.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+namespace mainstay::mvcc {
+namespace {
+
+constexpr size_t kBytesMax = 64 << 10;
+
+std::string TextOf(Revision revision, size_t size = 100) {
+  std::string out = std::to_string(revision.main) + "/" + std::to_string(revision.sub);
+  out.resize(std::max(size, out.size()), '.');
+  return out;
+}
+
+// As a batch of writes adds them: slices of one block. A transaction for each count, with so many.
+void Write(RecordCache& cache, int64_t first, const std::vector<int>& counts, size_t size = 100) {
+  std::string all;
+  std::vector<Revision> revisions;
+  for (size_t i = 0; i < counts.size(); ++i) {
+    for (int sub = 0; sub < counts[i]; ++sub) {
+      revisions.push_back({first + static_cast<int64_t>(i), sub});
+      all += TextOf(revisions.back(), size);
+    }
+  }
+  const Buffer block = Buffer::Copy(all);
+  std::vector<WrittenRecord> records;
+  for (size_t i = 0; i < revisions.size(); ++i) {
+    records.push_back({revisions[i], block.Slice(i * size, size)});
+  }
+  cache.recent().Add(records);
+}
+
+TEST(RecentRecords, FindsEachOfTransactionsWithSeveral) {
+  RecordCache cache(kBytesMax);
+  Write(cache, 10, {1, 1, 3, 1, 2});
+  Write(cache, 15, {4, 1});
+  for (const Revision revision : std::vector<Revision>{{10, 0},
+                                                       {11, 0},
+                                                       {12, 0},
+                                                       {12, 1},
+                                                       {12, 2},
+                                                       {13, 0},
+                                                       {14, 1},
+                                                       {15, 0},
+                                                       {15, 3},
+                                                       {16, 0}}) {
+    EXPECT_EQ(cache.recent().Get(revision).view(), TextOf(revision));
+  }
+  for (const Revision revision :
+       std::vector<Revision>{{9, 0}, {10, 1}, {12, 3}, {15, 4}, {16, 1}, {17, 0}, {1000, 0}}) {
+    EXPECT_TRUE(cache.recent().Get(revision).empty()) << revision.main << "/" << revision.sub;
+  }
+}
+
+TEST(RecentRecords, TheOldestGoFirst) {
+  RecordCache cache(kBytesMax);
+  constexpr int64_t kWritten = 1000;
+  for (int64_t revision = 1; revision <= kWritten; revision += 10) {
+    Write(cache, revision, std::vector<int>(10, 1));
+  }
+  int64_t oldest = kWritten;
+  while (!cache.recent().Get({oldest - 1, 0}).empty()) {
+    --oldest;
+  }
+  const auto kept = static_cast<size_t>(kWritten + 1 - oldest);
+  EXPECT_GE(kept * (100 + sizeof(WrittenRecord)), kBytesMax / 8 - 200);  // its share
+  EXPECT_LE(kept * 100, kBytesMax / 8);
+  for (int64_t revision = 1; revision <= kWritten; ++revision) {
+    ASSERT_EQ(cache.Contains({revision, 0}), revision >= oldest) << revision;
+  }
+}
+
+TEST(RecentRecords, ALargeOneIsNotKeptAndLeavesTheOthers) {
+  RecordCache cache(kBytesMax);
+  Write(cache, 1, {1, 1});
+  Write(cache, 3, {1}, kBytesMax / 8);
+  Write(cache, 4, {1, 1});
+  for (const int64_t revision : {1, 2, 4, 5}) {
+    EXPECT_EQ(cache.Get({revision, 0}).view(), TextOf({revision, 0}));
+  }
+  EXPECT_TRUE(cache.Get({3, 0}).empty());
+  EXPECT_FALSE(cache.Contains({3, 0}));
+}
+
+TEST(RecordCache, KeepsWhatWasReadAsItsOwn) {
+  RecordCache cache(kBytesMax);
+  Write(cache, 1, {1, 1, 1});
+  const Buffer written = cache.recent().Get({1, 0});
+  const Buffer read = cache.Get({1, 0});
+  EXPECT_NE(read.data(), written.data());  // the block of its batch can go
+  std::vector<Buffer> records(2);
+  cache.GetAll(std::vector<Revision>{{1, 0}, {2, 0}}, records.data(), RecordCache::Recent::kLeave);
+  EXPECT_EQ(records[0].data(), read.data());
+  EXPECT_EQ(records[1].data(), cache.recent().Get({2, 0}).data());
+
+  for (int64_t revision = 4; revision < 1000; ++revision) {
+    Write(cache, revision, {1});
+  }
+  EXPECT_EQ(cache.Get({1, 0}).view(), TextOf({1, 0}));
+  EXPECT_TRUE(cache.Get({2, 0}).empty());  // lent, not taken
+  EXPECT_TRUE(cache.Get({3, 0}).empty());
+}
+
+TEST(RecordCache, GivesManyAtOnceInTheOrderAskedFor) {
+  RecordCache cache(kBytesMax);
+  Write(cache, 1, std::vector<int>(50, 1));
+  cache.Put({500, 7}, Buffer::Copy("from the engine"));
+  std::vector<Revision> wanted = {{500, 7}, {51, 0}};
+  for (int64_t revision = 50; revision > 0; --revision) {
+    wanted.push_back({revision, 0});
+  }
+  for (int round = 0; round < 2; ++round) {  // from the recent ones, then from the cache
+    std::vector<Buffer> records(wanted.size());
+    cache.GetAll(wanted, records.data(), RecordCache::Recent::kPromote);
+    EXPECT_EQ(records[0].view(), "from the engine");
+    EXPECT_TRUE(records[1].empty());
+    for (size_t i = 2; i < wanted.size(); ++i) {
+      ASSERT_EQ(records[i].view(), TextOf(wanted[i]));
+    }
+  }
+}
+
+}  // namespace
+}  // namespace mainstay::mvcc

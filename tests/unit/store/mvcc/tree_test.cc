@@ -1,0 +1,122 @@
+// Goal: the working version of the index is what its edits say, whichever searches came between
+// them, and versions that readers hold never change.
+// Method: random edits beside a std::map; after many of them both are kept and compared at the end.
+#include "store/mvcc/tree.h"
+
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <iterator>
+#include <map>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/env/random.h"
+
+namespace mainstay::mvcc {
+namespace {
+
+constexpr uint64_t kKeys = 3000;
+
+std::string KeyOf(uint64_t i) {
+  return "key" + std::to_string(i * 7919 % 100'003);
+}
+
+struct Kept {
+  const Node* root;
+  std::map<std::string, KeyVersion> model;
+};
+
+void Compare(const Kept& kept) {
+  int64_t live = 0;
+  TreeCursor cursor(kept.root);
+  cursor.Seek("");
+  for (const auto& [key, version] : kept.model) {
+    ASSERT_TRUE(cursor.Valid());
+    ASSERT_EQ(cursor.record()->key(), key);
+    ASSERT_EQ(cursor.record()->newest.mod, version.mod) << key;
+    ASSERT_EQ(FindKey(kept.root, key), cursor.record());
+    ASSERT_EQ(LiveBefore(kept.root, key), live) << key;
+    live += version.tombstone ? 0 : 1;
+    cursor.Next();
+  }
+  EXPECT_FALSE(cursor.Valid());
+  EXPECT_EQ(LiveTotal(kept.root), live);
+}
+
+TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
+  TreeEditor tree(nullptr);
+  Garbage garbage;
+  tree.Set(tree.Find("b"), KeyRecord::Make("b", {}), &garbage);
+  const Position old = tree.Find("b");
+  tree.Set(tree.Find("a"), KeyRecord::Make("a", {}), &garbage);
+  EXPECT_NE(tree.Find("b", old).path, old.path);
+  EXPECT_DEATH(tree.Set(old, old.record, &garbage), "edits");
+  DestroyTree(tree.root());
+}
+
+TEST(TreeEditorTest, AgreesWithAMap) {
+  SeededRandom random(11);
+  TreeEditor tree(nullptr);
+  Garbage garbage;
+  std::map<std::string, KeyVersion> model;
+  std::vector<Kept> versions;
+  Position hint;  // of this key, of another one, or out of date
+  for (int64_t step = 1; step <= 60'000; ++step) {
+    const std::string key = KeyOf(random.Below(kKeys));
+    const auto known = model.find(key);
+    if (random.Below(2) == 0) {
+      hint = tree.Find(key, hint);
+      const KeyRecord* found = hint.record;
+      ASSERT_EQ(found != nullptr, known != model.end()) << key;
+      ASSERT_TRUE(found == nullptr || found->newest.mod == known->second.mod) << key;
+    } else if (random.Below(2) == 0) {
+      hint = tree.Find(KeyOf(random.Below(kKeys)));  // not what is edited next
+    }
+    if (known != model.end() && random.Below(3) == 0) {
+      tree.Remove(key, &garbage);
+      model.erase(known);
+    } else {
+      const KeyVersion version{.mod = step, .tombstone = random.Below(4) == 0};
+      tree.Set(tree.Find(key, hint), KeyRecord::Make(key, version), &garbage);
+      model[key] = version;
+    }
+    if (random.Below(100) == 0) {
+      tree.NextVersion();
+    }
+    if (step % 5000 == 0) {
+      versions.push_back({tree.root(), model});
+      tree.NextVersion();
+    }
+  }
+  for (const Kept& kept : versions) {
+    Compare(kept);
+  }
+  garbage.Free();
+  DestroyTree(tree.root());
+}
+
+TEST(KeyRecordTest, M22ASearchFindsEachVersionOfALongHistory) {
+  // With a search that follows the chain, this would take longer than the test may.
+  constexpr int64_t kVersions = 300'003;
+  std::vector<KeyVersion> versions;
+  for (int64_t i = kVersions; i-- > 1;) {
+    versions.push_back({.mod = 2 * (i / 2), .sub = static_cast<uint32_t>(i % 2)});
+  }
+  KeyRecord* const loaded = KeyRecord::MakeWithHistory("k", versions);
+  const KeyRecord* const record = KeyRecord::Make("k", {.mod = kVersions + 1}, loaded);
+  std::free(loaded);
+  for (const KeyVersion& v : versions) {
+    ASSERT_EQ(record->UpTo(v.revision())->Unpack(), v);
+    ASSERT_EQ(record->At(v.mod + 1)->mod, v.mod);
+  }
+  EXPECT_EQ(record->UpTo({0, 0}), nullptr);
+  EXPECT_EQ(record->key(), "k");
+  for (const VersionInfo* v = &record->newest; v != nullptr;) {
+    std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
+  }
+}
+
+}  // namespace
+}  // namespace mainstay::mvcc

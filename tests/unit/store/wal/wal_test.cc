@@ -1,0 +1,475 @@
+// Goal: the log is etcd's byte for byte, and what was synced is found again whatever happened to
+// the rest.
+#include "store/wal/wal.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "store/wal/record.h"
+
+namespace mainstay::wal {
+namespace {
+
+using testing::HasSubstr;
+
+raft::Entry MakeEntry(uint64_t term, uint64_t index, std::string_view data) {
+  return {Term(term), Index(index), raft::EntryType::kNormal, Buffer::Copy(data)};
+}
+
+class WalTest : public testing::Test {
+ protected:
+  WalTest() {
+    std::string name = testing::TempDir() + "mainstay-wal-XXXXXX";
+    dir_ = mkdtemp(name.data());
+  }
+  ~WalTest() override { std::filesystem::remove_all(dir_); }
+  std::unique_ptr<Writer> Make(LogOptions options = {.segment_bytes = 64 << 10}) {
+    options_ = options;
+    return Writer::Create(fs_, dir_, {MemberId(0x1234), ClusterId(0x5678)}, options).value();
+  }
+  // The next entry, synced.
+  void WriteOne(Writer& writer, size_t bytes) {
+    last_ = last_.Next();
+    const raft::Entry entry = MakeEntry(1, last_.value(), std::string(bytes, 'x'));
+    ASSERT_TRUE(writer.Append({&entry, 1}, std::nullopt).ok());
+    ASSERT_TRUE(writer.Sync().ok());
+  }
+  StatusOr<Recovered> Again(Index after = Index(0)) { return Recover(fs_, dir_, after, options_); }
+  std::string Only() {
+    const std::vector<std::string> names = fs_.List(dir_).value();
+    for (const std::string& name : names) {
+      if (name.ends_with(".wal")) {
+        return dir_ + "/" + name;
+      }
+    }
+    return {};
+  }
+  FileSystem& fs_ = PosixFileSystem();
+  std::string dir_;
+  LogOptions options_;
+  Index last_;
+};
+
+TEST(WalFrameTest, HeadOfTheFirstSegmentIsEtcds) {
+  std::string out;
+  AppendFrame(&out, kCrc, 0, {}, false);
+  EXPECT_EQ(Hex(out),
+            "0400000000000084"
+            "08041000"
+            "00000000");
+  out.clear();
+  // metadata of a real 3.4.23: crc 0x0d... is the checksum of its 20 bytes
+  const std::string metadata =
+      EncodeMetadata({MemberId(0x8e9e05c52164694d), ClusterId(0xcdf818194e3a8c32)});
+  EXPECT_EQ(metadata.size(), 22u - 0u);
+  AppendFrame(&out, kMetadata, Crc32c(metadata), metadata, true);
+  EXPECT_EQ(out.size() % 8, 0u);
+  EXPECT_EQ(Hex(EncodeSnapshot({})), "08001000");
+}
+
+TEST_F(WalTest, ALargeBatchDoesNotMakeALargeSegment) {
+  const std::unique_ptr<Writer> writer = Make();
+  std::vector<raft::Entry> batch;
+  for (uint64_t index = 1; index <= 40; ++index) {
+    batch.push_back(MakeEntry(1, index, std::string(16 << 10, 'x')));
+  }
+  ASSERT_TRUE(writer->Append(batch, raft::HardState{Term(1), MemberId(1), Index(0)}).ok());
+  ASSERT_TRUE(writer->Sync().ok());
+  EXPECT_EQ(writer->segment_count(), 11u);
+  EXPECT_EQ(Again()->entries.size(), 40u);
+}
+
+TEST_F(WalTest, ShrinkFreesOnlyWhatTheStoreCoversAndOnlyInASoundLog) {
+  std::unique_ptr<Writer> writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
+  for (int i = 0; i < 21; ++i) {
+    WriteOne(*writer, 16 << 10);
+  }
+  writer = nullptr;
+  const auto segments_after = [&](Index flushed, const LogOptions& options) {
+    EXPECT_TRUE(Shrink(fs_, dir_, flushed, options).ok());
+    return ListSegments(fs_, dir_)->size();
+  };
+  LogOptions keeps_all = options_, without_marks = options_;
+  keeps_all.segments_kept = 0;
+  without_marks.marks_dir.clear();
+  EXPECT_EQ(segments_after(Index(22), options_), 6u) << "the store is not that of this log";
+  EXPECT_EQ(segments_after(Index(14), without_marks), 6u);
+  EXPECT_EQ(segments_after(Index(14), keeps_all), 6u);
+  EXPECT_EQ(segments_after(Index(14), options_), 3u);
+  EXPECT_LT(std::filesystem::file_size(dir_ + "/" + ListSegments(fs_, dir_)->back().name), 17000u);
+  EXPECT_EQ(Again(Index(14))->entries.size(), 7u);
+}
+
+TEST_F(WalTest, ALargeBatchIsWrittenInPiecesAndReadsAsOne) {
+  MetricRegistry metrics;
+  Gauge& written = metrics.AddGauge("written", "");
+  auto writer = Make({.segment_bytes = 8 << 20, .bytes_written = &written});
+  std::vector<raft::Entry> batch;
+  for (uint64_t i = 1; i <= 50; ++i) {
+    batch.push_back(MakeEntry(1, i, std::string(64 << 10, static_cast<char>(i))));
+  }
+  ASSERT_TRUE(writer->Append(batch, std::nullopt).ok());
+  EXPECT_GT(written.value(), 40 << 16) << "before the sync";
+  ASSERT_TRUE(writer->Sync().ok());
+  for (const raft::Entry& entry : batch) {
+    EXPECT_EQ(writer->Read(entry.index, entry.index.Next(), 1).value().at(0).data.view(),
+              entry.data.view());
+  }
+  writer.reset();
+  EXPECT_EQ(Again().value().entries.size(), batch.size());
+  // A repair frames all entries before its file exists.
+  const Contents contents = Again().value();
+  ASSERT_TRUE(Writer::Rebuild(fs_, dir_, contents, options_).ok());
+  EXPECT_EQ(Again().value().entries.size(), batch.size());
+}
+
+TEST_F(WalTest, EachSegmentBecomesColdOnceWhenTwoNewerOnesExist) {
+  auto writer = Make({.segment_bytes = 4 << 10});
+  std::vector<std::string> cold;
+  for (int i = 0; i < 30; ++i) {
+    WriteOne(*writer, 1000);
+    if (std::string path = writer->TakeColdSegment(); !path.empty()) {
+      cold.push_back(std::move(path));
+    }
+  }
+  const std::vector<Segment> all = ListSegments(fs_, dir_).value();
+  ASSERT_GT(all.size(), 4u);
+  ASSERT_EQ(cold.size(), all.size() - 2);
+  for (size_t i = 0; i < cold.size(); ++i) {
+    EXPECT_EQ(cold[i], dir_ + "/" + all[i].name);
+  }
+}
+
+TEST_F(WalTest, WhatWasSyncedIsFound) {
+  {
+    auto writer = Make();
+    for (uint64_t i = 1; i <= 10; ++i) {
+      const raft::Entry entry = MakeEntry(1, i, "data " + std::to_string(i));
+      ASSERT_TRUE(
+          writer->Append({&entry, 1}, raft::HardState{Term(1), MemberId(7), Index(i)}).ok());
+    }
+    ASSERT_TRUE(writer->Sync().ok());
+  }
+  auto found = Again();
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  EXPECT_EQ(found->metadata.member, MemberId(0x1234));
+  EXPECT_EQ(found->hard_state, (raft::HardState{Term(1), MemberId(7), Index(10)}));
+  ASSERT_EQ(found->entries.size(), 10u);
+  EXPECT_EQ(found->entries[9].data.view(), "data 10");
+  const raft::Entry more = MakeEntry(2, 11, "more");
+  ASSERT_TRUE(found->writer->Append({&more, 1}, std::nullopt).ok());
+  ASSERT_TRUE(found->writer->Sync().ok());
+  found->writer = nullptr;
+  auto again = Again(Index(9));
+  ASSERT_TRUE(again.ok()) << again.status().ToString();
+  ASSERT_EQ(again->entries.size(), 2u);
+  EXPECT_EQ(again->before, (raft::EntryId{Term(1), Index(9)}));
+}
+
+TEST_F(WalTest, ALaterEntryReplacesItsIndexAndAllBehind) {
+  {
+    auto writer = Make();
+    const raft::Entry first[] = {MakeEntry(1, 1, "a"), MakeEntry(1, 2, "b"), MakeEntry(1, 3, "c")};
+    ASSERT_TRUE(writer->Append(first, std::nullopt).ok());
+    const raft::Entry second = MakeEntry(2, 2, "B");
+    ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
+    ASSERT_TRUE(writer->Sync().ok());
+  }
+  auto found = Again();
+  ASSERT_TRUE(found.ok());
+  ASSERT_EQ(found->entries.size(), 2u);
+  EXPECT_EQ(found->entries[1].data.view(), "B");
+}
+
+TEST_F(WalTest, SegmentsAreCutReadAcrossAndReleased) {
+  {
+    auto writer = Make({.segment_bytes = 8 << 10});
+    for (uint64_t i = 1; i <= 100; ++i) {
+      const raft::Entry entry = MakeEntry(1, i, std::string(1000, 'x'));
+      ASSERT_TRUE(
+          writer->Append({&entry, 1}, raft::HardState{Term(1), MemberId(7), Index(i)}).ok());
+      ASSERT_TRUE(writer->Sync().ok());
+      if (i == 50) {
+        writer->PrepareNext();
+        EXPECT_FALSE(writer->wants_next());
+      }
+    }
+    EXPECT_EQ(writer->Read(Index(20), Index(40), 1 << 20)->size(), 20u);
+    EXPECT_EQ(writer->Read(Index(20), Index(40), 5000)->size(), 4u);
+    ASSERT_TRUE(writer->Release(Index(60)).ok());
+    EXPECT_TRUE(absl::IsNotFound(writer->Read(Index(1), Index(5), 100).status()));
+    EXPECT_EQ(writer->Read(Index(60), Index(61), 100)->size(), 1u);
+  }
+  auto found = Again(Index(70));
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  EXPECT_EQ(found->entries.size(), 30u);
+  EXPECT_EQ(found->hard_state.commit, Index(100));
+}
+
+TEST_F(WalTest, TheNextSegmentWaitsForTheFirstWritesOfAStart) {
+  constexpr uint64_t kSegmentBytes = 1 << 20;
+  Make({.segment_bytes = kSegmentBytes});
+  auto found = Again();
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  Writer& writer = *found->writer;
+  EXPECT_FALSE(writer.wants_next());
+  const raft::Entry first = MakeEntry(1, 1, "that it leads");
+  ASSERT_TRUE(writer.Append({&first, 1}, std::nullopt).ok());
+  ASSERT_TRUE(writer.Sync().ok());
+  EXPECT_FALSE(writer.wants_next());
+  const raft::Entry second = MakeEntry(1, 2, std::string(kSegmentBytes / 1024, 'x'));
+  ASSERT_TRUE(writer.Append({&second, 1}, std::nullopt).ok());
+  ASSERT_TRUE(writer.Sync().ok());
+  EXPECT_TRUE(writer.wants_next());
+  writer.PrepareNext();
+  EXPECT_FALSE(writer.wants_next());
+}
+
+TEST_F(WalTest, TheLogLeavesASegmentThatIsNotZeroed) {
+  constexpr uint64_t kSegmentBytes = 1 << 20;
+  auto writer = Make({.segment_bytes = kSegmentBytes});
+  const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
+  const auto sizes = [&] {
+    std::vector<uint64_t> out;
+    const std::vector<std::string> names = fs_.List(dir_).value();
+    for (const std::string& name : names) {
+      out.push_back(std::filesystem::file_size(dir_ + "/" + name));
+    }
+    return out;
+  };
+  write(kSegmentBytes / 1024);
+  ASSERT_TRUE(writer->wants_next());
+  writer->PrepareNext();
+  write(3000);
+  ASSERT_EQ(sizes().size(), 2u);
+  EXPECT_LT(sizes()[0], 8000u);  // gave back what it did not use
+  EXPECT_EQ(sizes()[1], kSegmentBytes);
+  // This one is zeroed: the log stays, and has time to prepare the next.
+  write(kSegmentBytes / 8);
+  EXPECT_FALSE(writer->wants_next());
+  write(kSegmentBytes / 8);
+  EXPECT_TRUE(writer->wants_next());
+  writer->PrepareNext();
+  write(3000);
+  EXPECT_EQ(sizes().size(), 3u);  // with the prepared one
+  writer = nullptr;
+  auto found = Again();
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  EXPECT_EQ(found->entries.size(), last_.value());
+}
+
+TEST_F(WalTest, LargeSyncsGoWithoutAZeroedSegment) {
+  auto writer = Make({.segment_bytes = 64 << 20});
+  const auto write = [&](size_t bytes) { WriteOne(*writer, bytes); };
+  for (int i = 0; i < 100; ++i) {
+    write(128 << 10);
+  }
+  EXPECT_FALSE(writer->wants_next()) << "it would be written twice";
+  for (int i = 0; i < 100; ++i) {
+    write(1 << 10);
+  }
+  EXPECT_TRUE(writer->wants_next()) << "small ones gain from it again";
+}
+
+TEST_F(WalTest, ReadingBackCostsWhatIsReadAndSeesTheLastVersion) {
+  const auto text = [](uint64_t term, uint64_t index) {
+    return std::string(900, static_cast<char>('a' + term)) + std::to_string(index);
+  };
+  auto writer = Make({.segment_bytes = 2 << 20});
+  for (uint64_t i = 1; i <= 1000; ++i) {
+    const raft::Entry entry = MakeEntry(1, i, text(1, i));
+    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+  }
+  for (uint64_t i = 700; i <= 1200; ++i) {  // a new leader's
+    const raft::Entry entry = MakeEntry(2, i, text(2, i));
+    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+  }
+  ASSERT_TRUE(writer->Sync().ok());
+  const auto check = [&](Writer& log) {
+    const auto read = log.Read(Index(650), Index(900), 1 << 30);
+    ASSERT_TRUE(read.ok()) << read.status().ToString();
+    ASSERT_EQ(read->size(), 250u);
+    for (uint64_t i = 650; i < 900; ++i) {
+      EXPECT_EQ((*read)[i - 650].data.view(), text(i < 700 ? 1 : 2, i));
+    }
+    EXPECT_TRUE(absl::IsNotFound(log.Read(Index(1201), Index(1202), 1).status()));
+  };
+  check(*writer);
+  // Nobody looks at what is far before the range: damage there does not matter to it.
+  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 26).value();
+  std::string damaged = bytes;
+  damaged[100'000] = static_cast<char>(damaged[100'000] + 1);
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), damaged).ok());
+  check(*writer);
+  EXPECT_TRUE(absl::IsDataLoss(writer->Read(Index(1), Index(500), 1 << 30).status()));
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  writer = nullptr;
+  auto found = Again();
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  check(*found->writer);
+}
+
+TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
+  std::string whole;
+  uint64_t begin = 0;
+  {
+    auto writer = Make();
+    const raft::Entry first = MakeEntry(1, 1, "acknowledged");
+    ASSERT_TRUE(writer->Append({&first, 1}, raft::HardState{Term(1), MemberId(7), Index(1)}).ok());
+    ASSERT_TRUE(writer->Sync().ok());
+    const std::string before = ReadWholeFile(fs_, Only(), 1 << 20).value();
+    const raft::Entry second = MakeEntry(1, 2, std::string(1500, 'y'));
+    ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
+    ASSERT_TRUE(writer->Sync().ok());
+    whole = ReadWholeFile(fs_, Only(), 1 << 20).value();
+    while (before[begin] == whole[begin]) {
+      ++begin;
+    }
+  }
+  const std::string path = Only();
+  for (uint64_t cut = begin; cut < begin + 1500; cut += 7) {
+    std::filesystem::remove_all(path + ".broken");
+    ASSERT_TRUE(WriteFileAtomically(fs_, path, whole.substr(0, cut)).ok());
+    auto found = Again();
+    ASSERT_TRUE(found.ok()) << cut << found.status().ToString();
+    ASSERT_EQ(found->entries.size(), 1u) << cut;
+    EXPECT_EQ(found->entries[0].data.view(), "acknowledged");
+    const raft::Entry next = MakeEntry(1, 2, "next");
+    ASSERT_TRUE(found->writer->Append({&next, 1}, std::nullopt).ok());
+    ASSERT_TRUE(found->writer->Sync().ok());
+    found->writer = nullptr;
+    ASSERT_EQ(Again()->entries.size(), 2u) << cut;
+  }
+}
+
+TEST_F(WalTest, ALostSectorIsATornTail) {
+  {
+    auto writer = Make();
+    const raft::Entry entry = MakeEntry(1, 1, std::string(3000, 'y'));
+    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+    ASSERT_TRUE(writer->Sync().ok());
+  }
+  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::fill_n(bytes.begin() + 1024, 512, '\0');
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  auto found = Again();
+  ASSERT_TRUE(found.ok()) << found.status().ToString();
+  EXPECT_TRUE(found->entries.empty());
+}
+
+TEST_F(WalTest, AFlippedBitIsRefused) {
+  {
+    auto writer = Make();
+    for (uint64_t i = 1; i <= 5; ++i) {
+      const raft::Entry entry = MakeEntry(1, i, "some payload");
+      ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+    }
+    ASSERT_TRUE(writer->Sync().ok());
+  }
+  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  const size_t at = bytes.find("some payload");
+  bytes[at] = static_cast<char>(bytes[at] ^ 1);
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  const Status status = Again().status();
+  EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
+  EXPECT_THAT(status.ToString(), HasSubstr("at offset"));
+}
+
+TEST_F(WalTest, AMissingSegmentIsRefused) {
+  {
+    auto writer = Make({.segment_bytes = 4 << 10});
+    for (uint64_t i = 1; i <= 20; ++i) {
+      const raft::Entry entry = MakeEntry(1, i, std::string(1000, 'x'));
+      ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+      ASSERT_TRUE(writer->Sync().ok());
+    }
+  }
+  const auto names = fs_.List(dir_).value();
+  ASSERT_GT(names.size(), 3u);
+  ASSERT_TRUE(fs_.Remove(dir_ + "/" + names[1]).ok());
+  EXPECT_TRUE(absl::IsDataLoss(Again().status()));
+}
+
+TEST_F(WalTest, M30AHoleIsDamageBeforeTheMarkAndATornTailBehindIt) {
+  auto writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
+  WriteOne(*writer, 1000);
+  const std::string mark_path = dir_ + kSyncedMarkFile;
+  const std::string early_mark = ReadWholeFile(fs_, mark_path, 512).value();
+  for (int i = 0; i < 20; ++i) {
+    WriteOne(*writer, 1000);
+  }
+  std::string bytes = ReadWholeFile(fs_, Only(), 1 << 20).value();
+  std::fill_n(bytes.begin() + 4096, 4096, '\0');
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), bytes).ok());
+  EXPECT_THAT(Again().status().ToString(),
+              AllOf(HasSubstr(Only() + " at offset 3"), HasSubstr("entries 4 to 21 may be lost")));
+  EXPECT_EQ(ReadWholeFile(fs_, Only(), 1 << 20).value(), bytes);
+  EXPECT_EQ(Salvage(fs_, dir_, Index(0), options_)->entries.size(), 3u);
+  EXPECT_EQ(Salvage(fs_, dir_, Index(12), options_)->entries.size(), 9u)
+      << "the store has the hole";
+
+  ASSERT_TRUE(WriteFileAtomically(fs_, mark_path, early_mark).ok());
+  EXPECT_EQ(Again().value().entries.size(), 3u);
+}
+
+TEST_F(WalTest, M31TheNewestSegmentIsMissedAlsoAfterAPowerCut) {
+  auto writer = Make({.segment_bytes = 4 << 10, .marks_dir = dir_});
+  WriteOne(*writer, 5000);
+  WriteOne(*writer, 10);
+  const std::string newest = ListSegments(fs_, dir_)->back().name;
+  ASSERT_TRUE(fs_.Remove(dir_ + "/" + newest).ok());
+  ASSERT_TRUE(fs_.Remove(dir_ + kSyncedMarkFile).ok());
+  EXPECT_THAT(Again().status().ToString(), HasSubstr(newest + " is missing"));
+}
+
+TEST_F(WalTest, M33NoSegmentIsRenamedOverAnother) {
+  auto writer = Make({.segment_bytes = 4 << 10});
+  const std::string next = dir_ + "/" + SegmentName(1, Index(2));
+  ASSERT_TRUE(WriteFileAtomically(fs_, next, "of another process").ok());
+  const raft::Entry entry = MakeEntry(1, 1, std::string(5000, 'x'));
+  ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+  EXPECT_THAT(writer->Sync().ToString(), HasSubstr("exists already"));
+  EXPECT_EQ(ReadWholeFile(fs_, next, 100).value(), "of another process");
+}
+
+TEST_F(WalTest, M58ReleasedSegmentsStayAsAskedForAndAreNotRead) {
+  auto writer = Make({.segment_bytes = 4 << 10, .segments_kept = 0});
+  for (int i = 0; i < 10; ++i) {
+    WriteOne(*writer, 5000);
+  }
+  ASSERT_TRUE(writer->Release(last_).ok());
+  EXPECT_EQ(ListSegments(fs_, dir_)->size(), 11u);
+  EXPECT_TRUE(writer->Read(Index(1), Index(2), 100).ok());  // only a start does not read them
+  ASSERT_TRUE(WriteFileAtomically(fs_, Only(), "rotten").ok());
+  options_.segments_kept = 5;
+  ASSERT_TRUE(Again(last_).value().writer->Release(last_).ok());
+  EXPECT_EQ(ListSegments(fs_, dir_)->size(), 5u);
+}
+
+TEST_F(WalTest, SnapshotRecordsCount) {
+  {
+    auto writer = Make();
+    const raft::Entry entry = MakeEntry(3, 1, "x");
+    ASSERT_TRUE(writer->Append({&entry, 1}, raft::HardState{Term(3), MemberId(7), Index(1)}).ok());
+    raft::SnapshotMeta meta;
+    meta.index = Index(1);
+    meta.term = Term(3);
+    meta.conf_state.voters = {MemberId(7)};
+    ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
+    meta.index = Index(9);  // beyond the commit index: as if never written
+    ASSERT_TRUE(writer->SaveSnapshot(meta).ok());
+    ASSERT_TRUE(writer->Sync().ok());
+  }
+  auto found = Again();
+  ASSERT_TRUE(found.ok());
+  EXPECT_EQ(found->snapshot.index, Index(1));
+  EXPECT_EQ(found->snapshot.conf_state.voters.size(), 1u);
+}
+
+}  // namespace
+}  // namespace mainstay::wal
