@@ -27,7 +27,7 @@ class LeaseKeeper::Impl {
     thread_.join();
   }
 
-  AnswerQueue<etcdserverpb::LeaseKeepAliveResponse>& answers() { return answers_; }
+  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse>& answers() { return answers_; }
 
   absl::Status status() {
     MutexLock lock(mu_);
@@ -100,7 +100,7 @@ class LeaseKeeper::Impl {
   int refusals_ = 0;
   Transport::TimePoint alive_until_;
 
-  AnswerQueue<etcdserverpb::LeaseKeepAliveResponse> answers_{kAnswersMax, WhenFull::kDropOldest};
+  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> answers_{kAnswersMax, WhenFull::kDropOldest};
   Mutex mu_;
   absl::Status status_ ABSL_GUARDED_BY(mu_);
 

@@ -1,4 +1,4 @@
-// AnswerQueue: passes the answers of a stream from its reader thread to the caller, and lets the
+// ResponseQueue: passes the answers of a stream from its reader thread to the caller, and lets the
 // caller stop that thread at any point where it waits.
 //
 // Threads  Next(), done() and Stop(): any. All else: the reader thread.
@@ -19,9 +19,9 @@ namespace mainstay::client {
 enum class WhenFull { kWait, kDropOldest };
 
 template <class Answer>
-class AnswerQueue {
+class ResponseQueue {
  public:
-  AnswerQueue(size_t count_max, WhenFull when_full)
+  ResponseQueue(size_t count_max, WhenFull when_full)
       : count_max_(count_max), when_full_(when_full) {}
 
   // Nullopt at the end, or after `timeout` unless that is zero.

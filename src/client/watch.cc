@@ -28,7 +28,7 @@ class Watch::Impl {
     thread_.join();
   }
 
-  AnswerQueue<WatchAnswer>& answers() { return answers_; }
+  ResponseQueue<WatchAnswer>& answers() { return answers_; }
 
   void RequestProgress() {
     // write_mu_ guards the stream's write side. The reader thread writes only the create request,
@@ -204,7 +204,7 @@ class Watch::Impl {
   Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;  // null until created
   bool progress_wanted_ ABSL_GUARDED_BY(write_mu_) = false;
 
-  AnswerQueue<WatchAnswer> answers_{options_.pending_max, WhenFull::kWait};
+  ResponseQueue<WatchAnswer> answers_{options_.pending_max, WhenFull::kWait};
   std::thread thread_;  // last: it uses all of the above
 };
 

@@ -87,7 +87,7 @@ class TestFront : public rpc::GrpcFront {
 
 class TestMember {
  public:
-  static constexpr int kUpkeepThreads = 2;
+  static constexpr int kMaintenanceThreads = 2;
   struct Config {
     server::Options server;
     rpc::ServicesOptions services;
@@ -122,12 +122,12 @@ class TestMember {
     MS_CHECK(server_ == nullptr);
     metrics_ = std::make_unique<MetricRegistry>();
     pool_ = NewThreadPool("read", 2, 10000);
-    upkeep_pool_ = NewThreadPool("bg", kUpkeepThreads, 10000);
+    maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, 10000);
     executor_ = NewThreadExecutor(SystemClock());
     const auto open_rocks = [](const std::string& dir) { return backend::OpenRocks(dir, {}); };
     StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
         config_.server, {SystemClock(), PosixFileSystem(), SystemRandom(), *executor_, *pool_,
-                         *upkeep_pool_, *metrics_, open_rocks});
+                         *maintenance_pool_, *metrics_, open_rocks});
     MS_CHECK_MSG(opened.ok(), opened.status().ToString());
     server_ = *std::move(opened);
     StartFront();
@@ -146,7 +146,7 @@ class TestMember {
     net_->Shutdown(std::chrono::seconds(0));
     server_->Stop();
     pool_.reset();
-    upkeep_pool_.reset();
+    maintenance_pool_.reset();
     net_.reset();
     net_loops_.clear();
     grpc_handler_.reset();
@@ -178,7 +178,7 @@ class TestMember {
   void StartFront() {
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{config_.services, *server_, SystemClock(), *pool_, *pool_,
-                              *upkeep_pool_, *metrics_, config_.open_snapshot});
+                              *maintenance_pool_, *metrics_, config_.open_snapshot});
     grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
     http_front_ = std::make_unique<http::HttpFront>(*services_, config_.http);
     net::GrpcOptions grpc;
@@ -204,7 +204,7 @@ class TestMember {
   Config config_;
   std::unique_ptr<MetricRegistry> metrics_;
   std::unique_ptr<WorkPool> pool_;
-  std::unique_ptr<WorkPool> upkeep_pool_;
+  std::unique_ptr<WorkPool> maintenance_pool_;
   std::unique_ptr<Executor> executor_;
   std::unique_ptr<server::Server> server_;
   std::unique_ptr<rpc::Services> services_;

@@ -45,13 +45,13 @@ class CheckedStore : public backend::Backend {
   }
   ~CheckedStore() override { history_.Forget(reader_); }
 
-  Status Write(const backend::WriteBatch& batch, backend::AppliedMark mark) override {
+  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition mark) override {
     if (powered_() && batch.status().ok()) {
       history_.OnWrite(batch, mark, &reader_);
     }
     return inner_->Write(batch, mark);
   }
-  backend::AppliedMark applied() const override { return inner_->applied(); }
+  backend::AppliedPosition applied() const override { return inner_->applied(); }
   Index flushed_applied_index() const override { return inner_->flushed_applied_index(); }
   void RequestFlush() override { inner_->RequestFlush(); }
   Status Flush() override { return inner_->Flush(); }
@@ -74,7 +74,7 @@ class CheckedStore : public backend::Backend {
     return inner_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
-  Status Reclaim(const backend::ReclaimJob& job) override { return inner_->Reclaim(job); }
+  Status CollectGarbage(const backend::GarbageCollectionJob& job) override { return inner_->CollectGarbage(job); }
   uint64_t records_end() const override { return inner_->records_end(); }
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,

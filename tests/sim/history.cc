@@ -75,7 +75,7 @@ bool InRange(std::string_view key, std::string_view from, std::string_view end) 
   return key >= from && (end == std::string_view("\0", 1) || key < end);
 }
 
-void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedMark mark, Reader* reader) {
+void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition mark, Reader* reader) {
   std::map<int64_t, Commit> commits;
   size_t records = 0;
   for (size_t i = 0; i < batch.count(); ++i) {
@@ -146,7 +146,7 @@ void History::CheckLoaded(int64_t revision, const Commit& loaded, int node) {
   }
 }
 
-void History::FinishLoading(backend::AppliedMark mark, Reader* reader) {
+void History::FinishLoading(backend::AppliedPosition mark, Reader* reader) {
   reader->loads = false;
   const auto loaded = std::exchange(reader->loaded, {});
   const auto known = applied_.find(mark.index.value());

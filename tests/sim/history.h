@@ -48,12 +48,12 @@ class History {
     bool loads = false;  // a snapshot, until its last batch says at which index it stands
     std::unordered_map<std::string, int64_t> loaded;  // the newest revision of each key
     int64_t revision = 1;
-    backend::AppliedMark mark;
+    backend::AppliedPosition mark;
     std::unordered_map<std::string, uint64_t> state_rows;  // hash of each row beside the keys
     uint64_t state = 0;                                    // their sum
   };
   // `reader` moves on. A difference is a violation.
-  void OnWrite(const backend::WriteBatch& batch, backend::AppliedMark mark, Reader* reader);
+  void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition mark, Reader* reader);
   // A store that was found on the disk must be as all were at its mark. `from_snapshot`: if it is
   // new, a snapshot will be loaded into it.
   Reader OnOpen(int node, const backend::Backend& store, bool from_snapshot);
@@ -103,7 +103,7 @@ class History {
   // From a snapshot: what compaction took is not in it.
   void CheckLoaded(int64_t revision, const Commit& loaded, int node);
   // All of it is in: nothing that lives may be missing.
-  void FinishLoading(backend::AppliedMark mark, Reader* reader);
+  void FinishLoading(backend::AppliedPosition mark, Reader* reader);
 
   World& world_;
   std::vector<std::function<void(int64_t, const Commit&)>> on_commit_;

@@ -106,7 +106,7 @@ class Network::Links : public transport::Peers {
   void SendPiece(const std::shared_ptr<Transfer>& transfer);
   void TakePiece(const std::shared_ptr<Transfer>& transfer, const std::string& piece);
   void Post(int to, std::vector<raft::Message>&& messages);
-  void Settle(uint64_t number, StatusOr<transport::CallAnswer> answer);
+  void Settle(uint64_t number, StatusOr<transport::CallResponse> answer);
 
   Network& network_;
   const MachineClock& clock_;
@@ -216,7 +216,7 @@ MonoTime Network::Arrival(Way way) {
 
 // ---- calls
 
-void Network::Links::Settle(uint64_t number, StatusOr<transport::CallAnswer> answer) {
+void Network::Links::Settle(uint64_t number, StatusOr<transport::CallResponse> answer) {
   if (auto ask = asks_.extract(number); !ask.empty()) {
     ask.mapped()(std::move(answer));
   }
@@ -253,14 +253,14 @@ void Network::Links::Ask(MemberId to,
         (network.programs_[to] == Program::kEtcd
              ? call.path.starts_with("/mainstay/")
              : !network.KnowsHistories(to) && call.path == transport::kHistoryPath)) {
-      return caller->Settle(number, transport::CallAnswer{kHttpNotFound});
+      return caller->Settle(number, transport::CallResponse{kHttpNotFound});
     }
     if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
         !network.Admits(*there, *caller)) {
-      return caller->Settle(number, transport::CallAnswer{kHttpPreconditionFailed});
+      return caller->Settle(number, transport::CallResponse{kHttpPreconditionFailed});
     }
     there->host->OnCall(
-        self, std::move(call), [&network, from, asker, to, number](transport::CallAnswer answer) {
+        self, std::move(call), [&network, from, asker, to, number](transport::CallResponse answer) {
           network.world_.After(network.Delay(), [&network, from, asker, to, number,
                                                  answer = std::move(answer)]() mutable {
             Links* own = network.Find(from, asker);

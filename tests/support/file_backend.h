@@ -27,10 +27,10 @@ class FileBackend : public backend::Backend {
   }
   FileBackend(FileSystem& files, std::string path) : files_(files), path_(std::move(path)) {}
 
-  Status Write(const backend::WriteBatch& batch, backend::AppliedMark mark) override {
+  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition mark) override {
     return memory_->Write(batch, mark);
   }
-  backend::AppliedMark applied() const override { return memory_->applied(); }
+  backend::AppliedPosition applied() const override { return memory_->applied(); }
   Index flushed_applied_index() const override { return memory_->flushed_applied_index(); }
   void RequestFlush() override {
     // What fails here is found by Flush(), or by the crash that made it fail.
@@ -39,7 +39,7 @@ class FileBackend : public backend::Backend {
   Status Flush() override {
     MutexLock lock(flush_mu_);
     std::string bytes;
-    const backend::AppliedMark mark = applied();
+    const backend::AppliedPosition mark = applied();
     AppendBE64(&bytes, mark.index.value());
     AppendBE64(&bytes, mark.term.value());
     for (const uint64_t note : mark.notes) {
@@ -71,7 +71,7 @@ class FileBackend : public backend::Backend {
     return memory_->NewIterator(snapshot, lower, upper);
   }
   uint64_t FilesBytes() const override { return memory_->FilesBytes(); }
-  Status Reclaim(const backend::ReclaimJob& job) override { return memory_->Reclaim(job); }
+  Status CollectGarbage(const backend::GarbageCollectionJob& job) override { return memory_->CollectGarbage(job); }
   uint64_t records_end() const override { return memory_->records_end(); }
   Status ReadRecords(const backend::Snapshot* snapshot,
                      std::span<const backend::RecordRef> refs,
@@ -96,7 +96,7 @@ class FileBackend : public backend::Backend {
       return DataLoss(path_ + ": checksum mismatch");
     }
     backend::WriteBatch batch;
-    backend::AppliedMark mark{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
+    backend::AppliedPosition mark{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
     for (size_t i = 0; i < mark.notes.size(); ++i) {
       mark.notes[i] = LoadBE64(bytes->data() + 16 + 8 * i);
     }

@@ -101,7 +101,7 @@ class MemoryNetwork {
     MonoTime deadline{0};
     transport::CallDone done;
     bool asked = false;
-    std::optional<transport::CallAnswer> answer;
+    std::optional<transport::CallResponse> answer;
   };
 
   class End : public transport::Peers {
@@ -218,7 +218,7 @@ class MemoryNetwork {
       return false;
     }
     call->asked = true;
-    ends_.at(call->to)->host_->OnCall(call->from, call->call, [call](transport::CallAnswer answer) {
+    ends_.at(call->to)->host_->OnCall(call->from, call->call, [call](transport::CallResponse answer) {
       call->answer = std::move(answer);
     });
     return true;

@@ -94,7 +94,7 @@ class ProfileSink : public net::StreamSink {
   bool AnswerFromPool(absl::AnyInvocable<StatusOr<std::string>()> make) {
     const auto body = std::make_shared<StatusOr<std::string>>();
     const bool taken = loop_.RunInPool(
-        loop_.services().upkeep_pool(),
+        loop_.services().maintenance_pool(),
         [body, make = std::move(make)]() mutable {
           *body = make();
           if (body->ok()) {

@@ -100,8 +100,8 @@ void Call::set_handler(std::unique_ptr<StreamHandler> handler) {
   }
 }
 
-net::AnswerMemory& Call::memory() {
-  static net::AnswerMemory unlimited;
+net::ResponseMemory& Call::memory() {
+  static net::ResponseMemory unlimited;
   return unlimited;
 }
 

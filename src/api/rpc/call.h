@@ -90,7 +90,7 @@ class Call : public std::enable_shared_from_this<Call> {
   // flow-control credit. Resuming may call the handler before this returns.
   virtual void SetInputPaused(bool paused) = 0;
   // Paces large answers by what the client's connection has unsent.
-  virtual net::AnswerMemory& memory();
+  virtual net::ResponseMemory& memory();
   // Ends the call as DeadlineExceeded after `timeout`. For a transport that keeps no deadline itself.
   void SetTimeout(std::chrono::nanoseconds timeout);
   // The handler's one timer: it replaces the one before, and is cancelled when the call ends.

@@ -38,7 +38,7 @@ class WireCall : public Call {
       wire_->SetInputPaused(paused);
     }
   }
-  net::AnswerMemory& memory() override {
+  net::ResponseMemory& memory() override {
     return wire_ != nullptr ? wire_->memory() : Call::memory();
   }
   void Detach() { wire_ = nullptr; }

@@ -146,7 +146,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   if (!MayDo(call, range)) {
     return;
   }
-  using Source = net::AnswerMemory::Source;
+  using Source = net::ResponseMemory::Source;
   if (call->memory().HasRoom(Source::kMemory)) {
     if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range)) {
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));

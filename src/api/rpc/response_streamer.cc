@@ -96,8 +96,8 @@ void ResponseStreamer::Kick() {
     return;
   }
   const Call::Work work(call_);
-  net::AnswerMemory& memory = call_.memory();
-  if (!memory.HasRoom(net::AnswerMemory::Source::kDisk)) {
+  net::ResponseMemory& memory = call_.memory();
+  if (!memory.HasRoom(net::ResponseMemory::Source::kDisk)) {
     awaits_room_ = true;
     call_.trace().waits_for = CallPhase::kSending;
     return memory.WhenRoom([weak = std::weak_ptr<Shared>(shared_)] {

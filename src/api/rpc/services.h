@@ -96,7 +96,7 @@ class Services {
     WorkPool& pool;
     // Answers too long for one piece: many of them must not hold up writes.
     WorkPool& long_answer_pool;
-    WorkPool& upkeep_pool;
+    WorkPool& maintenance_pool;
     MetricRegistry& metrics;
     SnapshotOpener open_snapshot;
   };
@@ -133,7 +133,7 @@ class Services {
   Clock& clock() { return p_.clock; }
   WorkPool& pool() { return p_.pool; }
   WorkPool& long_answer_pool() { return p_.long_answer_pool; }
-  WorkPool& upkeep_pool() { return p_.upkeep_pool; }
+  WorkPool& maintenance_pool() { return p_.maintenance_pool; }
   MetricRegistry& metric_registry() { return p_.metrics; }
   const ServicesOptions& options() const { return p_.options; }
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }

@@ -49,7 +49,7 @@ class Sending {
         version_(std::move(version)),
         began_(services.clock().Now()),
         revision_(services.server().View().revision()),
-        digest_(services.upkeep_pool()) {}
+        digest_(services.maintenance_pool()) {}
   Sending(const Sending&) = delete;
   Sending& operator=(const Sending&) = delete;
   ~Sending() {
@@ -167,7 +167,7 @@ class SnapshotHandler : public StreamHandler {
     sending_ =
         std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
     // The place is free again when the state is: a step may still run when the call has ended.
-    streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.upkeep_pool(),
+    streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.maintenance_pool(),
                       [sending = sending_, place = std::move(place)] { return sending->Next(); });
     streamer_->EndIfSlow(
         services.options().slow_snapshot_period, [] { return true; }, Error::kTimeout);

@@ -74,7 +74,7 @@ StatusOr<uint64_t> MigrationSource::AuthRevisionFromMetrics() {
   constexpr double kRevisionMax = 1e15;
   const client::TlsOptions& tls = options_.tls;
   const std::string url = client::RouteTo(options_, options_.endpoints.front()).url;
-  MS_ASSIGN_OR_RETURN(const transport::UrlAnswer page,
+  MS_ASSIGN_OR_RETURN(const transport::UrlResponse page,
                       transport::CallUrl(url, {.path = "/metrics"},
                                          {.cert_file = tls.cert_file,
                                           .key_file = tls.key_file,

@@ -57,7 +57,7 @@ void PeerReporter::Probe(const membership::Member& peer) const {
   const ClusterId own = server_.Header().cluster_id;
   Status failure;
   for (const std::string& url : peer.peer_urls) {
-    const StatusOr<transport::UrlAnswer> got = ask_(url, {.path = "/members"}, kProbeTimeout);
+    const StatusOr<transport::UrlResponse> got = ask_(url, {.path = "/members"}, kProbeTimeout);
     failure = got.status();
     if (!got.ok()) {
       continue;

@@ -73,8 +73,8 @@ constexpr int kReadThreads = 3;  // one may be busy with the log's next segment
 // Clients that read everything again and again take both cores of a small machine.
 constexpr int kLongAnswerThreads = 2;
 constexpr int kLongAnswerNice = 10;
-constexpr int kUpkeepThreads = 4;
-constexpr int kUpkeepNice = 5;
+constexpr int kMaintenanceThreads = 4;
+constexpr int kMaintenanceNice = 5;
 // A larger store is checked while it serves, so that the start need not wait for it.
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
 // How long startup is repeated while it fails with disk errors that may pass.
@@ -225,9 +225,9 @@ class Process {
     AddBuildMetrics(*metrics_, config_);
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
     long_answer_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
-    upkeep_pool_ = NewThreadPool("bg", kUpkeepThreads, kPoolPendingMax, kUpkeepNice);
+    maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
     // A snapshot that waited behind hashes and defragmentations would be given up as silent.
-    image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kUpkeepNice);
+    image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
     server::Options options = ServerOptions(config_);
@@ -241,7 +241,7 @@ class Process {
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
-                              *long_answer_pool_, *upkeep_pool_, *metrics_, server::OpenSnapshot});
+                              *long_answer_pool_, *maintenance_pool_, *metrics_, server::OpenSnapshot});
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;
@@ -386,7 +386,7 @@ class Process {
     peers_.reset();
     read_pool_.reset();
     long_answer_pool_.reset();
-    upkeep_pool_.reset();
+    maintenance_pool_.reset();
     image_pool_.reset();
     migration_.reset();
     net_.reset();
@@ -504,7 +504,7 @@ class Process {
   std::unique_ptr<MetricRegistry> metrics_;
   std::unique_ptr<WorkPool> read_pool_;
   std::unique_ptr<WorkPool> long_answer_pool_;
-  std::unique_ptr<WorkPool> upkeep_pool_;
+  std::unique_ptr<WorkPool> maintenance_pool_;
   std::unique_ptr<WorkPool> image_pool_;
   std::unique_ptr<Executor> executor_;
   std::unique_ptr<net::TlsMonitor> tls_monitor_;
@@ -583,7 +583,7 @@ class Process {
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
         server::Server::Open(
-            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_, *upkeep_pool_,
+            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_, *maintenance_pool_,
                       *metrics_, open, peers_.get(), WakeMainThread}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")

@@ -39,7 +39,7 @@ std::vector<std::string> UrlsOfOthers(const server::UrlsByName& cluster, const s
 StatusOr<RunningCluster> MembersFrom(const std::string& url,
                                      const Ask& ask,
                                      std::chrono::nanoseconds timeout) {
-  MS_ASSIGN_OR_RETURN(const transport::UrlAnswer got, ask(url, {.path = "/members"}, timeout));
+  MS_ASSIGN_OR_RETURN(const transport::UrlResponse got, ask(url, {.path = "/members"}, timeout));
   RunningCluster out{got.cluster, {}};
   MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.answer.body));
   if (out.id == ClusterId(0)) {
@@ -115,7 +115,7 @@ StatusOr<std::string> AskMember(const membership::Member& member,
                                 std::chrono::nanoseconds timeout) {
   Status last = Unavailable("the member has no URL");
   for (const std::string& url : member.peer_urls) {
-    StatusOr<transport::UrlAnswer> got = ask(url, {.path = path}, timeout);
+    StatusOr<transport::UrlResponse> got = ask(url, {.path = path}, timeout);
     if (got.ok() && got->answer.status == kHttpOk) {
       return std::move(got->answer.body);
     }

@@ -19,7 +19,7 @@
 namespace mainstay::main {
 
 // transport::CallUrl() with the TLS settings for the server that is asked.
-using Ask = std::function<StatusOr<transport::UrlAnswer>(
+using Ask = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
 struct JoinParams {

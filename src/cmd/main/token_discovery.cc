@@ -163,7 +163,7 @@ class Discovery {
                          .authorization = token};
     Status last = Unavailable("no discovery endpoint");
     for (const std::string& endpoint : params_.endpoints) {
-      const StatusOr<transport::UrlAnswer> got = ask_(endpoint, call, params_.request_timeout);
+      const StatusOr<transport::UrlResponse> got = ask_(endpoint, call, params_.request_timeout);
       if (!got.ok()) {
         last = got.status();
         continue;

@@ -144,7 +144,7 @@ constexpr cli::FlagSpec kGrpcProxyFlags[] = {
 // Finds out whether a server completes a TLS handshake.
 class HandshakeProbe : public net::ResponseSink {
  public:
-  Status Run(const net::Url& url, net::TlsDialler& tls) {
+  Status Run(const net::Url& url, net::TlsDialer& tls) {
     MS_RETURN_IF_ERROR(loop_.Start());
     std::future<Status> result = result_.get_future();
     loop_.Post([&] {
@@ -184,7 +184,7 @@ Status ValidateDiscovered(const std::string& endpoint,
     return InvalidArgument(fmt::format("\"{}\" is insecure", endpoint));
   }
   MS_ASSIGN_OR_RETURN(const auto tls,
-                      net::NewTlsDialler({.ca_file = ca_file, .server_name = domain}));
+                      net::NewTlsDialer({.ca_file = ca_file, .server_name = domain}));
   return HandshakeProbe().Run(url, *tls);
 }
 

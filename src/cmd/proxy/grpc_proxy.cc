@@ -256,7 +256,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   };
   MS_ASSIGN_OR_RETURN(
       const auto dialler,
-      net::NewTlsDialler(
+      net::NewTlsDialer(
           {.cert_file = members.tls.cert_file,
            .key_file = members.tls.key_file,
            .ca_file = members.tls.ca_file,

@@ -16,7 +16,7 @@ namespace mainstay::proxy {
 class ProxyPages : public net::Handler {
  public:
   // With `secure`, an endpoint without a scheme is reached by https.
-  ProxyPages(const ProxyContext& context, net::TlsDialler& tls, bool secure)
+  ProxyPages(const ProxyContext& context, net::TlsDialer& tls, bool secure)
       : context_(context), secure_(secure), client_(context.loop, {.tls = &tls}) {}
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 

@@ -138,7 +138,7 @@ class RelayedCall : public SingleRequestCall {
     if (ended()) {
       return;
     }
-    net::AnswerMemory& memory = in().call.memory();
+    net::ResponseMemory& memory = in().call.memory();
     if (!is_kv() || in().method.name() == "Put") {
       return CallMember(std::move(request));
     }
@@ -148,7 +148,7 @@ class RelayedCall : public SingleRequestCall {
         CallMember(request);
       }
     };
-    memory.HasRoom(net::AnswerMemory::Source::kDisk) ? read() : memory.WhenRoom(read);
+    memory.HasRoom(net::ResponseMemory::Source::kDisk) ? read() : memory.WhenRoom(read);
   }
 
   void CallMember(Buffer request) {

@@ -103,7 +103,7 @@ std::string NameSilentMembers(client::Options options, const std::string& endpoi
 }
 
 // The path exists only on a peer port.
-StatusOr<transport::UrlAnswer> GetMembersPage(const std::string& url,
+StatusOr<transport::UrlResponse> GetMembersPage(const std::string& url,
                                               const client::TlsOptions& tls) {
   return transport::CallUrl(url, {.path = "/members"},
                             {.cert_file = tls.cert_file,
@@ -120,7 +120,7 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
   const bool secure = url[colon - 1] == 's';
   const std::string other_url =
       secure ? url.substr(0, colon - 1) + url.substr(colon) : std::string(url).insert(colon, "s");
-  const StatusOr<transport::UrlAnswer> page = GetMembersPage(url, tls);
+  const StatusOr<transport::UrlResponse> page = GetMembersPage(url, tls);
   if (Mentions(page.status(), "i/o timeout")) {
     return "does not accept connections; check the address, the host and firewalls";
   }
@@ -135,7 +135,7 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
   if (page.ok() && (secure || page->answer.status != kHttpBadRequest)) {
     return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
   }
-  const StatusOr<transport::UrlAnswer> other = GetMembersPage(other_url, tls);
+  const StatusOr<transport::UrlResponse> other = GetMembersPage(other_url, tls);
   if (!secure && (other.ok() || Mentions(other.status(), "remote error: tls") ||
                   Mentions(other.status(), "read: ") || Mentions(other.status(), "write: "))) {
     return "expects TLS; use https:// with --cacert, and --cert and --key if it requires them";

@@ -85,7 +85,7 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
     return ErrnoStatus("open " + source, errno);
   }
   OpenedBackups out;
-  MS_ASSIGN_OR_RETURN(out.packer, backup::Packer::Load(flags.String("backup-key-file")));
+  MS_ASSIGN_OR_RETURN(out.packer, backup::FrameCodec::Load(flags.String("backup-key-file")));
   MS_ASSIGN_OR_RETURN(out.target,
                       backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
                                          flags.String("backup-credentials-file"), absl::OkStatus));

@@ -21,7 +21,7 @@ std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags);
 
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
-  backup::Packer packer;
+  backup::FrameCodec packer;
   backup::Catalog catalog;
   // The result borrows this object.
   backup::Archive archive(const backup::StoredHistory& history) const {

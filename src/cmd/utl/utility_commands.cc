@@ -85,7 +85,7 @@ int RunSnapshotStatus(Invocation& in) {
   if (!file.ok()) {
     return Fail(kExitError, Message(file.status()));
   }
-  const auto status = snapshot::ReadImageStatus(PosixFileSystem(), file->path);
+  const auto status = snapshot::ReadSnapshotFileStatus(PosixFileSystem(), file->path);
   if (!status.ok()) {
     return Fail(kExitError, FileError(in.args[0], status.status()));
   }

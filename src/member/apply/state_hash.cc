@@ -51,7 +51,7 @@ bool IsLease(std::string_view row_key) {
 
 }  // namespace
 
-StateHash::StateHash(const backend::AppliedMark& found) : last_(found.index) {
+StateHash::StateHash(const backend::AppliedPosition& found) : last_(found.index) {
   if (found.notes[0] == kVersion) {
     sum_ = found.notes[1];
     for (size_t i = 2; i < found.notes.size(); ++i) {
@@ -94,8 +94,8 @@ void StateHash::Forget() {
   Note();
 }
 
-backend::MarkNotes StateHash::notes() const {
-  backend::MarkNotes out{kVersion, sum_};
+backend::AppliedMetadata StateHash::notes() const {
+  backend::AppliedMetadata out{kVersion, sum_};
   for (size_t i = 2; i < out.size(); ++i) {
     const size_t level = kKeptFrom + i - 2;
     out[i] = sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots];

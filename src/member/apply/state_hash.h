@@ -47,9 +47,9 @@ class StateHash {
   // different versions are not compared.
   static constexpr uint64_t kVersion = 1;
 
-  StateHash() : StateHash(backend::AppliedMark{}) {}
+  StateHash() : StateHash(backend::AppliedPosition{}) {}
   // Goes on from what a store knows; from an unknown sum if it knows nothing, or another version.
-  explicit StateHash(const backend::AppliedMark& found);
+  explicit StateHash(const backend::AppliedPosition& found);
 
   // The entry `id` was applied, and wrote what `batch` holds from change number `from` on.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
@@ -58,7 +58,7 @@ class StateHash {
   void Forget();
 
   // What the store keeps with its applied mark.
-  backend::MarkNotes notes() const;
+  backend::AppliedMetadata notes() const;
   HashSamples samples() const;
 
  private:

@@ -78,7 +78,7 @@ std::string FingerprintOfRequest(const raft::Entry& entry) {
       fmt::format(" {} {} {}", entry.index.value(), entry.term.value(), IdentityOf(entry)));
 }
 
-bool DecodeEntries(const Buffer& bytes, LogPiece* piece) {
+bool DecodeEntries(const Buffer& bytes, ArchivedSegment* piece) {
   const char* at = bytes.data();
   const char* const end = at + bytes.size();
   uint64_t index = piece->before.index;
@@ -217,7 +217,7 @@ std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
   return out;
 }
 
-Archive::Archive(Target& target, const Packer& packer, HistoryDir dir)
+Archive::Archive(Target& target, const FrameCodec& packer, HistoryDir dir)
     : target_(target), packer_(packer), dir_(dir), folder_(dir.Path()) {}
 
 StatusOr<std::vector<HistoryDir>> Archive::ListDirs(Target& target) {
@@ -330,7 +330,7 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
   for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeadBytes;
        ++number) {
     // Each request also fetches the head of the next frame.
-    const size_t size = std::min(Packer::FrameBytes(head), PackedBytesMax(kFrameBytes));
+    const size_t size = std::min(FrameCodec::FrameBytes(head), PackedBytesMax(kFrameBytes));
     MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeadBytes));
     MS_ASSIGN_OR_RETURN(
         const std::string plain,
@@ -382,7 +382,7 @@ StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<L
   return out;
 }
 
-Status Archive::WritePiece(const LogPiece& piece) {
+Status Archive::WritePiece(const ArchivedSegment& piece) {
   MS_CHECK(piece.label.first == piece.before.index + 1 &&
            piece.label.index == piece.before.index + piece.entries.size());
   const std::string name = PieceName(piece.label);
@@ -401,7 +401,7 @@ Status Archive::WritePiece(const LogPiece& piece) {
   return PutAndCompare(name, packer_.Pack(name, 0, plain));
 }
 
-StatusOr<LogPiece> Archive::ReadPiece(const Label& label, size_t bytes_max) {
+StatusOr<ArchivedSegment> Archive::ReadPiece(const Label& label, size_t bytes_max) {
   const std::string name = PieceName(label);
   MS_ASSIGN_OR_RETURN(const std::string frame, target_.Get(name, 0, PackedBytesMax(bytes_max)));
   MS_ASSIGN_OR_RETURN(const std::string plain, packer_.Unpack(name, 0, frame, bytes_max));
@@ -409,7 +409,7 @@ StatusOr<LogPiece> Archive::ReadPiece(const Label& label, size_t bytes_max) {
   const std::string_view head = text.substr(0, std::min(text.find('\n'), kDocumentBytesMax));
   const Json json(head);
   MS_RETURN_IF_ERROR(CheckFormat(name, json));
-  LogPiece out{.label = label,
+  ArchivedSegment out{.label = label,
                .before = {label.first - 1, json["follows"].String()},
                .not_before = WallTime(json["not_before"].Signed()),
                .as_of = WallTime(json["as_of"].Signed()),

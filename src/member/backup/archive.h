@@ -117,7 +117,7 @@ struct Manifest {
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 
-struct LogPiece {
+struct ArchivedSegment {
   Label label{};
   LogPoint before{};
   WallTime not_before{0};     // none of the entries was acknowledged earlier
@@ -135,11 +135,11 @@ struct TimelineEnd {
 class Archive {
  public:
   // Borrows the target and the packer.
-  Archive(Target& target, const Packer& packer, HistoryDir dir);
+  Archive(Target& target, const FrameCodec& packer, HistoryDir dir);
   static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
-  const Packer& packer() const { return packer_; }
+  const FrameCodec& packer() const { return packer_; }
   const HistoryDir& dir() const { return dir_; }
   // It ends with a slash.
   const std::string& folder() const { return folder_; }
@@ -159,8 +159,8 @@ class Archive {
   StatusOr<std::vector<Label>> ListPieces(const Label& after);
   // Returns how far each series reaches, oldest first. `backups` is the result of ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
-  Status WritePiece(const LogPiece& piece);
-  StatusOr<LogPiece> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
+  Status WritePiece(const ArchivedSegment& piece);
+  StatusOr<ArchivedSegment> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
   Status RemovePiece(const Label& label);
 
  private:
@@ -169,7 +169,7 @@ class Archive {
   Status PutAndCompare(const std::string& name, const std::string& bytes);
 
   Target& target_;
-  const Packer& packer_;
+  const FrameCodec& packer_;
   const HistoryDir dir_;
   const std::string folder_;
 };

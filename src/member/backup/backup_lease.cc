@@ -28,7 +28,7 @@ constexpr int kForeignChangesMax = 3;
 constexpr int64_t kAssumedLogEveryMs = 5000;
 
 // The member with the lowest rank should hold the lease.
-int RankOf(const DutyRecord& record) {
+int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
 
@@ -36,9 +36,9 @@ std::string DutyName(const Archive& archive) {
   return archive.folder() + "duty.json";
 }
 
-StatusOr<DutyRecord> ParseDutyRecord(const Archive& archive, std::string_view document) {
+StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string_view document) {
   MS_ASSIGN_OR_RETURN(const Json json, archive.packer().Verify(DutyName(archive), document));
-  DutyRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
+  BackupLeaseRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
                  .offered = json["offered"].Bool(),
                  .point = {json["index"].Unsigned(), json["fingerprint"].String()},
                  .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
@@ -60,16 +60,16 @@ StatusOr<DutyRecord> ParseDutyRecord(const Archive& archive, std::string_view do
 
 }  // namespace
 
-StatusOr<DutyRecord> ReadDutyRecord(Archive& archive) {
+StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive) {
   MS_ASSIGN_OR_RETURN(const std::string document,
                       archive.target().Get(DutyName(archive), 0, kDocumentBytesMax));
-  return ParseDutyRecord(archive, document);
+  return ParseBackupLease(archive, document);
 }
 
-Duty::Duty(Archive& archive, const Clock& clock, std::chrono::nanoseconds round)
+BackupLease::BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round)
     : archive_(archive), clock_(clock), round_(round) {}
 
-Status Duty::Read() {
+Status BackupLease::Read() {
   read_began_ = clock_.Now();
   StatusOr<std::string> document = archive_.target().Get(DutyName(archive_), 0, kDocumentBytesMax);
   if (absl::IsNotFound(document.status())) {
@@ -86,7 +86,7 @@ Status Duty::Read() {
   if (changed_) {
     seen_ = *std::move(document);
     seen_since_ = clock_.Now();
-    const StatusOr<DutyRecord> parsed = ParseDutyRecord(archive_, *seen_);
+    const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
   // The holder's round has four requests, which are as slow as this one.
@@ -94,7 +94,7 @@ Status Duty::Read() {
   return absl::OkStatus();
 }
 
-Status Duty::Write(const DutyRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
+Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > patience_) {
     return absl::OkStatus();  // another member may have taken over since the read

@@ -19,7 +19,7 @@
 
 namespace mainstay::backup {
 
-struct DutyRecord {
+struct BackupLeaseRecord {
   MemberId member{};
   bool offered = false;  // a follower whose own backups work should take over
   LogPoint point{};      // what the member had applied
@@ -35,21 +35,21 @@ struct DutyRecord {
   std::chrono::milliseconds log_every{0};
   std::optional<HistoryRecord> history{};
 };
-StatusOr<DutyRecord> ReadDutyRecord(Archive& archive);
+StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive);
 
-class Duty {
+class BackupLease {
  public:
   // Borrows the archive and the clock. `round` is the time between two calls of Read().
-  Duty(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
+  BackupLease(Archive& archive, const Clock& clock, std::chrono::nanoseconds round);
 
   // Begins a round. Afterwards held() says whether this member is on duty.
   Status Read();
   // Renews or claims the duty if that is this member's turn. `is_own` says whether a point is in
   // its history. REQUIRES: Read() succeeded, and the member has caught up since.
-  Status Write(const DutyRecord& own, const std::function<bool(const LogPoint&)>& is_own);
+  Status Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own);
   bool held() const { return held_; }
   // What the last successful Read() found. Absent if the object is missing or unreadable.
-  const std::optional<DutyRecord>& record() const { return record_; }
+  const std::optional<BackupLeaseRecord>& record() const { return record_; }
   // How long a lease stays valid without being renewed.
   std::chrono::nanoseconds patience() const { return patience_; }
 
@@ -60,7 +60,7 @@ class Duty {
   bool held_ = false;
   std::string last_written_, last_held_;
   std::optional<std::string> seen_;  // empty if the object is absent
-  std::optional<DutyRecord> record_;
+  std::optional<BackupLeaseRecord> record_;
   MonoTime read_began_{0};
   MonoTime seen_since_{0};
   std::chrono::nanoseconds patience_{0};

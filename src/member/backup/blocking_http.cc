@@ -25,7 +25,7 @@ BlockingHttp::~BlockingHttp() {
   loop_->Stop();
 }
 
-StatusOr<HttpAnswer> BlockingHttp::Call(net::ClientRequest request,
+StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                         size_t body_bytes_max,
                                         const Proceed& proceed) {
   MS_RETURN_IF_ERROR(proceed());

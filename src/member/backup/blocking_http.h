@@ -15,7 +15,7 @@
 
 namespace mainstay::backup {
 
-struct HttpAnswer {
+struct HttpResponse {
   int status = 0;
   std::string etag;
   std::string body;
@@ -23,11 +23,11 @@ struct HttpAnswer {
 
 class BlockingHttp : private net::ResponseSink {
  public:
-  BlockingHttp(net::Url url, std::unique_ptr<net::TlsDialler> tls)
+  BlockingHttp(net::Url url, std::unique_ptr<net::TlsDialer> tls)
       : url_(std::move(url)), tls_(std::move(tls)) {}
   ~BlockingHttp() override;
 
-  StatusOr<HttpAnswer> Call(net::ClientRequest request,
+  StatusOr<HttpResponse> Call(net::ClientRequest request,
                             size_t body_bytes_max,
                             const Proceed& proceed);
 
@@ -38,14 +38,14 @@ class BlockingHttp : private net::ResponseSink {
   void End(Status status);
 
   const net::Url url_;
-  const std::unique_ptr<net::TlsDialler> tls_;
+  const std::unique_ptr<net::TlsDialer> tls_;
   std::unique_ptr<net::Loop> loop_;
 
   // ---- the loop's, until `done_` is set
   std::unique_ptr<net::Client> client_;
   std::unique_ptr<net::Exchange> exchange_;
   size_t body_bytes_max_ = 0;
-  HttpAnswer answer_;
+  HttpResponse answer_;
   std::promise<Status> done_;
 };
 

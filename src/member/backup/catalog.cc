@@ -20,7 +20,7 @@ namespace {
 using Histories = std::vector<const StoredHistory*>;
 
 Status ReadLease(Archive& archive, StoredHistory* out) {
-  const StatusOr<DutyRecord> lease = ReadDutyRecord(archive);
+  const StatusOr<BackupLeaseRecord> lease = ReadBackupLease(archive);
   if (!lease.ok()) {
     if (!IsBadObject(lease.status())) {
       return lease.status();
@@ -228,7 +228,7 @@ StatusOr<StoredHistory> ReadHistory(Archive& archive) {
   return out;
 }
 
-StatusOr<Catalog> ReadCatalog(Target& target, const Packer& packer) {
+StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& packer) {
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> dirs, Archive::ListDirs(target));
   Catalog out;
   for (const HistoryDir& dir : dirs) {

@@ -25,7 +25,7 @@ struct StoredHistory {
   // with another directory. Then it is dir.id().
   uint64_t id = 0;
   std::optional<HistoryRecord> record{};  // absent if an older version wrote the directory
-  std::optional<DutyRecord> lease{};      // absent if it is missing or unreadable
+  std::optional<BackupLeaseRecord> lease{};      // absent if it is missing or unreadable
   std::vector<Label> backups{};
   Label end{};                   // the last backup or WAL segment; its series is 0 if there is none
   int64_t highest_revision = 0;  // that the history is known to have served
@@ -42,7 +42,7 @@ using Catalog = std::vector<StoredHistory>;
 // Reads one directory. Fails with the errors of Target; unreadable objects only set `damage`.
 StatusOr<StoredHistory> ReadHistory(Archive& archive);
 // Reads all directories that hold a history. Fails only if the target cannot be listed.
-StatusOr<Catalog> ReadCatalog(Target& target, const Packer& packer);
+StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& packer);
 // Returns the history that has this name, or null.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
 // Returns the last of the histories that have followed `history` one after another, or null if none

@@ -56,8 +56,8 @@ std::string Compress(std::string_view plain) {
 
 }  // namespace
 
-StatusOr<Packer> Packer::Load(const std::string& key_file) {
-  Packer out;
+StatusOr<FrameCodec> FrameCodec::Load(const std::string& key_file) {
+  FrameCodec out;
   if (key_file.empty()) {
     return out;
   }
@@ -73,7 +73,7 @@ StatusOr<Packer> Packer::Load(const std::string& key_file) {
   return out;
 }
 
-StatusOr<std::string> Packer::FindKey(std::string_view name, std::string_view id) const {
+StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_view id) const {
   if (id.empty() && !encrypts()) {
     return std::string();
   }
@@ -89,7 +89,7 @@ StatusOr<std::string> Packer::FindKey(std::string_view name, std::string_view id
                                : "is encrypted and needs --backup-key-file"));
 }
 
-std::string Packer::Pack(std::string_view name, uint64_t number, std::string_view plain) const {
+std::string FrameCodec::Pack(std::string_view name, uint64_t number, std::string_view plain) const {
   std::string body = Compress(plain);
   std::string head(kPlainHead);
   if (encrypts()) {
@@ -101,12 +101,12 @@ std::string Packer::Pack(std::string_view name, uint64_t number, std::string_vie
   return head + body;
 }
 
-size_t Packer::FrameBytes(std::string_view head) {
+size_t FrameCodec::FrameBytes(std::string_view head) {
   MS_CHECK(head.size() >= kFrameHeadBytes);
   return kFrameHeadBytes + LoadLE<uint32_t>(&head[kPlainHead.size()]);
 }
 
-StatusOr<std::string> Packer::Unpack(std::string_view name,
+StatusOr<std::string> FrameCodec::Unpack(std::string_view name,
                                      uint64_t number,
                                      std::string_view frame,
                                      size_t plain_bytes_max) const {
@@ -142,11 +142,11 @@ StatusOr<std::string> Packer::Unpack(std::string_view name,
   return plain;
 }
 
-std::string Packer::Sign(std::string_view name, std::string_view json) const {
+std::string FrameCodec::Sign(std::string_view name, std::string_view json) const {
   return SignedDocument(encrypts() ? keys_.front() : "", name, json);
 }
 
-StatusOr<Json> Packer::Verify(std::string_view name, std::string_view document) const {
+StatusOr<Json> FrameCodec::Verify(std::string_view name, std::string_view document) const {
   const Json outer(document);
   const std::optional<std::string> id = Unhex(outer["key"].String());
   const size_t field = document.find(kContentField);

@@ -25,11 +25,11 @@ constexpr size_t PackedBytesMax(size_t plain_bytes) {
   return plain_bytes + plain_bytes / 128 + 1024;
 }
 
-class Packer {
+class FrameCodec {
  public:
   // Each line of the file is a key of 64 hex digits. The first one is used for writing, and all
   // for reading. An empty path means no encryption.
-  static StatusOr<Packer> Load(const std::string& key_file);
+  static StatusOr<FrameCodec> Load(const std::string& key_file);
 
   bool encrypts() const { return !keys_.empty(); }
 

@@ -125,7 +125,7 @@ StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, cons
     status = manifest.status();
   } else {
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> own, EntryAt(member, label.index));
-    const StatusOr<LogPiece> piece =
+    const StatusOr<ArchivedSegment> piece =
         archive.ReadPiece(label, kEndPieceBytesMax + (own ? own->data.size() : 0));
     if (piece.ok()) {
       return ArchivedEnd{Advance(piece->before, piece->entries), piece->auth_enabled};

@@ -35,7 +35,7 @@ std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
 }  // namespace
 
 Placement::Placement(Target& target,
-                     const Packer& packer,
+                     const FrameCodec& packer,
                      MemberSource& member,
                      ClusterId cluster,
                      const Clock& clock,

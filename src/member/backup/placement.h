@@ -30,7 +30,7 @@ class Placement {
  public:
   // Borrows all references. `round` is the time between two renewals of the backup lease.
   Placement(Target& target,
-            const Packer& packer,
+            const FrameCodec& packer,
             MemberSource& member,
             ClusterId cluster,
             const Clock& clock,
@@ -62,7 +62,7 @@ class Placement {
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;
-  const Packer& packer_;
+  const FrameCodec& packer_;
   MemberSource& member_;
   const ClusterId cluster_;
   const Clock& clock_;

@@ -130,7 +130,7 @@ StatusOr<Label> ChooseBase(Archive& archive,
 
 // The proposer's clock says when a request was made, within the bounds that the piece proves.
 // Requests of an etcd member have no time.
-std::optional<WallTime> TimeOfRequest(const LogPiece& piece, const raft::Entry& entry) {
+std::optional<WallTime> TimeOfRequest(const ArchivedSegment& piece, const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
     return std::nullopt;
@@ -147,7 +147,7 @@ class Rebuilder {
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
     // This comes before the listing, so that it is not ahead of the pieces by more than a round.
-    const StatusOr<DutyRecord> duty = ReadDutyRecord(archive_);
+    const StatusOr<BackupLeaseRecord> duty = ReadBackupLease(archive_);
     MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
@@ -173,7 +173,7 @@ class Rebuilder {
       out_.doubt = DoubtAboutEnd(duty);
     }
     if (!arrived_) {
-      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(DutyRecord{})));
+      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(BackupLeaseRecord{})));
     }
     if (replay_ != nullptr) {
       MS_RETURN_IF_ERROR(Measure());
@@ -212,7 +212,7 @@ class Rebuilder {
       if (pieces[i].index <= point_.index) {
         continue;
       }
-      const StatusOr<LogPiece> piece = ReadContinuation(pieces[i]);
+      const StatusOr<ArchivedSegment> piece = ReadContinuation(pieces[i]);
       if (piece.ok()) {
         obstacle_ = absl::OkStatus();
         MS_RETURN_IF_ERROR(ApplyPiece(*piece));
@@ -226,13 +226,13 @@ class Rebuilder {
   }
 
   // True if the lease reports writes after the state so far, and the cluster archives its WAL.
-  bool Lacks(const DutyRecord& lease) const {
+  bool Lacks(const BackupLeaseRecord& lease) const {
     return lease.log_every.count() > 0 && lease.point.index > point_.index &&
            lease.revision != out_.revision;
   }
 
   // The lease holder announces its position first and archives the entries afterwards.
-  Status AwaitAnnouncedEntries(const DutyRecord& lease) {
+  Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
     const Clock& clock = SystemClock();
     const auto wait =
         kAnnouncedRounds * std::min(lease.log_every, kAnnouncedRoundMax) + kAnnouncedWaitExtra;
@@ -246,7 +246,7 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  std::string DoubtAboutEnd(const StatusOr<DutyRecord>& lease) const {
+  std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
     if (later_series_) {
       return "the target has later WAL segments, but no backup that they follow";
     }
@@ -266,11 +266,11 @@ class Rebuilder {
   }
 
   // Returns the piece without the entries that were applied already.
-  StatusOr<LogPiece> ReadContinuation(const Label& label) {
+  StatusOr<ArchivedSegment> ReadContinuation(const Label& label) {
     if (label.first > point_.index + 1) {
       return DataLoss(fmt::format("the log has a gap before {}", label.Text()));
     }
-    MS_ASSIGN_OR_RETURN(LogPiece piece, archive_.ReadPiece(label));
+    MS_ASSIGN_OR_RETURN(ArchivedSegment piece, archive_.ReadPiece(label));
     const auto rest =
         piece.entries.begin() + static_cast<ptrdiff_t>(point_.index - piece.before.index);
     piece.before = Advance(piece.before, {piece.entries.begin(), rest});
@@ -282,7 +282,7 @@ class Rebuilder {
     return piece;
   }
 
-  Status ApplyPiece(const LogPiece& piece) {
+  Status ApplyPiece(const ArchivedSegment& piece) {
     if (moment_.time && piece.label.time + kClockSkewMax < known_until_) {
       return FailedPrecondition(fmt::format(
           "a clock went back after revision {}, so that time is ambiguous; use --revision",
@@ -347,7 +347,7 @@ class Rebuilder {
   }
 
   // The log has run out. An idle cluster writes no pieces, so its state may have held for longer.
-  Status CheckEndIsWanted(const std::vector<Label>& backups, const DutyRecord& duty) {
+  Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& duty) {
     if (duty.point == point_) {
       known_until_ = std::max(known_until_, duty.as_of);
     }

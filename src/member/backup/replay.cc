@@ -156,7 +156,7 @@ StatusOr<std::unique_ptr<Replay>> Replay::Open(std::unique_ptr<backend::Backend>
 Status WriteSnapshotFile(const backend::Backend& backend,
                          const mvcc::ReadView& view,
                          const std::string& path) {
-  const backend::AppliedMark mark = backend.applied();
+  const backend::AppliedPosition mark = backend.applied();
   MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows,
                       server::LoadImageRows(backend, nullptr, {mark.term, mark.index}));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image,

@@ -41,7 +41,7 @@ constexpr int kInsufficientStorage = 507;
 
 // Only the error's code is shown. Its message may quote the request, and so the credentials.
 Status S3Error(const S3Request& request,
-               const HttpAnswer& answer,
+               const HttpResponse& answer,
                const S3Credentials& credentials) {
   StatusOr<XmlTexts> xml = ParseXml(std::string_view(answer.body).substr(0, kXmlBytesMax));
   std::string code = xml.ok() ? xml->First("/Error/Code") : "";
@@ -75,7 +75,7 @@ class S3Target : public Target {
   S3Target(TargetUrl url,
            std::string credentials_file,
            const net::Url& server,
-           std::unique_ptr<net::TlsDialler> tls,
+           std::unique_ptr<net::TlsDialer> tls,
            Proceed proceed)
       : url_(std::move(url)),
         credentials_file_(std::move(credentials_file)),
@@ -100,7 +100,7 @@ class S3Target : public Target {
   StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
     S3Request request{.path = PathOf(name)};
     request.headers["range"] = fmt::format("bytes={}-{}", offset, offset + length - 1);
-    MS_ASSIGN_OR_RETURN(HttpAnswer answer, Call(request, length));
+    MS_ASSIGN_OR_RETURN(HttpResponse answer, Call(request, length));
     if (answer.status == kRangeNotSatisfiable) {
       return std::string();
     }
@@ -213,7 +213,7 @@ class S3Target : public Target {
                               .path = path_,
                               .query = {{"partNumber", std::to_string(parts_)}, {"uploadId", id_}},
                               .body = std::string_view(pending_).substr(0, part_bytes_)};
-      MS_ASSIGN_OR_RETURN(const HttpAnswer answer, target_.Call(request));
+      MS_ASSIGN_OR_RETURN(const HttpResponse answer, target_.Call(request));
       if (answer.etag.empty() || answer.etag.size() > kEtagBytesMax ||
           answer.etag.find_first_of("<>&") != std::string::npos) {
         return Unavailable(fmt::format("PUT {}: the answer has no valid ETag", path_));
@@ -241,7 +241,7 @@ class S3Target : public Target {
   }
 
   StatusOr<XmlTexts> CallForXml(const S3Request& request, const std::string& required) {
-    MS_ASSIGN_OR_RETURN(const HttpAnswer answer, Call(request, kXmlBytesMax));
+    MS_ASSIGN_OR_RETURN(const HttpResponse answer, Call(request, kXmlBytesMax));
     MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(answer.body));
     if (xml.All(required).empty()) {
       return Unavailable(
@@ -251,10 +251,10 @@ class S3Target : public Target {
   }
 
   // Every request is safe to repeat. The pauses double.
-  StatusOr<HttpAnswer> Call(const S3Request& request, size_t answer_bytes = 0) {
+  StatusOr<HttpResponse> Call(const S3Request& request, size_t answer_bytes = 0) {
     const int attempts = last_call_answered_ ? kAttemptsMidwayMax : kAttemptsMax;
     for (int attempt = 1;; ++attempt) {
-      StatusOr<HttpAnswer> answer = CallOnce(request, answer_bytes);
+      StatusOr<HttpResponse> answer = CallOnce(request, answer_bytes);
       last_call_answered_ = !absl::IsUnavailable(answer.status());
       if (last_call_answered_ || attempt == attempts) {
         return answer;
@@ -266,7 +266,7 @@ class S3Target : public Target {
     }
   }
 
-  StatusOr<HttpAnswer> CallOnce(S3Request request, size_t answer_bytes) {
+  StatusOr<HttpResponse> CallOnce(S3Request request, size_t answer_bytes) {
     MS_ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials(credentials_file_));
     request.headers["host"] = host_;
     if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
@@ -282,7 +282,7 @@ class S3Target : public Target {
       http.timeout = kSmallCallTimeMax;
     }
     MS_ASSIGN_OR_RETURN(
-        HttpAnswer answer,
+        HttpResponse answer,
         http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), proceed_));
     // The completion of an upload may fail after its status line was sent.
     const bool failed_late =
@@ -321,8 +321,8 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                in_host ? std::exchange(url.bucket, "") + "." : "", url.region);
   }
   MS_ASSIGN_OR_RETURN(const net::Url server, net::ParseUrl(url.endpoint));
-  MS_ASSIGN_OR_RETURN(std::unique_ptr<net::TlsDialler> tls,
-                      net::NewTlsDialler({.ca_file = url.ca_file}));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<net::TlsDialer> tls,
+                      net::NewTlsDialer({.ca_file = url.ca_file}));
   return std::make_unique<S3Target>(std::move(url), std::move(credentials_file), server,
                                     std::move(tls), std::move(proceed));
 }

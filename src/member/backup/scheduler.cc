@@ -124,15 +124,15 @@ struct BackupMetrics {
 
 // What the thread "backup-log" needs to write to one directory of the target.
 struct Session {
-  Session(Target& target, const Packer& packer, const SchedulerParams& p, const Place& place)
+  Session(Target& target, const FrameCodec& packer, const SchedulerParams& p, const Place& place)
       : archive(target, packer, place.dir),
         duty(archive, p.clock, p.settings.log_every),
         shipper(archive, *p.member),
         history(place.record) {}
 
   Archive archive;
-  Duty duty;
-  LogShipper shipper;
+  BackupLease duty;
+  WalArchiver shipper;
   HistoryRecord history;
   uint64_t gap_index = 0;  // the saved index from which this member last failed to continue
   std::optional<MonoTime> gap_since;  // set while it holds the lease and cannot continue
@@ -142,7 +142,7 @@ class RunningScheduler : public Scheduler {
  public:
   RunningScheduler(SchedulerParams params,
                    const BackupMetrics& metrics,
-                   Packer packer,
+                   FrameCodec packer,
                    Retention retention)
       : p_(std::move(params)),
         packer_(std::move(packer)),
@@ -285,7 +285,7 @@ class RunningScheduler : public Scheduler {
   // Looks for the directory again unless its lease shows that it belongs to this history. Returns
   // false if the session has ended.
   StatusOr<bool> CheckPlace(Placement& placement) {
-    const std::optional<DutyRecord>& lease = session_->duty.record();
+    const std::optional<BackupLeaseRecord>& lease = session_->duty.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
                         RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
     const uint64_t history_id = p_.member->history().id;
@@ -304,7 +304,7 @@ class RunningScheduler : public Scheduler {
   // Renews the backup lease, or claims it if that is this member's turn.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
-    const DutyRecord previous = s.duty.record().value_or(DutyRecord{});
+    const BackupLeaseRecord previous = s.duty.record().value_or(BackupLeaseRecord{});
     s.history.Complete(previous.history);
     s.history.members = p_.member->member_names();
     if (MutexLock lock(mu_); series_ != 0) {
@@ -313,7 +313,7 @@ class RunningScheduler : public Scheduler {
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
     // Until this member has looked at the archive, the last holder's report remains the best one.
     const bool looked = series_ != 0 || s.gap_since;
-    const DutyRecord own{.member = p_.self,
+    const BackupLeaseRecord own{.member = p_.self,
                          .offered = gap || (condition.leads_others && backup_series_ == 0) ||
                                     p_.clock.Now() < troubled_until_.load(),
                          .point = head_.point,
@@ -352,8 +352,8 @@ class RunningScheduler : public Scheduler {
     const MonoTime now = p_.clock.Now();
     const bool accept_gap =
         !saves_log() || (s.gap_since && now - *s.gap_since > 2 * s.duty.patience());
-    const DutyRecord lease = s.duty.record().value_or(DutyRecord{});
-    MS_ASSIGN_OR_RETURN(const LogShipper::Resumed resumed,
+    const BackupLeaseRecord lease = s.duty.record().value_or(BackupLeaseRecord{});
+    MS_ASSIGN_OR_RETURN(const WalArchiver::Resumed resumed,
                         s.shipper.Resume(head_, {lease.series, lease.saved}, accept_gap));
     if (resumed.ready) {
       s.gap_since.reset();
@@ -389,7 +389,7 @@ class RunningScheduler : public Scheduler {
 
   // The size of the pieces follows the link's speed. If one took several rounds, the duty would
   // lapse, and each change of the member on duty abandons the running backup.
-  StatusOr<bool> ShipUntil(MonoTime end, LogShipper& shipper, WallTime as_of) {
+  StatusOr<bool> ShipUntil(MonoTime end, WalArchiver& shipper, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
       StatusOr<bool> complete = shipper.Ship(head_, as_of, piece_bytes_);
@@ -576,7 +576,7 @@ class RunningScheduler : public Scheduler {
 
   // ---- constant after Start()
   const SchedulerParams p_;
-  const Packer packer_;
+  const FrameCodec packer_;
   const Retention retention_;
   const Proceed log_proceed_ = [this] {
     return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
@@ -627,7 +627,7 @@ StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
   if (params.settings.url.empty()) {
     return std::unique_ptr<Scheduler>();
   }
-  MS_ASSIGN_OR_RETURN(Packer packer, Packer::Load(params.settings.key_file));
+  MS_ASSIGN_OR_RETURN(FrameCodec packer, FrameCodec::Load(params.settings.key_file));
   MS_ASSIGN_OR_RETURN(Retention retention,
                       ParseRetention(params.settings.keep, params.settings.keep_log));
   auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(packer),

@@ -36,7 +36,7 @@ Status CheckFiles(const Settings& settings) {
   if (settings.url.empty()) {
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(Packer::Load(settings.key_file).status());
+  MS_RETURN_IF_ERROR(FrameCodec::Load(settings.key_file).status());
   return OpenTarget(settings.url, settings.credentials_file, [] { return Status(); }).status();
 }
 

@@ -14,7 +14,7 @@
 
 namespace mainstay::backup {
 
-StatusOr<std::optional<ArchivedEnd>> LogShipper::FindStart(const LogHead& head,
+StatusOr<std::optional<ArchivedEnd>> WalArchiver::FindStart(const LogHead& head,
                                                            const Label& log_end,
                                                            const Label& end) {
   obstacle_ = absl::OkStatus();
@@ -36,7 +36,7 @@ StatusOr<std::optional<ArchivedEnd>> LogShipper::FindStart(const LogHead& head,
   return start;
 }
 
-Status LogShipper::RetryFailedRead(const LogHead& head) {
+Status WalArchiver::RetryFailedRead(const LogHead& head) {
   if (unreadable_ == 0 || unreadable_ > head.point.index) {
     return absl::OkStatus();
   }
@@ -48,7 +48,7 @@ Status LogShipper::RetryFailedRead(const LogHead& head) {
   return absl::IsNotFound(status) || absl::IsDataLoss(status) ? absl::OkStatus() : status;
 }
 
-StatusOr<LogShipper::Resumed> LogShipper::Resume(const LogHead& head,
+StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
                                                  const Label& leased,
                                                  bool accept_gap) {
   MS_RETURN_IF_ERROR(RetryFailedRead(head));
@@ -93,7 +93,7 @@ StatusOr<LogShipper::Resumed> LogShipper::Resume(const LogHead& head,
   return Resumed{.ready = true};
 }
 
-StatusOr<bool> LogShipper::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
+StatusOr<bool> WalArchiver::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
   MS_CHECK(series_ != 0);
   if (shipped_.point.index < head.point.index) {
     const uint64_t first = shipped_.point.index + 1;

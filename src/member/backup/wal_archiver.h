@@ -1,4 +1,4 @@
-// backup::LogShipper: copies committed entries from the member's log to the target, in pieces.
+// backup::WalArchiver: copies committed entries from the member's log to the target, in pieces.
 //
 // Invariants  I1 a series is continued only if the member's log proves that the end of the series
 //                is in its own history. Otherwise a new series begins, if the caller accepts that.
@@ -17,10 +17,10 @@
 
 namespace mainstay::backup {
 
-class LogShipper {
+class WalArchiver {
  public:
   // Borrows both.
-  LogShipper(Archive& archive, const MemberSource& member) : archive_(archive), member_(member) {}
+  WalArchiver(Archive& archive, const MemberSource& member) : archive_(archive), member_(member) {}
 
   struct Resumed {
     bool ready = false;                // Ship() may be called.

@@ -128,7 +128,7 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   MS_RETURN_IF_ERROR(UpgradeFormat(boot.env.files, out.dir, *out.backend));
-  const std::string saved_index = out.dir.store + kSavedIndexFile;
+  const std::string saved_index = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
     // The check of the files does not cover the checkpoint, so the index is built from the rows.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(saved_index));

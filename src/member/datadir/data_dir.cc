@@ -49,7 +49,7 @@ StatusOr<Names> RecordFilesIn(FileSystem& files, const std::string& store_dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
   Names paths;
   for (const std::string& name : names) {
-    if (backend::RecordFile::ParseName(name)) {
+    if (backend::ValueLogSegment::ParseName(name)) {
       paths.push_back(store_dir + "/" + name);
     }
   }

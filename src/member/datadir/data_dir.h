@@ -39,7 +39,7 @@
 namespace mainstay::server {
 
 // In the store's own directory: the key index as it was last saved.
-inline constexpr char kSavedIndexFile[] = "/key-index";
+inline constexpr char kIndexCheckpointFile[] = "/key-index";
 inline constexpr char kLockFile[] = "/store.lock";
 // In the data directory: member/ while a restore makes it.
 inline constexpr char kRestoringDir[] = "/member.part";

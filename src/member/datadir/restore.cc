@@ -25,7 +25,7 @@ namespace {
 
 constexpr Term kFirstTerm{1};
 
-struct Places {
+struct EntryOffsets {
   std::string data_dir;
   std::string member;  // appears whole, at the end
   std::string part;
@@ -47,15 +47,15 @@ bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::st
 }
 
 // Whether the log folder holds only what an interrupted restore into `places.part` wrote.
-bool HoldsOwnLog(FileSystem& files, const Places& places) {
+bool HoldsOwnLog(FileSystem& files, const EntryOffsets& places) {
   const auto own = ReadMemberId(files, places.part);
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, places.wal, Index(0), {});
   return own.ok() && own->has_value() && log.ok() &&
          (log->metadata == **own || IsFree(files, places.wal, {places.wal + "/0.tmp"}));
 }
 
-StatusOr<Places> FindPlaces(FileSystem& files, const Options& member) {
-  Places out;
+StatusOr<EntryOffsets> FindPlaces(FileSystem& files, const Options& member) {
+  EntryOffsets out;
   out.data_dir = member.data_dir;
   out.member = member.data_dir + "/member";
   out.part = member.data_dir + kRestoringDir;
@@ -79,7 +79,7 @@ StatusOr<Places> FindPlaces(FileSystem& files, const Options& member) {
 }
 
 // member.part itself stays, so that no server takes the directory for a new one meanwhile.
-Status ClearAttempt(FileSystem& files, const Places& places) {
+Status ClearAttempt(FileSystem& files, const EntryOffsets& places) {
   if (files.Exists(places.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(places.wal));
     for (const std::string& name : names) {
@@ -93,7 +93,7 @@ Status ClearAttempt(FileSystem& files, const Places& places) {
 }
 
 // Leaves the places as they were before the first attempt.
-Status UndoRestore(FileSystem& files, const Places& places) {
+Status UndoRestore(FileSystem& files, const EntryOffsets& places) {
   MS_RETURN_IF_ERROR(ClearAttempt(files, places));
   MS_RETURN_IF_ERROR(files.RemoveTree(places.part));
   for (const std::string& dir : places.new_dirs) {
@@ -153,7 +153,7 @@ Status MakeLog(FileSystem& files,
                const NewMember& who,
                const std::vector<raft::Entry>& entries,
                const raft::SnapshotMeta& meta,
-               const Places& places) {
+               const EntryOffsets& places) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, places.wal, who.ids, places.log_options));
   // All have voted for the same member in term 1, so that none of them wins it twice.
@@ -167,7 +167,7 @@ Status MakeMember(FileSystem& files,
                   const BackendFactory& open_backend,
                   const RestoreOptions& options,
                   const NewMember& who,
-                  const Places& places) {
+                  const EntryOffsets& places) {
   const std::vector<raft::Entry> entries = FirstEntries(who.founders);
   const raft::SnapshotMeta meta = MetaOf(entries, who);
   MS_RETURN_IF_ERROR(ClearAttempt(files, places));
@@ -206,7 +206,7 @@ void LogFounders(const NewMember& who) {
   }
 }
 
-void LogPlaces(std::string_view message, const RestoreOptions& options, const Places& places) {
+void LogPlaces(std::string_view message, const RestoreOptions& options, const EntryOffsets& places) {
   MS_LOG(kInfo, message)
       .Str("path", options.snapshot)
       .Str("wal-dir", places.own_wal_dir ? places.wal : places.member + "/wal")
@@ -220,7 +220,7 @@ Status RestoreMember(FileSystem& files,
                      const RestoreOptions& options) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
   who.ids.instance = SystemRandom().Next64();
-  MS_ASSIGN_OR_RETURN(const Places places, FindPlaces(files, options.member));
+  MS_ASSIGN_OR_RETURN(const EntryOffsets places, FindPlaces(files, options.member));
   MS_RETURN_IF_ERROR(files.MakeDirs(places.part));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(places.part + kLockFile));
   LogPlaces("restoring snapshot", options, places);

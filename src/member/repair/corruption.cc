@@ -21,8 +21,8 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 
 }  // namespace
 
-std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer) {
-  HashAnswer out;
+std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer) {
+  PeerHashResponse out;
   if (answer.status == kHttpBadRequest) {
     // etcd tells the two apart by their texts alone.
     if (answer.body.find("required revision has been compacted") != std::string::npos) {
@@ -96,12 +96,12 @@ void CorruptionMonitor::AskPeers(int64_t revision,
   call.content_type = "application/json";
   call.body =
       "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
-  AskMembers(
+  QueryMembers(
       *p_.peers, others, call, kAskTimeout + kPeerSlowness * own_hash_took,
-      [then = std::move(then)](std::vector<MemberAnswer> answers) mutable {
+      [then = std::move(then)](std::vector<MemberResponse> answers) mutable {
         Answers all;
-        for (const MemberAnswer& one : answers) {
-          const HashAnswer none{.error = Error::kTimeout};
+        for (const MemberResponse& one : answers) {
+          const PeerHashResponse none{.error = Error::kTimeout};
           all.push_back(
               {one.member, one.answer.ok() ? ParseHashAnswer(*one.answer).value_or(none) : none});
         }
@@ -111,7 +111,7 @@ void CorruptionMonitor::AskPeers(int64_t revision,
 
 // At the revision of a compaction, a member that ran the compaction responds with the hash from
 // before it. So the peers are asked for their newest hash instead, which is never a stored one.
-void CorruptionMonitor::AskPeersAbout(const HashAnswer& own,
+void CorruptionMonitor::AskPeersAbout(const PeerHashResponse& own,
                                       std::chrono::nanoseconds own_hash_took,
                                       absl::AnyInvocable<void(Answers)> then) {
   const int64_t revision = own.hash.hash_revision;
@@ -120,7 +120,7 @@ void CorruptionMonitor::AskPeersAbout(const HashAnswer& own,
   }
   AskPeers(0, own_hash_took, [revision, then = std::move(then)](Answers peers) mutable {
     for (PeerAnswer& peer : peers) {
-      HashAnswer& theirs = peer.answer;
+      PeerHashResponse& theirs = peer.answer;
       if (theirs.error == Error::kOk && theirs.revision != revision) {
         theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
       }
@@ -142,7 +142,7 @@ void CorruptionMonitor::CheckAtStart() {
     MS_LOG(kInfo, "starting initial corruption check")
         .Hex("local-member-id", p_.self.value())
         .Duration("timeout", kAskTimeout);
-    p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& own) {
+    p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& own) {
       if (own.error != Error::kOk) {
         start_running_.store(false);
         return;
@@ -153,7 +153,7 @@ void CorruptionMonitor::CheckAtStart() {
   });
 }
 
-CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const HashAnswer& own,
+CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& own,
                                                        const Answers& peers) const {
   Tally out;
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
@@ -164,7 +164,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const HashAnswer& own,
   };
   count(p_.self, own.hash.hash);
   for (const PeerAnswer& peer : peers) {
-    const HashAnswer& theirs = peer.answer;
+    const PeerHashResponse& theirs = peer.answer;
     if (theirs.error != Error::kOk) {
       MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
                                                       : "cannot fetch hash from remote peer")
@@ -201,7 +201,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const HashAnswer& own,
   return out;
 }
 
-void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) {
+void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const Answers& peers) {
   const Tally tally = TallyStart(own, peers);
   const bool disputed = tally.mismatches > 0 && !tally.confirmed && !tally.outvoted;
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
@@ -236,7 +236,7 @@ void CorruptionMonitor::JudgeStart(const HashAnswer& own, const Answers& peers) 
 
 void CorruptionMonitor::CheckPeriodically() {
   // Twice around a barrier: what the peers had at the first revision is in the second hash's past.
-  p_.hash(0, [this, began = p_.clock.Now()](const HashAnswer& before) {
+  p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);
       return;
@@ -247,7 +247,7 @@ void CorruptionMonitor::CheckPeriodically() {
           periodic_running_.store(false);
           return;
         }
-        p_.hash(0, [this, before, peers = std::move(peers)](const HashAnswer& after) {
+        p_.hash(0, [this, before, peers = std::move(peers)](const PeerHashResponse& after) {
           if (after.error == Error::kOk) {
             JudgePeriodic(before, after, peers);
           }
@@ -258,8 +258,8 @@ void CorruptionMonitor::CheckPeriodically() {
   });
 }
 
-void CorruptionMonitor::JudgePeriodic(const HashAnswer& before,
-                                      const HashAnswer& after,
+void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
+                                      const PeerHashResponse& after,
                                       const Answers& peers) {
   std::optional<MemberId> wrong;  // the first one found: an alarm stops all writes as it is
   const auto found = [&](MemberId id, std::string_view what) {
@@ -276,7 +276,7 @@ void CorruptionMonitor::JudgePeriodic(const HashAnswer& before,
   }
   int checked = 0;
   for (const PeerAnswer& peer : peers) {
-    const HashAnswer& theirs = peer.answer;
+    const PeerHashResponse& theirs = peer.answer;
     if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
       MS_LOG(kWarn, "skipped checking hash of a peer")
           .Num("revision", before.hash.hash_revision)

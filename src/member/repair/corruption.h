@@ -46,11 +46,11 @@
 namespace mainstay::server {
 
 // What a member answers to "how does your history hash at this revision?".
-struct HashAnswer {
+struct PeerHashResponse {
   Error error = Error::kOk;  // kCompacted, kFutureRev; else it gave no usable answer
   mvcc::ReadView::KvHash hash{};
   int64_t revision = 0;  // its newest, when it answered
-  friend bool operator==(const HashAnswer& a, const HashAnswer& b) {
+  friend bool operator==(const PeerHashResponse& a, const PeerHashResponse& b) {
     return a.error == b.error && a.revision == b.revision && a.hash.hash == b.hash.hash &&
            a.hash.compact_revision == b.hash.compact_revision &&
            a.hash.hash_revision == b.hash.hash_revision;
@@ -58,11 +58,11 @@ struct HashAnswer {
 };
 
 // The body of GET /members/hashkv; nullopt if it is none.
-std::optional<HashAnswer> ParseHashAnswer(const transport::CallAnswer& answer);
+std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer);
 
 class CorruptionMonitor {
  public:
-  using HashThen = absl::AnyInvocable<void(HashAnswer)>;
+  using HashThen = absl::AnyInvocable<void(PeerHashResponse)>;
   struct Params {
     const Options& options;
     Clock& clock;
@@ -95,7 +95,7 @@ class CorruptionMonitor {
  private:
   struct PeerAnswer {
     MemberId id;
-    HashAnswer answer;
+    PeerHashResponse answer;
   };
   using Answers = std::vector<PeerAnswer>;
   // Asks all other members at once; those that do not answer come with kTimeout.
@@ -103,7 +103,7 @@ class CorruptionMonitor {
                 std::chrono::nanoseconds own_hash_took,
                 absl::AnyInvocable<void(Answers)> then);
   // Asks all other members for a hash that can be compared with `own`, this member's newest.
-  void AskPeersAbout(const HashAnswer& own,
+  void AskPeersAbout(const PeerHashResponse& own,
                      std::chrono::nanoseconds own_hash_took,
                      absl::AnyInvocable<void(Answers)> then);
 
@@ -115,10 +115,10 @@ class CorruptionMonitor {
     bool outvoted = false;   // a quorum of voters agrees on another hash
   };
   void CheckAtStart();
-  Tally TallyStart(const HashAnswer& own, const Answers& peers) const;
-  void JudgeStart(const HashAnswer& own, const Answers& peers);
+  Tally TallyStart(const PeerHashResponse& own, const Answers& peers) const;
+  void JudgeStart(const PeerHashResponse& own, const Answers& peers);
   void CheckPeriodically();
-  void JudgePeriodic(const HashAnswer& before, const HashAnswer& after, const Answers& peers);
+  void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const Answers& peers);
   void CheckCompactions();
   void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
   // True if every peer was compared.

@@ -35,7 +35,7 @@ size_t ServedVoters(const membership::View& view) {
 }
 
 // Returns the member list in a response to GET /members. It is empty if the request failed.
-std::vector<membership::Member> MemberListOf(const MemberAnswer& response) {
+std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
   if (!response.answer.ok() || response.answer->status != kHttpOk) {
     return {};
   }
@@ -192,11 +192,11 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
   }
   if (ask_claims) {
     Ask(peers, transport::kHistoryPath,
-        [this, may_draw](std::vector<MemberAnswer> responses) { OnClaims(responses, may_draw); });
+        [this, may_draw](std::vector<MemberResponse> responses) { OnClaims(responses, may_draw); });
   }
   if (ask_members) {
     Ask(peers, "/members",
-        [this](std::vector<MemberAnswer> responses) { OnMemberLists(responses); });
+        [this](std::vector<MemberResponse> responses) { OnMemberLists(responses); });
   }
 }
 
@@ -225,17 +225,17 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
 
 void HistoryGuard::Ask(const std::vector<MemberId>& peers,
                        const char* path,
-                       absl::AnyInvocable<void(std::vector<MemberAnswer>)> then) {
+                       absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (p_.peers == nullptr) {
     return then({});
   }
-  AskMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
+  QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
 // At most one member draws an ID. It has heard from all others that they have none and will not
 // derive one, and it has the lowest member ID of those that could draw. If a member with a lower ID
 // replaces an etcd during this round, its own request sets `outranked_` before it can draw.
-void HistoryGuard::OnClaims(const std::vector<MemberAnswer>& responses, bool may_draw) {
+void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_draw) {
   std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
@@ -258,8 +258,8 @@ void HistoryGuard::OnClaims(const std::vector<MemberAnswer>& responses, bool may
   }
   // An older Mainstay may be running on a directory that holds an ID from before a rollback. etcd
   // cannot, because `mainstayutl export` removes the ID. Only etcd lacks the state hash.
-  Ask(without_claim, kStateHashPath, [this](std::vector<MemberAnswer> all) {
-    DrawIf(std::ranges::all_of(all, [](const MemberAnswer& one) {
+  Ask(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
+    DrawIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.answer.ok() && one.answer->status == kHttpNotFound;
     }));
   });
@@ -479,10 +479,10 @@ bool HistoryGuard::Refuses(MemberId peer) const {
 
 // A peer may have served in this history while this member was down. Then the member lists of
 // trusted peers show it.
-void HistoryGuard::OnMemberLists(const std::vector<MemberAnswer>& responses) {
+void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   asking_members_ = false;
-  for (const MemberAnswer& response : responses) {
+  for (const MemberResponse& response : responses) {
     const std::vector<membership::Member> members = MemberListOf(response);
     const auto sender = peers_.find(response.member);
     if (members.empty() || sender == peers_.end()) {

@@ -124,10 +124,10 @@ class HistoryGuard {
 
   void Ask(const std::vector<MemberId>& peers,
            const char* path,
-           absl::AnyInvocable<void(std::vector<MemberAnswer>)> then);
+           absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
   void DrawIf(bool nobody_has_one);
-  void OnClaims(const std::vector<MemberAnswer>& responses, bool may_draw);
-  void OnMemberLists(const std::vector<MemberAnswer>& responses);
+  void OnClaims(const std::vector<MemberResponse>& responses, bool may_draw);
+  void OnMemberLists(const std::vector<MemberResponse>& responses);
   void SaveLater();
   void Save();
 

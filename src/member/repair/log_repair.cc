@@ -73,7 +73,7 @@ bool LogRepair::Admit(const raft::Message& message) {
   }
   if (!asking_.exchange(true)) {
     p_.peers->Ask(message.from, {.path = "/members"}, kMembersTimeout,
-                  [this, from = message.from](const StatusOr<transport::CallAnswer>& answer) {
+                  [this, from = message.from](const StatusOr<transport::CallResponse>& answer) {
                     OnMembers(from, answer);
                   });
   }
@@ -81,7 +81,7 @@ bool LogRepair::Admit(const raft::Message& message) {
 }
 
 // Without a usable answer the candidate's next request leads to another question.
-void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallAnswer>& answer) {
+void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer) {
   const auto members =
       membership::MembersFromJson(answer.ok() && answer->status == kHttpOk ? answer->body : "");
   if (!members.ok() || !looks_new()) {

@@ -53,7 +53,7 @@ class LogRepair {
   // Its entries are written by a first start or a restore, not by a leader.
   static constexpr Term kFoundingTerm{1};
 
-  void OnMembers(MemberId candidate, const StatusOr<transport::CallAnswer>& answer);
+  void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer);
   void Begin(const std::string& fault);
 
   const Params p_;

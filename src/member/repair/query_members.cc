@@ -12,17 +12,17 @@ namespace {
 struct Gather {
   Mutex mu;
   size_t open ABSL_GUARDED_BY(mu) = 0;
-  std::vector<MemberAnswer> answers ABSL_GUARDED_BY(mu);
-  absl::AnyInvocable<void(std::vector<MemberAnswer>)> then;
+  std::vector<MemberResponse> answers ABSL_GUARDED_BY(mu);
+  absl::AnyInvocable<void(std::vector<MemberResponse>)> then;
 };
 
 }  // namespace
 
-void AskMembers(transport::Peers& peers,
+void QueryMembers(transport::Peers& peers,
                 const std::vector<MemberId>& members,
                 const transport::Call& call,
                 std::chrono::nanoseconds timeout,
-                absl::AnyInvocable<void(std::vector<MemberAnswer>)> then) {
+                absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (members.empty()) {
     return then({});
   }
@@ -33,8 +33,8 @@ void AskMembers(transport::Peers& peers,
     gather->open = members.size();
   }
   for (const MemberId member : members) {
-    peers.Ask(member, call, timeout, [gather, member](StatusOr<transport::CallAnswer> answer) {
-      std::vector<MemberAnswer> all;
+    peers.Ask(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> answer) {
+      std::vector<MemberResponse> all;
       {
         MutexLock lock(gather->mu);
         gather->answers.push_back({member, std::move(answer)});

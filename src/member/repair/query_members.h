@@ -1,6 +1,6 @@
 // One question to several members at once.
 //
-// Threads  AskMembers(): any. `then` once, with all answers by member, on the thread of the last
+// Threads  QueryMembers(): any. `then` once, with all answers by member, on the thread of the last
 //          one; at once if `members` is empty.
 // Errors   A member that does not answer comes with its error.
 #pragma once
@@ -14,15 +14,15 @@
 
 namespace mainstay::server {
 
-struct MemberAnswer {
+struct MemberResponse {
   MemberId member;
-  StatusOr<transport::CallAnswer> answer;
+  StatusOr<transport::CallResponse> answer;
 };
 
-void AskMembers(transport::Peers& peers,
+void QueryMembers(transport::Peers& peers,
                 const std::vector<MemberId>& members,
                 const transport::Call& call,
                 std::chrono::nanoseconds timeout,
-                absl::AnyInvocable<void(std::vector<MemberAnswer>)> then);
+                absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
 
 }  // namespace mainstay::server

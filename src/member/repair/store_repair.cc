@@ -127,8 +127,8 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
   if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparing_.exchange(true)) {
     give_up_at_ = now + kUnreadableMax;
     // A member that cannot read its store does not respond to this request with 200.
-    AskMembers(*p_.peers, Others(), {.path = kStateHashPath}, kAskTimeout,
-               [this, error](const std::vector<MemberAnswer>& answers) {
+    QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kAskTimeout,
+               [this, error](const std::vector<MemberResponse>& answers) {
                  GiveUpUnreadableStore(answers, std::string(Message(error)));
                  comparing_.store(false);
                });
@@ -136,10 +136,10 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
   return true;
 }
 
-void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberAnswer>& answers,
+void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& answers,
                                         const std::string& reason) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
-  const auto can_help = [&](const MemberAnswer& one) {
+  const auto can_help = [&](const MemberResponse& one) {
     const membership::Member* const member = cluster->Find(one.member);
     return one.answer.ok() && one.answer->status == kHttpOk && member != nullptr &&
            !member->is_learner;
@@ -191,14 +191,14 @@ void StoreRepair::Compare() {
       comparing_.exchange(true)) {
     return;
   }
-  AskMembers(*p_.peers, others, {.path = kStateHashPath}, kAskTimeout,
-             [this](const std::vector<MemberAnswer>& answers) {
+  QueryMembers(*p_.peers, others, {.path = kStateHashPath}, kAskTimeout,
+             [this](const std::vector<MemberResponse>& answers) {
                Judge(answers);
                comparing_.store(false);
              });
 }
 
-void StoreRepair::Judge(const std::vector<MemberAnswer>& answers) {
+void StoreRepair::Judge(const std::vector<MemberResponse>& answers) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   std::vector<HashReport> reports;
   const auto add = [&](MemberId id, StateFacts facts) {
@@ -207,7 +207,7 @@ void StoreRepair::Judge(const std::vector<MemberAnswer>& answers) {
     }
   };
   bool all_heard = true;
-  for (const MemberAnswer& one : answers) {
+  for (const MemberResponse& one : answers) {
     const int status = one.answer.ok() ? one.answer->status : 0;
     std::optional<StateFacts> facts =
         status == kHttpOk ? DecodeFacts(one.answer->body) : std::nullopt;
@@ -397,12 +397,12 @@ void StoreRepair::AskForStore(MonoTime now) {
   call.content_type = "application/protobuf";
   call.body = EncodeStoreRequest({p_.self, Index(p_.shared.applied_index.load())});
   p_.peers->Ask(helper, std::move(call), kAskTimeout,
-                [this, helper](const StatusOr<transport::CallAnswer>& answer) {
+                [this, helper](const StatusOr<transport::CallResponse>& answer) {
                   OnStoreAnswer(helper, answer);
                 });
 }
 
-void StoreRepair::OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer) {
+void StoreRepair::OnStoreAnswer(MemberId from, const StatusOr<transport::CallResponse>& answer) {
   if (answer.ok() && answer->status == kHttpAccepted) {
     return;
   }

@@ -102,9 +102,9 @@ class StoreRepair {
   std::vector<MemberId> Others() const;
   // Returns true while reads of the store fail.
   bool WatchReadErrors(MonoTime now);
-  void GiveUpUnreadableStore(const std::vector<MemberAnswer>& answers, const std::string& reason);
+  void GiveUpUnreadableStore(const std::vector<MemberResponse>& answers, const std::string& reason);
   void Compare();
-  void Judge(const std::vector<MemberAnswer>& answers);
+  void Judge(const std::vector<MemberResponse>& answers);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
   void Fence(RepairEvent fault, const std::string& reason);
   void HandOverLeadership();
@@ -112,7 +112,7 @@ class StoreRepair {
   void MarkOnDisk();
   void CopyMembers(MonoTime now);
   void AskForStore(MonoTime now);
-  void OnStoreAnswer(MemberId from, const StatusOr<transport::CallAnswer>& answer);
+  void OnStoreAnswer(MemberId from, const StatusOr<transport::CallResponse>& answer);
 
   Params p_;
   std::atomic<bool> comparing_{false};

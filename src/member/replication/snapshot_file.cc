@@ -41,7 +41,7 @@ Status LoadImported(const PrepareParams& params,
           {.compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
            .held_view_bytes_max = params.options.held_view_bytes_max,
            .reader_growth_bytes_max = params.options.reader_growth_bytes(),
-           .saved_index = {&params.files, out->dir + kSavedIndexFile}}));
+           .saved_index = {&params.files, out->dir + kIndexCheckpointFile}}));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));
@@ -130,7 +130,7 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
   snapshot::ImportOptions options;
   // The message's term, which the log will know: images of before etcd 3.5 bear none. And its
   // configuration, which Raft goes by.
-  options.mark = backend::AppliedMark{made_->meta.index, made_->meta.term};
+  options.mark = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
   // A row comes from one request, which may have been accepted under a higher limit.

@@ -23,7 +23,7 @@ constexpr uint64_t kSegmentsMax = 1024;
 
 }  // namespace
 
-StoreUpkeep::StoreUpkeep(Params params, const raft::InitialState& log, MonoTime now)
+FlushScheduler::FlushScheduler(Params params, const raft::InitialState& log, MonoTime now)
     : p_(std::move(params)),
       marked_(p_.release_at_start ? Index(0) : log.compacted.index),
       released_(marked_),
@@ -39,14 +39,14 @@ StoreUpkeep::StoreUpkeep(Params params, const raft::InitialState& log, MonoTime 
   }
 }
 
-void StoreUpkeep::Tick(MonoTime now) {
+void FlushScheduler::Tick(MonoTime now) {
   const Index last = p_.last_index();
   Sample({last, recovered_bytes_ + p_.log_bytes()});
   MaybeFlush(now);
   MaybeReleaseLog();
 }
 
-void StoreUpkeep::Sample(LogPosition end) {
+void FlushScheduler::Sample(LogPosition end) {
   bytes_ = end.bytes;
   if (bytes_ - samples_.back().bytes > p_.options.wal_segment_bytes / kSamplesPerSegment) {
     samples_.push_back(end);
@@ -58,7 +58,7 @@ void StoreUpkeep::Sample(LogPosition end) {
 
 // Returns the newest sampled index that is followed by at least `bytes` of the WAL. If there is
 // none, returns the oldest one.
-Index StoreUpkeep::IndexBefore(uint64_t bytes) const {
+Index FlushScheduler::IndexBefore(uint64_t bytes) const {
   const auto too_new =
       std::partition_point(samples_.begin() + 1, samples_.end(),
                            [&](const LogPosition& at) { return bytes_ - at.bytes >= bytes; });
@@ -66,7 +66,7 @@ Index StoreUpkeep::IndexBefore(uint64_t bytes) const {
 }
 
 // How much of the WAL is kept for slow followers at least, whatever --snapshot-catchup-entries says.
-uint64_t StoreUpkeep::CatchUpBytesMin() const {
+uint64_t FlushScheduler::CatchUpBytesMin() const {
   const int64_t store_bytes = p_.shared.store_used_bytes.load();
   return store_bytes < kLargeStoreBytesMin ? 0
                                            : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
@@ -74,13 +74,13 @@ uint64_t StoreUpkeep::CatchUpBytesMin() const {
 
 // How much is kept at most. Half of the --max-wals segments leaves the other half for the entries
 // that arrive until the next release.
-uint64_t StoreUpkeep::CatchUpBytesMax() const {
+uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
   return std::max(CatchUpBytesMin(), segments * p_.options.wal_segment_bytes / 2);
 }
 
-void StoreUpkeep::MaybeFlush(MonoTime now) {
+void FlushScheduler::MaybeFlush(MonoTime now) {
   const Index applied(p_.shared.applied_index.load());
   const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
   const Index flushed = backend->flushed_applied_index();
@@ -103,7 +103,7 @@ void StoreUpkeep::MaybeFlush(MonoTime now) {
 }
 
 // Writes a snapshot record for the flushed index, and releases what no follower should ask for.
-void StoreUpkeep::MaybeReleaseLog() {
+void FlushScheduler::MaybeReleaseLog() {
   const Options& options = p_.options;
   const Index flushed = p_.stores.backend()->flushed_applied_index();
   // A follower that installs a snapshot continues from the snapshot's index.

@@ -1,4 +1,4 @@
-// server::StoreUpkeep: decides when the store is flushed, and releases the part of the WAL that the
+// server::FlushScheduler: decides when the store is flushed, and releases the part of the WAL that the
 // flushed store covers.
 //
 // Invariants  I1 the WAL is released only below the store's flushed index, and never where a
@@ -20,7 +20,7 @@
 
 namespace mainstay::server {
 
-class StoreUpkeep {
+class FlushScheduler {
  public:
   struct Params {
     const Options& options;
@@ -34,7 +34,7 @@ class StoreUpkeep {
     bool release_at_start = false;  // BootResult::release_log_at_start
   };
   // `log` is the Raft log that startup recovered.
-  StoreUpkeep(Params params, const raft::InitialState& log, MonoTime now);
+  FlushScheduler(Params params, const raft::InitialState& log, MonoTime now);
   // Requests a flush and releases the WAL if either is due. Does not wait for the disk.
   void Tick(MonoTime now);
 

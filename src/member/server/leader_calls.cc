@@ -52,14 +52,14 @@ LeaderCalls::Due LeaderCalls::MarkAsked(uint64_t id, Open& open, MemberId leader
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
   p_.peers->Ask(leader, due.question->call, kApplyWaitMax + p_.options.election_timeout,
-                [this, id = due.id, leader](const StatusOr<transport::CallAnswer>& answer) {
+                [this, id = due.id, leader](const StatusOr<transport::CallResponse>& answer) {
                   OnAnswer(id, leader, answer);
                 });
 }
 
 void LeaderCalls::OnAnswer(uint64_t id,
                            MemberId from,
-                           const StatusOr<transport::CallAnswer>& answer) {
+                           const StatusOr<transport::CallResponse>& answer) {
   std::shared_ptr<Question> question;
   {
     MutexLock lock(mu_);

@@ -42,7 +42,7 @@ class LeaderCalls {
   struct Question {
     transport::Call call;
     // What an answer of the leader means; nullopt: ask again. Pure; any thread.
-    std::function<std::optional<Reply>(const transport::CallAnswer&)> read;
+    std::function<std::optional<Reply>(const transport::CallResponse&)> read;
   };
   void Ask(Question question, Responder responder);
   bool Run(MonoTime now);
@@ -66,7 +66,7 @@ class LeaderCalls {
   // Marks the question as with `leader`.
   Due MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now);
   void Send(const Due& due, MemberId leader);
-  void OnAnswer(uint64_t id, MemberId from, const StatusOr<transport::CallAnswer>& answer);
+  void OnAnswer(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& answer);
 
   const Params p_;
   mutable Mutex mu_;

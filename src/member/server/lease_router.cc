@@ -17,7 +17,7 @@ constexpr char kLeaseCallType[] = "application/protobuf";
 LeaderCalls::Question RenewQuestion(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
-  const auto read = [&shared, id](const transport::CallAnswer& answer) -> std::optional<Reply> {
+  const auto read = [&shared, id](const transport::CallResponse& answer) -> std::optional<Reply> {
     if (answer.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseRenewResult{0});
     }
@@ -35,7 +35,7 @@ LeaderCalls::Question TimeToLiveQuestion(const SharedState& shared, LeaseId id, 
   leasepb::LeaseInternalRequest request;
   request.mutable_leasetimetoliverequest()->set_id(id.value());
   request.mutable_leasetimetoliverequest()->set_keys(keys);
-  const auto read = [&shared, id](const transport::CallAnswer& answer) -> std::optional<Reply> {
+  const auto read = [&shared, id](const transport::CallResponse& answer) -> std::optional<Reply> {
     if (answer.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseTimeToLiveResult{});
     }

@@ -29,7 +29,7 @@ watch::HubOptions HubOptionsOf(const Options& options) {
 
 Responder AsHashAnswer(CorruptionMonitor::HashThen then) {
   return Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
-    HashAnswer answer{.error = reply.error, .revision = reply.revision};
+    PeerHashResponse answer{.error = reply.error, .revision = reply.revision};
     if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
       answer.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
     }
@@ -49,7 +49,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       authorizer_(*boot_.users, *boot_.lessor),
       history_([this] { return boot_.store->View(); }),
       pool_(env_.pool),
-      upkeep_pool_(env_.upkeep_pool),
+      maintenance_pool_(env_.maintenance_pool),
       history_guard_({.clock = env_.clock,
                       .random = env_.random,
                       .metrics = env_.metrics,
@@ -89,8 +89,8 @@ Member::Member(Options options, Environment env, BootResult boot)
                  .growth_bytes = options_.wal_segment_bytes / 4}),
       applier_(ApplierParams()),
       housekeeper_(HousekeeperParams()),
-      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, upkeep_pool_}),
-      upkeep_(UpkeepParams(), boot_.initial, env_.clock.Now()),
+      jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, maintenance_pool_}),
+      upkeep_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
                    env_.peers, boot_.self}),
@@ -115,7 +115,7 @@ Member::Member(Options options, Environment env, BootResult boot)
 Member::~Member() {
   Stop();
   pool_.Close();
-  upkeep_pool_.Close();
+  maintenance_pool_.Close();
 }
 
 // Called while members are made: what these name by reference is declared before its user.
@@ -155,7 +155,7 @@ Housekeeper::Params Member::HousekeeperParams() {
 
 SnapshotSender::Params Member::SenderParams() {
   return {.clock = env_.clock,
-          .pool = upkeep_pool_,
+          .pool = maintenance_pool_,
           .driver = driver_,
           .running = [this] { return shared_.accepting.load(); },
           .pin = [this] { return PinState(); },
@@ -171,7 +171,7 @@ SnapshotReceiver::Params Member::ReceiverParams() {
                       .member_dir = boot_.dir.member,
                       .spool_dir = boot_.dir.spool},
           .clock = env_.clock,
-          .pool = upkeep_pool_,
+          .pool = maintenance_pool_,
           .shared = shared_,
           .driver = driver_,
           .stores = stores_,
@@ -211,7 +211,7 @@ Applier::Params Member::ApplierParams() {
       .faulty_store_replaced = [this] { jobs_.compaction_hashes().Clear(); }};
 }
 
-StoreUpkeep::Params Member::UpkeepParams() {
+FlushScheduler::Params Member::FlushSchedulerParams() {
   return {.options = options_,
           .shared = shared_,
           .stores = stores_,
@@ -398,7 +398,7 @@ void Member::Stop() {
 
 void Member::Maintain() {
   const MonoTime now = env_.clock.Now();
-  stores_.Reap(upkeep_pool_);
+  stores_.Reap(maintenance_pool_);
   repairs_.store.Tick(now);
   repairs_.log.Tick(now);
   RestartIfDiskErrorsMayHavePassed(now);

@@ -130,7 +130,7 @@ class Member : public Server, private watch::HeaderSource {
   SnapshotReceiver::Params ReceiverParams();
   Applier::Params ApplierParams();
   MemberMetrics::Sources MetricSources();
-  StoreUpkeep::Params UpkeepParams();
+  FlushScheduler::Params FlushSchedulerParams();
   CorruptionMonitor::Params CorruptionParams();
   LogRepair::Params LogRepairParams();
   StoreRepair::Params StoreRepairParams();
@@ -164,7 +164,7 @@ class Member : public Server, private watch::HeaderSource {
   watch::StoreHistory history_;
   // Of those parts whose jobs borrow them; closed before they go.
   TrackedPool pool_;
-  TrackedPool upkeep_pool_;
+  TrackedPool maintenance_pool_;
   HistoryGuard history_guard_;
   watch::Hub hub_;
   RaftDriver driver_;
@@ -174,7 +174,7 @@ class Member : public Server, private watch::HeaderSource {
   Applier applier_;
   Housekeeper housekeeper_;
   StoreJobs jobs_;
-  StoreUpkeep upkeep_;
+  FlushScheduler upkeep_;
   LeaseRouter leases_;
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;

@@ -227,10 +227,10 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
     Probes probes(std::in_place);
     if (!others.empty()) {
       const transport::Call probe{"GET", kDowngradeEnabledPath};
-      AskMembers(*p_.peers, others, probe,
+      QueryMembers(*p_.peers, others, probe,
                  std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
                                                       kProbeTimeMax),
-                 [&](std::vector<MemberAnswer> answers) {
+                 [&](std::vector<MemberResponse> answers) {
                    probes = std::move(answers);
                    step.Complete({});
                  });
@@ -325,7 +325,7 @@ std::string_view MembershipChanges::Ailment(MemberId id, const Probes& probes) c
     return {};
   }
   const auto probe = std::find_if(probes->begin(), probes->end(),
-                                  [id](const MemberAnswer& one) { return one.member == id; });
+                                  [id](const MemberResponse& one) { return one.member == id; });
   if (probe == probes->end() || !probe->answer.ok()) {
     return kNotResponding;
   }

@@ -45,7 +45,7 @@ class MembershipChanges {
 
  private:
   // The members' responses to the probe; nullopt if they have not been asked yet.
-  using Probes = std::optional<std::vector<MemberAnswer>>;
+  using Probes = std::optional<std::vector<MemberResponse>>;
 
   Sequence Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);

@@ -17,7 +17,7 @@
 namespace mainstay::server {
 namespace {
 
-using transport::CallAnswer;
+using transport::CallResponse;
 
 // etcd's, for the bodies of lease calls.
 constexpr size_t kLeaseBodyMax = 64 << 10;
@@ -27,12 +27,12 @@ constexpr char kProtobuf[] = "application/protobuf";
 constexpr char kBinary[] = "application/octet-stream";
 
 // As Go's http.Error writes it.
-CallAnswer TextAnswer(int status, std::string_view text) {
+CallResponse TextResponse(int status, std::string_view text) {
   return {status, "text/plain; charset=utf-8", std::string(text) + "\n"};
 }
 
-CallAnswer Unreadable() {
-  return TextAnswer(kHttpBadRequest, "error unmarshalling request");
+CallResponse Unreadable() {
+  return TextResponse(kHttpBadRequest, "error unmarshalling request");
 }
 
 struct ErrorAnswer {
@@ -54,26 +54,26 @@ constexpr ErrorAnswer kPromoteErrors[] = {
     {Error::kUnhealthy, kHttpInternalError, "etcdserver: unhealthy cluster"},
 };
 
-CallAnswer PromoteError(Error error) {
+CallResponse PromoteError(Error error) {
   for (const ErrorAnswer& row : kPromoteErrors) {
     if (row.error == error) {
-      return TextAnswer(row.status, row.text);
+      return TextResponse(row.status, row.text);
     }
   }
   return {kHttpInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
 }
 
-CallAnswer HashError(Error error) {
-  return TextAnswer(kHttpBadRequest,
+CallResponse HashError(Error error) {
+  return TextResponse(kHttpBadRequest,
                     error == Error::kCompacted   ? "mvcc: required revision has been compacted"
                     : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
                                                  : "the store could not be hashed");
 }
 
-CallAnswer LeaseError(Error error) {
+CallResponse LeaseError(Error error) {
   return error == Error::kNotPrimaryLessor
-             ? TextAnswer(kHttpBadRequest, "not a primary lessor")
-             : TextAnswer(kHttpRequestTimeout,
+             ? TextResponse(kHttpBadRequest, "not a primary lessor")
+             : TextResponse(kHttpRequestTimeout,
                           "waiting for node to catch up its applied index has timed out");
 }
 
@@ -163,18 +163,18 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
     method = "POST";
   }
   if (method.empty()) {
-    return done(TextAnswer(kHttpNotFound, "404 page not found"));
+    return done(TextResponse(kHttpNotFound, "404 page not found"));
   }
   if (call.method != method) {
-    return done(TextAnswer(kHttpMethodNotAllowed, "Method Not Allowed"));
+    return done(TextResponse(kHttpMethodNotAllowed, "Method Not Allowed"));
   }
   const bool from_store =
       path == transport::kHashKvPath || path == kStateHashPath || path == kStorePath;
   if (from_store && !member_.store_ok()) {
-    return done(TextAnswer(kHttpUnavailable, "the store of this member is faulty"));
+    return done(TextResponse(kHttpUnavailable, "the store of this member is faulty"));
   }
   if (from_store && !member_.store_readable()) {
-    return done(TextAnswer(kHttpUnavailable, "the store of this member cannot be read"));
+    return done(TextResponse(kHttpUnavailable, "the store of this member cannot be read"));
   }
   if (promote) {
     Promote(call.path.substr(std::size(kPromotePath) - 1), call.authorization, std::move(done));
@@ -193,7 +193,7 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
   } else if (path == kStorePath) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {
-    done(TextAnswer(kHttpTooLarge, "request body too large"));
+    done(TextResponse(kHttpTooLarge, "request body too large"));
   } else if (path == "/leases") {
     Renew(call.body, std::move(done));
   } else {
@@ -226,7 +226,7 @@ Error PeerCalls::CheckIsAdmin(std::string_view token) {
 Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
   const std::optional<uint64_t> id = ToInteger<uint64_t>(id_text);
   if (!id) {
-    co_return done(TextAnswer(kHttpNotFound, "member " + id_text + " not found in cluster"));
+    co_return done(TextResponse(kHttpNotFound, "member " + id_text + " not found in cluster"));
   }
   // A member that is behind, or whose store is faulty, may not know that authentication is on.
   Step step;
@@ -238,7 +238,7 @@ Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
     MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
     co_return done(PromoteError(error));
   }
-  const auto write = [](const Reply& reply) -> CallAnswer {
+  const auto write = [](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return PromoteError(reply.error);
     }
@@ -254,8 +254,8 @@ void PeerCalls::HashKv(std::string_view body, Done done) {
   if (!json.ok()) {
     return done(Unreadable());
   }
-  const auto write = [](const Reply& reply) -> CallAnswer {
-    return reply.error == Error::kOk ? CallAnswer{kHttpOk, kJson, HashJson(reply)}
+  const auto write = [](const Reply& reply) -> CallResponse {
+    return reply.error == Error::kOk ? CallResponse{kHttpOk, kJson, HashJson(reply)}
                                      : HashError(reply.error);
   };
   member_.HashKv(static_cast<int64_t>(revision), AnswerWith(std::move(done), write));
@@ -267,13 +267,13 @@ void PeerCalls::Renew(std::string_view body, Done done) {
     return done(Unreadable());
   }
   const LeaseId id(request.id());
-  const auto write = [id](const Reply& reply) -> CallAnswer {
+  const auto write = [id](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return LeaseError(reply.error);
     }
     const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
     if (ttl_s == 0) {
-      return TextAnswer(kHttpNotFound, "lease not found");
+      return TextResponse(kHttpNotFound, "lease not found");
     }
     etcdserverpb::LeaseKeepAliveResponse response;
     response.set_id(id.value());
@@ -290,34 +290,34 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
-  const auto write = [id](const Reply& reply) -> CallAnswer {
+  const auto write = [id](const Reply& reply) -> CallResponse {
     if (reply.error == Error::kLeaderChanged) {
-      return TextAnswer(kHttpInternalError, "not a primary lessor");
+      return TextResponse(kHttpInternalError, "not a primary lessor");
     }
     if (reply.error != Error::kOk) {
       return LeaseError(reply.error);
     }
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-    return result.ttl_s < 0 ? TextAnswer(kHttpNotFound, "lease not found")
-                            : CallAnswer{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
+    return result.ttl_s < 0 ? TextResponse(kHttpNotFound, "lease not found")
+                            : CallResponse{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
   };
   member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
                                     AnswerWith(std::move(done), write));
 }
 
-CallAnswer PeerCalls::GiveStore(std::string_view body) {
+CallResponse PeerCalls::GiveStore(std::string_view body) {
   const std::optional<StoreRequest> request = DecodeStoreRequest(body);
   if (!request || member_.Members()->Find(request->member) == nullptr) {
     return Unreadable();
   }
-  return member_.GiveStore(*request) ? CallAnswer{kHttpAccepted}
-                                     : TextAnswer(kHttpUnavailable, "this member is behind itself");
+  return member_.GiveStore(*request) ? CallResponse{kHttpAccepted}
+                                     : TextResponse(kHttpUnavailable, "this member is behind itself");
 }
 
 void PeerCalls::DowngradeEnabled(Done done) {
-  const auto write = [&member = member_](const Reply& reply) -> CallAnswer {
+  const auto write = [&member = member_](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
-      return TextAnswer(kHttpInternalError,
+      return TextResponse(kHttpInternalError,
                         "failed linearized read: etcdserver: request timed out");
     }
     return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};

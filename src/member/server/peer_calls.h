@@ -39,7 +39,7 @@ inline constexpr char kDowngradeEnabledPath[] = "/downgrade/enabled";
 
 class PeerCalls {
  public:
-  using Done = absl::AnyInvocable<void(transport::CallAnswer)>;
+  using Done = absl::AnyInvocable<void(transport::CallResponse)>;
   explicit PeerCalls(Member& member) : member_(member) {}
   // `from` is the member that the caller claims to be, or kNoMember. Anyone can send that header, so
   // it grants no permission.
@@ -52,7 +52,7 @@ class PeerCalls {
   void Renew(std::string_view body, Done done);
   void TimeToLive(std::string_view body, Done done);
   void DowngradeEnabled(Done done);
-  transport::CallAnswer GiveStore(std::string_view body);
+  transport::CallResponse GiveStore(std::string_view body);
   std::string VersionJson() const;
 
   Member& member_;

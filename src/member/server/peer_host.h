@@ -50,7 +50,7 @@ class PeerHost : public transport::Host {
   void OnRemoved(MemberId by) override;
   void OnCall(MemberId from,
               transport::Call call,
-              absl::AnyInvocable<void(transport::CallAnswer)> done) override {
+              absl::AnyInvocable<void(transport::CallResponse)> done) override {
     p_.calls.Answer(from, call, std::move(done));
   }
 

@@ -208,7 +208,7 @@ class Server {
   // first. The proposal waits for at most kMemberChangeTimeMax.
   virtual void ChangeMembers(MemberChange change, Responder responder) = 0;
 
-  // ---- maintenance (long work runs on Environment::upkeep_pool)
+  // ---- maintenance (long work runs on Environment::maintenance_pool)
   // Errors: kTooManyRequests, kStopped, kInternal.
   virtual void Defragment(Responder responder) = 0;
   virtual void Hash(Responder responder) = 0;  // body HashResult

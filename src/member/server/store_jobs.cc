@@ -138,7 +138,7 @@ void StoreJobs::Tick(MonoTime now) {
                });
   }
   // Records are copied less often if a compaction that is under way is waited for.
-  const auto stored = static_cast<int64_t>(p_.stores.backend()->RecordFilesBytes());
+  const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
       std::max(kDeadBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {

@@ -20,7 +20,7 @@ constexpr std::chrono::nanoseconds kAnswersAgeMax = 2 * kAnswerTimeMax;
 // is when one is missing, and raises it later; this waits for so many rounds first.
 constexpr int kUnknownRoundsMax = 5;
 
-std::optional<Version> ReadVersion(const transport::CallAnswer& answer) {
+std::optional<Version> ReadVersion(const transport::CallResponse& answer) {
   const std::string text = Json(answer.body)["etcdserver"].String();
   return answer.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
 }
@@ -52,7 +52,7 @@ void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
   }
   for (const MemberId id : others) {
     p_.peers->Ask(id, {"GET", "/version"}, kAnswerTimeMax,
-                  [this, number, id](const StatusOr<transport::CallAnswer>& answer) {
+                  [this, number, id](const StatusOr<transport::CallResponse>& answer) {
                     OnAnswer(number, id, answer);
                   });
   }
@@ -60,7 +60,7 @@ void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
 
 void VersionMonitor::OnAnswer(uint64_t round,
                               MemberId from,
-                              const StatusOr<transport::CallAnswer>& answer) {
+                              const StatusOr<transport::CallResponse>& answer) {
   const std::optional<Version> version = answer.ok() ? ReadVersion(*answer) : std::nullopt;
   if (!version) {
     MS_LOG(kWarn, "failed to get version").Hex("remote-member-id", from.value());

@@ -46,7 +46,7 @@ class VersionMonitor {
   Version HoldBack(Version current, Version possible);
   bool RoundRuns(MonoTime now) const;
   void Begin(const membership::View& cluster, MonoTime now);
-  void OnAnswer(uint64_t round, MemberId from, const StatusOr<transport::CallAnswer>& answer);
+  void OnAnswer(uint64_t round, MemberId from, const StatusOr<transport::CallResponse>& answer);
 
   const Params p_;
 

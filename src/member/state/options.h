@@ -146,7 +146,7 @@ struct Environment {
   Random& random;
   Executor& executor;
   WorkPool& pool;         // for latency-sensitive reads of old entries and revisions
-  WorkPool& upkeep_pool;  // for what takes as long as the store is large; may be the same
+  WorkPool& maintenance_pool;  // for what takes as long as the store is large; may be the same
   MetricRegistry& metrics;
   BackendFactory open_backend;
   // The links to other members; null: this member is alone and stays so.

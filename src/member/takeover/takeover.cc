@@ -203,7 +203,7 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(
         const auto store,
         mvcc::Store::Open(backend,
-                          {.saved_index = {&files_, new_store_ + server::kSavedIndexFile}}));
+                          {.saved_index = {&files_, new_store_ + server::kIndexCheckpointFile}}));
     MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
     MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));

@@ -121,7 +121,7 @@ class Acceptor::CallSink : public net::StreamSink {
     deadline_.Set(head.path == kHashKvPath ? kHashCallTimeout : kCallTimeout,
                   [this] { Fail(kHttpUnavailable, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
-        SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallAnswer answer) {
+        SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallResponse answer) {
           gate->Post([this, answer = std::move(answer)] { Answer(answer); });
         });
   }
@@ -133,7 +133,7 @@ class Acceptor::CallSink : public net::StreamSink {
   }
 
  private:
-  void Answer(const CallAnswer& answer) {
+  void Answer(const CallResponse& answer) {
     if (std::exchange(answered_, true)) {
       return;
     }

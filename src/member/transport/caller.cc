@@ -100,7 +100,7 @@ void Caller::Ask(MemberId to,
       context_.loop, context_.posts, std::move(urls), std::move(call), context_.HeadersFor(to),
       timeout,
       [this, id, slot = std::move(slot),
-       done = std::move(done)](StatusOr<UrlAnswer> answer) mutable {
+       done = std::move(done)](StatusOr<UrlResponse> answer) mutable {
         // The call has nothing more to do: it goes after `done`, which may ask again.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);
@@ -112,14 +112,14 @@ void Caller::Ask(MemberId to,
       });
 }
 
-StatusOr<UrlAnswer> CallUrl(const std::string& url,
+StatusOr<UrlResponse> CallUrl(const std::string& url,
                             const Call& call,
                             const net::ClientTlsOptions& tls,
                             std::chrono::nanoseconds timeout) {
   MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
-  std::unique_ptr<net::TlsDialler> dialler;
+  std::unique_ptr<net::TlsDialer> dialler;
   if (parsed.tls) {
-    MS_ASSIGN_OR_RETURN(dialler, net::NewTlsDialler(tls));
+    MS_ASSIGN_OR_RETURN(dialler, net::NewTlsDialer(tls));
   }
   struct Work {
     std::unique_ptr<net::Client> client;
@@ -127,10 +127,10 @@ StatusOr<UrlAnswer> CallUrl(const std::string& url,
   } work;
   Mutex mu;
   CondVar changed;
-  std::optional<StatusOr<UrlAnswer>> answer;
+  std::optional<StatusOr<UrlResponse>> answer;
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
-  const auto finish = [&](StatusOr<UrlAnswer> result) {
+  const auto finish = [&](StatusOr<UrlResponse> result) {
     // Not from inside the call's own callback.
     loop.Post([&, result = std::move(result)]() mutable {
       work.call = nullptr;

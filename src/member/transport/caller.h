@@ -17,7 +17,7 @@ namespace mainstay::transport {
 // One call, sent to the first of `urls` that can be reached.
 class OutgoingCall : public net::ResponseSink {
  public:
-  using Done = absl::AnyInvocable<void(StatusOr<UrlAnswer>)>;
+  using Done = absl::AnyInvocable<void(StatusOr<UrlResponse>)>;
   // `done` is called once, later, and may destroy this. It is not called after destruction.
   OutgoingCall(net::Loop& loop,
                net::Client& client,
@@ -45,7 +45,7 @@ class OutgoingCall : public net::ResponseSink {
   const MonoTime deadline_;
   Done done_;
   size_t next_url_ = 0;
-  UrlAnswer answer_;
+  UrlResponse answer_;
   std::unique_ptr<net::Exchange> exchange_;
 };
 

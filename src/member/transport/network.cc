@@ -73,7 +73,7 @@ class NetworkImpl : public Network {
   const NetworkParams params_;
   const LinkTimes times_;
   std::unique_ptr<net::TlsContext> server_tls_;
-  std::unique_ptr<net::TlsDialler> client_tls_;
+  std::unique_ptr<net::TlsDialer> client_tls_;
   net::AddressCheck address_check_;
   ActiveTable active_;
   Acceptor acceptor_;
@@ -131,7 +131,7 @@ Status NetworkImpl::Listen() {
   if (options_.server_tls) {
     MS_ASSIGN_OR_RETURN(server_tls_, net::NewTlsContext(*options_.server_tls));
   }
-  MS_ASSIGN_OR_RETURN(client_tls_, net::NewTlsDialler(options_.client_tls));
+  MS_ASSIGN_OR_RETURN(client_tls_, net::NewTlsDialer(options_.client_tls));
   for (const std::string& text : options_.listen_urls) {
     MS_ASSIGN_OR_RETURN(const net::Url url, net::ParseUrl(text));
     if (url.tls && server_tls_ == nullptr) {

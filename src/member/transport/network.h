@@ -70,14 +70,14 @@ class Network : public Peers {
 // Binds and listens: from here on connections wait in the kernel; Start() lets them in.
 StatusOr<std::unique_ptr<Network>> NewNetwork(NetworkOptions options, NetworkParams params);
 
-struct UrlAnswer {
-  CallAnswer answer{};
+struct UrlResponse {
+  CallResponse answer{};
   ClusterId cluster{};  // X-Etcd-Cluster-ID; 0 without one
 };
 // One request to the server at `url` ("https://10.0.0.1:2380"), for the time before there
 // is a member (GET /members, GET /version). Blocks up to `timeout`; any thread. Any HTTP status is
 // an answer. Unavailable: not reached; DeadlineExceeded; InvalidArgument: no such URL or bad files.
-StatusOr<UrlAnswer> CallUrl(const std::string& url,
+StatusOr<UrlResponse> CallUrl(const std::string& url,
                             const Call& call,
                             const net::ClientTlsOptions& tls,
                             std::chrono::nanoseconds timeout);

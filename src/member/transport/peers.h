@@ -49,14 +49,14 @@ struct Call {
   std::string body{};
   std::string authorization{};  // a client's token, passed on; empty: no such header
 };
-struct CallAnswer {
+struct CallResponse {
   int status = kHttpOk;  // HTTP's
   std::string content_type{};
   std::string body{};
 };
 // Called once. An error (Unavailable, DeadlineExceeded) means that no answer arrived; the call may
 // still have been executed.
-using CallDone = absl::AnyInvocable<void(StatusOr<CallAnswer>)>;
+using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 
 // A snapshot's image is an etcd database, which every member takes, or rows, which a member that
 // knows them imports as they arrive.
@@ -112,7 +112,7 @@ class Host {
   // A member of the cluster says that this one was removed from it.
   virtual void OnRemoved(MemberId by) = 0;
   // A call of another member (`from` = kNoMember: it did not say who it is). `done` once, any thread.
-  virtual void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) = 0;
+  virtual void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) = 0;
 };
 
 struct PeerInfo {

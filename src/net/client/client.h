@@ -32,7 +32,7 @@
 namespace mainstay::net {
 
 struct ClientOptions {
-  TlsDialler* tls = nullptr;  // for https; outlives the client
+  TlsDialer* tls = nullptr;  // for https; outlives the client
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);       // of each address
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);  // TLS
   // An unused connection is closed after so long.

@@ -283,7 +283,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const Headers& metadata() const override { return stream_->head().headers; }
   const Peer& peer() const override { return stream_->peer(); }
   Loop& loop() const override { return stream_->loop(); }
-  AnswerMemory& memory() const override { return *stream_; }
+  ResponseMemory& memory() const override { return *stream_; }
   std::optional<MonoTime> deadline() const override { return deadline_; }
   void AddInitialMetadata(std::string_view key, std::string_view value) override {
     initial_.emplace_back(key, value);

@@ -36,7 +36,7 @@ class GrpcCall {
   virtual const Headers& metadata() const = 0;
   virtual const Peer& peer() const = 0;
   virtual Loop& loop() const = 0;
-  virtual AnswerMemory& memory() const = 0;
+  virtual ResponseMemory& memory() const = 0;
   virtual std::optional<MonoTime> deadline() const = 0;
   // Adds to the response's head. Before the first message.
   virtual void AddInitialMetadata(std::string_view key, std::string_view value) = 0;

@@ -70,7 +70,7 @@ struct RequestHead {
 
 using FieldList = std::vector<std::pair<std::string_view, std::string_view>>;
 
-class Stream : public AnswerMemory {
+class Stream : public ResponseMemory {
  public:
   const RequestHead& head() const { return head_; }
   const Peer& peer() const { return *peer_; }

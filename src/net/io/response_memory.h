@@ -1,4 +1,4 @@
-// AnswerMemory: how the producer of an answer keeps within its connection's memory budget.
+// ResponseMemory: how the producer of an answer keeps within its connection's memory budget.
 //
 // Role     Each Stream is one. What is sent counts by itself, and a stream that exceeds the budget
 //          is reset; a producer that asks first waits instead. This base class has no limit.
@@ -12,12 +12,12 @@
 
 namespace mainstay::net {
 
-class AnswerMemory {
+class ResponseMemory {
  public:
   // An answer from memory is usually small, so it may overtake those that wait to be read.
   enum class Source : uint8_t { kMemory, kDisk };
 
-  virtual ~AnswerMemory() = default;
+  virtual ~ResponseMemory() = default;
   // False while the connection has enough answers unsent or being read.
   virtual bool HasRoom(Source) const { return true; }
   // Runs `resume` when there is room, or never if the stream ends first. One waiter per stream.

@@ -1,4 +1,4 @@
-// TLS for listeners (TlsContext) and for outgoing connections (TlsDialler).
+// TLS for listeners (TlsContext) and for outgoing connections (TlsDialer).
 //
 // Role        Makes the SSL object of a connection. Every check of the other end's certificate runs
 //             inside the handshake (base/x509/verify.h), against the files as they are at that moment.
@@ -76,15 +76,15 @@ struct ClientTlsOptions {
 };
 
 // The dialling side; files are read again when they change.
-class TlsDialler {
+class TlsDialer {
  public:
-  virtual ~TlsDialler() = default;
+  virtual ~TlsDialer() = default;
   // A client-side SSL that will check the server's certificate against `host`, which also is the
   // SNI unless it is an address. The caller frees it.
   virtual StatusOr<ssl_st*> NewClient(const std::string& host) = 0;
 };
 
-StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options);
+StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options);
 
 // Checks whether the other end of an established connection is still trusted. Returns the reason
 // why the connection must be closed, or an empty string. Call it from Pollable::OnTick(), with the

@@ -8,7 +8,7 @@
 namespace mainstay::net {
 namespace {
 
-class Dialler : public TlsDialler {
+class Dialler : public TlsDialer {
  public:
   explicit Dialler(const ClientTlsOptions& options)
       : server_name_(options.server_name),
@@ -45,14 +45,14 @@ class Dialler : public TlsDialler {
 
 }  // namespace
 
-StatusOr<std::unique_ptr<TlsDialler>> NewTlsDialler(ClientTlsOptions options) {
+StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options) {
   auto dialler = std::make_unique<Dialler>(options);
   // Named files must be usable from the start. The system's authorities are read at the first dial:
   // most members never need them, and reading them would double a small member's start time.
   if (!options.cert_file.empty() || !options.ca_file.empty()) {
     MS_RETURN_IF_ERROR(dialler->Open());
   }
-  return std::unique_ptr<TlsDialler>(std::move(dialler));
+  return std::unique_ptr<TlsDialer>(std::move(dialler));
 }
 
 }  // namespace mainstay::net

@@ -27,7 +27,7 @@ class TlsMonitor : public Task {
   ~TlsMonitor() override;
 
   // Starts to watch `files`, checks their certificate at once, and registers the mainstay_tls_*
-  // metrics of their role. NewTlsContext() and NewTlsDialler() call it for a TlsWatch.
+  // metrics of their role. NewTlsContext() and NewTlsDialer() call it for a TlsWatch.
   void Add(std::shared_ptr<TlsFactory> files);
   bool empty() const { return watched_.empty(); }
 

@@ -127,12 +127,12 @@ void PutRow(WriteBatch& batch,
 void DeleteRow(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
 // Words that the owner stores with the mark; zeros if the store has none.
-using MarkNotes = std::array<uint64_t, 5>;
-struct AppliedMark {
+using AppliedMetadata = std::array<uint64_t, 5>;
+struct AppliedPosition {
   Index index;
   Term term;
-  MarkNotes notes{};
-  friend bool operator==(const AppliedMark&, const AppliedMark&) = default;
+  AppliedMetadata notes{};
+  friend bool operator==(const AppliedPosition&, const AppliedPosition&) = default;
 };
 
 class Snapshot {
@@ -152,8 +152,8 @@ class Iterator {
   virtual Status status() const = 0;
 };
 
-// What Backend::Reclaim() is to do.
-struct ReclaimJob {
+// What Backend::CollectGarbage() is to do.
+struct GarbageCollectionJob {
   // Only the rows in [lower, upper) refer to records, one each, in the order of their addresses.
   std::string_view lower, upper;
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
@@ -165,7 +165,7 @@ struct ReclaimJob {
 
 // What Backend::CheckFiles() is to do.
 struct CheckJob {
-  // As in ReclaimJob. Only the records that these rows refer to are checked. The bounds must stay
+  // As in GarbageCollectionJob. Only the records that these rows refer to are checked. The bounds must stay
   // valid for as long as the backend exists.
   std::string_view lower, upper;
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
@@ -179,9 +179,9 @@ struct CheckJob {
 class Backend {
  public:
   virtual ~Backend() = default;
-  virtual Status Write(const WriteBatch& batch, AppliedMark mark) = 0;
+  virtual Status Write(const WriteBatch& batch, AppliedPosition mark) = 0;
   // Of the last Write(), or found at open; {0, 0} in a new store.
-  virtual AppliedMark applied() const = 0;
+  virtual AppliedPosition applied() const = 0;
   virtual Index flushed_applied_index() const = 0;
   // Starts a flush of what is in memory; flushed_applied_index() moves when it is done.
   virtual void RequestFlush() = 0;
@@ -230,10 +230,10 @@ class Backend {
 
   // What all files take on disk, and what the records among them take, dead ones included.
   virtual uint64_t FilesBytes() const = 0;
-  virtual uint64_t RecordFilesBytes() const { return 0; }
+  virtual uint64_t ValueLogBytes() const { return 0; }
   // Gives back the space of records that no row refers to. May take long; bg-N. A failure leaves
   // the store usable unless failure() says otherwise.
-  virtual Status Reclaim(const ReclaimJob& job) = 0;
+  virtual Status CollectGarbage(const GarbageCollectionJob& job) = 0;
 };
 
 // All rows of a bucket, in key order: (key, value).
@@ -246,7 +246,7 @@ struct RocksOptions {
   size_t block_cache_bytes = 4 << 20;
   // A flush begins when the rows in memory take this much, or twice as much with their records.
   size_t memtable_bytes = 8 << 20;
-  uint64_t record_file_bytes_min = 64 << 20;
+  uint64_t segment_bytes_min = 64 << 20;
   uint64_t check_at_once_bytes_max = 512 << 20;  // see CheckFiles()
   int open_files_max = 512;
   bool unsafe_no_fsync = false;

@@ -52,13 +52,13 @@ class MemoryIterator : public Iterator {
 // Rows are copied on write while a reader holds them: slow for big stores, simple for tests.
 class Memory : public MemoryBackend {
  public:
-  Memory(std::shared_ptr<const Rows> rows, AppliedMark mark)
+  Memory(std::shared_ptr<const Rows> rows, AppliedPosition mark)
       : rows_(std::make_shared<Rows>(*rows)),
         flushed_(std::move(rows)),
         applied_(mark),
         flushed_mark_(mark) {}
 
-  Status Write(const WriteBatch& batch, AppliedMark mark) override {
+  Status Write(const WriteBatch& batch, AppliedPosition mark) override {
     MS_RETURN_IF_ERROR(batch.status());
     MutexLock lock(mu_);
     MS_CHECK_GE(mark.index, applied_.index);  // I4
@@ -84,7 +84,7 @@ class Memory : public MemoryBackend {
     unflushed_ += batch.bytes();
     return absl::OkStatus();
   }
-  AppliedMark applied() const override {
+  AppliedPosition applied() const override {
     MutexLock lock(mu_);
     return applied_;
   }
@@ -151,7 +151,7 @@ class Memory : public MemoryBackend {
     }
     return absl::OkStatus();
   }
-  Status Reclaim(const ReclaimJob& job) override {
+  Status CollectGarbage(const GarbageCollectionJob& job) override {
     MutexLock lock(mu_);
     std::set<std::string> live;
     for (MemoryIterator row(rows_, job.lower, job.upper); row.Valid(); row.Next()) {
@@ -188,15 +188,15 @@ class Memory : public MemoryBackend {
   mutable Mutex mu_;
   std::shared_ptr<Rows> rows_ ABSL_GUARDED_BY(mu_);
   std::shared_ptr<const Rows> flushed_ ABSL_GUARDED_BY(mu_);
-  AppliedMark applied_ ABSL_GUARDED_BY(mu_);
-  AppliedMark flushed_mark_ ABSL_GUARDED_BY(mu_);
+  AppliedPosition applied_ ABSL_GUARDED_BY(mu_);
+  AppliedPosition flushed_mark_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
 }  // namespace
 
 std::unique_ptr<MemoryBackend> NewMemoryBackend() {
-  return std::make_unique<Memory>(std::make_shared<const Rows>(), AppliedMark{});
+  return std::make_unique<Memory>(std::make_shared<const Rows>(), AppliedPosition{});
 }
 
 }  // namespace mainstay::backend

@@ -99,13 +99,13 @@ constexpr uint64_t kPendingBytesMax = 16 << 20;
 
 // What is written with each batch.
 struct StoredMark {
-  AppliedMark applied;
+  AppliedPosition applied;
   uint64_t records_end = 0;
   uint64_t store_id = 0;
 };
 // Earlier formats end after the term or after the notes.
 constexpr size_t kNotesAt = 16;
-constexpr size_t kRecordsAt = kNotesAt + 8 * std::tuple_size_v<MarkNotes>;
+constexpr size_t kRecordsAt = kNotesAt + 8 * std::tuple_size_v<AppliedMetadata>;
 using MarkBytes = std::array<char, kRecordsAt + 16>;
 
 MarkBytes EncodeMark(const StoredMark& mark) {
@@ -139,7 +139,7 @@ StatusOr<StoredMark> DecodeMark(std::string_view found) {
 Status CheckTablesAreListed(const std::string& dir) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, DataFileSystem().List(dir));
   const auto is_table = [](const std::string& name) {
-    return name.ends_with(".sst") || RecordFile::ParseName(name);
+    return name.ends_with(".sst") || ValueLogSegment::ParseName(name);
   };
   if (std::any_of(names.begin(), names.end(), is_table) &&
       !std::binary_search(names.begin(), names.end(), "CURRENT")) {
@@ -219,18 +219,18 @@ class WarningsOnly : public rocksdb::Logger {
 
 class RocksSnapshot : public Snapshot {
  public:
-  RocksSnapshot(rocksdb::DB* db, const RecordLog& records)
+  RocksSnapshot(rocksdb::DB* db, const ValueLog& records)
       : db_(db), snapshot_(db->GetSnapshot()), records_(records.Pin()) {}
   RocksSnapshot(const RocksSnapshot&) = delete;
   RocksSnapshot& operator=(const RocksSnapshot&) = delete;
   ~RocksSnapshot() override { db_->ReleaseSnapshot(snapshot_); }
   const rocksdb::Snapshot* get() const { return snapshot_; }
-  const RecordLog::Files* records() const { return records_.get(); }
+  const ValueLog::Files* records() const { return records_.get(); }
 
  private:
   rocksdb::DB* db_;
   const rocksdb::Snapshot* snapshot_;
-  const std::shared_ptr<const RecordLog::Files> records_;
+  const std::shared_ptr<const ValueLog::Files> records_;
 };
 
 // Records the first final error: confirmed damage, or a failed write. Thread-safe.
@@ -386,13 +386,13 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return OpenRecords(dir);
   }
 
-  Status Write(const WriteBatch& batch, AppliedMark mark) override {
+  Status Write(const WriteBatch& batch, AppliedPosition mark) override {
     if (write_failure_.ok()) {
       write_failure_ = WriteOnce(batch, mark);
     }
     return write_failure_;
   }
-  Status WriteOnce(const WriteBatch& batch, AppliedMark mark) {
+  Status WriteOnce(const WriteBatch& batch, AppliedPosition mark) {
     if (absl::IsDataLoss(batch.status())) {
       faults_.Record(batch.status());
     }
@@ -440,7 +440,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return absl::OkStatus();
   }
 
-  AppliedMark applied() const override {
+  AppliedPosition applied() const override {
     MutexLock lock(mu_);
     return applied_;
   }
@@ -567,10 +567,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
     uint64_t memory = 0;
     db_->GetIntProperty("rocksdb.total-sst-files-size", &files);
     db_->GetIntProperty("rocksdb.cur-size-all-mem-tables", &memory);
-    return files + memory + RecordFilesBytes();
+    return files + memory + ValueLogBytes();
   }
-  uint64_t RecordFilesBytes() const override { return records_->bytes(); }
-  Status Reclaim(const ReclaimJob& job) override {
+  uint64_t ValueLogBytes() const override { return records_->bytes(); }
+  Status CollectGarbage(const GarbageCollectionJob& job) override {
     const Status reclaimed = ReclaimRecords(job);
     if (absl::IsDataLoss(reclaimed) || absl::IsInternal(reclaimed)) {
       CheckInBackground();
@@ -633,7 +633,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
       MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
     }
     id_ = mark.store_id != 0 ? mark.store_id : SystemRandom().Next64() | 1;
-    records_.emplace(RecordDir{DataFileSystem(), dir, id_}, options_.record_file_bytes_min);
+    records_.emplace(ValueLogDir{DataFileSystem(), dir, id_}, options_.segment_bytes_min);
     MS_RETURN_IF_ERROR(records_->Open(mark.records_end, mark.applied.index));
     records_end_ = mark.records_end;
     MutexLock lock(mu_);
@@ -680,15 +680,15 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   // A record may go only when the removal of its row is durable. Hence the order: where the records
   // end, then the rows, then the flush.
-  Status ReclaimRecords(const ReclaimJob& job) {
+  Status ReclaimRecords(const GarbageCollectionJob& job) {
     MutexLock one_at_a_time(reclaim_mu_);
-    records_->Seal(job.everything ? 0 : options_.record_file_bytes_min / 8);
+    records_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
     MS_RETURN_IF_ERROR(SyncRecords());
     const uint64_t end = records_end();
     const std::unique_ptr<Iterator> rows = NewIterator(nullptr, job.lower, job.upper);
     MS_RETURN_IF_ERROR(Flush());
     YieldWhenPreempted pace;
-    return records_->Reclaim(
+    return records_->CollectGarbage(
         job, *rows, end, flushed_applied_index(), [&](size_t written) -> Status {
           pace.EndStep();
           if (written > 0) {
@@ -780,13 +780,13 @@ class Rocks : public Backend, public rocksdb::EventListener {
   };
   const RocksOptions options_;
   const std::unique_ptr<rocksdb::Env> env_ =
-      rocksdb::NewCompositeEnv(NewEngineFiles([this] { return SyncRecords(); }));
+      rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncRecords(); }));
   std::unique_ptr<rocksdb::DB> db_;
   bool compacts_ = false;  // the writer's
   Status write_failure_;   // the writer's
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
-  std::optional<RecordLog> records_;
+  std::optional<ValueLog> records_;
   std::atomic<uint64_t> records_end_ = 0;  // of the batches whose rows are written too
   std::thread writer_;
   Mutex reclaim_mu_;
@@ -805,7 +805,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   CondVar work_;
   bool records_wait_ ABSL_GUARDED_BY(mu_) = false;
   bool closing_ ABSL_GUARDED_BY(mu_) = false;
-  AppliedMark applied_ ABSL_GUARDED_BY(mu_);
+  AppliedPosition applied_ ABSL_GUARDED_BY(mu_);
   Index flushed_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;
   std::deque<Mark> marks_ ABSL_GUARDED_BY(mu_);

@@ -90,9 +90,9 @@ class TwiceReadFile : public rocksdb::FSSequentialFile {
   uint64_t offset_ = 0;
 };
 
-class EngineFiles : public rocksdb::FileSystemWrapper {
+class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
  public:
-  explicit EngineFiles(std::function<Status()> sync_values)
+  explicit RocksDbFileSystem(std::function<Status()> sync_values)
       : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
@@ -155,8 +155,8 @@ class EngineFiles : public rocksdb::FileSystemWrapper {
 
 }  // namespace
 
-std::shared_ptr<rocksdb::FileSystem> NewEngineFiles(std::function<Status()> sync_values) {
-  return std::make_shared<EngineFiles>(std::move(sync_values));
+std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values) {
+  return std::make_shared<RocksDbFileSystem>(std::move(sync_values));
 }
 
 }  // namespace mainstay::backend

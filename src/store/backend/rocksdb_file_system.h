@@ -19,6 +19,6 @@ namespace mainstay::backend {
 
 // `sync_values` makes the value log durable. RocksDB's threads call it. If it fails, so does the
 // flush or compaction that needed it.
-std::shared_ptr<rocksdb::FileSystem> NewEngineFiles(std::function<Status()> sync_values);
+std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values);
 
 }  // namespace mainstay::backend

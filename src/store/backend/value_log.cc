@@ -12,7 +12,7 @@
 namespace mainstay::backend {
 namespace {
 
-using Files = RecordLog::Files;
+using Files = ValueLog::Files;
 
 constexpr uint64_t kFileBytesMax = 1 << 30;
 constexpr uint64_t kWriteBytes = 1 << 20;
@@ -43,7 +43,7 @@ class BatchRead {
   Status Plan(const Files& files) {
     offsets_.reserve(refs_.size());
     for (const RecordRef& ref : refs_) {
-      const RecordFile* const file = FileOf(files, ref.address)->get();
+      const ValueLogSegment* const file = FileOf(files, ref.address)->get();
       const std::optional<uint64_t> offset = file->OffsetOf({ref.address, ref.end()});
       if (!offset) {
         return NoRecord(ref);
@@ -73,7 +73,7 @@ class BatchRead {
 
  private:
   struct Run {
-    const RecordFile* file;
+    const ValueLogSegment* file;
     uint64_t offset, end;
     size_t records;
     size_t bytes() const { return end - offset; }
@@ -110,7 +110,7 @@ struct FileUse {
 };
 
 // Reads all rows before anything is dropped, so that one which is out of order costs no record.
-Status CountLiveBytes(const ReclaimJob& job,
+Status CountLiveBytes(const GarbageCollectionJob& job,
                       Iterator& rows,
                       std::span<FileUse> files,
                       const Pacer& pacer) {
@@ -136,7 +136,7 @@ Status CountLiveBytes(const ReclaimJob& job,
   return rows.status();
 }
 
-Status AddLiveExtents(const ReclaimJob& job,
+Status AddLiveExtents(const GarbageCollectionJob& job,
                       Iterator& rows,
                       const FileUse& file,
                       std::vector<Extent>* out) {
@@ -160,14 +160,14 @@ Status AddLiveExtents(const ReclaimJob& job,
 
 }  // namespace
 
-Status RecordLog::Open(uint64_t end, Index applied) {
+Status ValueLog::Open(uint64_t end, Index applied) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, dir_.files.List(dir_.path));
   std::vector<Extent> found;
   std::vector<std::string> leftovers;
   for (const std::string& name : names) {
-    if (const std::optional<Extent> named = RecordFile::ParseName(name)) {
+    if (const std::optional<Extent> named = ValueLogSegment::ParseName(name)) {
       found.push_back(*named);
-    } else if (name == RecordFile::kUnfinishedName) {
+    } else if (name == ValueLogSegment::kUnfinishedName) {
       leftovers.push_back(dir_.path + "/" + name);
     }
   }
@@ -178,7 +178,7 @@ Status RecordLog::Open(uint64_t end, Index applied) {
   Files files;
   uint64_t covered = 0;
   for (const Extent& named : found) {
-    auto file = std::make_shared<RecordFile>(dir_, named);
+    auto file = std::make_shared<ValueLogSegment>(dir_, named);
     if (named.end > end) {
       return DataLoss("store: " + file->path() + " is newer than the rows");
     }
@@ -208,7 +208,7 @@ Status RecordLog::Open(uint64_t end, Index applied) {
     MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   }
   if (files.empty() || files.back()->packed()) {
-    files.push_back(std::make_shared<RecordFile>(dir_, Extent{end, 0}));
+    files.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
   }
   MutexLock lock(mu_);
   files_ = std::make_shared<const Files>(std::move(files));
@@ -217,7 +217,7 @@ Status RecordLog::Open(uint64_t end, Index applied) {
   return absl::OkStatus();
 }
 
-Status RecordLog::RemoveCoveredFiles() {
+Status ValueLog::RemoveCoveredFiles() {
   if (covered_paths_.empty()) {
     return absl::OkStatus();
   }
@@ -230,14 +230,14 @@ Status RecordLog::RemoveCoveredFiles() {
 
 // ---- writing
 
-void RecordLog::BeginFile() {
+void ValueLog::BeginFile() {
   auto next = std::make_shared<Files>(*files_);
-  next->push_back(std::make_shared<RecordFile>(dir_, Extent{end_, 0}));
+  next->push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end_, 0}));
   files_ = std::move(next);
   file_bytes_max_ = FileBytesFor(BytesLocked(), file_bytes_min_);
 }
 
-uint64_t RecordLog::Append(std::span<const NewRecord> records) {
+uint64_t ValueLog::Append(std::span<const NewRecord> records) {
   MutexLock lock(mu_);
   for (const NewRecord& record : records) {
     MS_CHECK_EQ(record.address, end_);  // Backend, I5
@@ -250,10 +250,10 @@ uint64_t RecordLog::Append(std::span<const NewRecord> records) {
   return end_ - written_;
 }
 
-Status RecordLog::WritePending() {
+Status ValueLog::WritePending() {
   std::vector<const NewRecord*> piece;  // a deque does not move them
   for (uint64_t wanted = UINT64_MAX; write_failure_.ok();) {
-    std::shared_ptr<RecordFile> file;
+    std::shared_ptr<ValueLogSegment> file;
     {
       MutexLock lock(mu_);
       if (!piece.empty()) {
@@ -283,15 +283,15 @@ Status RecordLog::WritePending() {
   return write_failure_;
 }
 
-Status RecordLog::WriteOut() {
+Status ValueLog::WriteOut() {
   MutexLock lock(write_mu_);
   return WritePending();
 }
 
-Status RecordLog::Sync() {
+Status ValueLog::Sync() {
   MutexLock lock(write_mu_);
   MS_RETURN_IF_ERROR(WritePending());
-  for (const std::shared_ptr<RecordFile>& file : std::exchange(unsynced_, {})) {
+  for (const std::shared_ptr<ValueLogSegment>& file : std::exchange(unsynced_, {})) {
     write_failure_.Update(file->Sync());
   }
   if (std::exchange(dir_unsynced_, false)) {
@@ -302,18 +302,18 @@ Status RecordLog::Sync() {
 
 // ---- reading
 
-std::shared_ptr<const Files> RecordLog::Pin() const {
+std::shared_ptr<const Files> ValueLog::Pin() const {
   MutexLock lock(mu_);
   return files_;
 }
 
-Buffer RecordLog::FindPending(RecordRef ref) const {
+Buffer ValueLog::FindPending(RecordRef ref) const {
   const auto at = std::lower_bound(pending_.begin(), pending_.end(), ref.address,
                                    [](const NewRecord& r, uint64_t a) { return r.address < a; });
   return at != pending_.end() && at->address == ref.address ? at->bytes : Buffer();
 }
 
-Status RecordLog::Read(const Files* pinned,
+Status ValueLog::Read(const Files* pinned,
                        std::span<const RecordRef> refs,
                        RecordVisitor visit) const {
   std::shared_ptr<const Files> newest;
@@ -342,8 +342,8 @@ Status RecordLog::Read(const Files* pinned,
   return absl::OkStatus();
 }
 
-Buffer RecordLog::ReadCached(RecordRef ref) const {
-  std::shared_ptr<const RecordFile> file;
+Buffer ValueLog::ReadCached(RecordRef ref) const {
+  std::shared_ptr<const ValueLogSegment> file;
   {
     MutexLock lock(mu_);
     if (ref.address >= written_) {
@@ -361,7 +361,7 @@ Buffer RecordLog::ReadCached(RecordRef ref) const {
   return std::move(stored).Finish(size).Slice(kRecordHeadBytes, ref.bytes);
 }
 
-uint64_t RecordLog::BytesLocked() const {
+uint64_t ValueLog::BytesLocked() const {
   uint64_t bytes = 0;
   uint64_t end = end_;
   for (auto file = files_->rbegin(); file != files_->rend(); ++file) {
@@ -370,21 +370,21 @@ uint64_t RecordLog::BytesLocked() const {
   return bytes;
 }
 
-uint64_t RecordLog::bytes() const {
+uint64_t ValueLog::bytes() const {
   MutexLock lock(mu_);
   return BytesLocked();
 }
 
 // ---- giving space back
 
-void RecordLog::Seal(uint64_t bytes_min) {
+void ValueLog::Seal(uint64_t bytes_min) {
   MutexLock lock(mu_);
   if (end_ - files_->back()->begin() > bytes_min) {
     BeginFile();
   }
 }
 
-Status RecordLog::Replace(Extent addresses,
+Status ValueLog::Replace(Extent addresses,
                           std::span<const Extent> live,
                           Index flushed,
                           const Pacer& pacer) {
@@ -394,7 +394,7 @@ Status RecordLog::Replace(Extent addresses,
     MS_CHECK_LE(addresses.end, written_);
     old.assign(FileOf(*files_, addresses.begin), FileOf(*files_, addresses.end));
   }
-  const auto packed = std::make_shared<RecordFile>(dir_, addresses);
+  const auto packed = std::make_shared<ValueLogSegment>(dir_, addresses);
   MS_RETURN_IF_ERROR(packed->Pack(old, live, flushed, pacer));
   {
     MutexLock lock(mu_);
@@ -406,7 +406,7 @@ Status RecordLog::Replace(Extent addresses,
     files_ = std::move(next);
   }
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
-  for (const std::shared_ptr<RecordFile>& file : old) {
+  for (const std::shared_ptr<ValueLogSegment>& file : old) {
     if (file->path() != packed->path()) {
       MS_RETURN_IF_ERROR(dir_.files.Remove(file->path()));  // its readers keep it open
     }
@@ -414,8 +414,8 @@ Status RecordLog::Replace(Extent addresses,
   return absl::OkStatus();
 }
 
-Status RecordLog::Reclaim(
-    const ReclaimJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer) {
+Status ValueLog::CollectGarbage(
+    const GarbageCollectionJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer) {
   std::vector<FileUse> files;
   {
     MutexLock lock(mu_);

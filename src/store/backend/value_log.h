@@ -1,11 +1,11 @@
-// RecordLog: all records of a store, in files that are appended to, and packed when much of them is
+// ValueLog: all records of a store, in files that are appended to, and packed when much of them is
 // dead. A record is written once however large the store is, and read with one system call.
 //
 // Role        The owner keeps the rows, and with them the address at which the records end. It calls
 //             Sync() before rows become durable.
 // Invariants  I1 the files cover the addresses from 0 on without gap or overlap; the last is plain.
 //             I2 the records from written_ on are in pending_, those before it in the files.
-// Threads     Append(): one. Reclaim(): one at a time. Everything else: any.
+// Threads     Append(): one. CollectGarbage(): one at a time. Everything else: any.
 // Errors      A failed write or sync is final. DataLoss as value_log_segment.h says, and for a lost file.
 // Limits      A file takes a sixteenth of all, between the given size and 1 GiB: 50 GB are about a
 //             hundred files. All of them are open.
@@ -24,17 +24,17 @@
 
 namespace mainstay::backend {
 
-class RecordLog {
+class ValueLog {
  public:
-  using Files = std::vector<std::shared_ptr<RecordFile>>;
+  using Files = std::vector<std::shared_ptr<ValueLogSegment>>;
 
-  RecordLog(RecordDir dir, uint64_t file_bytes_min)
+  ValueLog(ValueLogDir dir, uint64_t file_bytes_min)
       : dir_(std::move(dir)), file_bytes_min_(file_bytes_min) {}
   // Finds the records before `end`, and removes what a crash left beyond them.
   Status Open(uint64_t end, Index applied);
   // Removes the files that Open() found to be covered by a packed file. A crash during garbage
   // collection leaves such files, but so does a packed file from another copy of the store. So call
-  // this only when the records have been verified, and not at the same time as Reclaim().
+  // this only when the records have been verified, and not at the same time as CollectGarbage().
   Status RemoveCoveredFiles();
 
   // Keeps the records in memory, and returns how many bytes now wait for WriteOut().
@@ -51,12 +51,12 @@ class RecordLog {
   Buffer ReadCached(RecordRef ref) const;
   uint64_t bytes() const;
 
-  // Ends the newest file if it has more than `bytes_min`, so that Reclaim() may pack it.
+  // Ends the newest file if it has more than `bytes_min`, so that CollectGarbage() may pack it.
   void Seal(uint64_t bytes_min = 0);
   // Packs files that end at or before `end`. REQUIRES: `rows` are the job's, and name every live
   // record before `end`; they were durable at index `flushed`.
-  Status Reclaim(
-      const ReclaimJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer);
+  Status CollectGarbage(
+      const GarbageCollectionJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer);
 
  private:
   uint64_t BytesLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -65,7 +65,7 @@ class RecordLog {
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
   Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const Pacer& pacer);
 
-  const RecordDir dir_;
+  const ValueLogDir dir_;
   const uint64_t file_bytes_min_;
   std::vector<std::string> covered_paths_;  // for RemoveCoveredFiles()
 

@@ -24,7 +24,7 @@ std::string NameOf(Extent named) {
 // Serves small reads at ascending offsets from large ones.
 class ReadWindow {
  public:
-  explicit ReadWindow(const RecordFile& file) : file_(file) {}
+  explicit ReadWindow(const ValueLogSegment& file) : file_(file) {}
   // Valid until the next call.
   StatusOr<std::string_view> Read(uint64_t offset, size_t length) {
     if (offset + length > offset_ + bytes_.size()) {
@@ -38,14 +38,14 @@ class ReadWindow {
   }
 
  private:
-  const RecordFile& file_;
+  const ValueLogSegment& file_;
   uint64_t offset_ = 0;
   std::string bytes_;
 };
 
 }  // namespace
 
-std::optional<Extent> RecordFile::ParseName(std::string_view name) {
+std::optional<Extent> ValueLogSegment::ParseName(std::string_view name) {
   Extent out;
   const char* const end = name.data() + name.size();
   const char* const dash = std::from_chars(name.data(), end, out.begin, 16).ptr;
@@ -55,20 +55,20 @@ std::optional<Extent> RecordFile::ParseName(std::string_view name) {
   return NameOf(out) == name ? std::optional(out) : std::nullopt;
 }
 
-RecordFile::RecordFile(const RecordDir& dir, Extent named)
+ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, Extent named)
     : dir_(dir), named_(named), path_(dir.path + "/" + NameOf(named)) {}
 
 // Ties a checksum to its place, so that a whole record in the wrong one is damage too.
-uint32_t RecordFile::Salt(uint64_t address) const {
+uint32_t ValueLogSegment::Salt(uint64_t address) const {
   return static_cast<uint32_t>((address ^ dir_.store_id) * 0x9E3779B97F4A7C15 >> 32);
 }
 
-Status RecordFile::Damaged(std::string_view how) const {
+Status ValueLogSegment::Damaged(std::string_view how) const {
   dir_.files.Evict(path_);  // so that a second read gets the bytes from the disk
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 
-StatusOr<uint64_t> RecordFile::Open(Index applied) {
+StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
       dir_.files.Open(path_, packed() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
@@ -84,7 +84,7 @@ StatusOr<uint64_t> RecordFile::Open(Index applied) {
   return named_.end;
 }
 
-Status RecordFile::LoadTable(uint64_t file_bytes, Index applied) {
+Status ValueLogSegment::LoadTable(uint64_t file_bytes, Index applied) {
   std::string table;
   MS_RETURN_IF_ERROR(
       ReadExactly(file_bytes - std::min(file_bytes, kTableEndBytes), kTableEndBytes, &table));
@@ -109,7 +109,7 @@ Status RecordFile::LoadTable(uint64_t file_bytes, Index applied) {
                                                   flushed.value(), applied.value()));
 }
 
-std::string RecordFile::EncodeTable(Index flushed) const {
+std::string ValueLogSegment::EncodeTable(Index flushed) const {
   std::string out(addresses_.size() * kTableEntryBytes + kTableEndBytes, '\0');
   char* at = out.data();
   for (size_t i = 0; i < addresses_.size(); ++i, at += kTableEntryBytes) {
@@ -122,13 +122,13 @@ std::string RecordFile::EncodeTable(Index flushed) const {
   return out;
 }
 
-Status RecordFile::CutAt(uint64_t address) {
+Status ValueLogSegment::CutAt(uint64_t address) {
   MS_CHECK(!packed() && address >= begin());
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
   return Sync();  // or else the old end might come back, over the addresses of the next file
 }
 
-Status RecordFile::Append(std::span<const NewRecord* const> records, std::string* scratch) {
+Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::string* scratch) {
   MS_CHECK(!packed() && records.front()->address >= begin());
   if (file_ == nullptr) {
     MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path_, OpenMode::kCreate));
@@ -144,7 +144,7 @@ Status RecordFile::Append(std::span<const NewRecord* const> records, std::string
 }
 
 // Records are copied with their heads, so that Pack() can verify the copy.
-Status RecordFile::Copy(std::span<const std::shared_ptr<RecordFile>> sources,
+Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         File& to,
                         const Pacer& pacer) {
@@ -182,7 +182,7 @@ Status RecordFile::Copy(std::span<const std::shared_ptr<RecordFile>> sources,
   return piece.empty() ? absl::OkStatus() : to.WriteAt(written, piece);
 }
 
-Status RecordFile::Pack(std::span<const std::shared_ptr<RecordFile>> sources,
+Status ValueLogSegment::Pack(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         Index flushed,
                         const Pacer& pacer) {
@@ -206,7 +206,7 @@ Status RecordFile::Pack(std::span<const std::shared_ptr<RecordFile>> sources,
   return made;
 }
 
-std::optional<uint64_t> RecordFile::OffsetOf(Extent extent) const {
+std::optional<uint64_t> ValueLogSegment::OffsetOf(Extent extent) const {
   if (!packed()) {
     return extent.begin - begin();
   }
@@ -219,7 +219,7 @@ std::optional<uint64_t> RecordFile::OffsetOf(Extent extent) const {
   return offset + extent.bytes() <= offsets_[after] ? std::optional(offset) : std::nullopt;
 }
 
-Status RecordFile::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
+Status ValueLogSegment::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
   if (const Status read = file_->ReadAt(offset, length, out); !read.ok()) {
     return Internal(
         fmt::format("store: {} cannot be read at offset {}: {}", path_, offset, Message(read)));
@@ -228,7 +228,7 @@ Status RecordFile::ReadExactly(uint64_t offset, size_t length, std::string* out)
                                : Damaged(fmt::format("ends before offset {}", offset + length));
 }
 
-Status RecordFile::Verify(RecordRef ref, const char* stored) const {
+Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {
   const uint32_t crc = Crc32c({stored + kRecordHeadBytes, ref.bytes});
   const bool intact = LoadLE<uint32_t>(stored) == ref.bytes &&
                       LoadLE<uint32_t>(stored + 4) == (crc ^ Salt(ref.address));
@@ -242,7 +242,7 @@ Status RecordFile::Verify(RecordRef ref, const char* stored) const {
                         : fmt::format("does not fit its checksum at offset {}", offset));
 }
 
-Status RecordFile::VerifyPacked(const Pacer& pacer) const {
+Status ValueLogSegment::VerifyPacked(const Pacer& pacer) const {
   const uint64_t bytes = offsets_.back();
   ReadWindow window(*this);
   size_t extent = 0;

@@ -1,4 +1,4 @@
-// RecordFile: the records of one stretch of addresses. A plain file holds all of them, each at its
+// ValueLogSegment: the records of one stretch of addresses. A plain file holds all of them, each at its
 // address less the file's first. A packed file holds some, and a table that says where.
 //
 // Threads  Append(), Sync(): one at a time. What is const: any, for records that were appended.
@@ -30,20 +30,20 @@ struct Extent {
 // Is told the size of each piece of long work that is done. It may sleep; an error ends the work.
 using Pacer = std::function<Status(size_t bytes)>;
 
-struct RecordDir {
+struct ValueLogDir {
   FileSystem& files;
   std::string path;
   uint64_t store_id = 0;  // is part of every checksum, so another store's file fails them
 };
 
-class RecordFile {
+class ValueLogSegment {
  public:
   // What a name stands for; `end` is 0 for a plain file. Nullopt: it is not a record file's.
   static std::optional<Extent> ParseName(std::string_view name);
   static constexpr char kUnfinishedName[] = "packing.tmp";
 
   // Does not touch the disk. `dir` outlives this.
-  RecordFile(const RecordDir& dir, Extent named);
+  ValueLogSegment(const ValueLogDir& dir, Extent named);
   // Opens a file that exists, and returns where its addresses end. `applied`: the index that the
   // store is at. A packed file is refused if it was made for a later state.
   StatusOr<uint64_t> Open(Index applied);
@@ -55,7 +55,7 @@ class RecordFile {
   // Makes this packed file of the `live` extents of `sources`; each lies in one of them. It replaces
   // a file of the same name, and is durable once the directory is synced. `flushed`: an index from
   // which on the store refers to no other record of the sources.
-  Status Pack(std::span<const std::shared_ptr<RecordFile>> sources,
+  Status Pack(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               Index flushed,
               const Pacer& pacer);
@@ -79,12 +79,12 @@ class RecordFile {
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);
   std::string EncodeTable(Index flushed) const;
-  Status Copy(std::span<const std::shared_ptr<RecordFile>> sources,
+  Status Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               File& to,
               const Pacer& pacer);
 
-  const RecordDir& dir_;
+  const ValueLogDir& dir_;
   const Extent named_;
   const std::string path_;
   std::unique_ptr<File> file_;

@@ -150,7 +150,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
 }
 
 Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled) {
-  return backend.Reclaim(
+  return backend.CollectGarbage(
       {kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, everything, canceled});
 }
 

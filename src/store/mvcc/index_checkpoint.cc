@@ -159,9 +159,9 @@ class BlockWriter {
 };
 
 // Decodes the blocks of a file; as many threads as there are may Run() at a time.
-class SavedIndexLoader {
+class IndexCheckpointLoader {
  public:
-  SavedIndexLoader(const File& file, uint64_t file_bytes, std::string_view content)
+  IndexCheckpointLoader(const File& file, uint64_t file_bytes, std::string_view content)
       : file_(file), file_bytes_(file_bytes), content_(content) {}
   // Takes one block after the other until there are no more.
   void Run() {
@@ -331,7 +331,7 @@ StatusOr<LoadedIndex> ReadIndex(FileSystem& files,
                                 uint64_t checkpoint_id) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
-  SavedIndexLoader loader(*file, bytes, CheckpointName(checkpoint_id));
+  IndexCheckpointLoader loader(*file, bytes, CheckpointName(checkpoint_id));
   RunOnThreads(LoadingThreads(), [&] { loader.Run(); });
   return loader.Finish();
 }

@@ -148,7 +148,7 @@ Status Store::SaveIndex(const std::function<bool()>& go_on) const {
   return status;
 }
 
-Status Store::Impl::UseSavedIndex(IndexPlace* from) {
+Status Store::Impl::UseIndexCheckpoint(IndexPlace* from) {
   MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.saved_index));
   const IndexPlace& place = loaded.place;
   if (place.records_end > totals.next_address || place.removals_from < first_removal ||
@@ -227,7 +227,7 @@ Status Store::Impl::LoadIndex() {
   IndexPlace from{.removals_from = totals.next_removal};
   if (const IndexFile& saved = options.saved_index;
       saved.files != nullptr && saved.files->Exists(saved.path)) {
-    if (const Status used = UseSavedIndex(&from); !used.ok()) {
+    if (const Status used = UseIndexCheckpoint(&from); !used.ok()) {
       MS_LOG(kWarn, "the saved key index is of no use; reading all rows instead")
           .Str("path", saved.path)
           .Error(Message(used));

@@ -240,7 +240,7 @@ struct WriteContext {
   std::vector<LeaseChange>& lease_changes;
 };
 
-// Gives back the space of what compactions have removed: backend::Backend::Reclaim().
+// Gives back the space of what compactions have removed: backend::Backend::CollectGarbage().
 Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled);
 
 // Where the key index is saved for the next start.

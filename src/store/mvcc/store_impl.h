@@ -51,7 +51,7 @@ struct Store::Impl {
 
   // open.cc
   Status LoadIndex();
-  Status UseSavedIndex(IndexPlace* from);
+  Status UseIndexCheckpoint(IndexPlace* from);
   Status ReplayRemovals(uint64_t from);
   Status ReplayRevisions(const IndexPlace& from);
 

@@ -166,7 +166,7 @@ class Importer {
     return absl::OkStatus();
   }
 
-  Status Write(backend::AppliedMark mark) {
+  Status Write(backend::AppliedPosition mark) {
     MS_RETURN_IF_ERROR(to_.Write(batch_, mark));
     batch_.Clear();
     if (options_.progress) {

@@ -30,7 +30,7 @@ namespace mainstay::snapshot {
 
 struct ImportOptions {
   // Where the log stands; nullopt: as the image's bucket `meta` says.
-  std::optional<backend::AppliedMark> mark = std::nullopt;
+  std::optional<backend::AppliedPosition> mark = std::nullopt;
   DigestCheck digest = DigestCheck::kIfPresent;
   // False: members, removed members and the Raft configuration are left out.
   bool with_membership = true;
@@ -50,8 +50,8 @@ struct ImportOptions {
 };
 
 struct Imported {
-  backend::AppliedMark mark;
-  backend::AppliedMark image_mark;  // as the image says; of nothing where it does not
+  backend::AppliedPosition mark;
+  backend::AppliedPosition image_mark;  // as the image says; of nothing where it does not
   int64_t image_revision = 0;       // before a bump
   int64_t revision = 0;
   int64_t compact_revision = -1;

@@ -76,11 +76,11 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
 
 }  // namespace
 
-StatusOr<ImageStatus> ReadImageStatus(FileSystem& files, const std::string& path) {
+StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   MS_RETURN_IF_ERROR(CheckDigest(*file, DigestCheck::kIfPresent));
-  ImageStatus out;
+  SnapshotFileStatus out;
   std::unordered_set<std::string> alive;
   MS_RETURN_IF_ERROR(reader.Walk(
       [&](std::string_view bucket) {

@@ -15,7 +15,7 @@
 
 namespace mainstay::snapshot {
 
-struct ImageStatus {
+struct SnapshotFileStatus {
   uint32_t hash = 0;       // of all buckets' names, keys and values
   int64_t revision = 0;    // of the last record
   int64_t total_keys = 0;  // user keys that are alive at the end
@@ -23,7 +23,7 @@ struct ImageStatus {
   std::string version;  // of the storage schema; empty before etcd 3.6
 };
 // Checks every page, and the digest behind the image if there is one.
-StatusOr<ImageStatus> ReadImageStatus(FileSystem& files, const std::string& path);
+StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std::string& path);
 
 struct ImageHash {
   uint32_t hash = 0;

@@ -7,12 +7,12 @@
 
 namespace mainstay::wal {
 
-void Places::BeginSegment(uint64_t sequence, std::string name) {
+void EntryOffsets::BeginSegment(uint64_t sequence, std::string name) {
   MutexLock lock(mu_);
   segments_.push_back({sequence, std::move(name)});
 }
 
-void Places::Record(Index index, uint64_t offset, uint32_t crc) {
+void EntryOffsets::Record(Index index, uint64_t offset, uint32_t crc) {
   MutexLock lock(mu_);
   const bool follows = index == last_.Next();
   if (!follows) {
@@ -30,7 +30,7 @@ void Places::Record(Index index, uint64_t offset, uint32_t crc) {
   }
 }
 
-void Places::Release(uint64_t sequence) {
+void EntryOffsets::Release(uint64_t sequence) {
   MutexLock lock(mu_);
   while (!marks_.empty() && marks_.front().sequence < sequence) {
     marks_.pop_front();
@@ -40,14 +40,14 @@ void Places::Release(uint64_t sequence) {
   }
 }
 
-void Places::Clear() {
+void EntryOffsets::Clear() {
   MutexLock lock(mu_);
   marks_.clear();
   segments_.clear();
   last_ = Index(0);
 }
 
-std::optional<Places::Run> Places::Find(Index index) const {
+std::optional<EntryOffsets::Run> EntryOffsets::Find(Index index) const {
   MutexLock lock(mu_);
   if (index > last_) {
     return std::nullopt;

@@ -17,7 +17,7 @@
 
 namespace mainstay::wal {
 
-class Places {
+class EntryOffsets {
  public:
   static constexpr uint64_t kRunBytes = 128 << 10;
 

@@ -7,7 +7,7 @@
 namespace mainstay::wal {
 namespace {
 
-constexpr size_t kReadAheadBytes = Places::kRunBytes + (64 << 10);
+constexpr size_t kReadAheadBytes = EntryOffsets::kRunBytes + (64 << 10);
 static_assert(kReadAheadBytes % kSectorBytes == 0);
 
 }  // namespace

@@ -412,7 +412,7 @@ class Recovery {
   std::vector<Segment> segments_;
   std::optional<SyncMark> mark_;
   Replay replay_;
-  std::unique_ptr<Places> places_ = std::make_unique<Places>();
+  std::unique_ptr<EntryOffsets> places_ = std::make_unique<EntryOffsets>();
   std::string damage_;
   // How far the log has been read.
   std::string path_;

@@ -154,7 +154,7 @@ class Writer {
   Index last_;
   raft::HardState state_;
   Status failed_;
-  std::unique_ptr<Places> places_;
+  std::unique_ptr<EntryOffsets> places_;
 
   mutable Mutex mu_;
   // The spare file, next.tmp. Only kNone lets PrepareNext() touch it; a new segment ends kBlocked.

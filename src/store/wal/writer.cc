@@ -34,7 +34,7 @@ Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions op
       dir_(std::move(dir)),
       metadata_(metadata),
       options_(std::move(options)),
-      places_(std::make_unique<Places>()) {}
+      places_(std::make_unique<EntryOffsets>()) {}
 
 Writer::~Writer() = default;
 

@@ -46,7 +46,7 @@ void Fuzz(std::string bytes, bool make_meta) {
   }
   sim::Disk disk;
   disk.SetContent(kPath, std::move(bytes));
-  const auto status = ReadImageStatus(disk, kPath);
+  const auto status = ReadSnapshotFileStatus(disk, kPath);
   MS_CHECK(status.ok() || !status.status().message().empty());
   const auto hash = ReadImageHash(disk, kPath, 0);
   MS_CHECK(hash.ok() || !hash.status().message().empty());

@@ -84,7 +84,7 @@ Status ChangeValues(const std::string& dir, const std::string& key, int64_t revi
   if (!changed) {
     return NotFound("the store has no such value");
   }
-  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(dir + server::kSavedIndexFile));
+  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(dir + server::kIndexCheckpointFile));
   return store->Flush();
 }
 

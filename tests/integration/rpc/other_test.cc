@@ -135,7 +135,7 @@ class UpkeepTest : public RpcTest {
 
 // Lists used to wait behind hashes, snapshots and defragmentation: 0.6 s on a store of 1.7 GB.
 TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
-  std::latch all_busy(TestMember::kUpkeepThreads);
+  std::latch all_busy(TestMember::kMaintenanceThreads);
   std::latch answered(1);
   open_ = [&](const Wanted&) {
     all_busy.count_down();
@@ -146,7 +146,7 @@ TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
     Put(key, std::string(1 << 20, 'v'));
   }
   std::vector<std::thread> snapshots;
-  for (int i = 0; i < TestMember::kUpkeepThreads; ++i) {
+  for (int i = 0; i < TestMember::kMaintenanceThreads; ++i) {
     snapshots.emplace_back([&] {
       grpc::ClientContext context;
       pb::SnapshotResponse response;

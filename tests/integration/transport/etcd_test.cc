@@ -131,7 +131,7 @@ class EtcdTest : public ::testing::Test {
     network_ = *std::move(made);
     host_->network = network_.get();
     host_->answer = [](const Call&) {
-      return CallAnswer{
+      return CallResponse{
           .content_type = "application/json",
           .body = R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})"};
     };
@@ -224,10 +224,10 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
   ASSERT_TRUE(members.ok()) << members.status();
   EXPECT_EQ(members->cluster, cluster_);
   EXPECT_NE(members->answer.body.find(our_url_), std::string::npos);
-  std::promise<StatusOr<CallAnswer>> version;
+  std::promise<StatusOr<CallResponse>> version;
   network_->Ask(etcds_, {.path = "/version"}, seconds(10),
-                [&](StatusOr<CallAnswer> answer) { version.set_value(std::move(answer)); });
-  const StatusOr<CallAnswer> said = version.get_future().get();
+                [&](StatusOr<CallResponse> answer) { version.set_value(std::move(answer)); });
+  const StatusOr<CallResponse> said = version.get_future().get();
   ASSERT_TRUE(said.ok()) << said.status();
   EXPECT_NE(said->body.find("\"etcdserver\":\"3.7."), std::string::npos) << said->body;
 

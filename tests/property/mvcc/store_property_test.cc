@@ -406,7 +406,7 @@ class Pair {
       return;
     }
     auto opened = backend::OpenRocks(dir_ + "/store",
-                                     {.memtable_bytes = 1 << 20, .record_file_bytes_min = 600});
+                                     {.memtable_bytes = 1 << 20, .segment_bytes_min = 600});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     backend_ = *std::move(opened);
   }
@@ -568,7 +568,7 @@ class Pair {
     for (const TwinRow& row : rows) {
       bytes += backend::kRecordHeadBytes + EncodeTwin(row.kv, row.tombstone).size();
     }
-    ASSERT_EQ(backend_->RecordFilesBytes(), engine_ == Engine::kRocks ? bytes : 0);
+    ASSERT_EQ(backend_->ValueLogBytes(), engine_ == Engine::kRocks ? bytes : 0);
   }
 
   void FinishCompaction() {

@@ -82,7 +82,7 @@ class RoundTrip {
     ASSERT_TRUE(ExportImage(store_->View(), rows, *disk_, kPath).ok());
     const int64_t revision = store_->revision();
     Import();
-    EXPECT_EQ(imported_.mark, (backend::AppliedMark{Index(256), Term(5)}));
+    EXPECT_EQ(imported_.mark, (backend::AppliedPosition{Index(256), Term(5)}));
     EXPECT_EQ(imported_.revision, std::max(revision, int64_t{1}));
     EXPECT_EQ(imported_.compact_revision, twin_.compacted());
     EXPECT_EQ(imported_.storage_version, "3.7.0");

@@ -125,7 +125,7 @@ class TestNet {
     transport::CallDone done;
     bool asked = false;
   };
-  void Settle(uint64_t number, StatusOr<transport::CallAnswer> answer) {
+  void Settle(uint64_t number, StatusOr<transport::CallResponse> answer) {
     if (auto open = calls_.extract(number)) {
       open.mapped().done(std::move(answer));
     }
@@ -154,7 +154,7 @@ class TestNet {
       if (answering.contains(call.to) && Up(call.from, call.to)) {
         links_[call.to]->host_->OnCall(
             call.from, call.call,
-            [this, number](transport::CallAnswer answer) { Settle(number, std::move(answer)); });
+            [this, number](transport::CallResponse answer) { Settle(number, std::move(answer)); });
       } else {
         Settle(number, Unavailable("nobody answers here"));
       }

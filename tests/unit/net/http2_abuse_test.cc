@@ -483,8 +483,8 @@ TEST_F(Http2AbuseTest, M20ReadsWaitForRoomButNotWithoutLimit) {
   AnswerUnread(1, 40);
   Send(Headers(3));
   Stream& next = *silent.streams.back();
-  EXPECT_TRUE(next.HasRoom(AnswerMemory::Source::kMemory));
-  ASSERT_FALSE(next.HasRoom(AnswerMemory::Source::kDisk));
+  EXPECT_TRUE(next.HasRoom(ResponseMemory::Source::kMemory));
+  ASSERT_FALSE(next.HasRoom(ResponseMemory::Source::kDisk));
   bool resumed = false;
   next.WhenRoom([&] { resumed = true; });
   Tick(seconds(1));

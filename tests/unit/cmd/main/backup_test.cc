@@ -309,7 +309,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
     return label;
   }
   // Returns whether the member is on duty.
-  bool Round(Duty& duty, uint64_t member, bool offered = false) {
+  bool Round(BackupLease& duty, uint64_t member, bool offered = false) {
     now_ += 2s;
     EXPECT_EQ(duty.Read(), Status());
     EXPECT_EQ(duty.Write({MemberId(member), offered}, [](const LogPoint&) { return true; }),
@@ -319,7 +319,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
 
   MonoTime now_{0};
   const std::string dir_ = NewDir();
-  const Packer packer_ = *Packer::Load(dir_ + "/key");
+  const FrameCodec packer_ = *FrameCodec::Load(dir_ + "/key");
   const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, absl::OkStatus);
   Archive archive_{*target_, packer_, {ClusterId(1)}};
 };
@@ -331,7 +331,7 @@ TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
   EXPECT_EQ((*packer_.Verify("n", document))["a"].Signed(), 1);
   EXPECT_NE(frame, packer_.Pack("n", 1, "content"));
   std::vector<std::string> forged = {
-      Packer().Pack("n", 1, "content"),  Packer().Sign("n", "{}"),
+      FrameCodec().Pack("n", 1, "content"),  FrameCodec().Sign("n", "{}"),
       packer_.Pack("m", 1, "content"),   packer_.Pack("n", 2, "content"),
       packer_.Pack("n", 1, "too large"), packer_.Sign("m", "{}")};
   for (const std::string& whole : {frame, document}) {
@@ -351,7 +351,7 @@ TEST_F(BackupArchiveTest, ForgedBackupsDoNotPushOutGoodOnes) {
   std::vector<Label> kept = {AddBackup(2, 2h), AddBackup(3, 3h)};
   for (uint64_t index = 4; index < 8; ++index) {
     kept.push_back({1, index, 9h, 1});
-    ASSERT_EQ(Archive(*target_, Packer(), {ClusterId(1)}).WriteManifest({.label = kept.back()}),
+    ASSERT_EQ(Archive(*target_, FrameCodec(), {ClusterId(1)}).WriteManifest({.label = kept.back()}),
               Status());
   }
   const Retention retention = *ParseRetention("1h", "0");
@@ -423,7 +423,7 @@ TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
   AddBackup(1, 1h);
   int files = 0;
   const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
-    Duty duty(archive_, *this, 1s);
+    BackupLease duty(archive_, *this, 1s);
     EXPECT_EQ(duty.Read(), Status());
     EXPECT_EQ(duty.Write({.point = {index}, .revision = revision, .log_every = log_every},
                          [](const LogPoint&) { return true; }),
@@ -497,7 +497,7 @@ class BackupMemberTest : public BackupArchiveTest {
   }
 
   FakeMember member_;
-  LogShipper shipper_{archive_, member_};
+  WalArchiver shipper_{archive_, member_};
   bool waited_ = false;
 };
 
@@ -540,7 +540,7 @@ TEST_F(BackupMemberTest, AFailedReadOfTheWalLeavesNoGap) {
 
 TEST_F(BackupMemberTest, AnEmptyListingDoesNotOverruleTheLease) {
   Archive empty(*target_, packer_, {ClusterId(2)});
-  LogShipper shipper(empty, member_);
+  WalArchiver shipper(empty, member_);
   EXPECT_FALSE(shipper.Resume(Head(), {3, 4}, false)->ready);
   EXPECT_TRUE(shipper.Resume(Head(), {3, 4}, true)->ready);
   EXPECT_EQ(shipper.series(), 4u);
@@ -553,7 +553,7 @@ TEST_F(BackupMemberTest, AVeryLargeLastEntryLeavesNoGap) {
 }
 
 TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLeaveAGap) {
-  Duty leader(archive_, *this, 4s), behind(archive_, *this, 4s);
+  BackupLease leader(archive_, *this, 4s), behind(archive_, *this, 4s);
   const auto round_behind = [&] {
     EXPECT_EQ(behind.Read(), Status());
     EXPECT_EQ(behind.Write({.member = MemberId(2), .offered = true, .gap = true},
@@ -595,7 +595,7 @@ TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
 }
 
 TEST_F(BackupArchiveTest, DutyMovesOnlyWhenItIsOfferedOrLapses) {
-  Duty a(archive_, *this, 4s), b(archive_, *this, 4s);
+  BackupLease a(archive_, *this, 4s), b(archive_, *this, 4s);
   EXPECT_FALSE(Round(a, 1));  // a claim is not yet the duty
   for (int i = 0; i < 10; ++i) {
     EXPECT_TRUE(Round(a, 1));

@@ -41,12 +41,12 @@ class FirstBootTest : public ::testing::Test {
   Status Boot() {
     options_ = {};
     const Ask ask = [this](const std::string& url, const transport::Call& call,
-                           std::chrono::nanoseconds) -> StatusOr<transport::UrlAnswer> {
+                           std::chrono::nanoseconds) -> StatusOr<transport::UrlResponse> {
       const auto at = answers_.find(url + call.path);
       if (at == answers_.end()) {
         return Unavailable("dial tcp: connect: connection refused");
       }
-      return transport::UrlAnswer{{200, "application/json", at->second}, cluster_};
+      return transport::UrlResponse{{200, "application/json", at->second}, cluster_};
     };
     const Ask discovery = [this](const std::string& url, const transport::Call& call,
                                  std::chrono::nanoseconds) { return Registry(url, call); };
@@ -61,7 +61,7 @@ class FirstBootTest : public ::testing::Test {
   std::string Refusal() { return std::string(Message(Boot())); }
 
   // The JSON gateway of a discovery cluster that holds registry_.
-  StatusOr<transport::UrlAnswer> Registry(const std::string& url, const transport::Call& call) {
+  StatusOr<transport::UrlResponse> Registry(const std::string& url, const transport::Call& call) {
     EXPECT_EQ(url, "http://10.9.9.9:2379");
     EXPECT_EQ(call.method, "POST");
     if (registry_down_ > 0) {
@@ -72,7 +72,7 @@ class FirstBootTest : public ::testing::Test {
       etcdserverpb::PutRequest put;
       EXPECT_TRUE(put.ParseFromString(*http::JsonToBytes("etcdserverpb.PutRequest", call.body)));
       Register(put.key(), put.value());
-      return transport::UrlAnswer{{200, "application/json", "{}"}, {}};
+      return transport::UrlResponse{{200, "application/json", "{}"}, {}};
     }
     EXPECT_EQ(call.path, "/v3/kv/range");
     etcdserverpb::RangeRequest range;
@@ -84,7 +84,7 @@ class FirstBootTest : public ::testing::Test {
         *found.add_kvs() = kv;
       }
     }
-    return transport::UrlAnswer{
+    return transport::UrlResponse{
         {200, "application/json",
          *http::BytesToJson("etcdserverpb.RangeResponse", found.SerializeAsString())},
         {}};

@@ -143,7 +143,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   Apply(never_stopped, 0, 5000);
   Apply(before, 0, 4500);
   // A crash: the store stands at 4500, and the log is replayed from there.
-  StateHash after(backend::AppliedMark{Index(4500), Term(1), before.notes()});
+  StateHash after(backend::AppliedPosition{Index(4500), Term(1), before.notes()});
   Apply(after, 4500, 5000);
   EXPECT_EQ(after.notes(), never_stopped.notes());
   const HashReport reports[] = {Report(1, never_stopped), Report(2, after),
@@ -155,7 +155,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   backend::WriteBatch batch;
   PutRows(batch, 4501, "another key");
   wrong.Add({Term(1), Index(4501)}, batch, 0);
-  StateHash restarted(backend::AppliedMark{Index(4501), Term(1), wrong.notes()});
+  StateHash restarted(backend::AppliedPosition{Index(4501), Term(1), wrong.notes()});
   Apply(restarted, 4501, 5000);
   const HashReport found[] = {Report(1, never_stopped), Report(2, restarted),
                               Report(3, never_stopped)};
@@ -167,7 +167,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
 
 // A store that came as a snapshot, from an etcd or from a version that kept no sum.
 TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
-  StateHash old, fresh(backend::AppliedMark{Index(777), Term(1)});
+  StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);
   Apply(fresh, 777, 900);
   EXPECT_NE(old.notes(), fresh.notes());
@@ -256,7 +256,7 @@ TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
   const HashReport reports[] = {Report(1, a), Report(2, b)};
   EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
   // Nor after a restart.
-  const StateHash again(backend::AppliedMark{Index(120), Term(1), b.notes()});
+  const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.notes()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
   EXPECT_EQ(JudgeHashes(later, 2).kind, Kind::kSame);
 }

@@ -44,7 +44,7 @@ class FakePeers : public transport::Peers {
       done(Unavailable("connection refused"));
       return;
     }
-    transport::CallAnswer answer{peer.status, "application/json", peer.body};
+    transport::CallResponse answer{peer.status, "application/json", peer.body};
     if (peer.body.empty()) {
       answer.body = "{\"header\":{\"cluster_id\":9,\"member_id\":2,\"revision\":" +
                     std::to_string(peer.revision) +
@@ -104,7 +104,7 @@ class CorruptionMonitorTest : public ::testing::Test {
   SharedState shared_;
   membership::Cluster cluster_{{}};
   FakePeers peers_;
-  HashAnswer own_{Error::kOk, {77, 5, 20}, 20};
+  PeerHashResponse own_{Error::kOk, {77, 5, 20}, 20};
   std::chrono::nanoseconds own_takes_{0};
   std::vector<ReadView::KvHash> compactions_;
   std::vector<MemberId> alarms_;

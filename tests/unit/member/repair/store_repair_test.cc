@@ -220,7 +220,7 @@ TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
   call.body = EncodeStoreRequest({Id(asker), Index(0)});
   int status = 0;
   nodes_[asker]->links->Ask(Id(bad), call, seconds(1),
-                            [&](const StatusOr<transport::CallAnswer>& answer) {
+                            [&](const StatusOr<transport::CallResponse>& answer) {
                               status = answer.ok() ? answer->status : -1;
                             });
   Pass(seconds(1));

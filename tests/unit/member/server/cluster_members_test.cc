@@ -374,10 +374,10 @@ TEST_F(ClusterMembersTest, AlarmsLeaveWithTheirMember) {
 
 class PeerCallsTest : public ClusterMembersTest {
  protected:
-  transport::CallAnswer Call(int i, transport::Call call) {
-    std::optional<transport::CallAnswer> answer;
+  transport::CallResponse Call(int i, transport::Call call) {
+    std::optional<transport::CallResponse> answer;
     PeerCalls(static_cast<Member&>(At(i)))
-        .Answer(raft::kNoMember, call, [&](transport::CallAnswer a) { answer = std::move(a); });
+        .Answer(raft::kNoMember, call, [&](transport::CallResponse a) { answer = std::move(a); });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return answer.has_value(); }));
     return *std::move(answer);
   }
@@ -434,7 +434,7 @@ TEST_F(PeerCallsTest, AnswersAreEtcds) {
   };
   for (const Row& row : rows) {
     SCOPED_TRACE(row.call.method + " " + row.call.path + " " + row.call.body.substr(0, 20));
-    const transport::CallAnswer answer = Call(1, row.call);
+    const transport::CallResponse answer = Call(1, row.call);
     EXPECT_EQ(answer.status, row.status);
     EXPECT_EQ(answer.content_type, row.type);
     EXPECT_EQ(answer.body, row.body);

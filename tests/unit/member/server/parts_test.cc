@@ -62,7 +62,7 @@ class InterruptedBackend : public testing::FileBackend {
  public:
   explicit InterruptedBackend(std::function<void()> meanwhile)
       : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
-  Status Reclaim(const backend::ReclaimJob& job) override {
+  Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     meanwhile_();
     told_to_end = *job.canceled;
     return told_to_end ? absl::CancelledError() : absl::OkStatus();
@@ -234,7 +234,7 @@ TEST_F(PartsTest, LogIsReleasedBelowTheFlushAndNotWhereAFollowerNeedsIt) {
   options_.snapshot_catchup_entries = 10;
   Index released;
   std::optional<Index> held = Index(50);
-  StoreUpkeep upkeep(
+  FlushScheduler upkeep(
       {options_, shared_, stores_,
        [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; }, [&] { return held; },
        [&](Index index) { released = index; }, [] { return uint64_t{0}; }, [] { return Index(0); }},
@@ -256,7 +256,7 @@ TEST_F(PartsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   options_.snapshot_catchup_entries = 10;
   Index released;
   uint64_t applied = 0;
-  StoreUpkeep upkeep({options_, shared_, stores_,
+  FlushScheduler upkeep({options_, shared_, stores_,
                       [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
                       [] { return std::nullopt; }, [&](Index index) { released = index; },
                       [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},

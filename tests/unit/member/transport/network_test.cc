@@ -190,17 +190,17 @@ TEST(NetworkTest, AnUnknownSenderIsAnswered) {
 TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
   Node a(1), b(2);
   a.host->answer = [](const Call& call) {
-    return CallAnswer{.status = 200, .content_type = "text/x", .body = call.path + call.body};
+    return CallResponse{.status = 200, .content_type = "text/x", .body = call.path + call.body};
   };
   StartAll({&a, &b});
   const auto ask = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
-    auto promise = std::make_shared<std::promise<StatusOr<CallAnswer>>>();
-    from.network->Ask(to, std::move(call), timeout, [promise](StatusOr<CallAnswer> answer) {
+    auto promise = std::make_shared<std::promise<StatusOr<CallResponse>>>();
+    from.network->Ask(to, std::move(call), timeout, [promise](StatusOr<CallResponse> answer) {
       promise->set_value(std::move(answer));
     });
     return promise->get_future();
   };
-  const StatusOr<CallAnswer> echo =
+  const StatusOr<CallResponse> echo =
       ask(b, a.id, {.method = "POST", .path = "/leases", .body = "xyz"}, seconds(20)).get();
   ASSERT_TRUE(echo.ok()) << echo.status();
   EXPECT_EQ(echo->body, "/leasesxyz");

@@ -63,7 +63,7 @@ class RecordingHost : public Host {
   void OnConnected(MemberId peer) override { Event(peer, "connected"); }
   void OnDisconnected(MemberId peer) override { Event(peer, "disconnected"); }
   void OnRemoved(MemberId) override { Event({}, "removed"); }
-  void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallAnswer)> done) override {
+  void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) override {
     Event(from, call.method + " " + call.path + " " + call.body);
     if (answer) {
       done(answer(call));
@@ -105,7 +105,7 @@ class RecordingHost : public Host {
 
   // Set before the links start.
   Status snapshot_answer;
-  std::function<CallAnswer(const Call&)> answer;  // none: calls stay open
+  std::function<CallResponse(const Call&)> answer;  // none: calls stay open
 
  private:
   class RecordingSink : public ImageSink {

@@ -47,7 +47,7 @@ class PeerTlsTest : public ::testing::Test {
     }
     ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
     // b hears nothing from a on streams that it cannot dial: that goes by POST.
-    b_->network->Ask(a_->id, {}, seconds(20), [&](const StatusOr<CallAnswer>& answer) {
+    b_->network->Ask(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& answer) {
       EXPECT_TRUE(absl::IsUnavailable(answer.status())) << answer.status();
       b_->host->OnUnreachable(MemberId(99));
     });
@@ -167,7 +167,7 @@ TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
     StartAll({&b});
     a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
     for (size_t calls = 1; calls <= 300; ++calls) {
-      a.network->Ask(b.id, {}, seconds(20), [&](const StatusOr<CallAnswer>& answer) {
+      a.network->Ask(b.id, {}, seconds(20), [&](const StatusOr<CallResponse>& answer) {
         EXPECT_FALSE(answer.ok());
         a.host->OnUnreachable(MemberId(99));
       });

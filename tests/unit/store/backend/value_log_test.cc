@@ -27,7 +27,7 @@ class ModelledLog {
   // What was not durable is forgotten.
   Status Open(uint64_t store_id = 7) {
     rows = durable;
-    log.emplace(RecordDir{disk, "/store", store_id}, 2000);
+    log.emplace(ValueLogDir{disk, "/store", store_id}, 2000);
     MS_RETURN_IF_ERROR(log->Open(rows.end, rows.index));
     MS_RETURN_IF_ERROR(ReadAll());
     return log->RemoveCoveredFiles();
@@ -47,7 +47,7 @@ class ModelledLog {
     durable = rows;
     return absl::OkStatus();
   }
-  Status Reclaim(bool everything) {
+  Status CollectGarbage(bool everything) {
     log->Seal();
     MS_RETURN_IF_ERROR(Flush());
     WriteBatch batch;
@@ -62,7 +62,7 @@ class ModelledLog {
       return std::optional(
           RecordRef{LoadBE64(row.data() + 1), static_cast<uint32_t>(row.size() - 9)});
     };
-    return log->Reclaim({"r", "s", decode, everything}, *engine->NewIterator(nullptr, "r", "s"),
+    return log->CollectGarbage({"r", "s", decode, everything}, *engine->NewIterator(nullptr, "r", "s"),
                         rows.end, rows.index, Unpaced);
   }
   Status Step() {
@@ -71,7 +71,7 @@ class ModelledLog {
     }
     std::erase_if(rows.records, [&](const auto&) { return random.Below(12) == 0; });
     const uint64_t what = random.Below(6);
-    return what < 2    ? Reclaim(what == 0)
+    return what < 2    ? CollectGarbage(what == 0)
            : what == 2 ? Flush()
            : what == 3 ? log->WriteOut()
                        : Status();
@@ -98,7 +98,7 @@ class ModelledLog {
   Rows rows, durable;
   SeededRandom random;
   sim::Disk disk;
-  std::optional<RecordLog> log;
+  std::optional<ValueLog> log;
 };
 
 TEST(RecordLogTest, SurvivesPowerCutsAndFailedCalls) {
@@ -155,7 +155,7 @@ TEST(RecordLogTest, FilesOfAnotherStoreOrALaterStateAreRefused) {
   ASSERT_TRUE(m.Open().ok());
   const ModelledLog::Rows earlier = m.durable;
   m.rows.records.clear();
-  ASSERT_TRUE(m.Reclaim(true).ok());
+  ASSERT_TRUE(m.CollectGarbage(true).ok());
   m.durable = earlier;
   EXPECT_TRUE(absl::IsDataLoss(m.Open()));
 }
@@ -167,7 +167,7 @@ TEST(RecordLogTest, APackedFileOfADivergedCopyIsRefusedAndCostsNoFile) {
     m->Append(10);
     m->rows.records.erase(0);
   }
-  ASSERT_TRUE(own.Flush().ok() && copy.Reclaim(true).ok());
+  ASSERT_TRUE(own.Flush().ok() && copy.CollectGarbage(true).ok());
   const std::string packed = copy.disk.FilesBelow("/store").front();
   own.disk.SetContent(packed, copy.disk.Content(packed));
   EXPECT_TRUE(absl::IsDataLoss(own.Open()));
@@ -180,14 +180,14 @@ TEST(RecordLogTest, SpaceAndFilesStayInProportion) {
   m.Append(1);
   m.Append(600'000);  // longer than what is copied at a time
   m.rows.records.erase(0);
-  ASSERT_EQ(m.Reclaim(true), absl::OkStatus());
+  ASSERT_EQ(m.CollectGarbage(true), absl::OkStatus());
   for (int i = 0; i < 1000; ++i) {
     m.Append(20);
     const uint64_t dead = m.rows.end;
     m.Append(3000);
     m.rows.records.erase(dead);
     if (i % 10 == 0) {
-      ASSERT_EQ(m.Reclaim(false), absl::OkStatus());
+      ASSERT_EQ(m.CollectGarbage(false), absl::OkStatus());
     }
   }
   EXPECT_LT(m.log->bytes(), 700'000U);

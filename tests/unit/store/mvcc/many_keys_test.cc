@@ -37,7 +37,7 @@ class ManyKeysTest : public testing::Test {
     std::filesystem::remove_all(dir_);
   }
   size_t sort_bytes_max_ = Store::Options().sort_bytes_max;
-  backend::RocksOptions rocks_{.memtable_bytes = 1 << 20, .record_file_bytes_min = 1 << 20};
+  backend::RocksOptions rocks_{.memtable_bytes = 1 << 20, .segment_bytes_min = 1 << 20};
   void Open() {
     store_ = nullptr;
     backend_ = nullptr;
@@ -246,9 +246,9 @@ TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
                           }
                           return absl::OkStatus();
                         }).value();
-  const uint64_t before = backend_->RecordFilesBytes();
+  const uint64_t before = backend_->ValueLogBytes();
   ASSERT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
-  EXPECT_LT(backend_->RecordFilesBytes(), before);
+  EXPECT_LT(backend_->ValueLogBytes(), before);
   EXPECT_FALSE(image
                    .Read(SIZE_MAX,
                          [&](std::string_view, std::string_view record) {

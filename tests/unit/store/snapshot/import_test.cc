@@ -107,7 +107,7 @@ class ImportTest : public testing::Test {
 TEST_F(ImportTest, TheWorkedExampleHasEtcdsHashes) {
   const auto imported = Import();
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
-  EXPECT_EQ(imported->mark, (backend::AppliedMark{Index(9), Term(2)}));
+  EXPECT_EQ(imported->mark, (backend::AppliedPosition{Index(9), Term(2)}));
   EXPECT_EQ(imported->records, 3u);
   EXPECT_EQ(imported->revision, 4);
   EXPECT_EQ(imported->compact_revision, -1);
@@ -124,7 +124,7 @@ TEST_F(ImportTest, RowsMayBeCutAnywhere) {
   const std::string rows = AsRows();
   for (size_t piece_bytes = 1; piece_bytes <= rows.size(); piece_bytes += 7) {
     ASSERT_TRUE(ImportRows(rows, piece_bytes).ok());
-    EXPECT_EQ(to_->AfterCrash()->applied(), (backend::AppliedMark{Index(9), Term(2)}));
+    EXPECT_EQ(to_->AfterCrash()->applied(), (backend::AppliedPosition{Index(9), Term(2)}));
     EXPECT_EQ(Row("members_removed", "2"), "removed");
     EXPECT_EQ((*mvcc::Store::Open(*to_, {}).value()->View().HashKv(0))->hash, 718558968u);
   }
@@ -167,7 +167,7 @@ TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
 }
 
 TEST_F(ImportTest, AMarkThatIsGivenCounts) {
-  const ImportOptions options{.mark = backend::AppliedMark{Index(77), Term(3)}};
+  const ImportOptions options{.mark = backend::AppliedPosition{Index(77), Term(3)}};
   EXPECT_EQ(Import(options)->mark, *options.mark);
   EXPECT_EQ(to_->applied(), *options.mark);
   buckets_["meta"].erase("consistent_index");

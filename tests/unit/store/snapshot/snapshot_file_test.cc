@@ -92,7 +92,7 @@ TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
   ASSERT_EQ(bytes.size(), 12320u);
   EXPECT_EQ(Hex(bytes.substr(0x3000)),
             "72ac55ec8d86740cb367c0b43530c9fbcc916f40f6fe257ccf76dbc395ef6d82");
-  const auto status = ReadImageStatus(*disk_, kImagePath);
+  const auto status = ReadSnapshotFileStatus(*disk_, kImagePath);
   ASSERT_TRUE(status.ok()) << status.status().ToString();
   EXPECT_EQ(status->hash, 0xf7b22bc9u);
   EXPECT_EQ(status->revision, 4);
@@ -122,7 +122,7 @@ TEST_F(ImageTest, ACompactionIsSeen) {
 
 TEST_F(ImageTest, AWrongDigestIsRefused) {
   Write(true, false);
-  const Status status = ReadImageStatus(*disk_, kImagePath).status();
+  const Status status = ReadSnapshotFileStatus(*disk_, kImagePath).status();
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_NE(status.ToString().find("expected sha256 [115 172 85 236 "), std::string::npos)
       << status.ToString();
@@ -131,7 +131,7 @@ TEST_F(ImageTest, AWrongDigestIsRefused) {
 TEST_F(ImageTest, ForeignContentIsRefused) {
   buckets_["key"]["no revision"] = "x";
   Write(false);
-  EXPECT_TRUE(absl::IsDataLoss(ReadImageStatus(*disk_, kImagePath).status()));
+  EXPECT_TRUE(absl::IsDataLoss(ReadSnapshotFileStatus(*disk_, kImagePath).status()));
 }
 
 }  // namespace
