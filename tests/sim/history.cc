@@ -7,7 +7,7 @@
 
 #include "base/common/check.h"
 #include "store/mvcc/request.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 
 namespace mainstay::sim {
 namespace {
@@ -43,7 +43,7 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   return (hash ^ bytes.size()) * 0x9E3779B97F4A7C15;
 }
 
-Change ReadChange(const mvcc::RevisionRow& row, std::string_view record) {
+Change ReadChange(const mvcc::RevisionEntry& row, std::string_view record) {
   mvcc::Record fields;
   MS_CHECK(mvcc::DecodeRecord(record, &fields));
   Change out;
@@ -82,13 +82,13 @@ void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition
     const backend::WriteBatch::Change change = batch.at(i);
     if (change.key.front() == 's') {
       if (change.key == ScheduledCompaction()) {
-        const auto to = mvcc::ParseRevisionRowKey("r" + std::string(change.value));
+        const auto to = mvcc::ParseRevisionEntryKey("r" + std::string(change.value));
         MS_CHECK(to.has_value());
         compacted_ = std::max(compacted_, to->revision.main);
       }
       SetRow(reader, change);
     } else if (change.key.front() == 'r' && !change.is_delete) {
-      const mvcc::RevisionRow row = mvcc::DecodeRevisionRow(change.key, change.value).value();
+      const mvcc::RevisionEntry row = mvcc::DecodeRevisionEntry(change.key, change.value).value();
       MS_CHECK_LT(records, batch.records().size());
       const backend::NewRecord& record = batch.records()[records++];
       MS_CHECK_EQ(record.address, row.version.address);

@@ -28,7 +28,7 @@ class Rows {
   // Calls `f(key, value)` for every row of a bucket.
   void ForEach(std::string_view bucket,
                const std::function<void(std::string_view, std::string_view)>& f) const {
-    const Status status = backend::ForEachRow(*backend_, nullptr, bucket,
+    const Status status = backend::ForEachBucketEntry(*backend_, nullptr, bucket,
                                               [&](std::string_view key, std::string_view value) {
                                                 f(key, value);
                                                 return Status();

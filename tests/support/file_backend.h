@@ -42,7 +42,7 @@ class FileBackend : public backend::Backend {
     const backend::AppliedPosition mark = applied();
     AppendBE64(&bytes, mark.index.value());
     AppendBE64(&bytes, mark.term.value());
-    for (const uint64_t note : mark.notes) {
+    for (const uint64_t note : mark.metadata) {
       AppendBE64(&bytes, note);
     }
     const auto it = memory_->NewIterator(nullptr, "", "\xFF");
@@ -97,10 +97,10 @@ class FileBackend : public backend::Backend {
     }
     backend::WriteBatch batch;
     backend::AppliedPosition mark{Index(LoadBE64(bytes->data())), Term(LoadBE64(bytes->data() + 8))};
-    for (size_t i = 0; i < mark.notes.size(); ++i) {
-      mark.notes[i] = LoadBE64(bytes->data() + 16 + 8 * i);
+    for (size_t i = 0; i < mark.metadata.size(); ++i) {
+      mark.metadata[i] = LoadBE64(bytes->data() + 16 + 8 * i);
     }
-    const size_t head = 16 + 8 * mark.notes.size();
+    const size_t head = 16 + 8 * mark.metadata.size();
     auto take = [rest = std::string_view(*bytes).substr(head)]() mutable {
       const size_t size = LoadBE64(rest.data());
       const std::string_view part = rest.substr(8, size);

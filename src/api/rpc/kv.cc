@@ -51,7 +51,7 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   txn->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
   txn->answer_bytes_max = call->loop().services().options().response_bytes_max;
   using Source = net::ResponseMemory::Source;
-  const Source source = txn->AnswersWithoutDisk() ? Source::kMemory : Source::kDisk;
+  const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasRoom(source)) {
     txn->view = {};  // A view that waits would hold up compactions.
     call->trace().waits_for = CallPhase::kSending;

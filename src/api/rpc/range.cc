@@ -152,7 +152,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
     }
   }
-  const Source source = view.AnswersWithoutDisk(range) ? Source::kMemory : Source::kDisk;
+  const Source source = view.CanServeFromMemory(range) ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasRoom(source)) {
     call->trace().waits_for = CallPhase::kSending;
     return call->memory().WhenRoom([call, bytes, range] {

@@ -49,15 +49,15 @@ std::strong_ordering Order(const mvcc::Compare& compare, const mvcc::Record& rec
 
 }  // namespace
 
-bool ReadTxn::AnswersWithoutDisk() const {
+bool ReadTxn::CanServeFromMemory() const {
   for (const mvcc::Compare& compare : request.compare) {
-    if (!view.AnswersWithoutDisk(CompareRange(compare))) {
+    if (!view.CanServeFromMemory(CompareRange(compare))) {
       return false;
     }
   }
   for (const auto* branch : {&request.success, &request.failure}) {
     for (const mvcc::Op& op : *branch) {
-      if (!view.AnswersWithoutDisk(std::get<mvcc::RangeRequest>(op.request))) {
+      if (!view.CanServeFromMemory(std::get<mvcc::RangeRequest>(op.request))) {
         return false;
       }
     }

@@ -26,7 +26,7 @@ struct ReadTxn {
   Status status;
 
   // True if a loop may call Run() itself.
-  bool AnswersWithoutDisk() const;
+  bool CanServeFromMemory() const;
   // REQUIRES: IsReadOnly(request), CheckTxn() said kOk, `view` is set.
   void Run();
   // The same with `held` instead of `view`. Releases both.

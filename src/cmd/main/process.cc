@@ -573,7 +573,7 @@ class Process {
     FileSystem& files = DataFileSystem();
     backend::RocksOptions rocks;
     rocks.open_files_max = open_files_.store;
-    rocks.check_at_once_bytes_max = kCheckedAtStartBytesMax;
+    rocks.synchronous_check_bytes_max = kCheckedAtStartBytesMax;
     const server::BackendFactory open = StoreOpener(rocks);
     step_ = kTakeOver;
     MS_RETURN_IF_ERROR(takeover::TakeOverEtcdDir(

@@ -224,7 +224,7 @@ Status Defragment(const std::string& data_dir) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   const uint64_t before = store->FilesBytes();
   MS_RETURN_IF_ERROR(server::UpgradeFormat(PosixFileSystem(), dir, *store));
-  MS_RETURN_IF_ERROR(mvcc::ReclaimSpace(*store, /*everything=*/true, nullptr));
+  MS_RETURN_IF_ERROR(mvcc::CollectGarbage(*store, /*everything=*/true, nullptr));
   MS_LOG(kInfo, "finished defragmenting directory")
       .Str("path", dir.store)
       .Unsigned("current-db-size-bytes-before", before)

@@ -276,7 +276,7 @@ void Applier::Commit() {
 }
 
 bool Applier::Write(raft::EntryId at) {
-  const Status status = backend_->Write(batch_, {at.index, at.term, hash_.notes()});
+  const Status status = backend_->Write(batch_, {at.index, at.term, hash_.metadata()});
   if (!status.ok()) {
     p_.store_failed(status);
     p_.shared.fatal.Raise(status);
@@ -365,9 +365,9 @@ void Applier::AnswerReads(std::vector<PendingRead>& reads) {
 // ---- compaction
 
 void Applier::CompactStep(MonoTime now) {
-  const int64_t removed_before = p_.state.store.rows_removed();
+  const int64_t removed_before = p_.state.store.entries_removed();
   const bool done_something = p_.state.store.CompactSome(batch_);
-  metrics_.compaction_keys.Add(static_cast<double>(p_.state.store.rows_removed() - removed_before));
+  metrics_.compaction_keys.Add(static_cast<double>(p_.state.store.entries_removed() - removed_before));
   if (done_something) {
     if (!Write(written_)) {
       return;
@@ -385,7 +385,7 @@ void Applier::CompactStep(MonoTime now) {
   }
   compacting_ = p_.state.store.compacting();
   if (const int64_t limit = p_.options.compaction_batch_limit;
-      compacting_ && p_.state.store.rows_removed() / limit != removed_before / limit) {
+      compacting_ && p_.state.store.entries_removed() / limit != removed_before / limit) {
     next_compaction_step_ =
         std::max(next_compaction_step_, end + p_.options.compaction_sleep_interval);
   }

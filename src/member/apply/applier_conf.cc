@@ -96,7 +96,7 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
   p_.members_changed();
   conf_state_ = state;
   conf_state_changed_ = true;
-  backend::PutRow(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
+  backend::PutBucketEntry(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
 }
 
 }  // namespace mainstay::server

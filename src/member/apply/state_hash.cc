@@ -5,7 +5,7 @@
 #include <set>
 
 #include "base/common/coding.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 
 namespace mainstay::server {
 namespace {
@@ -52,11 +52,11 @@ bool IsLease(std::string_view row_key) {
 }  // namespace
 
 StateHash::StateHash(const backend::AppliedPosition& found) : last_(found.index) {
-  if (found.notes[0] == kVersion) {
-    sum_ = found.notes[1];
-    for (size_t i = 2; i < found.notes.size(); ++i) {
+  if (found.metadata[0] == kVersion) {
+    sum_ = found.metadata[1];
+    for (size_t i = 2; i < found.metadata.size(); ++i) {
       const size_t level = kKeptFrom + i - 2;
-      sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots] = found.notes[i];
+      sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots] = found.metadata[i];
     }
   }
   Note();
@@ -79,7 +79,7 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
     const char space = change.key.front();
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
     if (space == kRevisionSpace) {
-      digest = Mix(digest, mvcc::CommonPartOfRevisionRow(change.value).substr(0, kRevisionRowHead));
+      digest = Mix(digest, mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionRowHead));
     } else if (!IsLease(change.key)) {
       digest = Mix(digest, change.value);
     }
@@ -94,7 +94,7 @@ void StateHash::Forget() {
   Note();
 }
 
-backend::AppliedMetadata StateHash::notes() const {
+backend::AppliedMetadata StateHash::metadata() const {
   backend::AppliedMetadata out{kVersion, sum_};
   for (size_t i = 2; i < out.size(); ++i) {
     const size_t level = kKeptFrom + i - 2;

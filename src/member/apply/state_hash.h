@@ -58,7 +58,7 @@ class StateHash {
   void Forget();
 
   // What the store keeps with its applied mark.
-  backend::AppliedMetadata notes() const;
+  backend::AppliedMetadata metadata() const;
   HashSamples samples() const;
 
  private:

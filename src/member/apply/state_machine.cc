@@ -280,9 +280,9 @@ class Execution : private mvcc::LeaseLookup {
         .Str("cluster-version", next);
     MS_LOG(kInfo, "enabled capabilities for version").Str("cluster-version", next);
     if (AtLeast36(request.ver())) {
-      backend::PutRow(batch_, kMetaBucket, kStorageVersionKey, request.ver());
+      backend::PutBucketEntry(batch_, kMetaBucket, kStorageVersionKey, request.ver());
     } else if (AtLeast36(s_.cluster.view()->cluster_version)) {
-      backend::DeleteRow(batch_, kMetaBucket, kStorageVersionKey);  // a downgrade to 3.5
+      backend::DeleteBucketEntry(batch_, kMetaBucket, kStorageVersionKey);  // a downgrade to 3.5
     }
     s_.cluster.SetClusterVersion(request.ver(), batch_);
     effects_.cluster_changed = true;

@@ -108,7 +108,7 @@ class StoreReplay : public Replay {
       }
     }
     conf_state_ = *next;
-    backend::PutRow(batch_, server::kMetaBucket, server::kConfStateKey,
+    backend::PutBucketEntry(batch_, server::kMetaBucket, server::kConfStateKey,
                     server::ConfStateToJson(conf_state_));
     return absl::OkStatus();
   }

@@ -128,10 +128,10 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   MS_RETURN_IF_ERROR(UpgradeFormat(boot.env.files, out.dir, *out.backend));
-  const std::string saved_index = out.dir.store + kIndexCheckpointFile;
+  const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
     // The check of the files does not cover the checkpoint, so the index is built from the rows.
-    MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(saved_index));
+    MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   MS_ASSIGN_OR_RETURN(
       out.store, mvcc::Store::Open(
@@ -139,9 +139,9 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
                      {.compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
                       .held_view_bytes_max = boot.options.held_view_bytes_max,
                       .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
-                      .saved_index = {&boot.env.files, saved_index},
+                      .index_checkpoint = {&boot.env.files, index_checkpoint},
                       .last_compaction_entry = LastCompactionEntry(log.entries),
-                      .check_files_at_once = out.dir.fault_may_have_passed}));
+                      .check_files_synchronously = out.dir.fault_may_have_passed}));
   return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 

@@ -25,7 +25,7 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
   out->SetClusterId(cluster);
   for (const std::string_view bucket : kMembershipBuckets) {
     MS_RETURN_IF_ERROR(
-        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+        backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
           return out->LoadRow(bucket, key, value);
         }));
   }
@@ -42,7 +42,7 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
   lessor.revoke_retry = options.request_timeout();
   lessor.checkpoints = options.lease_checkpoint;
   auto out = std::make_unique<lease::Lessor>(lessor, metrics);
-  MS_RETURN_IF_ERROR(backend::ForEachRow(
+  MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
       backend, nullptr, kLeaseBucket,
       [&](std::string_view key, std::string_view value) { return out->LoadRow(key, value); }));
   store.ForEachLeasedKey([&](std::string_view key, LeaseId id) { out->LoadAttachment(key, id); });
@@ -54,7 +54,7 @@ StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend
   // They are checked here, while a store that has just arrived can still be refused.
   MetricRegistry unused;
   Alarms checked(unused);
-  MS_RETURN_IF_ERROR(backend::ForEachRow(
+  MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
       backend, nullptr, kAlarmBucket,
       [&](std::string_view key, std::string_view) { return checked.Load(out.emplace_back(key)); }));
   return out;
@@ -63,7 +63,7 @@ StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend) {
   auth::View out;
   for (const std::string_view bucket : auth::kBuckets) {
-    MS_RETURN_IF_ERROR(backend::ForEachRow(backend, nullptr, bucket,
+    MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(backend, nullptr, bucket,
                                            [&](std::string_view key, std::string_view value) {
                                              return auth::LoadRow(bucket, key, value, &out);
                                            }));
@@ -92,7 +92,7 @@ StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
   for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
                                         "lease", "members", "members_removed", "meta"}) {
     MS_RETURN_IF_ERROR(
-        backend::ForEachRow(backend, at, bucket, [&](std::string_view key, std::string_view value) {
+        backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
           rows[std::string(bucket)].emplace(key, value);
           return absl::OkStatus();
         }));
@@ -112,20 +112,20 @@ Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster
   backend::WriteBatch batch;
   for (const std::string_view bucket : {membership::kMembersBucket, membership::kRemovedBucket}) {
     MS_RETURN_IF_ERROR(
-        backend::ForEachRow(backend, nullptr, bucket, [&](std::string_view key, std::string_view) {
-          backend::DeleteRow(batch, bucket, key);
+        backend::ForEachBucketEntry(backend, nullptr, bucket, [&](std::string_view key, std::string_view) {
+          backend::DeleteBucketEntry(batch, bucket, key);
           return absl::OkStatus();
         }));
   }
   for (const auto& [id, member] : cluster.members) {
-    backend::PutRow(batch, membership::kMembersBucket, HexId(id.value()),
+    backend::PutBucketEntry(batch, membership::kMembersBucket, HexId(id.value()),
                     membership::MemberToJson(member));
   }
   for (const MemberId id : cluster.removed) {
-    backend::PutRow(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
+    backend::PutBucketEntry(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
   }
   if (!cluster.cluster_version.empty()) {
-    backend::PutRow(batch, membership::kClusterBucket, membership::kClusterVersionKey,
+    backend::PutBucketEntry(batch, membership::kClusterBucket, membership::kClusterVersionKey,
                     cluster.cluster_version);
   }
   MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));

@@ -41,7 +41,7 @@ Status LoadImported(const PrepareParams& params,
           {.compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
            .held_view_bytes_max = params.options.held_view_bytes_max,
            .reader_growth_bytes_max = params.options.reader_growth_bytes(),
-           .saved_index = {&params.files, out->dir + kIndexCheckpointFile}}));
+           .index_checkpoint = {&params.files, out->dir + kIndexCheckpointFile}}));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));

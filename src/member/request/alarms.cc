@@ -84,7 +84,7 @@ bool Alarms::Activate(AlarmMember alarm, backend::WriteBatch& batch) {
       return false;
     }
   }
-  backend::PutRow(batch, kAlarmBucket, EncodeAlarm(alarm), "");
+  backend::PutBucketEntry(batch, kAlarmBucket, EncodeAlarm(alarm), "");
   Count(alarm, 1);
   return true;
 }
@@ -96,7 +96,7 @@ bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
       return false;
     }
   }
-  backend::DeleteRow(batch, kAlarmBucket, EncodeAlarm(alarm));
+  backend::DeleteBucketEntry(batch, kAlarmBucket, EncodeAlarm(alarm));
   Count(alarm, -1);
   return true;
 }

@@ -134,7 +134,7 @@ void StoreJobs::Tick(MonoTime now) {
       lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
     StartChore(next_index_, now, "failed to save the key index; a start would take longer",
                [this](Canceled& canceled) {
-                 return p_.store.SaveIndex([&] { return !canceled.load(); });
+                 return p_.store.WriteIndexCheckpoint([&] { return !canceled.load(); });
                });
   }
   // Records are copied less often if a compaction that is under way is waited for.
@@ -144,7 +144,7 @@ void StoreJobs::Tick(MonoTime now) {
       std::max(kDeadBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
     StartChore(next_reclaim_, now, "failed to give back the space of compacted records",
                [this](Canceled& canceled) {
-                 return mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/false, &canceled);
+                 return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false, &canceled);
                });
   }
 }
@@ -155,7 +155,7 @@ void StoreJobs::SaveIndexForStop() {
     return;
   }
   const MonoTime end = p_.clock.Now() + kSavingIndexMax;
-  if (const Status saved = p_.store.SaveIndex([&] { return p_.clock.Now() < end; }); !saved.ok()) {
+  if (const Status saved = p_.store.WriteIndexCheckpoint([&] { return p_.clock.Now() < end; }); !saved.ok()) {
     MS_LOG(kInfo, "the next start takes longer: the key index was not saved").Error(Message(saved));
   }
 }
@@ -175,7 +175,7 @@ void StoreJobs::Defragment(Responder responder) {
     defrag_inflight_.Set(1);
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
-    const Status status = mvcc::ReclaimSpace(*p_.stores.backend(), /*everything=*/true, &canceled);
+    const Status status = mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, &canceled);
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }

@@ -203,7 +203,7 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(
         const auto store,
         mvcc::Store::Open(backend,
-                          {.saved_index = {&files_, new_store_ + server::kIndexCheckpointFile}}));
+                          {.index_checkpoint = {&files_, new_store_ + server::kIndexCheckpointFile}}));
     MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
     MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));
@@ -212,7 +212,7 @@ class Takeover {
       MS_RETURN_IF_ERROR(alarms.Load(key));
     }
     // This saves the boot from reading all rows again.
-    return store->SaveIndex([] { return true; });
+    return store->WriteIndexCheckpoint([] { return true; });
   }
 
   void Report(std::string_view step, uint64_t bytes) {

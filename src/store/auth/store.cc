@@ -45,7 +45,7 @@ void SetUser(User user, View* view) {
 }
 
 void WriteUser(User user, View* view, backend::WriteBatch& batch) {
-  backend::PutRow(batch, kUsers, user.name, Encode(user));
+  backend::PutBucketEntry(batch, kUsers, user.name, Encode(user));
   SetUser(std::move(user), view);
 }
 
@@ -65,7 +65,7 @@ std::vector<User> Holders(const View& view, std::string_view role) {
 }
 
 void SetRole(Role role, View* view, backend::WriteBatch& batch) {
-  backend::PutRow(batch, kRoles, role.name, Encode(role));
+  backend::PutBucketEntry(batch, kRoles, role.name, Encode(role));
   const std::string name = role.name;
   view->roles[name] = std::move(role);
   for (User& user : Holders(*view, name)) {
@@ -103,7 +103,7 @@ View Store::Next(backend::WriteBatch& batch) const {
   ++next.revision;
   std::string revision;
   AppendBE64(&revision, next.revision);
-  backend::PutRow(batch, kSettings, kRevisionKey, revision);
+  backend::PutBucketEntry(batch, kSettings, kRevisionKey, revision);
   return next;
 }
 
@@ -134,21 +134,21 @@ Status LoadRow(std::string_view bucket, std::string_view key, std::string_view v
 void Store::Replace(View next, backend::WriteBatch& batch) {
   const std::shared_ptr<const View> old = view();
   for (const auto& [name, account] : old->users) {
-    backend::DeleteRow(batch, kUsers, name);
+    backend::DeleteBucketEntry(batch, kUsers, name);
   }
   for (const auto& [name, role] : old->roles) {
-    backend::DeleteRow(batch, kRoles, name);
+    backend::DeleteBucketEntry(batch, kRoles, name);
   }
   for (const auto& [name, account] : next.users) {
-    backend::PutRow(batch, kUsers, name, Encode(account->user));
+    backend::PutBucketEntry(batch, kUsers, name, Encode(account->user));
   }
   for (const auto& [name, role] : next.roles) {
-    backend::PutRow(batch, kRoles, name, Encode(role));
+    backend::PutBucketEntry(batch, kRoles, name, Encode(role));
   }
   std::string revision;
   AppendBE64(&revision, next.revision);
-  backend::PutRow(batch, kSettings, kRevisionKey, revision);
-  backend::PutRow(batch, kSettings, kEnabledKey, std::string(1, next.enabled ? '\1' : '\0'));
+  backend::PutBucketEntry(batch, kSettings, kRevisionKey, revision);
+  backend::PutBucketEntry(batch, kSettings, kEnabledKey, std::string(1, next.enabled ? '\1' : '\0'));
   Publish(std::move(next));
 }
 
@@ -164,7 +164,7 @@ Error Store::Enable(backend::WriteBatch& batch) {
   if (!root->is_root) {
     return Error::kRootRoleNotExist;
   }
-  backend::PutRow(batch, kSettings, kEnabledKey, "\1");
+  backend::PutBucketEntry(batch, kSettings, kEnabledKey, "\1");
   next.enabled = true;
   Publish(std::move(next));
   MS_LOG(kInfo, "enabled authentication");
@@ -176,7 +176,7 @@ void Store::Disable(backend::WriteBatch& batch) {
     return;
   }
   View next = Next(batch);
-  backend::PutRow(batch, kSettings, kEnabledKey, std::string_view("\0", 1));
+  backend::PutBucketEntry(batch, kSettings, kEnabledKey, std::string_view("\0", 1));
   next.enabled = false;
   Publish(std::move(next));
   MS_LOG(kInfo, "disabled authentication");
@@ -214,7 +214,7 @@ Error Store::DeleteUser(std::string_view name, backend::WriteBatch& batch) {
     return Error::kUserNotFound;
   }
   View next = Next(batch);
-  backend::DeleteRow(batch, kUsers, name);
+  backend::DeleteBucketEntry(batch, kUsers, name);
   next.users.erase(next.users.find(name));
   Publish(std::move(next));
   MS_LOG(kInfo, "deleted a user").Str("user-name", name);
@@ -309,7 +309,7 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
     return Error::kRoleNotFound;
   }
   View next = Next(batch);
-  backend::DeleteRow(batch, kRoles, name);
+  backend::DeleteBucketEntry(batch, kRoles, name);
   next.roles.erase(next.roles.find(name));
   for (User& user : Holders(next, name)) {
     std::erase(user.roles, name);

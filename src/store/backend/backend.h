@@ -42,7 +42,7 @@ class FileSystem;
 namespace mainstay::backend {
 
 // The length and checksum in front of a stored record.
-inline constexpr size_t kRecordHeadBytes = 8;
+inline constexpr size_t kRecordHeaderBytes = 8;
 
 struct RecordRef {
   uint64_t address = 0;
@@ -52,7 +52,7 @@ struct RecordRef {
   uint32_t crc = 0;
   uint32_t crc_mask = 0;
   // The address of the next record.
-  uint64_t end() const { return address + kRecordHeadBytes + bytes; }
+  uint64_t end() const { return address + kRecordHeaderBytes + bytes; }
 };
 
 struct NewRecord {
@@ -85,8 +85,8 @@ class WriteBatch {
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
   void Clear();
   size_t count() const { return changes_.size(); }  // of rows
-  size_t bytes() const { return row_bytes() + record_bytes_; }
-  size_t row_bytes() const { return data_.size(); }
+  size_t bytes() const { return entry_bytes() + record_bytes_; }
+  size_t entry_bytes() const { return data_.size(); }
   bool empty() const { return changes_.empty() && records_.empty(); }
   std::span<const NewRecord> records() const { return records_; }
   const Status& status() const { return status_; }
@@ -120,18 +120,18 @@ class WriteBatch {
 // Rows of the state space (first byte 's'): etcd's buckets beside `key`, with etcd's keys and
 // values.
 std::string StateKey(std::string_view bucket, std::string_view key);
-void PutRow(WriteBatch& batch,
+void PutBucketEntry(WriteBatch& batch,
             std::string_view bucket,
             std::string_view key,
             std::string_view value);
-void DeleteRow(WriteBatch& batch, std::string_view bucket, std::string_view key);
+void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
 // Words that the owner stores with the mark; zeros if the store has none.
 using AppliedMetadata = std::array<uint64_t, 5>;
 struct AppliedPosition {
   Index index;
   Term term;
-  AppliedMetadata notes{};
+  AppliedMetadata metadata{};
   friend bool operator==(const AppliedPosition&, const AppliedPosition&) = default;
 };
 
@@ -173,13 +173,13 @@ struct CheckJob {
   // on a damaged record waits for that. It is called on any thread, until the backend is destroyed.
   std::function<bool()> compaction_pending;
   // True: the whole check finishes before CheckFiles() returns, however large the store is.
-  bool at_once = false;
+  bool synchronous = false;
 };
 
 class Backend {
  public:
   virtual ~Backend() = default;
-  virtual Status Write(const WriteBatch& batch, AppliedPosition mark) = 0;
+  virtual Status Write(const WriteBatch& batch, AppliedPosition position) = 0;
   // Of the last Write(), or found at open; {0, 0} in a new store.
   virtual AppliedPosition applied() const = 0;
   virtual Index flushed_applied_index() const = 0;
@@ -204,7 +204,7 @@ class Backend {
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
   // Writes a row that describes this member's files and is no part of the replicated state. Any
   // thread. The row is durable after the next flush. REQUIRES: id() != 0.
-  virtual Status PutLocalRow(std::string_view /*key*/, std::string_view /*value*/) {
+  virtual Status PutLocalEntry(std::string_view /*key*/, std::string_view /*value*/) {
     return FailedPrecondition("store: a store in memory has no local rows");
   }
 
@@ -237,17 +237,17 @@ class Backend {
 };
 
 // All rows of a bucket, in key order: (key, value).
-Status ForEachRow(const Backend& backend,
+Status ForEachBucketEntry(const Backend& backend,
                   const Snapshot* snapshot,
                   std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& row);
+                  const std::function<Status(std::string_view, std::string_view)>& entry);
 
 struct RocksOptions {
   size_t block_cache_bytes = 4 << 20;
   // A flush begins when the rows in memory take this much, or twice as much with their records.
   size_t memtable_bytes = 8 << 20;
   uint64_t segment_bytes_min = 64 << 20;
-  uint64_t check_at_once_bytes_max = 512 << 20;  // see CheckFiles()
+  uint64_t synchronous_check_bytes_max = 512 << 20;  // see CheckFiles()
   int open_files_max = 512;
   bool unsafe_no_fsync = false;
   // Called at most once, on any thread, when the engine cannot go on.

@@ -9,7 +9,7 @@
 namespace mainstay::backend {
 namespace {
 
-using Rows = std::map<std::string, std::string, std::less<>>;
+using Entries = std::map<std::string, std::string, std::less<>>;
 
 // Records are rows here: 'v' and the address. The row 'w' holds the address of the next one.
 constexpr char kRecordsEndKey[] = "w";
@@ -18,69 +18,69 @@ std::string RecordKey(uint64_t address) {
   AppendBE64(&out, address);
   return out;
 }
-uint64_t RecordsEnd(const Rows& rows) {
-  const auto row = rows.find(kRecordsEndKey);
-  return row != rows.end() ? LoadBE64(row->second.data()) : 0;
+uint64_t RecordsEnd(const Entries& entries) {
+  const auto entry = entries.find(kRecordsEndKey);
+  return entry != entries.end() ? LoadBE64(entry->second.data()) : 0;
 }
 
 class MemorySnapshot : public Snapshot {
  public:
-  explicit MemorySnapshot(std::shared_ptr<const Rows> rows) : rows_(std::move(rows)) {}
-  const std::shared_ptr<const Rows>& rows() const { return rows_; }
+  explicit MemorySnapshot(std::shared_ptr<const Entries> entries) : entries_(std::move(entries)) {}
+  const std::shared_ptr<const Entries>& entries() const { return entries_; }
 
  private:
-  std::shared_ptr<const Rows> rows_;
+  std::shared_ptr<const Entries> entries_;
 };
 
 class MemoryIterator : public Iterator {
  public:
-  MemoryIterator(std::shared_ptr<const Rows> rows, std::string_view lower, std::string_view upper)
-      : rows_(std::move(rows)), upper_(upper), at_(rows_->lower_bound(lower)) {}
-  bool Valid() const override { return at_ != rows_->end() && at_->first < upper_; }
-  void Seek(std::string_view key) override { at_ = rows_->lower_bound(key); }
+  MemoryIterator(std::shared_ptr<const Entries> entries, std::string_view lower, std::string_view upper)
+      : entries_(std::move(entries)), upper_(upper), at_(entries_->lower_bound(lower)) {}
+  bool Valid() const override { return at_ != entries_->end() && at_->first < upper_; }
+  void Seek(std::string_view key) override { at_ = entries_->lower_bound(key); }
   void Next() override { ++at_; }
   std::string_view key() const override { return at_->first; }
   std::string_view value() const override { return at_->second; }
   Status status() const override { return absl::OkStatus(); }
 
  private:
-  std::shared_ptr<const Rows> rows_;
+  std::shared_ptr<const Entries> entries_;
   std::string upper_;
-  Rows::const_iterator at_;
+  Entries::const_iterator at_;
 };
 
 // Rows are copied on write while a reader holds them: slow for big stores, simple for tests.
 class Memory : public MemoryBackend {
  public:
-  Memory(std::shared_ptr<const Rows> rows, AppliedPosition mark)
-      : rows_(std::make_shared<Rows>(*rows)),
-        flushed_(std::move(rows)),
-        applied_(mark),
-        flushed_mark_(mark) {}
+  Memory(std::shared_ptr<const Entries> entries, AppliedPosition position)
+      : entries_(std::make_shared<Entries>(*entries)),
+        flushed_(std::move(entries)),
+        applied_(position),
+        flushed_position_(position) {}
 
-  Status Write(const WriteBatch& batch, AppliedPosition mark) override {
+  Status Write(const WriteBatch& batch, AppliedPosition position) override {
     MS_RETURN_IF_ERROR(batch.status());
     MutexLock lock(mu_);
-    MS_CHECK_GE(mark.index, applied_.index);  // I4
-    if (rows_.use_count() > 1) {
-      rows_ = std::make_shared<Rows>(*rows_);
+    MS_CHECK_GE(position.index, applied_.index);  // I4
+    if (entries_.use_count() > 1) {
+      entries_ = std::make_shared<Entries>(*entries_);
     }
     for (size_t i = 0; i < batch.count(); ++i) {
       const WriteBatch::Change change = batch.at(i);
       if (change.is_delete) {
-        if (const auto row = rows_->find(change.key); row != rows_->end()) {
-          rows_->erase(row);
+        if (const auto entry = entries_->find(change.key); entry != entries_->end()) {
+          entries_->erase(entry);
         }
       } else {
-        rows_->insert_or_assign(std::string(change.key), std::string(change.value));
+        entries_->insert_or_assign(std::string(change.key), std::string(change.value));
       }
     }
     for (const NewRecord& record : batch.records()) {
-      MS_CHECK_EQ(record.address, RecordsEnd(*rows_));  // I5
-      rows_->emplace(RecordKey(record.address), record.bytes.view());
-      (*rows_)[kRecordsEndKey] = RecordKey(record.ref().end()).substr(1);
+      MS_CHECK_EQ(record.address, RecordsEnd(*entries_));  // I5
+      entries_->emplace(RecordKey(record.address), record.bytes.view());
+      (*entries_)[kRecordsEndKey] = RecordKey(record.ref().end()).substr(1);
     }
-    applied_ = mark;
+    applied_ = position;
     unflushed_ += batch.bytes();
     return absl::OkStatus();
   }
@@ -90,12 +90,12 @@ class Memory : public MemoryBackend {
   }
   Index flushed_applied_index() const override {
     MutexLock lock(mu_);
-    return flushed_mark_.index;
+    return flushed_position_.index;
   }
   void RequestFlush() override {
     MutexLock lock(mu_);
-    flushed_ = std::make_shared<const Rows>(*rows_);
-    flushed_mark_ = applied_;
+    flushed_ = std::make_shared<const Entries>(*entries_);
+    flushed_position_ = applied_;
     unflushed_ = 0;
   }
   Status Flush() override {
@@ -114,28 +114,28 @@ class Memory : public MemoryBackend {
                      std::string* value) const override {
     if (snapshot == nullptr) {
       MutexLock lock(mu_);
-      return Find(*rows_, key, value);
+      return Find(*entries_, key, value);
     }
-    return Find(*static_cast<const MemorySnapshot*>(snapshot)->rows(), key, value);
+    return Find(*static_cast<const MemorySnapshot*>(snapshot)->entries(), key, value);
   }
   std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                         std::string_view lower,
                                         std::string_view upper) const override {
     return std::make_unique<MemoryIterator>(
-        snapshot != nullptr ? static_cast<const MemorySnapshot*>(snapshot)->rows() : Now(), lower,
+        snapshot != nullptr ? static_cast<const MemorySnapshot*>(snapshot)->entries() : Now(), lower,
         upper);
   }
   uint64_t FilesBytes() const override {
     MutexLock lock(mu_);
     uint64_t bytes = 4096;
-    for (const auto& [key, value] : *rows_) {
+    for (const auto& [key, value] : *entries_) {
       bytes += key.size() + value.size();
     }
     return bytes;
   }
   uint64_t records_end() const override {
     MutexLock lock(mu_);
-    return RecordsEnd(*rows_);
+    return RecordsEnd(*entries_);
   }
   Status ReadRecords(const Snapshot* snapshot,
                      std::span<const RecordRef> refs,
@@ -154,49 +154,49 @@ class Memory : public MemoryBackend {
   Status CollectGarbage(const GarbageCollectionJob& job) override {
     MutexLock lock(mu_);
     std::set<std::string> live;
-    for (MemoryIterator row(rows_, job.lower, job.upper); row.Valid(); row.Next()) {
-      const std::optional<RecordRef> ref = job.decode(row.value());
+    for (MemoryIterator entry(entries_, job.lower, job.upper); entry.Valid(); entry.Next()) {
+      const std::optional<RecordRef> ref = job.decode(entry.value());
       if (!ref) {
         return DataLoss("store: a row does not name its record");
       }
       live.insert(RecordKey(ref->address));
     }
-    rows_ = std::make_shared<Rows>(*rows_);
-    std::erase_if(*rows_, [&](const auto& row) {
-      return row.first.starts_with('v') && !live.contains(row.first);
+    entries_ = std::make_shared<Entries>(*entries_);
+    std::erase_if(*entries_, [&](const auto& entry) {
+      return entry.first.starts_with('v') && !live.contains(entry.first);
     });
     return absl::OkStatus();
   }
   std::unique_ptr<MemoryBackend> AfterCrash() const override {
     MutexLock lock(mu_);
-    return std::make_unique<Memory>(flushed_, flushed_mark_);
+    return std::make_unique<Memory>(flushed_, flushed_position_);
   }
 
  private:
-  static bool Find(const Rows& rows, std::string_view key, std::string* value) {
-    const auto row = rows.find(key);
-    if (row == rows.end()) {
+  static bool Find(const Entries& entries, std::string_view key, std::string* value) {
+    const auto entry = entries.find(key);
+    if (entry == entries.end()) {
       return false;
     }
-    *value = row->second;
+    *value = entry->second;
     return true;
   }
-  std::shared_ptr<const Rows> Now() const {
+  std::shared_ptr<const Entries> Now() const {
     MutexLock lock(mu_);
-    return rows_;
+    return entries_;
   }
   mutable Mutex mu_;
-  std::shared_ptr<Rows> rows_ ABSL_GUARDED_BY(mu_);
-  std::shared_ptr<const Rows> flushed_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<Entries> entries_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<const Entries> flushed_ ABSL_GUARDED_BY(mu_);
   AppliedPosition applied_ ABSL_GUARDED_BY(mu_);
-  AppliedPosition flushed_mark_ ABSL_GUARDED_BY(mu_);
+  AppliedPosition flushed_position_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
 }  // namespace
 
 std::unique_ptr<MemoryBackend> NewMemoryBackend() {
-  return std::make_unique<Memory>(std::make_shared<const Rows>(), AppliedPosition{});
+  return std::make_unique<Memory>(std::make_shared<const Entries>(), AppliedPosition{});
 }
 
 }  // namespace mainstay::backend

@@ -116,9 +116,9 @@ class Sorter {
 };
 
 // The entries of one space.
-class Space {
+class Partition {
  public:
-  Space() : last_(blocks_.emplace_back(std::make_unique<Block>()).get()), read_(last_) {}
+  Partition() : last_(blocks_.emplace_back(std::make_unique<Block>()).get()), read_(last_) {}
 
   // The writer's.
   void Add(const char* entry) {
@@ -222,7 +222,7 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   bool Valid() const override { return entry_ != nullptr; }
   const char* key() const override { return entry_; }
   void Next() override {
-    Place& place = places_[current_];
+    RunCursor& place = cursors_[current_];
     ++place.at;
     if (place.at + kAhead < place.run->size()) {
       // Neighbours in order lie far apart: they are asked for before they are needed.
@@ -231,44 +231,44 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
       __builtin_prefetch((*place.run)[place.at + kAhead] + 128);
     }
     SelectLeast();
-    EnterNextSpaces();
+    EnterNextPartitions();
   }
   void Prev() override {
     SelectGreatestBefore();
-    EnterSpacesBefore();
+    EnterPartitionsBefore();
   }
   void Seek(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
   void SeekForPrev(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
   void SeekToFirst() override {
     Enter(0, /*at_end=*/false);
     SelectLeast();
-    EnterNextSpaces();
+    EnterNextPartitions();
   }
   void SeekToLast() override {
-    Enter(kSpaces - 1, /*at_end=*/true);
+    Enter(kPartitions - 1, /*at_end=*/true);
     SelectGreatestBefore();
-    EnterSpacesBefore();
+    EnterPartitionsBefore();
   }
 
-  static constexpr size_t kSpaces = 256;
+  static constexpr size_t kPartitions = 256;
   static constexpr size_t kAhead = 4;
 
  private:
   // In each run: the first entry that is not before the current one.
-  struct Place {
+  struct RunCursor {
     const Run* run;
     size_t at;
   };
-  void Enter(size_t space, bool at_end);
-  void EnterNextSpaces() {
-    while (entry_ == nullptr && space_ < kSpaces - 1) {
-      Enter(space_ + 1, /*at_end=*/false);
+  void Enter(size_t partition, bool at_end);
+  void EnterNextPartitions() {
+    while (entry_ == nullptr && partition_ < kPartitions - 1) {
+      Enter(partition_ + 1, /*at_end=*/false);
       SelectLeast();
     }
   }
-  void EnterSpacesBefore() {
-    while (entry_ == nullptr && space_ > 0) {
-      Enter(space_ - 1, /*at_end=*/true);
+  void EnterPartitionsBefore() {
+    while (entry_ == nullptr && partition_ > 0) {
+      Enter(partition_ - 1, /*at_end=*/true);
       SelectGreatestBefore();
     }
   }
@@ -277,9 +277,9 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
 
   Table& table_;
   const bool deleted_;
-  size_t space_ = 0;
+  size_t partition_ = 0;
   std::shared_ptr<const Runs> runs_;  // of the space
-  std::vector<Place> places_;
+  std::vector<RunCursor> cursors_;
   size_t current_ = 0;  // place of entry_
   const char* entry_ = nullptr;
 };
@@ -293,26 +293,26 @@ class Table : public rocksdb::MemTableRep {
   Table(const Table&) = delete;
   Table& operator=(const Table&) = delete;
   ~Table() override {
-    for (const std::atomic<Space*>& space : spaces_) {
-      delete space.load(std::memory_order_relaxed);
+    for (const std::atomic<Partition*>& partition : partitions_) {
+      delete partition.load(std::memory_order_relaxed);
     }
   }
 
   void Insert(rocksdb::KeyHandle handle) override {
     const size_t bytes = Bytes();
     const char* const entry = static_cast<const char*>(handle);
-    std::atomic<Space*>& place = spaces_[SpaceOf(rocksdb::GetLengthPrefixedSlice(entry))];
-    Space* space = place.load(std::memory_order_relaxed);
-    if (space == nullptr) {
-      space = new Space();
-      place.store(space, std::memory_order_release);
+    std::atomic<Partition*>& place = partitions_[PartitionOf(rocksdb::GetLengthPrefixedSlice(entry))];
+    Partition* partition = place.load(std::memory_order_relaxed);
+    if (partition == nullptr) {
+      partition = new Partition();
+      place.store(partition, std::memory_order_release);
     }
-    space->Add(entry);
+    partition->Add(entry);
     bytes_.store(bytes + kBytesPerEntry, std::memory_order_release);
   }
   bool Contains(const char* key) const override {
     const rocksdb::Slice wanted = rocksdb::GetLengthPrefixedSlice(key);
-    const std::shared_ptr<const Runs> runs = Sorted(SpaceOf(wanted));
+    const std::shared_ptr<const Runs> runs = Sorted(PartitionOf(wanted));
     return runs != nullptr && std::any_of(runs->begin(), runs->end(), [&](const auto& run) {
              return std::binary_search(
                  run->begin(), run->end(), key,
@@ -338,12 +338,12 @@ class Table : public rocksdb::MemTableRep {
     return new TableIterator(*this, /*deleted=*/arena == nullptr);
   }
 
-  static size_t SpaceOf(const rocksdb::Slice& internal_key) {
+  static size_t PartitionOf(const rocksdb::Slice& internal_key) {
     return internal_key.size() > kTrailerBytes ? static_cast<unsigned char>(internal_key[0]) : 0;
   }
   // Null if the space is empty.
-  std::shared_ptr<const Runs> Sorted(size_t space) const {
-    Space* const found = Bytes() > 0 ? spaces_[space].load(std::memory_order_acquire) : nullptr;
+  std::shared_ptr<const Runs> Sorted(size_t partition) const {
+    Partition* const found = Bytes() > 0 ? partitions_[partition].load(std::memory_order_acquire) : nullptr;
     return found != nullptr ? found->Sorted(compare_) : nullptr;
   }
   const Comparator& compare() const { return compare_; }
@@ -361,26 +361,26 @@ class Table : public rocksdb::MemTableRep {
   static constexpr size_t kBytesPerEntry = 2 * sizeof(const char*);
 
   const Comparator& compare_;
-  std::array<std::atomic<Space*>, TableIterator::kSpaces> spaces_{};
+  std::array<std::atomic<Partition*>, TableIterator::kPartitions> partitions_{};
   std::atomic<size_t> bytes_ = 0;
 };
 
-void TableIterator::Enter(size_t space, bool at_end) {
-  space_ = space;
-  runs_ = table_.Sorted(space);
-  places_.clear();
+void TableIterator::Enter(size_t partition, bool at_end) {
+  partition_ = partition;
+  runs_ = table_.Sorted(partition);
+  cursors_.clear();
   entry_ = nullptr;
   if (runs_ != nullptr) {
     for (const std::shared_ptr<const Run>& run : *runs_) {
-      places_.push_back({run.get(), at_end ? run->size() : 0});
+      cursors_.push_back({run.get(), at_end ? run->size() : 0});
     }
   }
 }
 
 void TableIterator::SelectLeast() {
   entry_ = nullptr;
-  for (size_t i = 0; i < places_.size(); ++i) {
-    const Place& place = places_[i];
+  for (size_t i = 0; i < cursors_.size(); ++i) {
+    const RunCursor& place = cursors_[i];
     if (place.at == place.run->size()) {
       continue;
     }
@@ -394,8 +394,8 @@ void TableIterator::SelectLeast() {
 
 void TableIterator::SelectGreatestBefore() {
   entry_ = nullptr;
-  for (size_t i = 0; i < places_.size(); ++i) {
-    const Place& place = places_[i];
+  for (size_t i = 0; i < cursors_.size(); ++i) {
+    const RunCursor& place = cursors_[i];
     if (place.at == 0) {
       continue;
     }
@@ -406,13 +406,13 @@ void TableIterator::SelectGreatestBefore() {
     }
   }
   if (entry_ != nullptr) {
-    --places_[current_].at;
+    --cursors_[current_].at;
   }
 }
 
 void TableIterator::Seek(const rocksdb::Slice& internal_key, const char*) {
-  Enter(Table::SpaceOf(internal_key), /*at_end=*/false);
-  for (Place& place : places_) {
+  Enter(Table::PartitionOf(internal_key), /*at_end=*/false);
+  for (RunCursor& place : cursors_) {
     place.at =
         static_cast<size_t>(std::partition_point(place.run->begin(), place.run->end(),
                                                  [&](const char* entry) {
@@ -421,7 +421,7 @@ void TableIterator::Seek(const rocksdb::Slice& internal_key, const char*) {
                             place.run->begin());
   }
   SelectLeast();
-  EnterNextSpaces();
+  EnterNextPartitions();
 }
 
 void TableIterator::SeekForPrev(const rocksdb::Slice& internal_key, const char*) {

@@ -43,7 +43,7 @@ namespace mainstay::backend {
 namespace {
 
 // The applied mark's own key: in the state space, sorted before every bucket.
-constexpr std::string_view kMarkKey = "s";
+constexpr std::string_view kAppliedPositionKey = "s";
 // Holds Backend::LastEntry(): the index and the checksum, 8 bytes each.
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
@@ -98,39 +98,39 @@ constexpr uint64_t kPendingWakeBytes = 256 << 10;
 constexpr uint64_t kPendingBytesMax = 16 << 20;
 
 // What is written with each batch.
-struct StoredMark {
+struct StoredPosition {
   AppliedPosition applied;
   uint64_t records_end = 0;
   uint64_t store_id = 0;
 };
 // Earlier formats end after the term or after the notes.
-constexpr size_t kNotesAt = 16;
-constexpr size_t kRecordsAt = kNotesAt + 8 * std::tuple_size_v<AppliedMetadata>;
-using MarkBytes = std::array<char, kRecordsAt + 16>;
+constexpr size_t kMetadataOffset = 16;
+constexpr size_t kRecordsEndOffset = kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
+using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
 
-MarkBytes EncodeMark(const StoredMark& mark) {
-  MarkBytes out;
-  StoreBE64(out.data(), mark.applied.index.value());
-  StoreBE64(out.data() + 8, mark.applied.term.value());
-  for (size_t i = 0; i < mark.applied.notes.size(); ++i) {
-    StoreBE64(out.data() + kNotesAt + 8 * i, mark.applied.notes[i]);
+PositionBytes EncodePosition(const StoredPosition& position) {
+  PositionBytes out;
+  StoreBE64(out.data(), position.applied.index.value());
+  StoreBE64(out.data() + 8, position.applied.term.value());
+  for (size_t i = 0; i < position.applied.metadata.size(); ++i) {
+    StoreBE64(out.data() + kMetadataOffset + 8 * i, position.applied.metadata[i]);
   }
-  StoreBE64(out.data() + kRecordsAt, mark.records_end);
-  StoreBE64(out.data() + kRecordsAt + 8, mark.store_id);
+  StoreBE64(out.data() + kRecordsEndOffset, position.records_end);
+  StoreBE64(out.data() + kRecordsEndOffset + 8, position.store_id);
   return out;
 }
 
-StatusOr<StoredMark> DecodeMark(std::string_view found) {
-  MarkBytes bytes{};
-  if (found.size() != kNotesAt && found.size() != kRecordsAt && found.size() != bytes.size()) {
+StatusOr<StoredPosition> DecodePosition(std::string_view found) {
+  PositionBytes bytes{};
+  if (found.size() != kMetadataOffset && found.size() != kRecordsEndOffset && found.size() != bytes.size()) {
     return DataLoss("store: the applied mark is malformed");
   }
   std::copy(found.begin(), found.end(), bytes.begin());
-  StoredMark out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
-                 LoadBE64(bytes.data() + kRecordsAt),
-                 LoadBE64(bytes.data() + kRecordsAt + 8)};
-  for (size_t i = 0; i < out.applied.notes.size(); ++i) {
-    out.applied.notes[i] = LoadBE64(bytes.data() + kNotesAt + 8 * i);
+  StoredPosition out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
+                 LoadBE64(bytes.data() + kRecordsEndOffset),
+                 LoadBE64(bytes.data() + kRecordsEndOffset + 8)};
+  for (size_t i = 0; i < out.applied.metadata.size(); ++i) {
+    out.applied.metadata[i] = LoadBE64(bytes.data() + kMetadataOffset + 8 * i);
   }
   return out;
 }
@@ -151,7 +151,7 @@ Status CheckTablesAreListed(const std::string& dir) {
 // The index of the last flush, and its checksum. The file is not synced, so it may say less.
 constexpr char kFlushedFile[] = "/flushed";
 
-std::string FlushedNote(Index index) {
+std::string EncodeFlushedIndex(Index index) {
   std::string out;
   AppendBE64(&out, index.value());
   AppendBE64(&out, Crc32c(out));
@@ -159,16 +159,16 @@ std::string FlushedNote(Index index) {
 }
 
 // Returns 0 if the note is missing or damaged.
-Index ParseFlushedNote(std::string note) {
-  note.resize(16);
-  const Index flushed(LoadBE64(note.data()));
-  return note == FlushedNote(flushed) ? flushed : Index(0);
+Index ParseFlushedIndex(std::string content) {
+  content.resize(16);
+  const Index flushed(LoadBE64(content.data()));
+  return content == EncodeFlushedIndex(flushed) ? flushed : Index(0);
 }
 
-Status WriteFlushedNote(const std::string& dir, Index index) {
+Status WriteFlushedIndex(const std::string& dir, Index index) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
-  return file->WriteAt(0, FlushedNote(index));
+  return file->WriteAt(0, EncodeFlushedIndex(index));
 }
 
 // A list of tables that has lost its end looks like a crash to the engine. Opening it for writing
@@ -179,26 +179,26 @@ Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& di
   if (IsTransientDiskError(Message(content.status()))) {
     return content.status();
   }
-  const Index flushed = ParseFlushedNote(content.value_or(""));
+  const Index flushed = ParseFlushedIndex(content.value_or(""));
   if (flushed == Index(0)) {
     return absl::OkStatus();
   }
   rocksdb::DB* opened = nullptr;
   MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
   const std::unique_ptr<rocksdb::DB> db(opened);
-  StoredMark mark;
+  StoredPosition position;
   std::string bytes;
-  if (const rocksdb::Status read = db->Get({}, ToSlice(kMarkKey), &bytes); !read.IsNotFound()) {
+  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes); !read.IsNotFound()) {
     MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
-    MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
+    MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
   }
-  if (mark.applied.index >= flushed) {
+  if (position.applied.index >= flushed) {
     return absl::OkStatus();
   }
   return DataLoss(fmt::format(
       "store: {}/MANIFEST-* ends at index {}, but the store has been at {} (if the log still has "
       "the entries between, remove {} to have them replayed)",
-      dir, mark.applied.index.value(), flushed.value(), path));
+      dir, position.applied.index.value(), flushed.value(), path));
 }
 
 // Instead of RocksDB's own log file, which on a full disk ends the process by an assertion.
@@ -220,17 +220,17 @@ class WarningsOnly : public rocksdb::Logger {
 class RocksSnapshot : public Snapshot {
  public:
   RocksSnapshot(rocksdb::DB* db, const ValueLog& records)
-      : db_(db), snapshot_(db->GetSnapshot()), records_(records.Pin()) {}
+      : db_(db), snapshot_(db->GetSnapshot()), value_log_(records.Pin()) {}
   RocksSnapshot(const RocksSnapshot&) = delete;
   RocksSnapshot& operator=(const RocksSnapshot&) = delete;
   ~RocksSnapshot() override { db_->ReleaseSnapshot(snapshot_); }
   const rocksdb::Snapshot* get() const { return snapshot_; }
-  const ValueLog::Files* records() const { return records_.get(); }
+  const ValueLog::Segments* records() const { return value_log_.get(); }
 
  private:
   rocksdb::DB* db_;
   const rocksdb::Snapshot* snapshot_;
-  const std::shared_ptr<const ValueLog::Files> records_;
+  const std::shared_ptr<const ValueLog::Segments> value_log_;
 };
 
 // Records the first final error: confirmed damage, or a failed write. Thread-safe.
@@ -383,31 +383,31 @@ class Rocks : public Backend, public rocksdb::EventListener {
     rocksdb::DB* db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
     db_.reset(db);
-    return OpenRecords(dir);
+    return OpenValueLog(dir);
   }
 
-  Status Write(const WriteBatch& batch, AppliedPosition mark) override {
+  Status Write(const WriteBatch& batch, AppliedPosition position) override {
     if (write_failure_.ok()) {
-      write_failure_ = WriteOnce(batch, mark);
+      write_failure_ = WriteOnce(batch, position);
     }
     return write_failure_;
   }
-  Status WriteOnce(const WriteBatch& batch, AppliedPosition mark) {
+  Status WriteOnce(const WriteBatch& batch, AppliedPosition position) {
     if (absl::IsDataLoss(batch.status())) {
       faults_.Record(batch.status());
     }
     MS_RETURN_IF_ERROR(batch.status());
-    if (!std::exchange(compacts_, true)) {
+    if (!std::exchange(auto_compaction_enabled_, true)) {
       MS_RETURN_IF_ERROR(
           ConvertWrite(db_->EnableAutoCompaction({db_->DefaultColumnFamily()}), "open"));
     }
-    const uint64_t pending = records_->Append(batch.records());
+    const uint64_t pending = value_log_->Append(batch.records());
     if (pending >= kPendingBytesMax || records_failed_) {
-      MS_RETURN_IF_ERROR(records_->WriteOut());
+      MS_RETURN_IF_ERROR(value_log_->WriteOut());
     }
     const uint64_t end =
         batch.records().empty() ? records_end() : batch.records().back().ref().end();
-    rocksdb::WriteBatch out(batch.row_bytes() + batch.count() * 16 + 160);
+    rocksdb::WriteBatch out(batch.entry_bytes() + batch.count() * 16 + 160);
     for (size_t i = 0; i < batch.count(); ++i) {
       const WriteBatch::Change change = batch.at(i);
       const rocksdb::Status s = change.is_delete
@@ -415,9 +415,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
                                     : out.Put(ToSlice(change.key), ToSlice(change.value));
       MS_RETURN_IF_ERROR(Convert(s, "batch"));
     }
-    const MarkBytes bytes = EncodeMark({mark, end, id_});
+    const PositionBytes bytes = EncodePosition({position, end, id_});
     MS_RETURN_IF_ERROR(
-        Convert(out.Put(ToSlice(kMarkKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
+        Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
     MS_CHECK_EQ(out.Count(), batch.count() + 1);  // I1
     if (const std::optional<EntryChecksum>& entry = batch.last_entry()) {
       char value[kLastEntryBytes];
@@ -426,15 +426,15 @@ class Rocks : public Backend, public rocksdb::EventListener {
       MS_RETURN_IF_ERROR(
           Convert(out.Put(ToSlice(kLastEntryKey), rocksdb::Slice(value, sizeof value)), "batch"));
     }
-    MS_RETURN_IF_ERROR(WriteRows(&out));
+    MS_RETURN_IF_ERROR(WriteEntries(&out));
     records_end_.store(end, std::memory_order_release);
     MutexLock lock(mu_);
-    MS_CHECK_GE(mark.index, applied_.index);  // I4
-    applied_ = mark;
+    MS_CHECK_GE(position.index, applied_.index);  // I4
+    applied_ = position;
     unflushed_ += batch.bytes();
     // The newest sequence number is that of this batch's end, or of a local row after it.
-    marks_.push_back({db_->GetLatestSequenceNumber(), mark.index, unflushed_});
-    if (pending >= kPendingWakeBytes && !std::exchange(records_wait_, true)) {
+    unflushed_batches_.push_back({db_->GetLatestSequenceNumber(), position.index, unflushed_});
+    if (pending >= kPendingWakeBytes && !std::exchange(write_out_requested_, true)) {
       work_.notify_one();
     }
     return absl::OkStatus();
@@ -477,7 +477,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   uint64_t id() const override { return id_; }
   Status CheckFiles(const CheckJob& job) override {
     scrubber_.SetJob(job);
-    if (!job.at_once && FilesBytes() > options_.check_at_once_bytes_max) {
+    if (!job.synchronous && FilesBytes() > options_.synchronous_check_bytes_max) {
       CheckInBackground();
       return absl::OkStatus();
     }
@@ -487,7 +487,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     for (ValueScan scan{std::string(job.lower), records_end()}; checked.ok() && !scan.done;) {
       checked = CheckValues(job, &scan, unpaced);
     }
-    if (absl::IsDataLoss(checked) && !job.at_once && job.compaction_pending()) {
+    if (absl::IsDataLoss(checked) && !job.synchronous && job.compaction_pending()) {
       MS_LOG(kWarn, "a value is damaged; checking again after a compaction that may remove it")
           .Error(Message(checked));
       CheckInBackground();
@@ -507,14 +507,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return EntryChecksum{Index(LoadBE64(value.data())),
                          static_cast<uint32_t>(LoadBE64(value.data() + 8))};
   }
-  Status PutLocalRow(std::string_view key, std::string_view value) override {
+  Status PutLocalEntry(std::string_view key, std::string_view value) override {
     rocksdb::WriteBatch out;
     MS_RETURN_IF_ERROR(Convert(out.Put(ToSlice(key), ToSlice(value)), "batch"));
-    return WriteRows(&out);
+    return WriteEntries(&out);
   }
 
   std::shared_ptr<const Snapshot> NewSnapshot() const override {
-    return std::make_shared<RocksSnapshot>(db_.get(), *records_);
+    return std::make_shared<RocksSnapshot>(db_.get(), *value_log_);
   }
   StatusOr<bool> Get(const Snapshot* snapshot,
                      std::string_view key,
@@ -544,7 +544,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
     size_t visited = 0;
     const auto read_the_rest = [&] {
-      return records_->Read(pinned != nullptr ? pinned->records() : nullptr, refs.subspan(visited),
+      return value_log_->Read(pinned != nullptr ? pinned->records() : nullptr, refs.subspan(visited),
                             [&](size_t, std::string_view record) { visit(visited++, record); });
     };
     Status status = read_the_rest();
@@ -559,7 +559,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return status;
   }
-  Buffer ReadCachedRecord(RecordRef ref) const override { return records_->ReadCached(ref); }
+  Buffer ReadCachedRecord(RecordRef ref) const override { return value_log_->ReadCached(ref); }
   Status failure() const override { return faults_.first(); }
   Status read_error() const override { return scrubber_.read_error(); }
   uint64_t FilesBytes() const override {
@@ -569,14 +569,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
     db_->GetIntProperty("rocksdb.cur-size-all-mem-tables", &memory);
     return files + memory + ValueLogBytes();
   }
-  uint64_t ValueLogBytes() const override { return records_->bytes(); }
+  uint64_t ValueLogBytes() const override { return value_log_->bytes(); }
   Status CollectGarbage(const GarbageCollectionJob& job) override {
-    const Status reclaimed = ReclaimRecords(job);
-    if (absl::IsDataLoss(reclaimed) || absl::IsInternal(reclaimed)) {
+    const Status collected = CollectValueLogGarbage(job);
+    if (absl::IsDataLoss(collected) || absl::IsInternal(collected)) {
       CheckInBackground();
     }
-    if (!reclaimed.ok() || !job.everything) {
-      return reclaimed;
+    if (!collected.ok() || !job.everything) {
+      return collected;
     }
     rocksdb::CompactRangeOptions options;
     options.canceled = job.canceled;
@@ -590,9 +590,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     SetNice(kCompactionNice);
   }
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo& info) override {
-    if (const Status noted = WriteFlushedNote(db->GetName(), AdvanceFlushed(info.largest_seqno));
-        !noted.ok()) {
-      MS_LOG(kWarn, "failed to note the index of a flush").Error(Message(noted));
+    if (const Status written = WriteFlushedIndex(db->GetName(), AdvanceFlushed(info.largest_seqno));
+        !written.ok()) {
+      MS_LOG(kWarn, "failed to note the index of a flush").Error(Message(written));
     }
   }
   void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
@@ -606,44 +606,44 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
 
  private:
-  Status WriteRows(rocksdb::WriteBatch* rows) {
+  Status WriteEntries(rocksdb::WriteBatch* entries) {
     rocksdb::WriteOptions write;
     write.disableWAL = true;
-    return ConvertWrite(db_->Write(write, rows), "write");
+    return ConvertWrite(db_->Write(write, entries), "write");
   }
   void CheckInBackground() const { scrubber_.CheckAll(records_end()); }
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
     MutexLock lock(mu_);
     uint64_t bytes = 0;
-    for (; !marks_.empty() && marks_.front().sequence <= sequence; marks_.pop_front()) {
-      flushed_ = std::max(flushed_, marks_.front().index);
-      bytes = marks_.front().bytes;
+    for (; !unflushed_batches_.empty() && unflushed_batches_.front().sequence <= sequence; unflushed_batches_.pop_front()) {
+      flushed_ = std::max(flushed_, unflushed_batches_.front().index);
+      bytes = unflushed_batches_.front().bytes;
     }
     unflushed_ -= bytes;
-    for (Mark& mark : marks_) {
-      mark.bytes -= bytes;
+    for (UnflushedBatch& position : unflushed_batches_) {
+      position.bytes -= bytes;
     }
     return flushed_;
   }
-  Status OpenRecords(const std::string& dir) {
-    StoredMark mark;
+  Status OpenValueLog(const std::string& dir) {
+    StoredPosition position;
     std::string bytes;
-    MS_ASSIGN_OR_RETURN(const bool found, Get(nullptr, kMarkKey, &bytes));
+    MS_ASSIGN_OR_RETURN(const bool found, Get(nullptr, kAppliedPositionKey, &bytes));
     if (found) {
-      MS_ASSIGN_OR_RETURN(mark, DecodeMark(bytes));
+      MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
     }
-    id_ = mark.store_id != 0 ? mark.store_id : SystemRandom().Next64() | 1;
-    records_.emplace(ValueLogDir{DataFileSystem(), dir, id_}, options_.segment_bytes_min);
-    MS_RETURN_IF_ERROR(records_->Open(mark.records_end, mark.applied.index));
-    records_end_ = mark.records_end;
+    id_ = position.store_id != 0 ? position.store_id : SystemRandom().Next64() | 1;
+    value_log_.emplace(ValueLogDir{DataFileSystem(), dir, id_}, options_.segment_bytes_min);
+    MS_RETURN_IF_ERROR(value_log_->Open(position.records_end, position.applied.index));
+    records_end_ = position.records_end;
     MutexLock lock(mu_);
-    applied_ = mark.applied;
+    applied_ = position.applied;
     flushed_ = applied_.index;
     writer_ = std::thread([this] { WriteRecords(); });
     return absl::OkStatus();
   }
-  Status SyncRecords() {
-    const Status synced = records_ ? records_->Sync() : absl::OkStatus();
+  Status SyncValueLog() {
+    const Status synced = value_log_ ? value_log_->Sync() : absl::OkStatus();
     if (!synced.ok()) {
       faults_.Record(synced);
     }
@@ -652,21 +652,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
   // The thread "records". It also asks for flushes, since the engine counts only the rows.
   void WriteRecords() {
     NameThisThread("records");
-    for (Index flush_asked;;) {
+    for (Index flush_requested;;) {
       bool flushes = false;
       {
         MutexLock lock(mu_);
-        while (!closing_ && !records_wait_) {
+        while (!closing_ && !write_out_requested_) {
           work_.wait(mu_);
         }
         if (closing_) {
           return;
         }
-        flushes = unflushed_ >= 2 * options_.memtable_bytes && flush_asked < applied_.index &&
-                  flush_asked <= flushed_;
-        flush_asked = flushes ? applied_.index : flush_asked;
+        flushes = unflushed_ >= 2 * options_.memtable_bytes && flush_requested < applied_.index &&
+                  flush_requested <= flushed_;
+        flush_requested = flushes ? applied_.index : flush_requested;
       }
-      if (const Status written = records_->WriteOut(); !written.ok()) {
+      if (const Status written = value_log_->WriteOut(); !written.ok()) {
         MS_LOG(kError, "failed to write records").Error(Message(written));
         records_failed_ = true;  // the next Write() learns why
         return faults_.Record(written);
@@ -675,21 +675,21 @@ class Rocks : public Backend, public rocksdb::EventListener {
         RequestFlush();
       }
       MutexLock lock(mu_);
-      records_wait_ = false;
+      write_out_requested_ = false;
     }
   }
   // A record may go only when the removal of its row is durable. Hence the order: where the records
   // end, then the rows, then the flush.
-  Status ReclaimRecords(const GarbageCollectionJob& job) {
-    MutexLock one_at_a_time(reclaim_mu_);
-    records_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
-    MS_RETURN_IF_ERROR(SyncRecords());
+  Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
+    MutexLock one_at_a_time(garbage_collection_mu_);
+    value_log_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
+    MS_RETURN_IF_ERROR(SyncValueLog());
     const uint64_t end = records_end();
-    const std::unique_ptr<Iterator> rows = NewIterator(nullptr, job.lower, job.upper);
+    const std::unique_ptr<Iterator> entries = NewIterator(nullptr, job.lower, job.upper);
     MS_RETURN_IF_ERROR(Flush());
     YieldWhenPreempted pace;
-    return records_->CollectGarbage(
-        job, *rows, end, flushed_applied_index(), [&](size_t written) -> Status {
+    return value_log_->CollectGarbage(
+        job, *entries, end, flushed_applied_index(), [&](size_t written) -> Status {
           pace.EndStep();
           if (written > 0) {
             MS_RETURN_IF_ERROR(CheckRoom(DataFileSystem(), db_->GetName()));
@@ -700,31 +700,31 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   // Checks the next few records against the checksums in the rows that refer to them.
   Status CheckValues(const CheckJob& job, ValueScan* scan, const Pacer& pacer) {
-    const RocksSnapshot snapshot(db_.get(), *records_);
-    RocksIterator rows([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
+    const RocksSnapshot snapshot(db_.get(), *value_log_);
+    RocksIterator entries([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
     std::vector<RecordRef> refs;
     size_t bytes = 0;
-    for (; rows.Valid() && bytes < kCheckedValueBytes; rows.Next()) {
-      const std::optional<RecordRef> ref = job.decode(rows.value());
+    for (; entries.Valid() && bytes < kCheckedValueBytes; entries.Next()) {
+      const std::optional<RecordRef> ref = job.decode(entries.value());
       if (!ref) {
         return DataLoss("store: a row does not name its record");
       }
       refs.push_back(*ref);
       bytes += ref->end() - ref->address;
     }
-    MS_RETURN_IF_ERROR(rows.status());
-    const Status read = records_->Read(snapshot.records(), refs, [](size_t, std::string_view) {});
+    MS_RETURN_IF_ERROR(entries.status());
+    const Status read = value_log_->Read(snapshot.records(), refs, [](size_t, std::string_view) {});
     if (absl::IsNotFound(read)) {
       return DataLoss(fmt::format("{} in {}", Message(read), db_->GetName()));
     }
     MS_RETURN_IF_ERROR(read);
-    if (rows.Valid() && refs.back().end() < scan->end_address) {
-      scan->next_key = rows.key();
+    if (entries.Valid() && refs.back().end() < scan->end_address) {
+      scan->next_key = entries.key();
       return pacer(bytes);
     }
     scan->done = true;
-    MutexLock no_garbage_collection(reclaim_mu_);
-    if (const Status removed = records_->RemoveCoveredFiles(); !removed.ok()) {
+    MutexLock no_garbage_collection(garbage_collection_mu_);
+    if (const Status removed = value_log_->RemoveCoveredSegments(); !removed.ok()) {
       MS_LOG(kWarn, "failed to remove a value file that is no longer used").Error(Message(removed));
     }
     return absl::OkStatus();
@@ -754,14 +754,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
       return Internal(fmt::format("store: {}", Message(in.status())));
     }
     const auto sum = NewFileChecksums()->CreateFileChecksumGenerator({});
-    std::string piece;
-    for (uint64_t offset = 0;; offset += piece.size()) {
-      MS_RETURN_IF_ERROR((*in)->ReadAt(offset, kCheckedBytes, &piece));
-      if (piece.empty()) {
+    std::string chunk;
+    for (uint64_t offset = 0;; offset += chunk.size()) {
+      MS_RETURN_IF_ERROR((*in)->ReadAt(offset, kCheckedBytes, &chunk));
+      if (chunk.empty()) {
         break;
       }
-      sum->Update(piece.data(), piece.size());
-      MS_RETURN_IF_ERROR(pacer(piece.size()));
+      sum->Update(chunk.data(), chunk.size());
+      MS_RETURN_IF_ERROR(pacer(chunk.size()));
     }
     sum->Finalize();
     if (sum->GetChecksum() == file.file_checksum) {
@@ -773,23 +773,23 @@ class Rocks : public Backend, public rocksdb::EventListener {
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
     return snapshot != nullptr ? static_cast<const RocksSnapshot*>(snapshot)->get() : nullptr;
   }
-  struct Mark {
+  struct UnflushedBatch {
     rocksdb::SequenceNumber sequence;
     Index index;
     uint64_t bytes;
   };
   const RocksOptions options_;
   const std::unique_ptr<rocksdb::Env> env_ =
-      rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncRecords(); }));
+      rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncValueLog(); }));
   std::unique_ptr<rocksdb::DB> db_;
-  bool compacts_ = false;  // the writer's
+  bool auto_compaction_enabled_ = false;  // the writer's
   Status write_failure_;   // the writer's
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
-  std::optional<ValueLog> records_;
+  std::optional<ValueLog> value_log_;
   std::atomic<uint64_t> records_end_ = 0;  // of the batches whose rows are written too
   std::thread writer_;
-  Mutex reclaim_mu_;
+  Mutex garbage_collection_mu_;
   mutable Faults faults_;
   mutable Scrubber scrubber_{Scrubber::Params{
       .check_tables = [this](const Pacer& pacer) { return CheckTables(pacer); },
@@ -798,23 +798,23 @@ class Rocks : public Backend, public rocksdb::EventListener {
                              const Pacer& pacer) { return CheckValues(job, scan, pacer); },
       .read_values =
           [this](std::span<const RecordRef> refs) {
-            return records_->Read(nullptr, refs, [](size_t, std::string_view) {});
+            return value_log_->Read(nullptr, refs, [](size_t, std::string_view) {});
           },
       .on_damage = [this](const Status& damage) { faults_.Record(damage); }}};
   mutable Mutex mu_;
   CondVar work_;
-  bool records_wait_ ABSL_GUARDED_BY(mu_) = false;
+  bool write_out_requested_ ABSL_GUARDED_BY(mu_) = false;
   bool closing_ ABSL_GUARDED_BY(mu_) = false;
   AppliedPosition applied_ ABSL_GUARDED_BY(mu_);
   Index flushed_ ABSL_GUARDED_BY(mu_);
   uint64_t unflushed_ ABSL_GUARDED_BY(mu_) = 0;
-  std::deque<Mark> marks_ ABSL_GUARDED_BY(mu_);
+  std::deque<UnflushedBatch> unflushed_batches_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace
 
 Index KnownFlushedIndex(FileSystem& files, const std::string& dir) {
-  return ParseFlushedNote(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
+  return ParseFlushedIndex(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
 }
 
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options) {

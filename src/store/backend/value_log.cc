@@ -12,20 +12,20 @@
 namespace mainstay::backend {
 namespace {
 
-using Files = ValueLog::Files;
+using Segments = ValueLog::Segments;
 
-constexpr uint64_t kFileBytesMax = 1 << 30;
+constexpr uint64_t kSegmentBytesMax = 1 << 30;
 constexpr uint64_t kWriteBytes = 1 << 20;
 // Records are read together if copying what lies between them costs less than a system call.
 constexpr uint64_t kReadGapMax = 4 << 10;
 constexpr uint64_t kReadBytesMax = 256 << 10;
-constexpr uint64_t kRowsPerPiece = 4096;
+constexpr uint64_t kEntriesPerStep = 4096;
 
-uint64_t FileBytesFor(uint64_t all_bytes, uint64_t bytes_min) {
-  return std::clamp(all_bytes / 16, bytes_min, kFileBytesMax);
+uint64_t SegmentBytesFor(uint64_t all_bytes, uint64_t bytes_min) {
+  return std::clamp(all_bytes / 16, bytes_min, kSegmentBytesMax);
 }
 
-Files::const_iterator FileOf(const Files& files, uint64_t address) {
+Segments::const_iterator SegmentOf(const Segments& files, uint64_t address) {
   return std::prev(
       std::upper_bound(files.begin(), files.end(), address,
                        [](uint64_t a, const auto& file) { return a < file->begin(); }));
@@ -40,10 +40,10 @@ class BatchRead {
  public:
   explicit BatchRead(std::span<const RecordRef> refs) : refs_(refs) {}
 
-  Status Plan(const Files& files) {
+  Status Plan(const Segments& files) {
     offsets_.reserve(refs_.size());
     for (const RecordRef& ref : refs_) {
-      const ValueLogSegment* const file = FileOf(files, ref.address)->get();
+      const ValueLogSegment* const file = SegmentOf(files, ref.address)->get();
       const std::optional<uint64_t> offset = file->OffsetOf({ref.address, ref.end()});
       if (!offset) {
         return NoRecord(ref);
@@ -52,7 +52,7 @@ class BatchRead {
           runs_.back().bytes() >= kReadBytesMax) {
         runs_.push_back({file, *offset, 0, 0});
       }
-      runs_.back().end = *offset + kRecordHeadBytes + ref.bytes;
+      runs_.back().end = *offset + kRecordHeaderBytes + ref.bytes;
       ++runs_.back().records;
       offsets_.push_back(*offset);
     }
@@ -65,7 +65,7 @@ class BatchRead {
       for (const size_t end = next + runs_[i].records; next < end; ++next) {
         const char* const stored = bytes_.data() + (offsets_[next] - runs_[i].offset);
         MS_RETURN_IF_ERROR(runs_[i].file->Verify(refs_[next], stored));
-        visit(next, {stored + kRecordHeadBytes, refs_[next].bytes});
+        visit(next, {stored + kRecordHeaderBytes, refs_[next].bytes});
       }
     }
     return absl::OkStatus();
@@ -102,21 +102,21 @@ class BatchRead {
 };
 
 // How much of a file is in use.
-struct FileUse {
+struct SegmentUsage {
   Extent addresses;
   uint64_t bytes = 0;
   uint64_t live_bytes = 0;
-  std::string first_row{};  // that refers to it
+  std::string first_key{};  // that refers to it
 };
 
 // Reads all rows before anything is dropped, so that one which is out of order costs no record.
 Status CountLiveBytes(const GarbageCollectionJob& job,
-                      Iterator& rows,
-                      std::span<FileUse> files,
+                      Iterator& entries,
+                      std::span<SegmentUsage> files,
                       const Pacer& pacer) {
   uint64_t previous_end = 0;
-  for (uint64_t count = 1; rows.Valid(); rows.Next(), ++count) {
-    const std::optional<RecordRef> ref = job.decode(rows.value());
+  for (uint64_t count = 1; entries.Valid(); entries.Next(), ++count) {
+    const std::optional<RecordRef> ref = job.decode(entries.value());
     if (!ref || ref->address < std::exchange(previous_end, ref->end())) {
       return DataLoss("store: a row does not name its record");
     }
@@ -125,28 +125,28 @@ Status CountLiveBytes(const GarbageCollectionJob& job,
     }
     if (!files.empty()) {
       if (files.front().live_bytes == 0) {
-        files.front().first_row = rows.key();
+        files.front().first_key = entries.key();
       }
       files.front().live_bytes += ref->end() - ref->address;
     }
-    if (count % kRowsPerPiece == 0) {
+    if (count % kEntriesPerStep == 0) {
       MS_RETURN_IF_ERROR(pacer(0));
     }
   }
-  return rows.status();
+  return entries.status();
 }
 
 Status AddLiveExtents(const GarbageCollectionJob& job,
-                      Iterator& rows,
-                      const FileUse& file,
+                      Iterator& entries,
+                      const SegmentUsage& file,
                       std::vector<Extent>* out) {
   if (file.live_bytes > 0) {
-    rows.Seek(file.first_row);
+    entries.Seek(file.first_key);
   }
-  for (uint64_t found = 0; found < file.live_bytes; rows.Next()) {
-    const std::optional<RecordRef> ref = rows.Valid() ? job.decode(rows.value()) : std::nullopt;
+  for (uint64_t found = 0; found < file.live_bytes; entries.Next()) {
+    const std::optional<RecordRef> ref = entries.Valid() ? job.decode(entries.value()) : std::nullopt;
     if (!ref) {
-      MS_RETURN_IF_ERROR(rows.status());
+      MS_RETURN_IF_ERROR(entries.status());
       return DataLoss("store: a row that was just read is gone");
     }
     if (found == 0 || out->back().end != ref->address) {
@@ -175,7 +175,7 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   std::sort(found.begin(), found.end(), [](const Extent& a, const Extent& b) {
     return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
-  Files files;
+  Segments files;
   uint64_t covered = 0;
   for (const Extent& named : found) {
     auto file = std::make_shared<ValueLogSegment>(dir_, named);
@@ -184,7 +184,7 @@ Status ValueLog::Open(uint64_t end, Index applied) {
     }
     if (named.begin >= end) {
       leftovers.push_back(file->path());
-    } else if (named.begin < covered && files.back()->packed()) {
+    } else if (named.begin < covered && files.back()->compacted()) {
       covered_paths_.push_back(file->path());
     } else if (named.begin < covered) {
       return DataLoss("store: " + files.back()->path() + " is too long");
@@ -207,17 +207,17 @@ Status ValueLog::Open(uint64_t end, Index applied) {
     }
     MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   }
-  if (files.empty() || files.back()->packed()) {
+  if (files.empty() || files.back()->compacted()) {
     files.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
   }
   MutexLock lock(mu_);
-  files_ = std::make_shared<const Files>(std::move(files));
+  segments_ = std::make_shared<const Segments>(std::move(files));
   written_ = end_ = end;
-  file_bytes_max_ = FileBytesFor(BytesLocked(), file_bytes_min_);
+  segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
   return absl::OkStatus();
 }
 
-Status ValueLog::RemoveCoveredFiles() {
+Status ValueLog::RemoveCoveredSegments() {
   if (covered_paths_.empty()) {
     return absl::OkStatus();
   }
@@ -230,11 +230,11 @@ Status ValueLog::RemoveCoveredFiles() {
 
 // ---- writing
 
-void ValueLog::BeginFile() {
-  auto next = std::make_shared<Files>(*files_);
+void ValueLog::BeginSegment() {
+  auto next = std::make_shared<Segments>(*segments_);
   next->push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end_, 0}));
-  files_ = std::move(next);
-  file_bytes_max_ = FileBytesFor(BytesLocked(), file_bytes_min_);
+  segments_ = std::move(next);
+  segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
 }
 
 uint64_t ValueLog::Append(std::span<const NewRecord> records) {
@@ -243,39 +243,39 @@ uint64_t ValueLog::Append(std::span<const NewRecord> records) {
     MS_CHECK_EQ(record.address, end_);  // Backend, I5
     pending_.push_back(record);
     end_ = record.ref().end();
-    if (end_ - files_->back()->begin() >= file_bytes_max_) {
-      BeginFile();
+    if (end_ - segments_->back()->begin() >= segment_bytes_max_) {
+      BeginSegment();
     }
   }
   return end_ - written_;
 }
 
 Status ValueLog::WritePending() {
-  std::vector<const NewRecord*> piece;  // a deque does not move them
+  std::vector<const NewRecord*> chunk;  // a deque does not move them
   for (uint64_t wanted = UINT64_MAX; write_failure_.ok();) {
     std::shared_ptr<ValueLogSegment> file;
     {
       MutexLock lock(mu_);
-      if (!piece.empty()) {
-        written_ = piece.back()->ref().end();
-        pending_.erase(pending_.begin(), pending_.begin() + std::ssize(piece));
-        piece.clear();
+      if (!chunk.empty()) {
+        written_ = chunk.back()->ref().end();
+        pending_.erase(pending_.begin(), pending_.begin() + std::ssize(chunk));
+        chunk.clear();
       }
       wanted = std::min(wanted, end_);
       if (written_ >= wanted) {
         break;
       }
       MS_CHECK_EQ(pending_.front().address, written_);  // I2
-      const auto at = FileOf(*files_, written_);
+      const auto at = SegmentOf(*segments_, written_);
       file = *at;
       const uint64_t end =
-          std::min(written_ + kWriteBytes, at + 1 != files_->end() ? at[1]->begin() : end_);
+          std::min(written_ + kWriteBytes, at + 1 != segments_->end() ? at[1]->begin() : end_);
       for (auto next = pending_.begin(); next != pending_.end() && next->address < end; ++next) {
-        piece.push_back(&*next);
+        chunk.push_back(&*next);
       }
       dir_unsynced_ = dir_unsynced_ || written_ == file->begin();
     }
-    write_failure_ = file->Append(piece, &scratch_);
+    write_failure_ = file->Append(chunk, &scratch_);
     if (unsynced_.empty() || unsynced_.back() != file) {
       unsynced_.push_back(std::move(file));
     }
@@ -302,9 +302,9 @@ Status ValueLog::Sync() {
 
 // ---- reading
 
-std::shared_ptr<const Files> ValueLog::Pin() const {
+std::shared_ptr<const Segments> ValueLog::Pin() const {
   MutexLock lock(mu_);
-  return files_;
+  return segments_;
 }
 
 Buffer ValueLog::FindPending(RecordRef ref) const {
@@ -313,15 +313,15 @@ Buffer ValueLog::FindPending(RecordRef ref) const {
   return at != pending_.end() && at->address == ref.address ? at->bytes : Buffer();
 }
 
-Status ValueLog::Read(const Files* pinned,
+Status ValueLog::Read(const Segments* pinned,
                        std::span<const RecordRef> refs,
                        RecordVisitor visit) const {
-  std::shared_ptr<const Files> newest;
+  std::shared_ptr<const Segments> newest;
   std::vector<Buffer> unwritten;  // the last one first
   size_t in_files = refs.size();
   {
     MutexLock lock(mu_);
-    newest = files_;
+    newest = segments_;
     for (; in_files > 0 && refs[in_files - 1].address >= written_; --in_files) {
       unwritten.push_back(FindPending(refs[in_files - 1]));
     }
@@ -349,22 +349,22 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
     if (ref.address >= written_) {
       return Buffer::Copy(FindPending(ref).view());  // which may be a slice of a large block
     }
-    file = *FileOf(*files_, ref.address);
+    file = *SegmentOf(*segments_, ref.address);
   }
   const std::optional<uint64_t> offset = file->OffsetOf({ref.address, ref.end()});
-  const size_t size = kRecordHeadBytes + ref.bytes;
+  const size_t size = kRecordHeaderBytes + ref.bytes;
   MutableBuffer stored(size);
   if (!offset || !file->file().ReadCached(*offset, {stored.data(), size}) ||
       !file->Verify(ref, stored.data()).ok()) {
     return {};  // Read() says why
   }
-  return std::move(stored).Finish(size).Slice(kRecordHeadBytes, ref.bytes);
+  return std::move(stored).Finish(size).Slice(kRecordHeaderBytes, ref.bytes);
 }
 
 uint64_t ValueLog::BytesLocked() const {
   uint64_t bytes = 0;
   uint64_t end = end_;
-  for (auto file = files_->rbegin(); file != files_->rend(); ++file) {
+  for (auto file = segments_->rbegin(); file != segments_->rend(); ++file) {
     bytes += (*file)->BytesUpTo(std::exchange(end, (*file)->begin()));
   }
   return bytes;
@@ -379,8 +379,8 @@ uint64_t ValueLog::bytes() const {
 
 void ValueLog::Seal(uint64_t bytes_min) {
   MutexLock lock(mu_);
-  if (end_ - files_->back()->begin() > bytes_min) {
-    BeginFile();
+  if (end_ - segments_->back()->begin() > bytes_min) {
+    BeginSegment();
   }
 }
 
@@ -388,26 +388,26 @@ Status ValueLog::Replace(Extent addresses,
                           std::span<const Extent> live,
                           Index flushed,
                           const Pacer& pacer) {
-  Files old;
+  Segments old;
   {
     MutexLock lock(mu_);
     MS_CHECK_LE(addresses.end, written_);
-    old.assign(FileOf(*files_, addresses.begin), FileOf(*files_, addresses.end));
+    old.assign(SegmentOf(*segments_, addresses.begin), SegmentOf(*segments_, addresses.end));
   }
-  const auto packed = std::make_shared<ValueLogSegment>(dir_, addresses);
-  MS_RETURN_IF_ERROR(packed->Pack(old, live, flushed, pacer));
+  const auto compacted = std::make_shared<ValueLogSegment>(dir_, addresses);
+  MS_RETURN_IF_ERROR(compacted->WriteCompacted(old, live, flushed, pacer));
   {
     MutexLock lock(mu_);
-    auto next = std::make_shared<Files>(*files_);
-    const auto first = FileOf(*next, addresses.begin);
+    auto next = std::make_shared<Segments>(*segments_);
+    const auto first = SegmentOf(*next, addresses.begin);
     const auto behind = next->erase(first, first + std::ssize(old));
     MS_CHECK_EQ((*behind)->begin(), addresses.end);  // I1
-    next->insert(behind, packed);
-    files_ = std::move(next);
+    next->insert(behind, compacted);
+    segments_ = std::move(next);
   }
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (const std::shared_ptr<ValueLogSegment>& file : old) {
-    if (file->path() != packed->path()) {
+    if (file->path() != compacted->path()) {
       MS_RETURN_IF_ERROR(dir_.files.Remove(file->path()));  // its readers keep it open
     }
   }
@@ -415,27 +415,27 @@ Status ValueLog::Replace(Extent addresses,
 }
 
 Status ValueLog::CollectGarbage(
-    const GarbageCollectionJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer) {
-  std::vector<FileUse> files;
+    const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const Pacer& pacer) {
+  std::vector<SegmentUsage> files;
   {
     MutexLock lock(mu_);
-    for (auto at = files_->begin(); at + 1 != files_->end() && at[1]->begin() <= end; ++at) {
+    for (auto at = segments_->begin(); at + 1 != segments_->end() && at[1]->begin() <= end; ++at) {
       files.push_back({{at[0]->begin(), at[1]->begin()}, at[0]->BytesUpTo(at[1]->begin())});
     }
   }
-  MS_RETURN_IF_ERROR(CountLiveBytes(job, rows, files, pacer));
+  MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, files, pacer));
   // These go first, because they make room and need none.
-  for (FileUse& file : files) {
+  for (SegmentUsage& file : files) {
     if (file.live_bytes == 0 && std::exchange(file.bytes, 0) > 0) {
       MS_RETURN_IF_ERROR(Replace(file.addresses, {}, flushed, pacer));
     }
   }
-  const uint64_t bytes_max = FileBytesFor(bytes(), file_bytes_min_);
-  const auto wastes = [&](const FileUse& file) {
+  const uint64_t bytes_max = SegmentBytesFor(bytes(), segment_bytes_min_);
+  const auto wastes = [&](const SegmentUsage& file) {
     return file.live_bytes < (job.everything ? file.bytes : file.bytes - file.bytes / 4);
   };
   // Small neighbours are packed along, which bounds the number of files.
-  const auto joins = [&](const FileUse& file) {
+  const auto joins = [&](const SegmentUsage& file) {
     return wastes(file) || file.bytes < bytes_max / 8;
   };
   for (auto first = files.begin(), behind = first; first != files.end(); first = behind) {
@@ -449,8 +449,8 @@ Status ValueLog::CollectGarbage(
       continue;
     }
     std::vector<Extent> live;
-    for (const FileUse& file : std::span(first, behind)) {
-      MS_RETURN_IF_ERROR(AddLiveExtents(job, rows, file, &live));
+    for (const SegmentUsage& file : std::span(first, behind)) {
+      MS_RETURN_IF_ERROR(AddLiveExtents(job, entries, file, &live));
     }
     MS_RETURN_IF_ERROR(
         Replace({first->addresses.begin, behind[-1].addresses.end}, live, flushed, pacer));

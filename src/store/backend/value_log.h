@@ -26,16 +26,16 @@ namespace mainstay::backend {
 
 class ValueLog {
  public:
-  using Files = std::vector<std::shared_ptr<ValueLogSegment>>;
+  using Segments = std::vector<std::shared_ptr<ValueLogSegment>>;
 
-  ValueLog(ValueLogDir dir, uint64_t file_bytes_min)
-      : dir_(std::move(dir)), file_bytes_min_(file_bytes_min) {}
+  ValueLog(ValueLogDir dir, uint64_t segment_bytes_min)
+      : dir_(std::move(dir)), segment_bytes_min_(segment_bytes_min) {}
   // Finds the records before `end`, and removes what a crash left beyond them.
   Status Open(uint64_t end, Index applied);
   // Removes the files that Open() found to be covered by a packed file. A crash during garbage
   // collection leaves such files, but so does a packed file from another copy of the store. So call
   // this only when the records have been verified, and not at the same time as CollectGarbage().
-  Status RemoveCoveredFiles();
+  Status RemoveCoveredSegments();
 
   // Keeps the records in memory, and returns how many bytes now wait for WriteOut().
   uint64_t Append(std::span<const NewRecord> records);
@@ -45,9 +45,9 @@ class ValueLog {
   Status Sync();
 
   // While this is held, all records that can be read now can be read through it.
-  std::shared_ptr<const Files> Pin() const;
+  std::shared_ptr<const Segments> Pin() const;
   // As Backend::ReadRecords(). `pinned` may be null.
-  Status Read(const Files* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
+  Status Read(const Segments* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
   Buffer ReadCached(RecordRef ref) const;
   uint64_t bytes() const;
 
@@ -56,31 +56,31 @@ class ValueLog {
   // Packs files that end at or before `end`. REQUIRES: `rows` are the job's, and name every live
   // record before `end`; they were durable at index `flushed`.
   Status CollectGarbage(
-      const GarbageCollectionJob& job, Iterator& rows, uint64_t end, Index flushed, const Pacer& pacer);
+      const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const Pacer& pacer);
 
  private:
   uint64_t BytesLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void BeginFile() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void BeginSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Buffer FindPending(RecordRef ref) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
   Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const Pacer& pacer);
 
   const ValueLogDir dir_;
-  const uint64_t file_bytes_min_;
-  std::vector<std::string> covered_paths_;  // for RemoveCoveredFiles()
+  const uint64_t segment_bytes_min_;
+  std::vector<std::string> covered_paths_;  // for RemoveCoveredSegments()
 
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // held while the disk is waited for
   Status write_failure_ ABSL_GUARDED_BY(write_mu_);
-  Files unsynced_ ABSL_GUARDED_BY(write_mu_);
+  Segments unsynced_ ABSL_GUARDED_BY(write_mu_);
   bool dir_unsynced_ ABSL_GUARDED_BY(write_mu_) = false;
   std::string scratch_ ABSL_GUARDED_BY(write_mu_);
 
   mutable Mutex mu_;
-  std::shared_ptr<const Files> files_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<const Segments> segments_ ABSL_GUARDED_BY(mu_);
   std::deque<NewRecord> pending_ ABSL_GUARDED_BY(mu_);
   uint64_t written_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t end_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t file_bytes_max_ ABSL_GUARDED_BY(mu_) = 0;
+  uint64_t segment_bytes_max_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
 }  // namespace mainstay::backend

@@ -70,14 +70,14 @@ Status ValueLogSegment::Damaged(std::string_view how) const {
 
 StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
-      dir_.files.Open(path_, packed() ? OpenMode::kRead : OpenMode::kReadWrite);
+      dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
     return Internal("store: " +
                     std::string(Message(opened.status())));  // as for the engine's files
   }
   file_ = *std::move(opened);
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
-  if (!packed()) {
+  if (!compacted()) {
     return begin() + bytes;
   }
   MS_RETURN_IF_ERROR(LoadTable(bytes, applied));
@@ -123,19 +123,19 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 }
 
 Status ValueLogSegment::CutAt(uint64_t address) {
-  MS_CHECK(!packed() && address >= begin());
+  MS_CHECK(!compacted() && address >= begin());
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
   return Sync();  // or else the old end might come back, over the addresses of the next file
 }
 
 Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::string* scratch) {
-  MS_CHECK(!packed() && records.front()->address >= begin());
+  MS_CHECK(!compacted() && records.front()->address >= begin());
   if (file_ == nullptr) {
     MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path_, OpenMode::kCreate));
   }
   scratch->clear();
   for (const NewRecord* record : records) {
-    char head[kRecordHeadBytes];
+    char head[kRecordHeaderBytes];
     StoreLE(head, record->ref().bytes);
     StoreLE(head + 4, record->crc ^ Salt(record->address));
     scratch->append(head, sizeof head).append(record->bytes.view());
@@ -143,12 +143,12 @@ Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::s
   return file_->WriteAt(records.front()->address - begin(), *scratch);
 }
 
-// Records are copied with their heads, so that Pack() can verify the copy.
+// Records are copied with their heads, so that WriteCompacted() can verify the copy.
 Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         File& to,
                         const Pacer& pacer) {
-  std::string piece;
+  std::string chunk;
   uint64_t written = 0;
   std::optional<ReadWindow> window(*sources.front());
   for (const Extent& extent : live) {
@@ -164,11 +164,11 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
       MS_ASSIGN_OR_RETURN(
           const std::string_view bytes,
           window->Read(*offset + done, std::min(kWindowBytes, extent.bytes() - done)));
-      if (piece.append(bytes).size() >= kWindowBytes) {
-        MS_RETURN_IF_ERROR(to.WriteAt(written, piece));
-        MS_RETURN_IF_ERROR(pacer(piece.size()));
-        written += piece.size();
-        piece.clear();
+      if (chunk.append(bytes).size() >= kWindowBytes) {
+        MS_RETURN_IF_ERROR(to.WriteAt(written, chunk));
+        MS_RETURN_IF_ERROR(pacer(chunk.size()));
+        written += chunk.size();
+        chunk.clear();
       }
     }
     // Extents that meet at the border of two sources become one, as OffsetOf() needs.
@@ -176,17 +176,17 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
       addresses_.push_back(extent.begin);
       offsets_.push_back(0);
     }
-    MS_CHECK_LE(written + piece.size(), uint64_t{UINT32_MAX});
-    offsets_.back() = static_cast<uint32_t>(written + piece.size());
+    MS_CHECK_LE(written + chunk.size(), uint64_t{UINT32_MAX});
+    offsets_.back() = static_cast<uint32_t>(written + chunk.size());
   }
-  return piece.empty() ? absl::OkStatus() : to.WriteAt(written, piece);
+  return chunk.empty() ? absl::OkStatus() : to.WriteAt(written, chunk);
 }
 
-Status ValueLogSegment::Pack(std::span<const std::shared_ptr<ValueLogSegment>> sources,
+Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         Index flushed,
                         const Pacer& pacer) {
-  MS_CHECK(packed() && file_ == nullptr);
+  MS_CHECK(compacted() && file_ == nullptr);
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);
   const std::string unfinished = dir_.path + "/" + kUnfinishedName;
@@ -196,7 +196,7 @@ Status ValueLogSegment::Pack(std::span<const std::shared_ptr<ValueLogSegment>> s
     MS_RETURN_IF_ERROR(Copy(sources, live, *file_, pacer));
     MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
     // The sources are deleted next, so a read that returned wrong bytes would become damage.
-    MS_RETURN_IF_ERROR(VerifyPacked(pacer));
+    MS_RETURN_IF_ERROR(VerifyCompacted(pacer));
     MS_RETURN_IF_ERROR(Sync());
     return dir_.files.Rename(unfinished, path_);
   }();
@@ -207,7 +207,7 @@ Status ValueLogSegment::Pack(std::span<const std::shared_ptr<ValueLogSegment>> s
 }
 
 std::optional<uint64_t> ValueLogSegment::OffsetOf(Extent extent) const {
-  if (!packed()) {
+  if (!compacted()) {
     return extent.begin - begin();
   }
   const auto after = static_cast<size_t>(
@@ -229,7 +229,7 @@ Status ValueLogSegment::ReadExactly(uint64_t offset, size_t length, std::string*
 }
 
 Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {
-  const uint32_t crc = Crc32c({stored + kRecordHeadBytes, ref.bytes});
+  const uint32_t crc = Crc32c({stored + kRecordHeaderBytes, ref.bytes});
   const bool intact = LoadLE<uint32_t>(stored) == ref.bytes &&
                       LoadLE<uint32_t>(stored + 4) == (crc ^ Salt(ref.address));
   if (intact && (crc & ref.crc_mask) == ref.crc) [[likely]] {
@@ -242,7 +242,7 @@ Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {
                         : fmt::format("does not fit its checksum at offset {}", offset));
 }
 
-Status ValueLogSegment::VerifyPacked(const Pacer& pacer) const {
+Status ValueLogSegment::VerifyCompacted(const Pacer& pacer) const {
   const uint64_t bytes = offsets_.back();
   ReadWindow window(*this);
   size_t extent = 0;
@@ -251,7 +251,7 @@ Status ValueLogSegment::VerifyPacked(const Pacer& pacer) const {
     if (offset == offsets_[extent]) {
       address = addresses_[extent++];
     }
-    MS_ASSIGN_OR_RETURN(std::string_view stored, window.Read(offset, kRecordHeadBytes));
+    MS_ASSIGN_OR_RETURN(std::string_view stored, window.Read(offset, kRecordHeaderBytes));
     const RecordRef ref{address, LoadLE<uint32_t>(stored.data())};
     if (ref.end() - address > bytes - offset) {
       return Damaged(fmt::format("has no valid length at offset {}", offset));

@@ -55,16 +55,16 @@ class ValueLogSegment {
   // Makes this packed file of the `live` extents of `sources`; each lies in one of them. It replaces
   // a file of the same name, and is durable once the directory is synced. `flushed`: an index from
   // which on the store refers to no other record of the sources.
-  Status Pack(std::span<const std::shared_ptr<ValueLogSegment>> sources,
+  Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               Index flushed,
               const Pacer& pacer);
 
   uint64_t begin() const { return named_.begin; }
-  bool packed() const { return named_.end != 0; }
+  bool compacted() const { return named_.end != 0; }
   const std::string& path() const { return path_; }
   // The bytes of records and heads, if the file's addresses go up to `end`.
-  uint64_t BytesUpTo(uint64_t end) const { return packed() ? offsets_.back() : end - begin(); }
+  uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
   // Nullopt if some of these addresses were left out.
   std::optional<uint64_t> OffsetOf(Extent extent) const;
   const File& file() const { return *file_; }
@@ -74,7 +74,7 @@ class ValueLogSegment {
 
  private:
   // Reads all records of this packed file, and returns DataLoss if one does not match its checksum.
-  Status VerifyPacked(const Pacer& pacer) const;
+  Status VerifyCompacted(const Pacer& pacer) const;
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);

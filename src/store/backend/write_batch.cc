@@ -38,27 +38,27 @@ std::string StateKey(std::string_view bucket, std::string_view key) {
   return out;
 }
 
-void PutRow(WriteBatch& batch,
+void PutBucketEntry(WriteBatch& batch,
             std::string_view bucket,
             std::string_view key,
             std::string_view value) {
   batch.Put(StateKey(bucket, key), value);
 }
 
-void DeleteRow(WriteBatch& batch, std::string_view bucket, std::string_view key) {
+void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key) {
   batch.Delete(StateKey(bucket, key));
 }
 
-Status ForEachRow(const Backend& backend,
+Status ForEachBucketEntry(const Backend& backend,
                   const Snapshot* snapshot,
                   std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& row) {
+                  const std::function<Status(std::string_view, std::string_view)>& entry) {
   const std::string lower = StateKey(bucket, "");
   std::string upper = lower;
   upper.back() = '\1';
   const std::unique_ptr<Iterator> it = backend.NewIterator(snapshot, lower, upper);
   for (; it->Valid(); it->Next()) {
-    MS_RETURN_IF_ERROR(row(it->key().substr(lower.size()), it->value()));
+    MS_RETURN_IF_ERROR(entry(it->key().substr(lower.size()), it->value()));
   }
   return it->status();
 }

@@ -126,7 +126,7 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
   Lease& lease = at->second;
   lease.ttl_seconds = EffectiveTtl(ttl_seconds);
   lease.serial = state_->next_serial++;
-  PutRow(batch, kBucket, RowKey(id), RowValue(id, lease));
+  PutBucketEntry(batch, kBucket, RowKey(id), RowValue(id, lease));
   if (state_->term.has_value()) {
     state_->Arm(id, lease, After(now, lease.ttl_seconds));
     state_->ScheduleCheckpoint(id, lease, now);
@@ -160,7 +160,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
       state_->waiters.erase(at);
     }
   }
-  DeleteRow(batch, kBucket, RowKey(id));
+  DeleteBucketEntry(batch, kBucket, RowKey(id));
   state_->revoked_total.Add();
   for (Waiter& waiter : waiters) {
     waiter();
@@ -193,7 +193,7 @@ void Lessor::ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
     }
     lease->remaining_seconds = checkpoint.remaining_ttl_seconds;
     if (persist) {
-      PutRow(batch, kBucket, RowKey(checkpoint.id), RowValue(checkpoint.id, *lease));
+      PutBucketEntry(batch, kBucket, RowKey(checkpoint.id), RowValue(checkpoint.id, *lease));
     }
     if (state_->term.has_value()) {
       state_->ScheduleCheckpoint(checkpoint.id, *lease, now);

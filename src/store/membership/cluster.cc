@@ -210,8 +210,8 @@ void Cluster::Apply(const Change& change, backend::WriteBatch& batch) {
   if (change.type == ChangeType::kRemoveNode) {
     next.members.erase(change.id);
     next.removed.insert(change.id);
-    DeleteRow(batch, kMembersBucket, HexId(change.id.value()));
-    PutRow(batch, kRemovedBucket, HexId(change.id.value()), "removed");
+    DeleteBucketEntry(batch, kMembersBucket, HexId(change.id.value()));
+    PutBucketEntry(batch, kRemovedBucket, HexId(change.id.value()), "removed");
     Publish(std::move(next));
     return;
   }
@@ -225,7 +225,7 @@ void Cluster::Apply(const Change& change, backend::WriteBatch& batch) {
   } else {
     member = std::move(context.member);
   }
-  PutRow(batch, kMembersBucket, HexId(change.id.value()), MemberToJson(member));
+  PutBucketEntry(batch, kMembersBucket, HexId(change.id.value()), MemberToJson(member));
   Publish(std::move(next));
 }
 
@@ -242,21 +242,21 @@ Error Cluster::SetAttributes(MemberId id,
   }
   at->second.name = std::move(name);
   at->second.client_urls = std::move(client_urls);
-  PutRow(batch, kMembersBucket, HexId(id.value()), MemberToJson(at->second));
+  PutBucketEntry(batch, kMembersBucket, HexId(id.value()), MemberToJson(at->second));
   Publish(std::move(next));
   return Error::kOk;
 }
 
 void Cluster::SetClusterVersion(std::string version, backend::WriteBatch& batch) {
   View next = *view();
-  PutRow(batch, kClusterBucket, kClusterVersionKey, version);
+  PutBucketEntry(batch, kClusterBucket, kClusterVersionKey, version);
   next.cluster_version = std::move(version);
   Publish(std::move(next));
 }
 
 void Cluster::SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch) {
   View next = *view();
-  PutRow(batch, kClusterBucket, kDowngradeKey, DowngradeToJson(info));
+  PutBucketEntry(batch, kClusterBucket, kDowngradeKey, DowngradeToJson(info));
   next.downgrade = std::move(info);
   Publish(std::move(next));
 }
@@ -264,9 +264,9 @@ void Cluster::SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch) {
 void Cluster::SetMigration(std::string state, bool migrating, backend::WriteBatch& batch) {
   View next = *view();
   if (!migrating) {
-    DeleteRow(batch, kClusterBucket, kMigratingKey);
+    DeleteBucketEntry(batch, kClusterBucket, kMigratingKey);
   }
-  PutRow(batch, kClusterBucket, migrating ? kMigratingKey : kMigratedKey, state);
+  PutBucketEntry(batch, kClusterBucket, migrating ? kMigratingKey : kMigratedKey, state);
   next.migration = std::move(state);
   next.migrating = migrating;
   Publish(std::move(next));

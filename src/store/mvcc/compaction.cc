@@ -15,7 +15,7 @@ constexpr std::string_view kScheduled = "scheduledCompactRev";
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
 // A step adds one removal row, and deletes up to so many that the saved index does not need.
-constexpr int kRemovalRowsDeleted = 16;
+constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
 
@@ -28,7 +28,7 @@ Error Store::Compact(int64_t revision, backend::WriteBatch& batch) {
     return Error::kFutureRev;
   }
   s.compact_revision = revision;
-  backend::PutRow(batch, kMetaBucket, kScheduled, RevisionKey({revision, 0}, false));
+  backend::PutBucketEntry(batch, kMetaBucket, kScheduled, RevisionKey({revision, 0}, false));
   MutexLock lock(mu_);
   s.gate = current_;
   return Error::kOk;
@@ -54,8 +54,8 @@ void Store::Impl::CompactKey(std::string_view key,
     return;
   }
   for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
-    batch.Delete(RevisionRowKey(v->revision(), v->tombstone));
-    ++rows_removed;
+    batch.Delete(RevisionEntryKey(v->revision(), v->tombstone));
+    ++entries_removed;
   }
   AppendRemoval(removals, {key, first->revision()});
   totals.changes += IndexWeight(key);
@@ -63,13 +63,13 @@ void Store::Impl::CompactKey(std::string_view key,
 }
 
 // The newest row always stays: the next start learns the next number from it.
-void Store::Impl::AddRemovalRow(std::string_view removals, backend::WriteBatch& batch) {
+void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch) {
   const uint64_t needed =
       std::min(shared->removals_needed_from.load(), published.lock()->totals.next_removal);
-  for (int i = 0; i < kRemovalRowsDeleted && first_removal < needed; ++i) {
-    batch.Delete(RemovalRowKey(first_removal++));
+  for (int i = 0; i < kRemovalEntriesDeletedMax && first_removal < needed; ++i) {
+    batch.Delete(RemovalEntryKey(first_removal++));
   }
-  batch.Put(RemovalRowKey(totals.next_removal++), removals);
+  batch.Put(RemovalEntryKey(totals.next_removal++), removals);
 }
 
 // Returns true if no reader needs the rows that `waiting_job` would remove.
@@ -111,27 +111,27 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   }
   if (s.job == nullptr) {
     // Only this job changes these rows, so one iterator serves all steps.
-    s.job = s.backend.NewIterator(nullptr, RevisionRowLower(s.finished < 0 ? 0 : s.finished),
-                                  RevisionRowLower(s.job_to + 1));
+    s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
+                                  RevisionEntryLowerBound(s.job_to + 1));
   }
   backend::Iterator& scan = *s.job;
   std::string removals;
-  const int64_t removed_before = s.rows_removed;
+  const int64_t removed_before = s.entries_removed;
   for (size_t looked_at = 0; scan.Valid(); scan.Next(), ++looked_at) {
-    const auto removed = static_cast<size_t>(s.rows_removed - removed_before);
+    const auto removed = static_cast<size_t>(s.entries_removed - removed_before);
     if (removed >= s.options.compaction_batch ||
         looked_at + kRemovalCost * removed >= kStepCostMax) {
       break;
     }
-    const StatusOr<RevisionRow> row = DecodeRevisionRow(scan.key(), scan.value());
-    if (!row.ok()) {
-      batch.Invalidate(row.status());
+    const StatusOr<RevisionEntry> entry = DecodeRevisionEntry(scan.key(), scan.value());
+    if (!entry.ok()) {
+      batch.Invalidate(entry.status());
       break;
     }
-    s.CompactKey(row->user_key, s.job_to, batch, &removals);
+    s.CompactKey(entry->user_key, s.job_to, batch, &removals);
   }
   if (!removals.empty()) {
-    s.AddRemovalRow(removals, batch);
+    s.AddRemovalEntry(removals, batch);
   }
   if (!scan.status().ok()) {
     // The backend finds out whether this is damage. Until then, each step starts the scan again.
@@ -144,14 +144,14 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   s.job = nullptr;
   s.finished = s.job_to;
   s.job_to = -1;
-  backend::PutRow(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));
+  backend::PutBucketEntry(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));
   MS_LOG(kInfo, "finished scheduled compaction").Num("compact-revision", s.finished);
   return true;
 }
 
-Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled) {
+Status CollectGarbage(backend::Backend& backend, bool everything, std::atomic<bool>* canceled) {
   return backend.CollectGarbage(
-      {kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, everything, canceled});
+      {kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry, everything, canceled});
 }
 
 }  // namespace mainstay::mvcc

@@ -9,13 +9,13 @@
 namespace mainstay::mvcc {
 namespace {
 
-constexpr size_t kRowsPerStep = 4096;  // some milliseconds
+constexpr size_t kEntriesPerStep = 4096;  // some milliseconds
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
 // The addresses, ascending, of the versions up to `compacted` other than the one that `keeps` picks
 // for each key. This is all that long scans need a view for.
 template <class Keeps>
-std::vector<uint64_t> LeftOut(const Node* root, int64_t compacted, const Keeps& keeps) {
+std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
   TreeCursor cursor(compacted > 0 ? root : nullptr);
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
@@ -32,28 +32,28 @@ std::vector<uint64_t> LeftOut(const Node* root, int64_t compacted, const Keeps& 
 
 // Calls visit(etcd's key, row) for the rest of the rows, without those that are left out.
 template <class Visit>
-Status ForEachKept(backend::Iterator& rows,
-                   const std::vector<uint64_t>& left_out,
+Status ForEachKept(backend::Iterator& entries,
+                   const std::vector<uint64_t>& excluded,
                    const Visit& visit) {
   YieldWhenPreempted pace;
-  for (size_t count = 1; rows.Valid(); rows.Next(), ++count) {
-    if (count % kRowsPerStep == 0) {
+  for (size_t count = 1; entries.Valid(); entries.Next(), ++count) {
+    if (count % kEntriesPerStep == 0) {
       pace.EndStep();
     }
-    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(rows.key(), rows.value()));
-    if (!std::binary_search(left_out.begin(), left_out.end(), row.version.address)) {
-      MS_RETURN_IF_ERROR(visit(rows.key().substr(1), row));
+    MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(entries.key(), entries.value()));
+    if (!std::binary_search(excluded.begin(), excluded.end(), entry.version.address)) {
+      MS_RETURN_IF_ERROR(visit(entries.key().substr(1), entry));
     }
   }
-  return rows.status();
+  return entries.status();
 }
 
-Status HashRows(backend::Iterator& rows,
-                const std::vector<uint64_t>& left_out,
+Status HashEntries(backend::Iterator& entries,
+                const std::vector<uint64_t>& excluded,
                 const std::atomic<bool>* canceled,
                 uint32_t* crc) {
-  return ForEachKept(rows, left_out, [&](std::string_view key, const RevisionRow& row) {
-    *crc = Crc32cCombine(Crc32cExtend(*crc, key), row.record_crc, row.version.bytes);
+  return ForEachKept(entries, excluded, [&](std::string_view key, const RevisionEntry& entry) {
+    *crc = Crc32cCombine(Crc32cExtend(*crc, key), entry.record_crc, entry.version.bytes);
     return canceled != nullptr && *canceled ? absl::CancelledError("the hash is no longer needed")
                                             : absl::OkStatus();
   });
@@ -63,8 +63,8 @@ Status HashRows(backend::Iterator& rows,
 
 StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
                                                      const std::atomic<bool>* canceled) && {
-  const int64_t compacted = version_->compact_revision;
-  if (at > version_->revision) {
+  const int64_t compacted = published_->compact_revision;
+  if (at > published_->revision) {
     return ErrorOr<KvHash>(Error::kFutureRev);
   }
   if (at > 0 && at < compacted) {
@@ -87,97 +87,97 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
   }
   // etcd skips superseded rows only while something is alive at the asked-for revision.
   bool any_alive =
-      !version_->index_is_newer && at == version_->revision && LiveTotal(version_->root) > 0;
+      !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
   if (!any_alive) {
-    TreeCursor cursor(version_->root);
+    TreeCursor cursor(published_->root);
     for (cursor.Seek(""); cursor.Valid() && !any_alive; cursor.Next()) {
       any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
   // With nothing alive, what a finished compaction left is hashed: the rows that may still wait for
   // it are not.
-  const std::vector<uint64_t> left_out =
-      LeftOut(version_->root, compacted,
+  const std::vector<uint64_t> excluded =
+      ExcludedAddresses(published_->root, compacted,
               [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
-  const std::shared_ptr<const void> worker = version_->shared->workers;
-  const auto rows =
-      version_->shared->backend.NewIterator(nullptr, kRevisionRows, RevisionRowLower(at + 1));
-  version_ = nullptr;
+  const std::shared_ptr<const void> worker = published_->shared->workers;
+  const auto entries =
+      published_->shared->backend.NewIterator(nullptr, kRevisionEntries, RevisionEntryLowerBound(at + 1));
+  published_ = nullptr;
   out.hash = Crc32c("key");
-  MS_RETURN_IF_ERROR(HashRows(*rows, left_out, canceled, &out.hash));
+  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, canceled, &out.hash));
   return out;
 }
 
 // The engine has all that the version may need: no row of it goes while it is held.
-RevisionImage::RevisionImage(const PublishedState& version)
+RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
     : backend_(&version.shared->backend),
       content_(backend_->NewSnapshot()),
       revision_(version.revision) {
   const int64_t compacted = version.compact_revision;
-  left_out_ = LeftOut(version.root, compacted, [&](const KeyRecord& key) {
+  excluded_ = ExcludedAddresses(version.root, compacted, [&](const KeyRecord& key) {
     const VersionInfo* const v = key.At(compacted);
     return v != nullptr && (!v->tombstone || v->mod == compacted) ? v : nullptr;
   });
 }
 
-std::unique_ptr<backend::Iterator> RevisionImage::Scan(std::string_view from) const {
-  return backend_->NewIterator(content_.get(), from, RevisionRowLower(revision_ + 1));
+std::unique_ptr<backend::Iterator> RevisionSnapshot::Scan(std::string_view from) const {
+  return backend_->NewIterator(content_.get(), from, RevisionEntryLowerBound(revision_ + 1));
 }
 
-StatusOr<RevisionImage> RevisionImage::Open(
-    ReadView view, const std::function<Status(std::string_view, size_t)>& row) {
-  RevisionImage out(*view.version_);
+StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
+    ReadView view, const std::function<Status(std::string_view, size_t)>& entry) {
+  RevisionSnapshot out(*view.published_);
   view = {};
   uint64_t end = 0;
   MS_RETURN_IF_ERROR(ForEachKept(
-      *out.Scan(kRevisionRows), out.left_out_, [&](std::string_view key, const RevisionRow& kept) {
+      *out.Scan(kRevisionEntries), out.excluded_, [&](std::string_view key, const RevisionEntry& kept) {
         if (kept.version.address - end >= kJumpBytesMin) {
-          out.jumps_[end] = RevisionRowKey(kept.version.revision(), kept.version.tombstone);
+          out.jumps_[end] = RevisionEntryKey(kept.version.revision(), kept.version.tombstone);
         }
         end = kept.version.ref().end();
-        return row(key, kept.version.bytes);
+        return entry(key, kept.version.bytes);
       }));
   return out;
 }
 
-StatusOr<bool> RevisionImage::Read(
-    size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& row) {
-  if (rows_ == nullptr) {
-    rows_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionRows);
+StatusOr<bool> RevisionSnapshot::Read(
+    size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& entry) {
+  if (entries_ == nullptr) {
+    entries_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionEntries);
   }
   std::vector<backend::RecordRef> refs;
   std::vector<std::string> keys;
-  for (size_t bytes = 0; bytes < bytes_min && rows_->Valid(); refs.clear()) {
-    while (bytes < bytes_min && refs.size() < kRowsPerStep && rows_->Valid()) {
-      MS_ASSIGN_OR_RETURN(const RevisionRow next, DecodeRevisionRow(rows_->key(), rows_->value()));
-      if (!std::binary_search(left_out_.begin(), left_out_.end(), next.version.address)) {
+  for (size_t bytes = 0; bytes < bytes_min && entries_->Valid(); refs.clear()) {
+    while (bytes < bytes_min && refs.size() < kEntriesPerStep && entries_->Valid()) {
+      MS_ASSIGN_OR_RETURN(const RevisionEntry next, DecodeRevisionEntry(entries_->key(), entries_->value()));
+      if (!std::binary_search(excluded_.begin(), excluded_.end(), next.version.address)) {
         refs.push_back(next.version.ref());
-        keys.emplace_back(rows_->key().substr(1));
+        keys.emplace_back(entries_->key().substr(1));
         bytes += next.version.bytes;
       }
       if (const auto jump = jumps_.find(next.version.ref().end()); jump != jumps_.end()) {
-        rows_->Seek(jump->second);
+        entries_->Seek(jump->second);
       } else {
-        rows_->Next();
+        entries_->Next();
       }
     }
     Status taken;
     MS_RETURN_IF_ERROR(
         backend_->ReadRecords(content_.get(), refs, [&](size_t i, std::string_view record) {
           if (taken.ok()) {
-            taken = row(keys[i], record);
+            taken = entry(keys[i], record);
           }
         }));
     MS_RETURN_IF_ERROR(taken);
     keys.clear();
   }
-  MS_RETURN_IF_ERROR(rows_->status());
-  return rows_->Valid();
+  MS_RETURN_IF_ERROR(entries_->status());
+  return entries_->Valid();
 }
 
 Status ReadView::ForEachRevision(
     const std::function<Status(std::string_view, std::string_view)>& visit) const {
-  return RevisionImage(*version_).Read(SIZE_MAX, visit).status();
+  return RevisionSnapshot(*published_).Read(SIZE_MAX, visit).status();
 }
 
 StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
@@ -185,14 +185,14 @@ StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
                                                  "cluster"};
   static constexpr std::string_view kAfter[] = {"lease", "members", "members_removed", "meta"};
   uint32_t crc = 0;
-  const backend::Backend& backend = version_->shared->backend;
-  const std::shared_ptr<const void> worker = version_->shared->workers;
-  const RevisionImage image(*version_);
-  version_ = nullptr;
+  const backend::Backend& backend = published_->shared->backend;
+  const std::shared_ptr<const void> worker = published_->shared->workers;
+  const RevisionSnapshot snapshot(*published_);
+  published_ = nullptr;
   const auto bucket = [&](std::string_view name) {
     crc = Crc32cExtend(crc, name);
-    return backend::ForEachRow(
-        backend, image.content_.get(), name, [&](std::string_view key, std::string_view value) {
+    return backend::ForEachBucketEntry(
+        backend, snapshot.content_.get(), name, [&](std::string_view key, std::string_view value) {
           if (name == "meta" &&
               (key == "consistent_index" || key == "term" || key == "storageVersion")) {
             return absl::OkStatus();
@@ -205,7 +205,7 @@ StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
     MS_RETURN_IF_ERROR(bucket(name));
   }
   crc = Crc32cExtend(crc, "key");
-  MS_RETURN_IF_ERROR(HashRows(*image.Scan(kRevisionRows), image.left_out_, canceled, &crc));
+  MS_RETURN_IF_ERROR(HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, canceled, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

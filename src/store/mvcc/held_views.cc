@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/common/check.h"
-#include "store/mvcc/version.h"
+#include "store/mvcc/published_state.h"
 
 namespace mainstay::mvcc {
 
@@ -27,34 +27,34 @@ struct ViewHold {
   const int64_t compact_revision;
 
   // The mutex of HeldViews guards the rest.
-  std::shared_ptr<const PublishedState> version;  // null once it was dropped
-  std::list<ViewHold*>::iterator version_place;   // valid while `version` is set
-  std::optional<HeldViews::ByRevision::iterator> revision_place;
+  std::shared_ptr<const PublishedState> state;  // null once it was dropped
+  std::list<ViewHold*>::iterator state_position;   // valid while `version` is set
+  std::optional<HeldViews::ByRevision::iterator> revision_position;
   std::weak_ptr<const PublishedState> resumed;  // alive while the reader reads
   bool revoked = false;
 };
 
-std::shared_ptr<ViewHold> HeldViews::Add(const std::shared_ptr<const PublishedState>& version,
+std::shared_ptr<ViewHold> HeldViews::Add(const std::shared_ptr<const PublishedState>& state,
                                          int64_t oldest_needed,
-                                         bool keep_version) {
-  auto hold = std::make_shared<ViewHold>(*version);
+                                         bool keep_state) {
+  auto hold = std::make_shared<ViewHold>(*state);
   MutexLock lock(mu_);
-  hold->revision_place = by_oldest_needed_.emplace(oldest_needed, hold.get());
-  if (keep_version) {
-    MS_CHECK_MSG(version->hold == nullptr, "a resumed view cannot be held again");
-    hold->version = version;
-    hold->version_place = with_version_.insert(with_version_.end(), hold.get());
+  hold->revision_position = by_oldest_needed_.emplace(oldest_needed, hold.get());
+  if (keep_state) {
+    MS_CHECK_MSG(state->hold == nullptr, "a resumed view cannot be held again");
+    hold->state = state;
+    hold->state_position = with_state_.insert(with_state_.end(), hold.get());
   }
   return hold;
 }
 
 void HeldViews::Remove(ViewHold& hold) {
   MutexLock lock(mu_);
-  if (hold.revision_place) {
-    by_oldest_needed_.erase(*hold.revision_place);
+  if (hold.revision_position) {
+    by_oldest_needed_.erase(*hold.revision_position);
   }
-  if (hold.version != nullptr) {
-    with_version_.erase(hold.version_place);
+  if (hold.state != nullptr) {
+    with_state_.erase(hold.state_position);
   }
 }
 
@@ -70,9 +70,9 @@ StatusOr<std::shared_ptr<const PublishedState>> HeldViews::Resume(
     MS_CHECK_MSG(hold->resumed.expired(), "a held view is resumed twice at the same time");
     hold->resumed = out;
     out->hold = hold;
-    out->index_is_newer = hold->version == nullptr;
+    out->index_is_newer = hold->state == nullptr;
     out->next = out->index_is_newer ? newest_.lock()
-                                    : std::const_pointer_cast<PublishedState>(hold->version);
+                                    : std::const_pointer_cast<PublishedState>(hold->state);
   }
   MS_CHECK_MSG(out->next != nullptr, "a held view was used after its store was closed");
   out->shared = hold->shared;
@@ -96,10 +96,10 @@ void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
 void HeldViews::DropVersions() {
   std::vector<std::shared_ptr<const PublishedState>> dropped;  // freed after the lock is released
   MutexLock lock(mu_);
-  for (ViewHold* const hold : with_version_) {
-    dropped.push_back(std::move(hold->version));
+  for (ViewHold* const hold : with_state_) {
+    dropped.push_back(std::move(hold->state));
   }
-  with_version_.clear();
+  with_state_.clear();
 }
 
 bool HeldViews::AnyBelow(int64_t revision) const {
@@ -117,7 +117,7 @@ size_t HeldViews::RevokeBelow(int64_t revision) {
     if (!hold.resumed.expired()) {
       ++at;
     } else {
-      hold.revision_place.reset();
+      hold.revision_position.reset();
       at = by_oldest_needed_.erase(at);
     }
   }
@@ -125,7 +125,7 @@ size_t HeldViews::RevokeBelow(int64_t revision) {
 }
 
 HeldView ReadView::Hold(int64_t oldest_needed) const {
-  return HeldView(version_->shared->held_views.Add(version_, oldest_needed, /*keep_version=*/true));
+  return HeldView(published_->shared->held_views.Add(published_, oldest_needed, /*keep_state=*/true));
 }
 
 StatusOr<ReadView> HeldView::Resume() const {

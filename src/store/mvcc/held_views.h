@@ -31,11 +31,11 @@ struct ViewHold;
 // All holds on one store.
 class HeldViews {
  public:
-  // Registers a hold on the revisions of `version` from `oldest_needed` on. With `keep_version`
+  // Registers a hold on the revisions of `version` from `oldest_needed` on. With `keep_state`
   // false, the hold starts without the version. The hold ends when its last reference is dropped.
-  std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& version,
+  std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
-                                bool keep_version);
+                                bool keep_state);
   // Returns a state that reads as the held version did. The hold delays compactions for as long as
   // that state lives. Errors: Aborted if the hold was revoked.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
@@ -62,7 +62,7 @@ class HeldViews {
   mutable Mutex mu_;
   std::weak_ptr<PublishedState> newest_ ABSL_GUARDED_BY(mu_);  // The Store keeps it alive.
   ByRevision by_oldest_needed_ ABSL_GUARDED_BY(mu_);
-  std::list<ViewHold*> with_version_ ABSL_GUARDED_BY(mu_);
+  std::list<ViewHold*> with_state_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::mvcc

@@ -21,7 +21,7 @@ constexpr char kName = 'n';    // of the checkpoint
 constexpr char kKeys = 'k';    // as many as fit, in order
 constexpr char kTotals = 't';  // the last block
 // Its length and checksum, 4 bytes each.
-constexpr size_t kHeadBytes = 8;
+constexpr size_t kBlockHeaderBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
 
 // A version: these numbers in this order.
@@ -67,11 +67,11 @@ void AppendKey(std::string_view key,
   AppendVarint(out, shared);
   AppendVarint(out, key.size() - shared);
   out->append(key.substr(shared));
-  sums->place.revision = std::max(sums->place.revision, newest->mod);
+  sums->position.revision = std::max(sums->position.revision, newest->mod);
   for (const VersionInfo* packed = newest; packed != nullptr; packed = packed->older()) {
     const KeyVersion v = packed->Unpack();
     AppendVersion(v, packed->has_older, out);
-    sums->logical_bytes += RowBytes(v);
+    sums->logical_bytes += LogicalBytes(v);
     sums->size += IndexWeight(key);
   }
 }
@@ -141,10 +141,10 @@ class BlockWriter {
  public:
   explicit BlockWriter(File& file) : file_(file) {}
   Status Write(char kind, std::string_view content) {
-    block_.assign(kHeadBytes, '\0');
+    block_.assign(kBlockHeaderBytes, '\0');
     block_.push_back(kind);
     block_.append(content);
-    const std::string_view payload = std::string_view(block_).substr(kHeadBytes);
+    const std::string_view payload = std::string_view(block_).substr(kBlockHeaderBytes);
     StoreLE(block_.data(), static_cast<uint32_t>(payload.size()));
     StoreLE(block_.data() + 4, Crc32c(payload));
     MS_RETURN_IF_ERROR(file_.WriteAt(offset_, block_));
@@ -209,7 +209,7 @@ class IndexCheckpointLoader {
       status_ = *block == kName + content_
                     ? absl::OkStatus()
                     : FailedPrecondition("this store did not write it, or an earlier version did");
-      offset_ += kHeadBytes + block->size();
+      offset_ += kBlockHeaderBytes + block->size();
       if (status_.ok()) {
         status_ = Read(block);
       }
@@ -217,7 +217,7 @@ class IndexCheckpointLoader {
     if (!status_.ok()) {
       return nullptr;
     }
-    offset_ += kHeadBytes + block->size();
+    offset_ += kBlockHeaderBytes + block->size();
     if (block->front() == kKeys) {
       return &runs_.emplace_back();
     }
@@ -227,17 +227,17 @@ class IndexCheckpointLoader {
   }
   // The block at offset_.
   Status Read(std::string* block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
-    MS_RETURN_IF_ERROR(file_.ReadAt(offset_, kHeadBytes, block));
-    if (block->size() < kHeadBytes) {
+    MS_RETURN_IF_ERROR(file_.ReadAt(offset_, kBlockHeaderBytes, block));
+    if (block->size() < kBlockHeaderBytes) {
       return DataLoss("it is cut short");
     }
     const auto length = LoadLE<uint32_t>(block->data());
     const auto crc = LoadLE<uint32_t>(block->data() + 4);
     // Looked at first: memory for what a damaged length says may be more than there is.
-    if (length == 0 || length > file_bytes_ - offset_ - kHeadBytes) {
+    if (length == 0 || length > file_bytes_ - offset_ - kBlockHeaderBytes) {
       return DataLoss("a block has no valid length");
     }
-    MS_RETURN_IF_ERROR(file_.ReadAt(offset_ + kHeadBytes, length, block));
+    MS_RETURN_IF_ERROR(file_.ReadAt(offset_ + kBlockHeaderBytes, length, block));
     return block->size() == length && Crc32c(*block) == crc
                ? absl::OkStatus()
                : DataLoss("a block does not fit its checksum");
@@ -246,16 +246,16 @@ class IndexCheckpointLoader {
     const char* at = block.data() + 1;
     const char* const end = block.data() + block.size();
     uint64_t bytes = 0, size = 0, revision = 0;
-    IndexPlace& place = totals_.place;
-    for (uint64_t* number : {&keys_expected_, &bytes, &size, &revision, &place.records_end,
-                             &place.removals_from, &place.removals_to}) {
+    CheckpointPosition& position = totals_.position;
+    for (uint64_t* number : {&keys_expected_, &bytes, &size, &revision, &position.records_end,
+                             &position.removals_from, &position.removals_to}) {
       if (block.front() != kTotals || !ConsumeVarint(&at, end, number)) {
         return DataLoss("a block of an unknown kind");
       }
     }
     totals_.logical_bytes = static_cast<int64_t>(bytes);
     totals_.size = static_cast<int64_t>(size);
-    place.revision = static_cast<int64_t>(revision);
+    position.revision = static_cast<int64_t>(revision);
     return absl::OkStatus();
   }
   void Fail(std::string_view why) {
@@ -288,21 +288,21 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
   BlockWriter out(file);
   MS_RETURN_IF_ERROR(out.Write(kName, CheckpointName(checkpoint_id)));
   LoadedIndex sums;
-  IndexPlace& place = sums.place;
+  CheckpointPosition& position = sums.position;
   uint64_t keys = 0;
   std::string block;
   for (std::optional<std::string> next = ""; next; block.clear()) {
     MS_ASSIGN_OR_RETURN(std::shared_ptr<const PublishedState> state, newest());
     if (next->empty()) {
-      place.records_end = state->totals.next_address;
-      place.removals_from = state->totals.next_removal;
+      position.records_end = state->totals.next_address;
+      position.removals_from = state->totals.next_removal;
     }
-    place.removals_to = state->totals.next_removal;
+    position.removals_to = state->totals.next_removal;
     std::string_view before;
     TreeCursor cursor(state->root);
     for (cursor.Seek(*next); cursor.Valid() && block.size() < kBlockBytes; cursor.Next()) {
       const VersionInfo* v = &cursor.record()->newest;
-      while (v != nullptr && v->address >= place.records_end) {
+      while (v != nullptr && v->address >= position.records_end) {
         v = v->older();
       }
       if (v != nullptr) {
@@ -319,8 +319,8 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
   }
   for (const uint64_t number :
        {keys, static_cast<uint64_t>(sums.logical_bytes), static_cast<uint64_t>(sums.size),
-        static_cast<uint64_t>(place.revision), place.records_end, place.removals_from,
-        place.removals_to}) {
+        static_cast<uint64_t>(position.revision), position.records_end, position.removals_from,
+        position.removals_to}) {
     AppendVarint(&block, number);
   }
   return out.Write(kTotals, block);

@@ -15,13 +15,13 @@
 #include "base/common/status.h"
 #include "base/env/file_system.h"
 #include "store/mvcc/tree.h"
-#include "store/mvcc/version.h"
+#include "store/mvcc/published_state.h"
 
 namespace mainstay::mvcc {
 
 // Where a saved index stands. It has the versions before `records_end`, less what the removal rows before
 // `removals_from` name, and less some of what those before `removals_to` name.
-struct IndexPlace {
+struct CheckpointPosition {
   int64_t revision = 0;  // of the newest of them
   uint64_t records_end = 0;
   uint64_t removals_from = 0, removals_to = 0;
@@ -29,7 +29,7 @@ struct IndexPlace {
 
 struct LoadedIndex {
   std::vector<LeafRun> keys;  // in order
-  IndexPlace place;
+  CheckpointPosition position;
   int64_t logical_bytes = 0;
   int64_t size = 0;  // as in IndexTotals
 };

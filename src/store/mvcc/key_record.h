@@ -129,7 +129,7 @@ struct KeyRecord {
 };
 
 // Bytes that etcd's page layout takes for a version: element, revision key and record.
-inline int64_t RowBytes(const KeyVersion& v) {
+inline int64_t LogicalBytes(const KeyVersion& v) {
   return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
 }
 // What it costs to save or load one version of `key`, counted in versions of short keys.

@@ -14,14 +14,14 @@
 namespace mainstay::mvcc {
 namespace {
 
-StatusOr<int64_t> ReadMark(const backend::Backend& backend, std::string_view name) {
+StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::string_view name) {
   std::string bytes;
   MS_ASSIGN_OR_RETURN(const bool found,
                       backend.Get(nullptr, backend::StateKey("meta", name), &bytes));
   if (!found) {
     return -1;
   }
-  const auto id = ParseRevisionRowKey("r" + bytes);
+  const auto id = ParseRevisionEntryKey("r" + bytes);
   if (!id) {
     return DataLoss("store: " + std::string(name) + " does not decode");
   }
@@ -31,12 +31,12 @@ StatusOr<int64_t> ReadMark(const backend::Backend& backend, std::string_view nam
 // Each checkpoint gets a random ID, which is stored in this row before the file is renamed. A
 // checkpoint that another copy of the store wrote has an ID that this store has never seen. The row
 // also keeps the previous ID, because a crash can prevent the rename.
-constexpr std::string_view kCheckpointIdsRow = "i";
+constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
 StatusOr<std::string> ReadCheckpointIds(const backend::Backend& backend) {
   std::string ids;
-  MS_RETURN_IF_ERROR(backend.Get(nullptr, kCheckpointIdsRow, &ids).status());
+  MS_RETURN_IF_ERROR(backend.Get(nullptr, kCheckpointIdsKey, &ids).status());
   return ids;
 }
 
@@ -44,7 +44,7 @@ Status AddCheckpointId(backend::Backend& backend, uint64_t id) {
   MS_ASSIGN_OR_RETURN(const std::string before, ReadCheckpointIds(backend));
   std::string ids;
   AppendBE64(&ids, id);
-  return backend.PutLocalRow(kCheckpointIdsRow, ids + before.substr(0, sizeof id));
+  return backend.PutLocalEntry(kCheckpointIdsKey, ids + before.substr(0, sizeof id));
 }
 
 StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const IndexFile& file) {
@@ -64,8 +64,8 @@ bool CompactionPending(const backend::Backend& backend, Index last_compaction_en
     return true;
   }
   // If the marks cannot be read, the check of the files goes on and finds out why.
-  const StatusOr<int64_t> scheduled = ReadMark(backend, "scheduledCompactRev");
-  const StatusOr<int64_t> finished = ReadMark(backend, "finishedCompactRev");
+  const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
+  const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
 }
 
@@ -97,31 +97,31 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
 }
 
 // Revision rows that are decoded, and not yet in the index.
-struct RowBatch {
-  static constexpr size_t kRowsMax = 16 << 10;
+struct RevisionEntryBatch {
+  static constexpr size_t kEntriesMax = 16 << 10;
   static constexpr size_t kKeyBytesMax = 4 << 20;
 
   // Replaces the content by the next rows; by none at their end.
   Status Read(backend::Iterator& from) {
-    rows.clear();
+    entries.clear();
     keys.clear();
-    for (; from.Valid() && rows.size() < kRowsMax && keys.size() < kKeyBytesMax; from.Next()) {
-      MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(from.key(), from.value()));
-      rows.emplace_back(row.version, row.user_key.size());
-      keys += row.user_key;
+    for (; from.Valid() && entries.size() < kEntriesMax && keys.size() < kKeyBytesMax; from.Next()) {
+      MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(from.key(), from.value()));
+      entries.emplace_back(entry.version, entry.user_key.size());
+      keys += entry.user_key;
     }
     return from.status();
   }
 
-  std::vector<std::pair<KeyVersion, size_t>> rows;  // with the length of the key
+  std::vector<std::pair<KeyVersion, size_t>> entries;  // with the length of the key
   std::string keys;                                 // one after the other
 };
 
 }  // namespace
 
-Status Store::SaveIndex(const std::function<bool()>& go_on) const {
+Status Store::WriteIndexCheckpoint(const std::function<bool()>& go_on) const {
   ReadView first = View();
-  const std::shared_ptr<const Shared> shared = first.version_->shared;
+  const std::shared_ptr<const Shared> shared = first.published_->shared;
   const std::shared_ptr<const void> worker = shared->workers;
   first = {};
   if (shared->index_file.files == nullptr || shared->backend.id() == 0) {
@@ -132,7 +132,7 @@ Status Store::SaveIndex(const std::function<bool()>& go_on) const {
   std::optional<IndexTotals> saved;
   const Status status =
       ReplaceIndexFile(*shared, [&]() -> StatusOr<std::shared_ptr<const PublishedState>> {
-        const std::shared_ptr<const PublishedState> state = go_on() ? View().version_ : nullptr;
+        const std::shared_ptr<const PublishedState> state = go_on() ? View().published_ : nullptr;
         if (state == nullptr || state->shared != shared) {
           return Unavailable("it was broken off");
         }
@@ -148,27 +148,27 @@ Status Store::SaveIndex(const std::function<bool()>& go_on) const {
   return status;
 }
 
-Status Store::Impl::UseIndexCheckpoint(IndexPlace* from) {
-  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.saved_index));
-  const IndexPlace& place = loaded.place;
-  if (place.records_end > totals.next_address || place.removals_from < first_removal ||
-      place.removals_to > totals.next_removal) {
+Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
+  MS_ASSIGN_OR_RETURN(const LoadedIndex loaded, ReadOwnCheckpoint(backend, options.index_checkpoint));
+  const CheckpointPosition& position = loaded.position;
+  if (position.records_end > totals.next_address || position.removals_from < first_removal ||
+      position.removals_to > totals.next_removal) {
     Free(loaded);
     return FailedPrecondition("the rows do not go on where it ends");
   }
   tree.BulkLoad(loaded.keys);
   totals.logical_bytes = loaded.logical_bytes;
   totals.size = loaded.size;
-  revision = std::max(revision, place.revision);
-  *from = place;
-  shared->removals_needed_from = place.removals_from;
+  revision = std::max(revision, position.revision);
+  *from = position;
+  shared->removals_needed_from = position.removals_from;
   return absl::OkStatus();
 }
 
 Status Store::Impl::ReplayRemovals(uint64_t from) {
-  const auto rows = backend.NewIterator(nullptr, RemovalRowKey(from), kRemovalRowsEnd);
-  for (; rows->Valid(); rows->Next(), garbage.Free()) {
-    for (std::string_view rest = rows->value(); !rest.empty();) {
+  const auto entries = backend.NewIterator(nullptr, RemovalEntryKey(from), kRemovalEntriesEnd);
+  for (; entries->Valid(); entries->Next(), garbage.Free()) {
+    for (std::string_view rest = entries->value(); !rest.empty();) {
       const std::optional<Removal> removal = ConsumeRemoval(&rest);
       if (!removal) {
         return DataLoss("store: a removal row does not decode");
@@ -182,20 +182,20 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
       }
     }
   }
-  return rows->status();
+  return entries->status();
 }
 
 // Reading rows costs about as much as adding them to the index, so another thread reads ahead.
-Status Store::Impl::ReplayRevisions(const IndexPlace& from) {
-  const auto rows = backend.NewIterator(nullptr, RevisionRowLower(from.revision), kRevisionRowsEnd);
-  RowBatch batch, next;
-  MS_RETURN_IF_ERROR(batch.Read(*rows));
-  for (; !batch.rows.empty(); std::swap(batch, next)) {
+Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
+  const auto entries = backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
+  RevisionEntryBatch batch, next;
+  MS_RETURN_IF_ERROR(batch.Read(*entries));
+  for (; !batch.entries.empty(); std::swap(batch, next)) {
     std::future<Status> read =
-        std::async(rows->Valid() ? std::launch::async : std::launch::deferred,
-                   [&] { return next.Read(*rows); });
+        std::async(entries->Valid() ? std::launch::async : std::launch::deferred,
+                   [&] { return next.Read(*entries); });
     std::string_view keys = batch.keys;
-    for (const auto& [version, key_bytes] : batch.rows) {
+    for (const auto& [version, key_bytes] : batch.entries) {
       const std::string_view key = keys.substr(0, key_bytes);
       keys.remove_prefix(key_bytes);
       if (version.address >= totals.next_address || version.ref().end() > totals.next_address) {
@@ -214,18 +214,18 @@ Status Store::Impl::ReplayRevisions(const IndexPlace& from) {
 
 Status Store::Impl::LoadIndex() {
   totals.next_address = backend.records_end();
-  const auto removals = backend.NewIterator(nullptr, kRemovalRows, kRemovalRowsEnd);
+  const auto removals = backend.NewIterator(nullptr, kRemovalEntries, kRemovalEntriesEnd);
   for (; removals->Valid(); removals->Next(), ++totals.next_removal) {
-    if (totals.next_removal == 0 && removals->key().size() == RemovalRowKey(0).size()) {
+    if (totals.next_removal == 0 && removals->key().size() == RemovalEntryKey(0).size()) {
       first_removal = totals.next_removal = LoadBE64(removals->key().data() + 1);
     }
-    if (removals->key() != RemovalRowKey(totals.next_removal)) {
+    if (removals->key() != RemovalEntryKey(totals.next_removal)) {
       return DataLoss("store: a removal row is missing");
     }
   }
   MS_RETURN_IF_ERROR(removals->status());
-  IndexPlace from{.removals_from = totals.next_removal};
-  if (const IndexFile& saved = options.saved_index;
+  CheckpointPosition from{.removals_from = totals.next_removal};
+  if (const IndexFile& saved = options.index_checkpoint;
       saved.files != nullptr && saved.files->Exists(saved.path)) {
     if (const Status used = UseIndexCheckpoint(&from); !used.ok()) {
       MS_LOG(kWarn, "the saved key index is of no use; reading all rows instead")
@@ -243,8 +243,8 @@ Status Store::Impl::LoadIndex() {
 StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {
   MS_RETURN_IF_ERROR(UpgradeRecords(backend));
   auto impl = std::make_unique<Impl>(backend, options);
-  MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadMark(backend, "scheduledCompactRev"));
-  MS_ASSIGN_OR_RETURN(impl->finished, ReadMark(backend, "finishedCompactRev"));
+  MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
+  MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
   // The newest rows may have been deletes that a compaction took: the revision never goes back.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
@@ -255,8 +255,8 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
       return CompactionPending(backend, entry);
     };
     checks = std::thread([&, pending] {
-      checked = backend.CheckFiles({kRevisionRows, kRevisionRowsEnd, RecordOfRevisionRow, pending,
-                                    options.check_files_at_once});
+      checked = backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry, pending,
+                                    options.check_files_synchronously});
     });
   }
   const Status loaded = impl->LoadIndex();

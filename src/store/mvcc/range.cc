@@ -162,10 +162,10 @@ class SortCharge {
 }  // namespace
 
 struct RangeCursor::State {
-  State(std::shared_ptr<const PublishedState> seen, const RangeRequest& asked)
+  State(std::shared_ptr<const PublishedState> seen, const RangeRequest& requested)
       : version(std::move(seen)),
-        request(asked),
-        read_point(version->ReadPoint(asked.revision)),
+        request(requested),
+        read_point(version->ReadPoint(requested.revision)),
         source(*version->shared),
         charge(*version->shared) {
     // What these point at may be gone.
@@ -233,7 +233,7 @@ struct RangeCursor::State {
   }
   Status Resume() {
     MS_ASSIGN_OR_RETURN(ReadView view, held.Resume());
-    version = std::move(view.version_);
+    version = std::move(view.published_);
     if (walk_from) {
       walk.emplace(*version, *walk_from, read_point);
     }
@@ -289,7 +289,7 @@ Status RangeCursor::Detach() {
   if (!s.walk) {
     MS_RETURN_IF_ERROR(s.SaveSelection());
   }
-  s.held = HeldView(s.shared->held_views.Add(s.version, read_revision(), /*keep_version=*/false));
+  s.held = HeldView(s.shared->held_views.Add(s.version, read_revision(), /*keep_state=*/false));
   return s.Suspend();
 }
 
@@ -304,18 +304,18 @@ StatusOr<Buffer> RangeCursor::ReadOne() {
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
   if (state_->version != nullptr) {
-    return ReadPiece(bytes_max, out);
+    return ReadChunk(bytes_max, out);
   }
   if (done()) {
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(state_->Resume());
-  Status status = ReadPiece(bytes_max, out);
+  Status status = ReadChunk(bytes_max, out);
   status.Update(state_->Suspend());
   return status;
 }
 
-Status RangeCursor::ReadPiece(size_t bytes_max, BufferChain* out) {
+Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
   // Sizes are known, so that one block takes all that is not worth a reference.
   const auto copied = [&s](size_t size) {
@@ -370,19 +370,19 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
     return ErrorOr<RangeCursor>(error);
   }
   RangeCursor cursor;
-  cursor.revision_ = version_->revision;
-  cursor.state_ = std::make_unique<RangeCursor::State>(version_, request);
+  cursor.revision_ = published_->revision;
+  cursor.state_ = std::make_unique<RangeCursor::State>(published_, request);
   RangeCursor::State& state = *cursor.state_;
   const KeyRange range{request.key, request.range_end};
   if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
     cursor.Measure(range, request);
   } else {
-    SortCharge values(*version_->shared);  // held only while they are sorted
+    SortCharge values(*published_->shared);  // held only while they are sorted
     const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(values.Add(v.bytes));
-      return FetchRecord(*version_->shared, v);
+      return FetchRecord(*published_->shared, v);
     };
-    MS_ASSIGN_OR_RETURN(Selection selection, Select(*version_, request, read));
+    MS_ASSIGN_OR_RETURN(Selection selection, Select(*published_, request, read));
     cursor.count_ = selection.count;
     cursor.more_ = selection.more;
     state.items = std::move(selection.items);

@@ -75,7 +75,7 @@ class RecordCache {
   }
   // Sixteen revisions in a row lie side by side in the table: records that come together are put in
   // and pushed out together.
-  struct Near {
+  struct SlotHash {
     size_t operator()(Revision revision) const {
       const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
@@ -85,7 +85,7 @@ class RecordCache {
   };
   struct Shard {
     Mutex mu;
-    absl::flat_hash_map<Revision, uint32_t, Near> index ABSL_GUARDED_BY(mu);
+    absl::flat_hash_map<Revision, uint32_t, SlotHash> index ABSL_GUARDED_BY(mu);
     std::vector<Slot> slots ABSL_GUARDED_BY(mu);
     std::vector<uint32_t> free ABSL_GUARDED_BY(mu);
     size_t hand ABSL_GUARDED_BY(mu) = 0;

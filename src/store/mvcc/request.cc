@@ -316,7 +316,7 @@ class Touched {
  public:
   void AddDelete(const DeleteRangeRequest& remove) {
     if (remove.range_end.empty() || remove.key < remove.range_end) {
-      AddDelete(Gap{remove.key, remove.range_end, remove.range_end.empty()});
+      AddDelete(DeletedRange{remove.key, remove.range_end, remove.range_end.empty()});
     }
   }
   // False if the key is put or deleted already.
@@ -333,9 +333,9 @@ class Touched {
       return std::any_of(other.puts_.begin(), other.puts_.end(),
                          [this](std::string_view key) { return Deletes(key); });
     }
-    return std::any_of(deletes_.begin(), deletes_.end(), [&other](const auto& gap) {
-      const auto put = other.puts_.lower_bound(gap.first);
-      return put != other.puts_.end() && gap.second.Holds(*put);
+    return std::any_of(deletes_.begin(), deletes_.end(), [&other](const auto& deleted) {
+      const auto put = other.puts_.lower_bound(deleted.first);
+      return put != other.puts_.end() && deleted.second.Holds(*put);
     });
   }
   void Merge(Touched other) {
@@ -346,18 +346,18 @@ class Touched {
     if (other.deletes_.size() > deletes_.size()) {
       deletes_.swap(other.deletes_);
     }
-    for (const auto& [key, gap] : other.deletes_) {
-      AddDelete(gap);
+    for (const auto& [key, deleted] : other.deletes_) {
+      AddDelete(deleted);
     }
   }
 
  private:
-  struct Gap {
+  struct DeletedRange {
     std::string_view key, end;
     bool single = false;
     bool Holds(std::string_view k) const { return single ? k == key : key <= k && k < end; }
     // Does not end before `other`, which begins at our key or behind it, does.
-    bool Covers(const Gap& other) const {
+    bool Covers(const DeletedRange& other) const {
       return single ? other.single && other.key == key
                     : (other.single ? other.key < end : other.end <= end);
     }
@@ -369,22 +369,22 @@ class Touched {
   }
   // Keeps gaps that no other one covers: then the last one that begins at or before a key is the
   // one that reaches farthest.
-  void AddDelete(const Gap& gap) {
-    auto at = deletes_.upper_bound(gap.key);
-    if (at != deletes_.begin() && std::prev(at)->second.Covers(gap)) {
+  void AddDelete(const DeletedRange& deleted) {
+    auto at = deletes_.upper_bound(deleted.key);
+    if (at != deletes_.begin() && std::prev(at)->second.Covers(deleted)) {
       return;
     }
-    if (at != deletes_.begin() && std::prev(at)->first == gap.key) {
+    if (at != deletes_.begin() && std::prev(at)->first == deleted.key) {
       --at;
     }
-    while (at != deletes_.end() && gap.Covers(at->second)) {
+    while (at != deletes_.end() && deleted.Covers(at->second)) {
       at = deletes_.erase(at);
     }
-    deletes_.insert_or_assign(gap.key, gap);
+    deletes_.insert_or_assign(deleted.key, deleted);
   }
 
   std::set<std::string_view> puts_;
-  std::map<std::string_view, Gap> deletes_;  // by key; no gap covers another
+  std::map<std::string_view, DeletedRange> deletes_;  // by key; no gap covers another
 };
 
 Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {

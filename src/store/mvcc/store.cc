@@ -22,7 +22,7 @@ StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
 void Store::Impl::AddVersion(const Position& position,
                              std::string_view key,
                              const KeyVersion& version) {
-  totals.logical_bytes += RowBytes(version);
+  totals.logical_bytes += LogicalBytes(version);
   totals.size += IndexWeight(key);
   totals.changes += IndexWeight(key);
   tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
@@ -36,7 +36,7 @@ void Store::Impl::DropVersions(const Position& position, const VersionInfo* firs
     kept.push_back(v->Unpack());
   }
   for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
-    totals.logical_bytes -= RowBytes(v->Unpack());
+    totals.logical_bytes -= LogicalBytes(v->Unpack());
     totals.size -= IndexWeight(record.key());
   }
   for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
@@ -197,10 +197,10 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
   Buffer tombstone = arena.Commit(stored_size);
 
   if (keeps_events) {
-    const mvcc::Record told{.key = record->key(), .mod_revision = at.main};
-    const size_t told_size = EncodedSize(told);
-    EncodeRecord(told, arena.Reserve(told_size));
-    RecordEvent(Event::Type::kDelete, arena.Commit(told_size), record);
+    const mvcc::Record event_fields{.key = record->key(), .mod_revision = at.main};
+    const size_t event_size = EncodedSize(event_fields);
+    EncodeRecord(event_fields, arena.Reserve(event_size));
+    RecordEvent(Event::Type::kDelete, arena.Commit(event_size), record);
   }
   if (const int64_t lease = record->newest.Unpack().lease; lease != 0) {
     context.lease_changes.push_back({std::string(record->key()), LeaseId(lease), LeaseId(0)});
@@ -419,8 +419,8 @@ void Store::KeepEvents(bool keep) {
 Store::Counts Store::DrainCounts() {
   return std::exchange(impl_->counts, Counts());
 }
-int64_t Store::rows_removed() const {
-  return impl_->rows_removed;
+int64_t Store::entries_removed() const {
+  return impl_->entries_removed;
 }
 int64_t Store::revision() const {
   return impl_->revision;
@@ -450,7 +450,7 @@ void Store::CheckInvariants() const {
       MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
       MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
-      bytes += RowBytes(v);
+      bytes += LogicalBytes(v);
       size += IndexWeight(record->key());
     }
     live += record->live() ? 1 : 0;

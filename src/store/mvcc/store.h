@@ -95,7 +95,7 @@ class RangeCursor {
   struct State;
   RangeCursor();
   void Measure(KeyRange range, const RangeRequest& request);
-  Status ReadPiece(size_t bytes_max, BufferChain* out);
+  Status ReadChunk(size_t bytes_max, BufferChain* out);
   std::unique_ptr<State> state_;
   int64_t count_ = 0;
   bool more_ = false;
@@ -124,7 +124,7 @@ class ReadView {
   Error CheckRevision(int64_t at) const;
   // True if the answer can be given from memory in a few microseconds: a loop may call Range()
   // itself.
-  bool AnswersWithoutDisk(const RangeRequest& request) const;
+  bool CanServeFromMemory(const RangeRequest& request) const;
   // The answer to a plain read of one key, if its record is in our cache or in the kernel's. Never
   // waits for the disk. REQUIRES: CheckRange(request) == kOk.
   std::optional<RangeResult> TryPointRead(const RangeRequest& request) const;
@@ -173,43 +173,43 @@ class ReadView {
   // The `key` bucket of an etcd snapshot, in order: 17/18-byte revision key and record bytes. Only
   // what a finished compaction would have kept.
   Status ForEachRevision(
-      const std::function<Status(std::string_view rev_key, std::string_view record)>& row) const;
+      const std::function<Status(std::string_view rev_key, std::string_view record)>& entry) const;
 
  private:
   friend class Store;
   friend class HeldView;
   friend class RangeCursor;
-  friend class RevisionImage;
-  explicit ReadView(std::shared_ptr<const PublishedState> version) : version_(std::move(version)) {}
-  std::shared_ptr<const PublishedState> version_;
+  friend class RevisionSnapshot;
+  explicit ReadView(std::shared_ptr<const PublishedState> version) : published_(std::move(version)) {}
+  std::shared_ptr<const PublishedState> published_;
 };
 
 // Reads the rows of ReadView::ForEachRevision() in pieces while the store keeps changing. It holds
 // no view, so a slow reader delays no compaction; it pins the engine's files and keeps 8 bytes for
 // each row that waits for its removal. Must not outlive the backend.
-class RevisionImage {
+class RevisionSnapshot {
  public:
   // Calls `row` with the key and record size of each row, without reading the records, and
   // after it has let go of `view`.
-  static StatusOr<RevisionImage> Open(ReadView view,
-                                      const std::function<Status(std::string_view, size_t)>& row);
+  static StatusOr<RevisionSnapshot> Open(ReadView view,
+                                      const std::function<Status(std::string_view, size_t)>& entry);
   // The next rows, until there are `bytes_min` of records. False: these were the last.
   StatusOr<bool> Read(size_t bytes_min,
-                      const std::function<Status(std::string_view, std::string_view)>& row);
+                      const std::function<Status(std::string_view, std::string_view)>& entry);
 
  private:
   friend class ReadView;
-  explicit RevisionImage(const PublishedState& version);
+  explicit RevisionSnapshot(const PublishedState& version);
   std::unique_ptr<backend::Iterator> Scan(std::string_view from) const;
 
   const backend::Backend* backend_;
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
-  std::unique_ptr<backend::Iterator> rows_;  // at the row to go on with
+  std::unique_ptr<backend::Iterator> entries_;  // at the row to go on with
   // The row behind each long stretch of removed ones, by the address where that begins. A receiver
   // would give up while Read() walks over millions of them.
   std::map<uint64_t, std::string> jumps_;
-  std::vector<uint64_t> left_out_;  // the addresses of what a finished compaction drops, ascending
+  std::vector<uint64_t> excluded_;  // the addresses of what a finished compaction drops, ascending
 };
 
 // A range of a write txn as the txn saw it: between what it did before and after.
@@ -241,7 +241,7 @@ struct WriteContext {
 };
 
 // Gives back the space of what compactions have removed: backend::Backend::CollectGarbage().
-Status ReclaimSpace(backend::Backend& backend, bool everything, std::atomic<bool>* canceled);
+Status CollectGarbage(backend::Backend& backend, bool everything, std::atomic<bool>* canceled);
 
 // Where the key index is saved for the next start.
 struct IndexFile {
@@ -264,13 +264,13 @@ class Store {
     size_t held_view_bytes_max = 4 << 20;
     // How much the logical size may grow while a compaction waits for HeldViews.
     int64_t reader_growth_bytes_max = 256 << 20;
-    IndexFile saved_index{};
+    IndexFile index_checkpoint{};
     // The index of the last compaction request that the WAL will replay; 0 if there is none.
     Index last_compaction_entry{};
     // True: Open() checks all files itself, also those of a large store.
-    bool check_files_at_once = false;
+    bool check_files_synchronously = false;
   };
-  // Loads the index, from where SaveIndex() left it and the rows since then, or else from all rows.
+  // Loads the index, from where WriteIndexCheckpoint() left it and the rows since then, or else from all rows.
   // Errors: DataLoss for rows that make no sense.
   static StatusOr<std::unique_ptr<Store>> Open(backend::Backend& backend, Options options);
   ~Store();
@@ -313,7 +313,7 @@ class Store {
   };
   Counts DrainCounts();
   // Rows that compactions have removed since the start; "apply" only.
-  int64_t rows_removed() const;
+  int64_t entries_removed() const;
 
   // The state including the running batch; "apply" only.
   int64_t revision() const;
@@ -341,10 +341,10 @@ class Store {
     int64_t changes = 0, size = 0;
   };
   IndexLag index_lag() const;
-  // Writes the index to Options::saved_index while the store keeps changing, and flushes the
+  // Writes the index to Options::index_checkpoint while the store keeps changing, and flushes the
   // backend. Does nothing if there is no such file or the backend has no id. Unavailable once
   // `go_on`, asked now and then, says no; after any error the file is as it was.
-  Status SaveIndex(const std::function<bool()>& go_on) const;
+  Status WriteIndexCheckpoint(const std::function<bool()>& go_on) const;
 
   // How many hold the newest state or work on the content now, the store itself included.
   int64_t open_views() const;

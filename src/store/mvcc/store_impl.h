@@ -8,9 +8,9 @@
 #include <vector>
 
 #include "store/mvcc/index_checkpoint.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
-#include "store/mvcc/version.h"
+#include "store/mvcc/published_state.h"
 
 namespace mainstay::mvcc {
 
@@ -51,9 +51,9 @@ struct Store::Impl {
 
   // open.cc
   Status LoadIndex();
-  Status UseIndexCheckpoint(IndexPlace* from);
+  Status UseIndexCheckpoint(CheckpointPosition* from);
   Status ReplayRemovals(uint64_t from);
-  Status ReplayRevisions(const IndexPlace& from);
+  Status ReplayRevisions(const CheckpointPosition& from);
 
   // ---- one write transaction: changes share a main revision, taken at the first change
   struct Txn {
@@ -112,7 +112,7 @@ struct Store::Impl {
                   int64_t at,
                   backend::WriteBatch& batch,
                   std::string* removals);
-  void AddRemovalRow(std::string_view removals, backend::WriteBatch& batch);
+  void AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch);
 
   backend::Backend& backend;
   const Options options;
@@ -133,7 +133,7 @@ struct Store::Impl {
   std::vector<EventBatch> events;
   std::vector<Revision> predecessors;  // of each event; {0, 0}: none
   Counts counts;
-  int64_t rows_removed = 0;
+  int64_t entries_removed = 0;
 
   // Compaction: done up to `finished`; the present job goes to `job_to` and stands at `job`.
   int64_t finished = -1;

@@ -87,7 +87,7 @@ uint8_t TagOf(std::string_view key) {
 }
 
 // The place of `key`; the leaf's count if it is not there.
-int PlaceOf(const Leaf& leaf, std::string_view key) {
+int SlotOf(const Leaf& leaf, std::string_view key) {
   constexpr uint64_t kOnes = 0x0101010101010101;
   const uint64_t wanted = TagOf(key) * kOnes;
   for (int first = 0; first < leaf.count; first += 8) {
@@ -216,7 +216,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
     node = Prefetched(inner.children[at]);
   }
   const Leaf& leaf = AsLeaf(node);
-  const int at = PlaceOf(leaf, key);
+  const int at = SlotOf(leaf, key);
   found.path.at(depth) = static_cast<uint8_t>(at);
   found.record = at < leaf.count ? leaf.records[at] : nullptr;
   return found;
@@ -441,7 +441,7 @@ const KeyRecord* FindKey(const Node* node, std::string_view key) {
     node = Prefetched(inner.children[ChildOf(inner, key)]);
   }
   const Leaf& leaf = AsLeaf(node);
-  const int at = PlaceOf(leaf, key);
+  const int at = SlotOf(leaf, key);
   return at < leaf.count ? leaf.records[at] : nullptr;
 }
 

@@ -6,7 +6,7 @@
 //             A Position is used only until the next Set() or Remove().
 // Threads     A published root: any, while its version lives. Editing: "apply".
 // Ownership   Nodes, separators and records replaced by an edit go to the editor's garbage and are
-//             freed when no view that can reach them is left (version.h).
+//             freed when no view that can reach them is left (published_state.h).
 #pragma once
 
 #include <array>

@@ -17,7 +17,7 @@ struct Store::Impl::Path {
 namespace {
 
 template <class T>
-bool Judge(CompareResult wanted, const T& a, const T& b) {
+bool Satisfies(CompareResult wanted, const T& a, const T& b) {
   switch (wanted) {
     case CompareResult::kEqual:
       return a == b;
@@ -54,13 +54,13 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
   const KeyVersion newest = record != nullptr ? record->newest.Unpack() : KeyVersion();
   switch (compare.target) {
     case CompareTarget::kVersion:
-      return Judge(compare.result, newest.version, compare.number);
+      return Satisfies(compare.result, newest.version, compare.number);
     case CompareTarget::kCreate:
-      return Judge(compare.result, newest.create, compare.number);
+      return Satisfies(compare.result, newest.create, compare.number);
     case CompareTarget::kMod:
-      return Judge(compare.result, newest.mod, compare.number);
+      return Satisfies(compare.result, newest.mod, compare.number);
     case CompareTarget::kLease:
-      return Judge(compare.result, newest.lease, compare.number);
+      return Satisfies(compare.result, newest.lease, compare.number);
     case CompareTarget::kValue: {
       if (record == nullptr) {
         return false;
@@ -68,10 +68,10 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
       const Buffer bytes = Record(record->newest);
       mvcc::Record fields;
       MS_CHECK(DecodeRecord(bytes.view(), &fields));
-      return Judge(compare.result, fields.value, compare.value);
+      return Satisfies(compare.result, fields.value, compare.value);
     }
   }
-  return Judge<int64_t>(compare.result, 0, 0);  // an unknown target compares as equal
+  return Satisfies<int64_t>(compare.result, 0, 0);  // an unknown target compares as equal
 }
 
 bool Store::Impl::Holds(const Compare& compare) {

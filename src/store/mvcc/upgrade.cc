@@ -5,7 +5,7 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::mvcc {
@@ -32,11 +32,11 @@ std::string OldRecordKey(std::string_view user_key, Revision revision) {
 
 // An old revision row holds the checksum, the length and the key.
 Status MoveRecord(const backend::Backend& backend,
-                  const backend::Iterator& row,
+                  const backend::Iterator& entry,
                   uint64_t* address,
                   backend::WriteBatch& batch) {
-  const std::optional<RevisionRowId> id = ParseRevisionRowKey(row.key());
-  const std::string_view value = row.value();
+  const std::optional<RevisionEntryId> id = ParseRevisionEntryKey(entry.key());
+  const std::string_view value = entry.value();
   const char* const end = value.data() + value.size();
   const char* key = value.size() > 4 ? value.data() + 4 : end;
   if (uint64_t length = 0; !id || !ConsumeVarint(&key, end, &length)) {
@@ -55,21 +55,21 @@ Status MoveRecord(const backend::Backend& backend,
 }
 
 StatusOr<bool> HasOldRecords(const backend::Backend& backend) {
-  const auto rows = backend.NewIterator(nullptr, "k", "l");
-  MS_RETURN_IF_ERROR(rows->status());
-  return rows->Valid();
+  const auto entries = backend.NewIterator(nullptr, "k", "l");
+  MS_RETURN_IF_ERROR(entries->status());
+  return entries->Valid();
 }
 
 // Comes last: with deletes among the new rows, each lookup of an old record would search those too.
 Status DeleteOldRecords(backend::Backend& backend) {
-  const auto rows = backend.NewIterator(nullptr, "k", "l");
-  for (backend::WriteBatch batch; rows->Valid(); batch.Clear()) {
-    for (; rows->Valid() && batch.bytes() < kUpgradeBatchBytes; rows->Next()) {
-      batch.Delete(rows->key());
+  const auto entries = backend.NewIterator(nullptr, "k", "l");
+  for (backend::WriteBatch batch; entries->Valid(); batch.Clear()) {
+    for (; entries->Valid() && batch.bytes() < kUpgradeBatchBytes; entries->Next()) {
+      batch.Delete(entries->key());
     }
     MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
   }
-  return rows->status();
+  return entries->status();
 }
 
 }  // namespace
@@ -79,11 +79,11 @@ StatusOr<uint64_t> UpgradeBytes(const backend::Backend& backend) {
     return 0;
   }
   uint64_t bytes = 0;
-  const auto rows = backend.NewIterator(nullptr, "k", "l");
-  for (; rows->Valid(); rows->Next()) {
-    bytes += 2 * rows->key().size() + rows->value().size();
+  const auto entries = backend.NewIterator(nullptr, "k", "l");
+  for (; entries->Valid(); entries->Next()) {
+    bytes += 2 * entries->key().size() + entries->value().size();
   }
-  MS_RETURN_IF_ERROR(rows->status());
+  MS_RETURN_IF_ERROR(entries->status());
   return bytes;
 }
 
@@ -94,26 +94,26 @@ Status UpgradeRecords(backend::Backend& backend) {
   if (!begun && !is_old) {
     return absl::OkStatus();
   }
-  from = begun ? from : std::string(kRevisionRows);
+  from = begun ? from : std::string(kRevisionEntries);
   uint64_t address = backend.records_end();
   backend::WriteBatch batch;
-  for (uint64_t moved = 0; from != kRevisionRowsEnd; batch.Clear()) {
+  for (uint64_t moved = 0; from != kRevisionEntriesEnd; batch.Clear()) {
     // A new iterator each time lets the engine drop the files that it has rewritten.
-    const auto rows = backend.NewIterator(nullptr, from, kRevisionRowsEnd);
-    for (; rows->Valid() && batch.bytes() < kUpgradeBatchBytes; rows->Next(), ++moved) {
+    const auto entries = backend.NewIterator(nullptr, from, kRevisionEntriesEnd);
+    for (; entries->Valid() && batch.bytes() < kUpgradeBatchBytes; entries->Next(), ++moved) {
       if (moved % kUpgradeReportRecords == 0) {
         MS_LOG(kInfo, "upgrading the store to record files; this is done once")
             .Unsigned("records-done", moved);
       }
-      MS_RETURN_IF_ERROR(MoveRecord(backend, *rows, &address, batch));
+      MS_RETURN_IF_ERROR(MoveRecord(backend, *entries, &address, batch));
     }
-    MS_RETURN_IF_ERROR(rows->status());
-    from = rows->Valid() ? rows->key() : kRevisionRowsEnd;
+    MS_RETURN_IF_ERROR(entries->status());
+    from = entries->Valid() ? entries->key() : kRevisionEntriesEnd;
     batch.Put(kUpgradeRow, from);
     MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
   }
   MS_RETURN_IF_ERROR(DeleteOldRecords(backend));
-  MS_RETURN_IF_ERROR(ReclaimSpace(backend, /*everything=*/true, nullptr));
+  MS_RETURN_IF_ERROR(CollectGarbage(backend, /*everything=*/true, nullptr));
   batch.Delete(kUpgradeRow);
   MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
   return backend.Flush();

@@ -13,24 +13,24 @@ constexpr uint32_t kInlineReadBytesMax = 32 << 10;
 }  // namespace
 
 int64_t ReadView::revision() const {
-  return version_->revision;
+  return published_->revision;
 }
 int64_t ReadView::compact_revision() const {
-  return version_->compact_revision;
+  return published_->compact_revision;
 }
 
 Error ReadView::CheckRevision(int64_t at) const {
   if (at <= 0) {
     return Error::kOk;
   }
-  if (at > version_->revision) {
+  if (at > published_->revision) {
     return Error::kFutureRev;
   }
-  return at < version_->compact_revision ? Error::kCompacted : Error::kOk;
+  return at < published_->compact_revision ? Error::kCompacted : Error::kOk;
 }
 
-bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
-  const bool newest = request.revision <= 0 || request.revision == version_->revision;
+bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
+  const bool newest = request.revision <= 0 || request.revision == published_->revision;
   const KeyRange range{request.key, request.range_end};
   if (request.count_only) {
     return newest || range.single();
@@ -41,11 +41,11 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
   if (CheckRevision(request.revision) != Error::kOk) {
     return true;
   }
-  const int64_t at = newest ? version_->revision : request.revision;
+  const int64_t at = newest ? published_->revision : request.revision;
   if (range.single()) {
-    const KeyRecord* record = FindKey(version_->root, request.key);
+    const KeyRecord* record = FindKey(published_->root, request.key);
     const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
-    return v == nullptr || request.keys_only || version_->shared->cache.Contains(v->revision());
+    return v == nullptr || request.keys_only || published_->shared->cache.Contains(v->revision());
   }
   if (!newest) {
     return false;
@@ -53,7 +53,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
   int64_t seen = 0;
   int64_t tombstones = 0;
   size_t key_bytes = 0;  // A response without values copies its keys.
-  TreeCursor cursor(version_->root);
+  TreeCursor cursor(published_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
     if (!range.open_ended() && record->key() >= range.end) {
@@ -72,7 +72,7 @@ bool ReadView::AnswersWithoutDisk(const RangeRequest& request) const {
     if (++seen > kInlineRecordsMax || key_bytes > kInlineKeyBytesMax) {
       return false;
     }
-    if (!request.keys_only && !version_->shared->cache.Contains(record->newest.revision())) {
+    if (!request.keys_only && !published_->shared->cache.Contains(record->newest.revision())) {
       return false;
     }
   }
@@ -85,15 +85,15 @@ std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) c
     return std::nullopt;
   }
   RangeResult out;
-  out.revision = version_->revision;
-  const KeyRecord* const key = FindKey(version_->root, request.key);
+  out.revision = published_->revision;
+  const KeyRecord* const key = FindKey(published_->root, request.key);
   const VersionInfo* const v =
       key != nullptr ? key->LiveAt(request.revision > 0 ? request.revision : out.revision)
                      : nullptr;
   if (v == nullptr) {
     return out;
   }
-  const Shared& shared = *version_->shared;
+  const Shared& shared = *published_->shared;
   Buffer record = shared.cache.Get(v->revision());
   if (record.empty() && v->bytes <= kInlineReadBytesMax) {
     record = shared.backend.ReadCachedRecord(v->ref());
@@ -110,15 +110,15 @@ std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) c
 }
 
 std::shared_ptr<const void> ReadView::DelayRemoval() const {
-  return version_->shared->removal_delays;
+  return published_->shared->removal_delays;
 }
 
 bool ReadView::sort_budget_half_used() const {
-  return version_->shared->sort_bytes > version_->shared->sort_bytes_max / 2;
+  return published_->shared->sort_bytes > published_->shared->sort_bytes_max / 2;
 }
 
 int64_t ReadView::Count(KeyRange range) const {
-  return CountLive(*version_, range);
+  return CountLive(*published_, range);
 }
 
 int64_t CountLive(const PublishedState& version, KeyRange range) {
@@ -134,12 +134,12 @@ int64_t CountLive(const PublishedState& version, KeyRange range) {
 }
 
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
-  const KeyRecord* record = FindKey(version_->root, key);
+  const KeyRecord* record = FindKey(published_->root, key);
   const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
   if (v == nullptr) {
     return Buffer();
   }
-  return FetchRecord(*version_->shared, *v);
+  return FetchRecord(*published_->shared, *v);
 }
 
 namespace {
@@ -154,35 +154,35 @@ const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
 
 StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
     int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const {
-  if (from < version_->compact_revision) {
+  if (from < published_->compact_revision) {
     return ErrorOr<History>(Error::kCompacted);
   }
   History out;
-  const Shared& shared = *version_->shared;
-  to = std::min(to, version_->revision);
+  const Shared& shared = *published_->shared;
+  to = std::min(to, published_->revision);
   const auto scan =
-      shared.backend.NewIterator(nullptr, RevisionRowLower(from), RevisionRowLower(to + 1));
+      shared.backend.NewIterator(nullptr, RevisionEntryLowerBound(from), RevisionEntryLowerBound(to + 1));
   size_t bytes = 0;
   for (; scan->Valid(); scan->Next()) {
-    MS_ASSIGN_OR_RETURN(const RevisionRow row, DecodeRevisionRow(scan->key(), scan->value()));
-    if (out.batches.empty() || out.batches.back().revision != row.version.mod) {
+    MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(scan->key(), scan->value()));
+    if (out.batches.empty() || out.batches.back().revision != entry.version.mod) {
       if (!out.batches.empty() && (bytes >= bytes_max || out.batches.size() >= revisions_max)) {
-        out.last_revision = row.version.mod - 1;
+        out.last_revision = entry.version.mod - 1;
         return ErrorOr<History>(std::move(out));
       }
-      out.batches.push_back({row.version.mod, {}});
+      out.batches.push_back({entry.version.mod, {}});
     }
-    const KeyRecord* record = FindKey(version_->root, row.user_key);
-    const VersionInfo* v = Exactly(record, row.version.revision());
+    const KeyRecord* record = FindKey(published_->root, entry.user_key);
+    const VersionInfo* v = Exactly(record, entry.version.revision());
     if (v == nullptr) {
       continue;  // superseded at or below the watermark and waiting for its removal
     }
     Event event;
     event.type = v->tombstone ? Event::Type::kDelete : Event::Type::kPut;
     if (v->tombstone) {
-      const Record told{.key = row.user_key, .mod_revision = row.version.mod};
-      MutableBuffer encoded(EncodedSize(told));
-      EncodeRecord(told, encoded.data());
+      const Record event_fields{.key = entry.user_key, .mod_revision = entry.version.mod};
+      MutableBuffer encoded(EncodedSize(event_fields));
+      EncodeRecord(event_fields, encoded.data());
       const size_t size = encoded.size();
       event.kv = std::move(encoded).Finish(size);
     } else {
@@ -193,17 +193,17 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       return DataLoss("store: a record does not decode");
     }
     event.key = inside.key;
-    event.is_create = !v->tombstone && row.version.version == 1;
+    event.is_create = !v->tombstone && entry.version.version == 1;
     if (!event.is_create) {
       const VersionInfo* before = v->older();
       event.prev_revision = before != nullptr ? before->mod : 0;
       if (prev_kv && before != nullptr && !before->tombstone) {
         // A compaction that is under way may take the predecessor of an event at the watermark.
         StatusOr<Buffer> fetched = FetchRecord(shared, *before);
-        if (!absl::IsNotFound(fetched.status()) || v->mod > version_->compact_revision) {
+        if (!absl::IsNotFound(fetched.status()) || v->mod > published_->compact_revision) {
           MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
         }
-      } else if (prev_kv && row.version.mod > version_->compact_revision) {
+      } else if (prev_kv && entry.version.mod > published_->compact_revision) {
         return ErrorOr<History>(Error::kCompacted);
       }
     }

@@ -5,7 +5,7 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/buckets.h"
 #include "store/snapshot/row_stream.h"
@@ -29,7 +29,7 @@ void AddBucket(Writer& writer,
 // What both forms are made of.
 struct ImageContent {
   BucketRows rows;
-  std::optional<mvcc::RevisionImage> revisions;  // until they are read
+  std::optional<mvcc::RevisionSnapshot> revisions;  // until they are read
 };
 
 template <class Writer>
@@ -123,7 +123,7 @@ StatusOr<ImageForms> Measure(mvcc::ReadView view,
     }
     pages.BeginBucket(name);
     rows.BeginBucket(name);
-    MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionImage::Open(std::move(view), add));
+    MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionSnapshot::Open(std::move(view), add));
     pages.EndBucket();
   }
   const BoltWriter::Layout layout = pages.Finish();

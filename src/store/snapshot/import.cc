@@ -12,7 +12,7 @@
 #include "base/common/semver.h"
 #include "base/env/spooled_file.h"
 #include "store/mvcc/request.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
 #include "store/snapshot/row_stream.h"
@@ -58,7 +58,7 @@ class Importer {
       return FailedPrecondition(
           fmt::format("snapshot: the cluster's version \"{}\" is not supported", value));
     } else if (options_.with_membership || (bucket != "members" && bucket != "members_removed")) {
-      backend::PutRow(batch_, bucket, key, value);
+      backend::PutBucketEntry(batch_, bucket, key, value);
     }
     return batch_.bytes() < options_.batch_bytes ? absl::OkStatus() : Write({});
   }
@@ -70,7 +70,7 @@ class Importer {
       MS_RETURN_IF_ERROR(Bump());
     }
     for (const ImportOptions::Row& row : options_.rows) {
-      backend::PutRow(batch_, row.bucket, row.key, row.value);
+      backend::PutBucketEntry(batch_, row.bucket, row.key, row.value);
       if (row.bucket == "auth") {
         AddToChecksum(row.bucket, row.key, row.value);
       }
@@ -96,7 +96,7 @@ class Importer {
 
   Status ImportRecord(std::string_view key, std::string_view record) {
     row_key_.assign("r").append(key);
-    const auto id = mvcc::ParseRevisionRowKey(row_key_);
+    const auto id = mvcc::ParseRevisionEntryKey(row_key_);
     if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
       return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
@@ -134,7 +134,7 @@ class Importer {
       return absl::OkStatus();
     }
     if (key == kScheduled || key == kFinished) {
-      const auto id = mvcc::ParseRevisionRowKey("r" + std::string(value));
+      const auto id = mvcc::ParseRevisionEntryKey("r" + std::string(value));
       if (!id || id->tombstone || id->revision.main < 0 || id->revision.main > kCounterMax) {
         return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no revision", key));
       }
@@ -147,7 +147,7 @@ class Importer {
     } else if (key == "confState" && !options_.with_membership) {
       return absl::OkStatus();
     }
-    backend::PutRow(batch_, "meta", key, value);
+    backend::PutBucketEntry(batch_, "meta", key, value);
     return absl::OkStatus();
   }
 
@@ -161,7 +161,7 @@ class Importer {
     const Revision to{out_.image_revision + static_cast<int64_t>(options_.bump_revision), 0};
     mvcc::AddRecord(batch_, &address_, to, /*tombstone=*/false, {}, "");
     ++out_.records;
-    backend::PutRow(batch_, "meta", kScheduled, mvcc::RevisionKey(to, false));
+    backend::PutBucketEntry(batch_, "meta", kScheduled, mvcc::RevisionKey(to, false));
     out_.revision = out_.compact_revision = to.main;
     return absl::OkStatus();
   }

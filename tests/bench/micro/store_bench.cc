@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "base/common/check.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "tests/bench/micro/keys.h"
 
@@ -58,7 +58,7 @@ class Bench {
   }
   void Settle() {
     MS_CHECK(backend_->Flush().ok());
-    MS_CHECK(ReclaimSpace(*backend_, true, nullptr).ok());
+    MS_CHECK(CollectGarbage(*backend_, true, nullptr).ok());
   }
 
  private:

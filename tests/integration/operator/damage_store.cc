@@ -12,7 +12,7 @@
 #include "member/datadir/data_dir.h"
 #include "store/backend/backend.h"
 #include "store/mvcc/request.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 
 namespace mainstay {
 namespace {
@@ -28,10 +28,10 @@ Stop the member with SIGTERM: after SIGKILL its newest writes are in the log, no
 // The version of the newest put of `key`.
 StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& key) {
   Revision newest;
-  const auto rows = store.NewIterator(nullptr, mvcc::kRevisionRows, mvcc::kRevisionRowsEnd);
+  const auto rows = store.NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
   for (; rows->Valid(); rows->Next()) {
-    MS_ASSIGN_OR_RETURN(const mvcc::RevisionRow row,
-                        mvcc::DecodeRevisionRow(rows->key(), rows->value()));
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry row,
+                        mvcc::DecodeRevisionEntry(rows->key(), rows->value()));
     if (!row.version.tombstone && row.user_key == key) {
       newest = row.version.revision();
     }
@@ -41,7 +41,7 @@ StatusOr<Revision> NewestPut(const backend::Backend& store, const std::string& k
 }
 
 // Appends the row's record anew.
-Status Rewrite(backend::Backend& store, mvcc::RevisionRow row, bool changes) {
+Status Rewrite(backend::Backend& store, mvcc::RevisionEntry row, bool changes) {
   std::string bytes;
   const backend::RecordRef ref = row.version.ref();
   MS_RETURN_IF_ERROR(store.ReadRecords(nullptr, {&ref, 1},
@@ -69,10 +69,10 @@ Status ChangeValues(const std::string& dir, const std::string& key, int64_t revi
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
   MS_ASSIGN_OR_RETURN(const Revision newest, NewestPut(*store, key));
   bool changed = false;
-  const auto rows = store->NewIterator(nullptr, mvcc::kRevisionRows, mvcc::kRevisionRowsEnd);
+  const auto rows = store->NewIterator(nullptr, mvcc::kRevisionEntries, mvcc::kRevisionEntriesEnd);
   for (; rows->Valid(); rows->Next()) {
-    MS_ASSIGN_OR_RETURN(const mvcc::RevisionRow row,
-                        mvcc::DecodeRevisionRow(rows->key(), rows->value()));
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntry row,
+                        mvcc::DecodeRevisionEntry(rows->key(), rows->value()));
     const bool changes = !row.version.tombstone && (key.empty() ? row.version.mod == revision
                                                                 : row.version.revision() == newest);
     changed = changed || changes;

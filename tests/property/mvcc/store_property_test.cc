@@ -278,7 +278,7 @@ class Pair {
     if (engine_ == Engine::kRocks) {
       ASSERT_TRUE(backend_->Flush().ok());
       if (generator_.Below(4) == 0) {
-        SaveIndex();
+        WriteIndexCheckpoint();
       }
     }
     store_ = nullptr;
@@ -318,9 +318,9 @@ class Pair {
 
   void Flush() {
     if (generator_.Below(2) == 0) {
-      SaveIndex();  // is outdated, most likely, when the store is opened
+      WriteIndexCheckpoint();  // is outdated, most likely, when the store is opened
     } else if (generator_.Below(2) == 0) {
-      ASSERT_EQ(ReclaimSpace(*backend_, false, nullptr), absl::OkStatus());
+      ASSERT_EQ(CollectGarbage(*backend_, false, nullptr), absl::OkStatus());
     } else {
       backend_->RequestFlush();
     }
@@ -394,9 +394,9 @@ class Pair {
   }
 
  private:
-  void SaveIndex() {
+  void WriteIndexCheckpoint() {
     if (engine_ == Engine::kRocks) {
-      const Status saved = store_->SaveIndex([] { return true; });
+      const Status saved = store_->WriteIndexCheckpoint([] { return true; });
       ASSERT_TRUE(saved.ok()) << saved;
     }
   }
@@ -418,7 +418,7 @@ class Pair {
                                           .txn_read_bytes_max = 100,
                                           // Some deferred ranges are read on a newer index.
                                           .held_view_bytes_max = 1000,
-                                          .saved_index = saved_index_});
+                                          .index_checkpoint = saved_index_});
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
     ASSERT_EQ(std::filesystem::exists(saved_index_.path), had_index) << "it was of no use";
@@ -563,10 +563,10 @@ class Pair {
       ++revision_rows;
     }
     ASSERT_EQ(revision_rows, rows.size());
-    ASSERT_EQ(ReclaimSpace(*backend_, true, nullptr), absl::OkStatus());
+    ASSERT_EQ(CollectGarbage(*backend_, true, nullptr), absl::OkStatus());
     uint64_t bytes = 0;
     for (const TwinRow& row : rows) {
-      bytes += backend::kRecordHeadBytes + EncodeTwin(row.kv, row.tombstone).size();
+      bytes += backend::kRecordHeaderBytes + EncodeTwin(row.kv, row.tombstone).size();
     }
     ASSERT_EQ(backend_->ValueLogBytes(), engine_ == Engine::kRocks ? bytes : 0);
   }

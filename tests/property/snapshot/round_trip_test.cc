@@ -11,7 +11,7 @@
 
 #include "base/env/random.h"
 #include "store/backend/backend.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"
@@ -56,7 +56,7 @@ class RoundTrip {
   explicit RoundTrip(uint64_t seed) : random_(seed) {
     for (const auto& [bucket, rows] : SideRows()) {
       for (const auto& [key, value] : rows) {
-        backend::PutRow(batch_, bucket, key, value);
+        backend::PutBucketEntry(batch_, bucket, key, value);
       }
     }
     Open();
@@ -182,7 +182,7 @@ class RoundTrip {
     ASSERT_EQ(leased, twin_.LeasedKeys());
     const size_t rows = twin_.Rows().size();
     ASSERT_EQ(CountRows("r", "s"), rows);
-    ASSERT_TRUE(mvcc::ReclaimSpace(*backend_, true, nullptr).ok());
+    ASSERT_TRUE(mvcc::CollectGarbage(*backend_, true, nullptr).ok());
     ASSERT_EQ(CountRows("v", "w"), rows) << "the records of a backend in memory";
   }
 
@@ -192,7 +192,7 @@ class RoundTrip {
         continue;
       }
       std::map<std::string, std::string> found;
-      ASSERT_TRUE(backend::ForEachRow(*backend_, nullptr, bucket,
+      ASSERT_TRUE(backend::ForEachBucketEntry(*backend_, nullptr, bucket,
                                       [&](std::string_view key, std::string_view value) {
                                         found.emplace(key, value);
                                         return absl::OkStatus();

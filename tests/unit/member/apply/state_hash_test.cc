@@ -10,7 +10,7 @@
 #include <functional>
 
 #include "base/common/crc32c.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 
 namespace mainstay::server {
 namespace {
@@ -55,10 +55,10 @@ TEST(StateHashTest, OnlyWhatAnEntryWroteCounts) {
       [](backend::WriteBatch& batch) { return PutRows(batch, 7, "b"), Term(1); },
       [](backend::WriteBatch& batch) {
         PutRows(batch, 6, "b");
-        return backend::PutRow(batch, "members", "1", "x"), Term(1);
+        return backend::PutBucketEntry(batch, "members", "1", "x"), Term(1);
       },
       [](backend::WriteBatch& batch) {
-        return batch.Delete(mvcc::RevisionRowKey({6, 0}, false)), Term(1);
+        return batch.Delete(mvcc::RevisionEntryKey({6, 0}, false)), Term(1);
       },
   };
   for (const auto& write : others) {
@@ -73,7 +73,7 @@ TEST(StateHashTest, OnlyWhatAnEntryWroteCounts) {
 TEST(StateHashTest, TtlsOfLeasesMayDiffer) {
   const auto grant = [](const std::string& id, const std::string& ttl) {
     backend::WriteBatch batch;
-    backend::PutRow(batch, "lease", id, ttl);
+    backend::PutBucketEntry(batch, "lease", id, ttl);
     StateHash hash;
     hash.Add({Term(1), Index(1)}, batch, 0);
     return hash.samples();
@@ -143,9 +143,9 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   Apply(never_stopped, 0, 5000);
   Apply(before, 0, 4500);
   // A crash: the store stands at 4500, and the log is replayed from there.
-  StateHash after(backend::AppliedPosition{Index(4500), Term(1), before.notes()});
+  StateHash after(backend::AppliedPosition{Index(4500), Term(1), before.metadata()});
   Apply(after, 4500, 5000);
-  EXPECT_EQ(after.notes(), never_stopped.notes());
+  EXPECT_EQ(after.metadata(), never_stopped.metadata());
   const HashReport reports[] = {Report(1, never_stopped), Report(2, after),
                                 Report(3, never_stopped)};
   EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
@@ -155,7 +155,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   backend::WriteBatch batch;
   PutRows(batch, 4501, "another key");
   wrong.Add({Term(1), Index(4501)}, batch, 0);
-  StateHash restarted(backend::AppliedPosition{Index(4501), Term(1), wrong.notes()});
+  StateHash restarted(backend::AppliedPosition{Index(4501), Term(1), wrong.metadata()});
   Apply(restarted, 4501, 5000);
   const HashReport found[] = {Report(1, never_stopped), Report(2, restarted),
                               Report(3, never_stopped)};
@@ -170,7 +170,7 @@ TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});
   Apply(old, 0, 900);
   Apply(fresh, 777, 900);
-  EXPECT_NE(old.notes(), fresh.notes());
+  EXPECT_NE(old.metadata(), fresh.metadata());
   HashReport reports[] = {Report(1, old), Report(2, fresh), Report(3, old)};
   EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
   backend::WriteBatch batch;
@@ -256,7 +256,7 @@ TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
   const HashReport reports[] = {Report(1, a), Report(2, b)};
   EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
   // Nor after a restart.
-  const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.notes()});
+  const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.metadata()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
   EXPECT_EQ(JudgeHashes(later, 2).kind, Kind::kSame);
 }

@@ -109,9 +109,9 @@ TEST_F(BootTest, DataThatDemandsALoginIsServedToThoseWhoHave) {
   EXPECT_FALSE(server_->authorizer().enabled());
   Stop();
   backend::WriteBatch batch;
-  backend::PutRow(batch, "auth", "authEnabled", "\1");
-  backend::PutRow(batch, "auth", "authRevision", std::string_view("\0\0\0\0\0\0\0\7", 8));
-  backend::PutRow(batch, "authUsers", "root", auth::Encode(auth::User{"root", "", {"root"}, {}}));
+  backend::PutBucketEntry(batch, "auth", "authEnabled", "\1");
+  backend::PutBucketEntry(batch, "auth", "authRevision", std::string_view("\0\0\0\0\0\0\0\7", 8));
+  backend::PutBucketEntry(batch, "authUsers", "root", auth::Encode(auth::User{"root", "", {"root"}, {}}));
   ASSERT_TRUE(next_backend_->Write(batch, next_backend_->applied()).ok());
   Start();
   ASSERT_TRUE(server_->authorizer().enabled());

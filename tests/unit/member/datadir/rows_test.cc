@@ -81,7 +81,7 @@ TEST(AlarmsTest, LeaveWithTheirMember) {
 TEST(AlarmRowsTest, ADamagedOneIsFoundBeforeItsStoreIsPutToUse) {
   const auto store = backend::NewMemoryBackend();
   backend::WriteBatch batch;
-  backend::PutRow(batch, kAlarmBucket, "\xff", "");
+  backend::PutBucketEntry(batch, kAlarmBucket, "\xff", "");
   ASSERT_TRUE(store->Write(batch, {Index(1), Term(1)}).ok());
   EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "alarm row is no AlarmMember");
 }

@@ -7,7 +7,7 @@
 //         a store while its member is down, which it cannot see itself.
 #include "member/repair/store_repair.h"
 
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "tests/unit/member/install_harness.h"
 
 namespace mainstay::server {
@@ -45,7 +45,7 @@ class StoreRepairTest : public DiskClusterTest {
   void Lose(size_t i, const std::string& key) {
     ChangeStore(i, [&](backend::Backend& store, backend::WriteBatch& batch) {
       for (const auto it = store.NewIterator(nullptr, "r", "s"); it->Valid(); it->Next()) {
-        if (mvcc::DecodeRevisionRow(it->key(), it->value()).value().user_key == key) {
+        if (mvcc::DecodeRevisionEntry(it->key(), it->value()).value().user_key == key) {
           batch.Delete(it->key());
         }
       }

@@ -44,7 +44,7 @@ class StoreTest : public ::testing::Test {
   View ReadBack() {
     View out;
     for (const std::string_view bucket : kBuckets) {
-      EXPECT_TRUE(backend::ForEachRow(*backend_, nullptr, bucket,
+      EXPECT_TRUE(backend::ForEachBucketEntry(*backend_, nullptr, bucket,
                                       [&](std::string_view key, std::string_view value) {
                                         return LoadRow(bucket, key, value, &out);
                                       })

@@ -30,7 +30,7 @@ class ModelledLog {
     log.emplace(ValueLogDir{disk, "/store", store_id}, 2000);
     MS_RETURN_IF_ERROR(log->Open(rows.end, rows.index));
     MS_RETURN_IF_ERROR(ReadAll());
-    return log->RemoveCoveredFiles();
+    return log->RemoveCoveredSegments();
   }
   void Append(size_t bytes) {
     std::string& record = rows.records[rows.end];

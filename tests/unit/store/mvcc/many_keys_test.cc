@@ -14,7 +14,7 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/env/random.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::mvcc {
@@ -46,7 +46,7 @@ class ManyKeysTest : public testing::Test {
     backend_ = *std::move(backend);
     auto store = Store::Open(*backend_, {.record_cache_bytes = 4 << 20,
                                          .sort_bytes_max = sort_bytes_max_,
-                                         .saved_index = saved_index_});
+                                         .index_checkpoint = saved_index_});
     ASSERT_TRUE(store.ok()) << store.status();
     store_ = *std::move(store);
   }
@@ -135,7 +135,7 @@ class ManyKeysTest : public testing::Test {
     ExpectAll(256 << 10);
   }
   void CloseAndDamage(std::string_view extension) {
-    ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
+    ASSERT_TRUE(store_->WriteIndexCheckpoint([] { return true; }).ok());
     store_ = nullptr;
     backend_ = nullptr;
     for (const auto& file : std::filesystem::directory_iterator(dir_)) {
@@ -204,7 +204,7 @@ TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
   Churn();
   ExpectSameAfterOpen();
   EXPECT_EQ(store_->index_lag().changes, store_->index_lag().size);
-  const auto removals = backend_->NewIterator(nullptr, kRemovalRows, kRemovalRowsEnd);
+  const auto removals = backend_->NewIterator(nullptr, kRemovalEntries, kRemovalEntriesEnd);
   removals->Next();
   EXPECT_FALSE(removals->Valid()) << "only the last removal row is needed";
 }
@@ -212,7 +212,7 @@ TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
 TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
   Fill(30'000);
   int blocks = 0;
-  ASSERT_EQ(store_->SaveIndex([&] {
+  ASSERT_EQ(store_->WriteIndexCheckpoint([&] {
     Churn();
     return ++blocks > 0;
   }),
@@ -228,8 +228,8 @@ TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
 
 TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
   Fill(3'000);
-  ASSERT_TRUE(store_->SaveIndex([] { return true; }).ok());
-  EXPECT_TRUE(absl::IsUnavailable(store_->SaveIndex([] { return false; })));
+  ASSERT_TRUE(store_->WriteIndexCheckpoint([] { return true; }).ok());
+  EXPECT_TRUE(absl::IsUnavailable(store_->WriteIndexCheckpoint([] { return false; })));
   EXPECT_TRUE(std::filesystem::exists(saved_index_.path));
   EXPECT_FALSE(std::filesystem::exists(saved_index_.path + ".tmp"));
   Churn();
@@ -240,14 +240,14 @@ TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
 TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
   Fill(3'000);
   size_t left = 0;
-  RevisionImage image = RevisionImage::Open(store_->View(), [&](std::string_view, size_t bytes) {
+  RevisionSnapshot image = RevisionSnapshot::Open(store_->View(), [&](std::string_view, size_t bytes) {
                           if (std::exchange(left, left + bytes) == 0) {
                             Churn();
                           }
                           return absl::OkStatus();
                         }).value();
   const uint64_t before = backend_->ValueLogBytes();
-  ASSERT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
+  ASSERT_TRUE(CollectGarbage(*backend_, true, nullptr).ok());
   EXPECT_LT(backend_->ValueLogBytes(), before);
   EXPECT_FALSE(image
                    .Read(SIZE_MAX,
@@ -266,7 +266,7 @@ TEST_F(ManyKeysTest, AnImageLosesNoRowBesideLongStretchesOfRemovedOnes) {
   }
   ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
   EndBatch();
-  RevisionImage image = RevisionImage::Open(store_->View(), [](std::string_view, size_t) {
+  RevisionSnapshot image = RevisionSnapshot::Open(store_->View(), [](std::string_view, size_t) {
                           return absl::OkStatus();
                         }).value();
   std::string keys;
@@ -285,7 +285,7 @@ TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
   std::atomic<bool> done = false;
   std::thread upkeep([&] {
     while (!done) {
-      EXPECT_EQ(ReclaimSpace(*backend_, true, nullptr), absl::OkStatus());
+      EXPECT_EQ(CollectGarbage(*backend_, true, nullptr), absl::OkStatus());
     }
   });
   for (int i = 0; i < 30; ++i) {
@@ -303,7 +303,7 @@ TEST_F(ManyKeysTest, DamageIsFoundAtTheStartWithASavedIndexToo) {
     Fill(3'000);
     CloseAndDamage(extension);
     backend_ = backend::OpenRocks(dir_, {}).value();
-    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.saved_index = saved_index_}).status()));
+    EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {.index_checkpoint = saved_index_}).status()));
     EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
     backend_ = nullptr;
     std::filesystem::remove_all(dir_);
@@ -317,7 +317,7 @@ TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
   CloseAndDamage(".rec");
   const auto found = std::make_shared<std::promise<Status>>();
   std::future<Status> damage = found->get_future();
-  rocks_.check_at_once_bytes_max = 0;
+  rocks_.synchronous_check_bytes_max = 0;
   rocks_.on_error = [found](const Status& status) { found->set_value(status); };
   Open();
   EXPECT_TRUE(absl::IsDataLoss(damage.get()));
@@ -344,7 +344,7 @@ TEST_F(ManyKeysTest, AnUpgradeGoesOnWhereItStopped) {
     EncodeRecord(fields, record.data());
     StoreBE32(row.data(), Crc32c(record));
     AppendVarint(&row, record.size());
-    batch_.Put(RevisionRowKey({main, 0}, false), row + key);
+    batch_.Put(RevisionEntryKey({main, 0}, false), row + key);
     std::string record_key = "k" + name + std::string("\0\xFF\0\1", 4);
     AppendBE64(&record_key, ~static_cast<uint64_t>(main));
     AppendBE64(&record_key, ~uint64_t{0});
@@ -366,11 +366,11 @@ TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   while (compacted.ok()) {  // it may be done before
     Fill(3'000);
     std::atomic<bool> canceled = false;
-    std::thread compacts([&] { compacted = ReclaimSpace(*backend_, true, &canceled); });
+    std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, &canceled); });
     canceled = true;
     compacts.join();
   }
-  EXPECT_TRUE(ReclaimSpace(*backend_, true, nullptr).ok());
+  EXPECT_TRUE(CollectGarbage(*backend_, true, nullptr).ok());
 }
 
 TEST_F(ManyKeysTest, TheEngineLeavesLoadingTheCoresAndCompactsFromTheFirstWriteOn) {
@@ -388,7 +388,7 @@ TEST_F(ManyKeysTest, AListThatComesAgainIsSoonCached) {
     for (int page = 0; page < 50; ++page) {
       const std::string from = "/objects/" + std::to_string(1'005'000 + page * 60);
       const std::string to = "/objects/" + std::to_string(1'005'060 + page * 60);
-      cached += store_->View().AnswersWithoutDisk({.key = from, .range_end = to}) ? 1 : 0;
+      cached += store_->View().CanServeFromMemory({.key = from, .range_end = to}) ? 1 : 0;
     }
     return cached;
   };

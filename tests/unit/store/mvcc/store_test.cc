@@ -329,8 +329,8 @@ TEST_F(StoreTest, M22ALoopDoesNotWalkOverManyDeletedKeys) {
   Put("a", "1");
   const int64_t before = Put("z", "2");
   Delete("k", "l");
-  EXPECT_TRUE(store_->View().AnswersWithoutDisk({.key = "a", .range_end = "b"}));
-  EXPECT_FALSE(store_->View().AnswersWithoutDisk({.key = "k", .range_end = "l"}));
+  EXPECT_TRUE(store_->View().CanServeFromMemory({.key = "a", .range_end = "b"}));
+  EXPECT_FALSE(store_->View().CanServeFromMemory({.key = "k", .range_end = "l"}));
   EXPECT_EQ(Keys({.key = "a", .range_end = "zz"}), "a=1 z=2 ");
   EXPECT_EQ(Keys({.key = "a", .range_end = "k1", .revision = before}), "a=1 k0=v ");
 }
@@ -468,11 +468,11 @@ TEST_F(WaitingReaderTest, NoRowIsRemovedInTheMiddleOfARead) {
   ReadView reading = *held.Resume();
   Put("value", std::string(2 * kGrowthBudget, 'v'));
   RemoveRows();
-  EXPECT_EQ(store_->rows_removed(), 0);
+  EXPECT_EQ(store_->entries_removed(), 0);
   reading = {};
   EXPECT_TRUE(absl::IsAborted(held.Resume().status()));
   RemoveRows();
-  EXPECT_EQ(store_->rows_removed(), 1);
+  EXPECT_EQ(store_->entries_removed(), 1);
 }
 
 TEST_F(WaitingReaderTest, ReadersThatOverlapDoNotKeepEveryCompactionFromStarting) {
@@ -482,7 +482,7 @@ TEST_F(WaitingReaderTest, ReadersThatOverlapDoNotKeepEveryCompactionFromStarting
     RemoveRows();
     reader = OpenDetached(all_);
   }
-  EXPECT_GE(store_->rows_removed(), 3);
+  EXPECT_GE(store_->entries_removed(), 3);
 }
 
 TEST_F(WaitingReaderTest, TheKeysOfADetachedSortedRangeCountInTheSortBudget) {
@@ -502,7 +502,7 @@ TEST_F(StoreTest, LongKeysCountInWhatIsReadWithoutThePool) {
   Put(std::string(600'000, 'b'), "");
   RangeRequest keys{.key = "a", .range_end = "c"};
   keys.keys_only = true;
-  EXPECT_FALSE(store_->View().AnswersWithoutDisk(keys));
+  EXPECT_FALSE(store_->View().CanServeFromMemory(keys));
   TxnRequest txn;
   txn.success.push_back({keys});
   WriteContext context{batch_, leases_, changes_};

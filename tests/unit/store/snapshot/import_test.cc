@@ -9,7 +9,7 @@
 #include <map>
 
 #include "base/common/coding.h"
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"

@@ -1,5 +1,5 @@
 // The store's rows in the backend (docs/on-disk-format.md):
-//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes) -> RevisionRow, which names a record
+//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes) -> RevisionEntry, which names a record
 //   'x' + number -> what one step of a compaction removed, for the saved index
 //   'i' -> the IDs of the last two index checkpoints that this store wrote
 #pragma once
@@ -17,32 +17,32 @@
 namespace mainstay::mvcc {
 
 // The spaces of the rows, each with the key behind its last row.
-inline constexpr std::string_view kRevisionRows = "r", kRevisionRowsEnd = "s";
-inline constexpr std::string_view kRemovalRows = "x", kRemovalRowsEnd = "y";
+inline constexpr std::string_view kRevisionEntries = "r", kRevisionEntriesEnd = "s";
+inline constexpr std::string_view kRemovalEntries = "x", kRemovalEntriesEnd = "y";
 
 // Without the space byte: what etcd's `key` bucket has as key.
 std::string RevisionKey(Revision revision, bool tombstone);
-std::string RevisionRowKey(Revision revision, bool tombstone);
+std::string RevisionEntryKey(Revision revision, bool tombstone);
 // First row at or after `main`.
-std::string RevisionRowLower(int64_t main);
-struct RevisionRowId {
+std::string RevisionEntryLowerBound(int64_t main);
+struct RevisionEntryId {
   Revision revision;
   bool tombstone = false;
 };
 // Of a row key with the space byte.
-std::optional<RevisionRowId> ParseRevisionRowKey(std::string_view row_key);
+std::optional<RevisionEntryId> ParseRevisionEntryKey(std::string_view entry_key);
 
 // All that the index and the hashes need of a record.
-struct RevisionRow {
+struct RevisionEntry {
   std::string_view user_key;
   KeyVersion version;
   uint32_t record_crc = 0;
 };
 // Errors: DataLoss.
-StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_view value);
-std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value);
+StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value);
+std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
 // The part of a row's value that is the same on all members: checksum, length and key.
-std::string_view CommonPartOfRevisionRow(std::string_view value);
+std::string_view CommonPartOfRevisionEntry(std::string_view value);
 
 // Adds a record and its row, and returns the record's CRC-32C.
 // REQUIRES: `version` describes the record. Its short_crc is not used.
@@ -59,13 +59,13 @@ void AddRecord(backend::WriteBatch& batch,
                const Record& fields,
                std::string_view record);
 
-std::string RemovalRowKey(uint64_t number);
+std::string RemovalEntryKey(uint64_t number);
 // A key lost its versions up to and including this one. A removal row is a list of these.
 struct Removal {
   std::string_view user_key;
   Revision newest;
 };
-void AppendRemoval(std::string* row, const Removal& removal);
-std::optional<Removal> ConsumeRemoval(std::string_view* row);
+void AppendRemoval(std::string* entry, const Removal& removal);
+std::optional<Removal> ConsumeRemoval(std::string_view* entry);
 
 }  // namespace mainstay::mvcc

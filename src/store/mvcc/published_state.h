@@ -24,7 +24,7 @@ struct Shared {
       : backend(b),
         cache(options.record_cache_bytes),
         sort_bytes_max(options.sort_bytes_max),
-        index_file(options.saved_index) {}
+        index_file(options.index_checkpoint) {}
   // Whether a read puts what it fetched into the cache. What is read often gets there soon, and
   // what is read once seldom pushes it out.
   bool Admits() const {

@@ -1,4 +1,4 @@
-#include "store/mvcc/rows.h"
+#include "store/mvcc/entries.h"
 
 #include <algorithm>
 #include <utility>
@@ -23,8 +23,8 @@ void AppendRevisionKey(std::string* out, Revision revision, bool tombstone) {
 }
 
 // Fills in what the value says; `out` has the revision.
-bool DecodeRevisionValue(std::string_view value, RevisionRow* out) {
-  const std::string_view common = CommonPartOfRevisionRow(value);
+bool DecodeRevisionValue(std::string_view value, RevisionEntry* out) {
+  const std::string_view common = CommonPartOfRevisionEntry(value);
   if (common.size() < 5) {
     return false;
   }
@@ -61,7 +61,7 @@ std::string RevisionKey(Revision revision, bool tombstone) {
   return out;
 }
 
-std::string RevisionRowKey(Revision revision, bool tombstone) {
+std::string RevisionEntryKey(Revision revision, bool tombstone) {
   std::string out;
   out.reserve(19);
   out.push_back('r');
@@ -69,33 +69,33 @@ std::string RevisionRowKey(Revision revision, bool tombstone) {
   return out;
 }
 
-std::string RevisionRowLower(int64_t main) {
+std::string RevisionEntryLowerBound(int64_t main) {
   std::string out = "r";
   AppendBE64(&out, static_cast<uint64_t>(main));
   return out;
 }
 
-std::optional<RevisionRowId> ParseRevisionRowKey(std::string_view row_key) {
-  const bool tombstone = row_key.size() == 19;
-  if ((row_key.size() != 18 && !tombstone) || row_key[0] != 'r' || row_key[9] != '_' ||
-      (tombstone && row_key[18] != 't')) {
+std::optional<RevisionEntryId> ParseRevisionEntryKey(std::string_view entry_key) {
+  const bool tombstone = entry_key.size() == 19;
+  if ((entry_key.size() != 18 && !tombstone) || entry_key[0] != 'r' || entry_key[9] != '_' ||
+      (tombstone && entry_key[18] != 't')) {
     return std::nullopt;
   }
-  RevisionRowId out;
-  out.revision.main = static_cast<int64_t>(LoadBE64(row_key.data() + 1));
-  out.revision.sub = static_cast<int64_t>(LoadBE64(row_key.data() + 10));
+  RevisionEntryId out;
+  out.revision.main = static_cast<int64_t>(LoadBE64(entry_key.data() + 1));
+  out.revision.sub = static_cast<int64_t>(LoadBE64(entry_key.data() + 10));
   out.tombstone = tombstone;
   return out;
 }
 
-std::string_view CommonPartOfRevisionRow(std::string_view value) {
+std::string_view CommonPartOfRevisionEntry(std::string_view value) {
   const size_t own = value.empty() ? 0 : 1 + size_t{static_cast<uint8_t>(value.back())};
   return value.substr(0, own <= value.size() ? value.size() - own : 0);
 }
 
-StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_view value) {
-  if (const std::optional<RevisionRowId> id = ParseRevisionRowKey(row_key)) {
-    RevisionRow out{{},
+StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value) {
+  if (const std::optional<RevisionEntryId> id = ParseRevisionEntryKey(entry_key)) {
+    RevisionEntry out{{},
                     {.mod = id->revision.main,
                      .sub = static_cast<uint32_t>(id->revision.sub),
                      .tombstone = id->tombstone}};
@@ -106,12 +106,12 @@ StatusOr<RevisionRow> DecodeRevisionRow(std::string_view row_key, std::string_vi
   return DataLoss("store: a revision row does not decode");
 }
 
-std::optional<backend::RecordRef> RecordOfRevisionRow(std::string_view value) {
-  RevisionRow row;
-  if (!DecodeRevisionValue(value, &row)) {
+std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value) {
+  RevisionEntry entry;
+  if (!DecodeRevisionValue(value, &entry)) {
     return std::nullopt;
   }
-  return backend::RecordRef{row.version.address, row.version.bytes, row.record_crc, UINT32_MAX};
+  return backend::RecordRef{entry.version.address, entry.version.bytes, entry.record_crc, UINT32_MAX};
 }
 
 uint32_t AddRecord(backend::WriteBatch& batch,
@@ -131,7 +131,7 @@ uint32_t AddRecord(backend::WriteBatch& batch,
     end = PutVarint(end, number);
   }
   *end = static_cast<char>(end - own);
-  batch.Put(RevisionRowKey(version.revision(), version.tombstone), {value.data(), end + 1});
+  batch.Put(RevisionEntryKey(version.revision(), version.tombstone), {value.data(), end + 1});
   batch.AddRecord({version.address, crc, std::move(record)});
   return crc;
 }
@@ -154,28 +154,28 @@ void AddRecord(backend::WriteBatch& batch,
   *address = version.ref().end();
 }
 
-std::string RemovalRowKey(uint64_t number) {
-  std::string out(kRemovalRows);
+std::string RemovalEntryKey(uint64_t number) {
+  std::string out(kRemovalEntries);
   AppendBE64(&out, number);
   return out;
 }
 
-void AppendRemoval(std::string* row, const Removal& removal) {
-  AppendVarint(row, static_cast<uint64_t>(removal.newest.main));
-  AppendVarint(row, static_cast<uint64_t>(removal.newest.sub));
-  AppendVarint(row, removal.user_key.size());
-  row->append(removal.user_key);
+void AppendRemoval(std::string* entry, const Removal& removal) {
+  AppendVarint(entry, static_cast<uint64_t>(removal.newest.main));
+  AppendVarint(entry, static_cast<uint64_t>(removal.newest.sub));
+  AppendVarint(entry, removal.user_key.size());
+  entry->append(removal.user_key);
 }
 
-std::optional<Removal> ConsumeRemoval(std::string_view* row) {
-  const char* at = row->data();
-  const char* const end = at + row->size();
+std::optional<Removal> ConsumeRemoval(std::string_view* entry) {
+  const char* at = entry->data();
+  const char* const end = at + entry->size();
   uint64_t main = 0, sub = 0, length = 0;
   if (!ConsumeVarint(&at, end, &main) || !ConsumeVarint(&at, end, &sub) ||
       !ConsumeVarint(&at, end, &length) || length > static_cast<size_t>(end - at)) {
     return std::nullopt;
   }
-  *row = {at + length, end};
+  *entry = {at + length, end};
   return Removal{{at, length}, {static_cast<int64_t>(main), static_cast<int64_t>(sub)}};
 }
 
