@@ -1,5 +1,6 @@
-"""What tests/bench/big measures on: a store that grows and may outlive a run, and a Kubernetes API server on it."""
-import base64
+"""Support for tests/bench/big: a growing store that can be kept between runs, and a Kubernetes API server on top of
+it.
+"""
 import contextlib
 import http.client
 import json
@@ -12,63 +13,65 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 
-from servers import ROOT, Server, finish, free_ports, say
+from servers import ROOT, Server, finish, say
 
 sys.path.insert(0, str(ROOT / 'tests/conformance/kube'))
 import kube  # noqa: E402
+from harness import Process, encode, wait_until  # noqa: E402
 
 PREFIX = '/bulk/of/a/test/'
 KEY_BYTES = len(PREFIX) + 12
 VALUE_BYTES = 1024
 SMALL = {'prefix': '/small/', 'keys': 10000}
 WAIT_SECONDS_MAX = 1800
-READ, WRITTEN = 2, 6  # among a device's counters
+READ, WRITTEN = 2, 6  # Field positions in /sys/dev/block/*/stat.
 
 
-def device_bytes(folder, which=WRITTEN):
-    """What was ever read from the device of `folder`, or written with what was waiting for it; None if it has no counters."""
-    device = os.stat(folder).st_dev
+def device_bytes(directory, which=WRITTEN):
+    """Syncs, and returns the total bytes read from or written to the directory's device. Returns None if it has no
+    counters.
+    """
+    device = os.stat(directory).st_dev
     counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
     if not counters.exists():
         return None
-    subprocess.run(['sync', '--file-system', folder], check=True)
+    subprocess.run(['sync', '--file-system', directory], check=True)
     return int(counters.read_text().split()[which]) * 512
 
 
-def folder_bytes(folder):
+def directory_bytes(directory):
     total = 0
-    for parent, _, names in os.walk(folder):
+    for parent, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(FileNotFoundError):  # the server removes files meanwhile
+            with contextlib.suppress(FileNotFoundError):  # The server deletes files concurrently.
                 total += os.stat(os.path.join(parent, name)).st_blocks * 512
     return total
 
 
 def keys_from(first):
-    """The fields of a range over the bulk."""
+    """Returns the fields of a range request for the bulk keys, starting at the key with this number."""
     ends = {'key': f'{PREFIX}{first:012}', 'range_end': PREFIX + 'z'}
-    return {name: base64.b64encode(key.encode()).decode() for name, key in ends.items()}
+    return {name: encode(key) for name, key in ends.items()}
 
 
 class Store(Server):
-    """One member in `folder`. A later run on the same folder goes on with its keys and its figures."""
+    """One member in `directory`. A later run on the same directory continues with its keys and figures."""
 
-    def __init__(self, bench, binary, folder, flags):
-        self.bench, self.binary, self.tls, self.dir, self.flags = bench, str(binary), False, folder, flags
-        folder.mkdir(parents=True, exist_ok=True)
-        self.state = {'ports': free_ports(2), 'keys': 0, 'alone': True, 'figures': {}}
-        if (folder / 'state.json').exists():
-            self.state = json.loads((folder / 'state.json').read_text())
-        self.clients, self.peers = self.state['ports'][:1], self.state['ports'][1:]
-        self.links, self.processes, self.leader, self.joined_with = self.peers, [], 0, []
+    def __init__(self, bench, binary, directory, flags):
+        directory.mkdir(parents=True, exist_ok=True)
+        self.create(bench, binary, directory, 1)
+        self.flags, self.joined_with = flags, []
+        self.state = {'port': self.leader.port, 'peer_url': self.leader.peer_url, 'keys': 0, 'alone': True, 'figures': {}}
+        if (directory / 'state.json').exists():
+            self.state = json.loads((directory / 'state.json').read_text())
+        self.leader.port, self.leader.peer_url = self.state['port'], self.state['peer_url']
 
     def __exit__(self, *_):
-        self.kill()
+        self.cluster.close()
 
     def remove(self):
-        self.kill()
+        self.cluster.close()
         shutil.rmtree(self.dir)
 
     def save(self, **changes):
@@ -85,61 +88,51 @@ class Store(Server):
 
     @property
     def peer_url(self):
-        return f'http://127.0.0.1:{self.peers[0]}'
+        return self.leader.peer_url
 
     def launch(self, *flags):
-        with open(self.dir / 'm0.log', 'ab') as log:  # of two flags of a name the last one counts
-            command = [self.binary, *self._flags(0), f'--quota-backend-bytes={1 << 40}', *self.flags, *flags]
-            self.processes = [subprocess.Popen(command, stdout=log, stderr=log)]
+        self.leader.launch(f'--quota-backend-bytes={1 << 40}', *self.flags, *flags)
 
-    def revive(self):
-        """Starts it if it does not run; alone, if a measurement that failed has left it in a cluster."""
-        if not self.processes or self.processes[0].poll() is not None or not self.state['alone']:
+    def ensure_running(self):
+        """Starts the member if it is not running. Makes it a single member again if a failed step left it in a cluster."""
+        if not self.leader.is_running() or not self.state['alone']:
             self.kill()
             self.launch(*([] if self.state['alone'] else ['--force-new-cluster']))
-            self.await_ready(self.keys)
+            self.wait_until_serving(self.keys)
             self.save(alone=True)
 
     def seconds_to_ready(self, end, *flags):
-        """Ends it by the signal `end`, and starts it again."""
-        self.processes[0].send_signal(end)
-        self.processes[0].wait()
+        """Stops the member with the signal `end` and starts it again. Returns the seconds until it serves a list."""
+        self.leader.kill(end, timeout=None)
         begin = time.monotonic()
         self.launch(*flags)
-        self.await_ready(self.keys)
+        self.wait_until_serving(self.keys)
         return time.monotonic() - begin
 
-    def await_ready(self, keys):
-        page = self.insist('kv/range', WAIT_SECONDS_MAX, limit=500, **keys_from(keys // 2))
+    def wait_until_serving(self, keys):
+        page = self.call_with_retries('kv/range', WAIT_SECONDS_MAX, limit=500, **keys_from(keys // 2))
         if int(page.get('count', 0)) < keys - keys // 2:
             raise RuntimeError(f'{self.binary} has {page.get("count", 0)} keys in the second half of {keys}')
 
     def call(self, method, **request):
-        url = f'http://127.0.0.1:{self.clients[0]}/v3/{method}'
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with direct.open(url, json.dumps(request).encode(), timeout=WAIT_SECONDS_MAX) as answer:
-            return json.load(answer)
+        """Sends a gateway request once. Raises OSError if it fails."""
+        status, body = self.leader.post(method, request, timeout=WAIT_SECONDS_MAX)
+        if status != 200:
+            raise OSError(f'{method}: HTTP {status}: {body}')
+        return json.loads(body)
 
-    def insist(self, method, seconds=60, **request):
-        """Calls until it is not refused."""
-        begin = time.monotonic()
-        while True:
-            try:
-                return self.call(method, **request)
-            except OSError as error:
-                waited = time.monotonic() - begin
-                if self.processes[0].poll() is not None or waited > seconds:
-                    raise RuntimeError(self.last_lines()) from error
-                time.sleep(min(0.2, 0.01 + waited / 100))
+    def call_with_retries(self, method, seconds=60, **request):
+        def attempt():
+            assert self.leader.is_running(), self.leader.log_tail()
+            with contextlib.suppress(OSError):
+                return [self.call(method, **request)]
+        return wait_until(attempt, self.leader.log_tail, timeout=seconds)[0]
 
-    def index_saved_at(self):
+    def index_checkpoint_times(self):
         return [path.stat().st_mtime for path in self.dir.rglob('key-index')]
 
-    def last_lines(self):
-        return (self.dir / 'm0.log').read_text(errors='replace')[-2000:]
-
     def damage(self, keys):
-        """Overwrites a little of each record file, and reads until the member has noticed."""
+        """Overwrites a block in each value log segment, and reads until the member detects the damage."""
         for path in self.dir.rglob('*.rec'):
             with open(path, 'r+b') as file:
                 file.seek(path.stat().st_size // 2)
@@ -150,26 +143,27 @@ class Store(Server):
             raise RuntimeError('the damage was not noticed')
 
     def ctl(self, *words):
-        subprocess.run([self.bench.binaries / 'mainstayctl', f'--endpoints=127.0.0.1:{self.clients[0]}',
-                        f'--command-timeout={WAIT_SECONDS_MAX}s', *words], check=True, stdout=subprocess.DEVNULL)
+        self.leader.ctl(f'--command-timeout={WAIT_SECONDS_MAX}s', *words, timeout=None)
 
     def metric(self, name):
-        return sum(float(line.split()[-1]) for line in self.get(0, '/metrics').splitlines()
+        return sum(float(line.split()[-1]) for line in self.get(self.leader, '/metrics').splitlines()
                    if line.startswith((name + '{', name + ' ')))
 
     def start_load(self, **options):
-        # With one seed, each load would find the keys of the one before in the caches.
+        # With a fixed seed, each load would find the keys of the previous load in the caches.
         return super().start_load(**{'prefix': PREFIX, 'keys': self.keys, 'value_bytes': VALUE_BYTES, 'noise': 1, 'fill': 0,
                                      'seed': random.getrandbits(48), **options})
 
-    def need_room(self, size):
+    def require_free_space(self, size):
         free = shutil.disk_usage(self.dir).free
         if free < size:
             raise RuntimeError(f'{size / 1e9:.1f} GB are needed, and {free / 1e9:.1f} are free')
 
     def grow(self, keys, batch, singles):
-        """Returns the report of the single puts at the end."""
-        self.need_room(1.1 * (keys - self.keys) * (KEY_BYTES + VALUE_BYTES))
+        """Grows the store to `keys` keys in transactions of `batch` puts, except for the last `singles`. Returns
+        their report.
+        """
+        self.require_free_space(1.1 * (keys - self.keys) * (KEY_BYTES + VALUE_BYTES))
         if self.keys == 0:
             self.load(work='fill', batch=batch, **SMALL)
         while self.keys < keys - singles:
@@ -183,13 +177,15 @@ class Store(Server):
 
     @contextlib.contextmanager
     def peaks(self):
-        """Yields figures that are there when the block has ended: its time, the rise of anonymous memory, the most disk."""
+        """Yields a dict that gets the duration, the rise in anonymous memory and the peak disk usage of the `with`
+        block.
+        """
         out, over = {'rise_mb': 0, 'disk_bytes': 0}, threading.Event()
         before, begin = self.memory_mb('RssAnon:'), time.monotonic()
 
         def sample():
             out['rise_mb'] = max(out['rise_mb'], self.memory_mb('RssAnon:') - before)
-            out['disk_bytes'] = max(out['disk_bytes'], folder_bytes(self.dir))
+            out['disk_bytes'] = max(out['disk_bytes'], directory_bytes(self.dir))
 
         def keep_sampling():
             while not over.wait(0.5):
@@ -206,8 +202,8 @@ class Store(Server):
 
     @contextlib.contextmanager
     def paced_puts(self, rate):
-        """Yields the report of puts that run for as long as the block does."""
-        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])  # until the load can take it
+        """Runs puts at a fixed rate during the `with` block. Yields a dict that gets their report."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])  # The load inherits the mask until its handler is ready.
         out, puts = {}, self.start_load(work='put', rate=rate, seconds=2 * WAIT_SECONDS_MAX, **SMALL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGUSR1])
         try:
@@ -221,45 +217,38 @@ class Store(Server):
 
 @contextlib.contextmanager
 def api_server(binary, store):
-    """Yields a client of a kube-apiserver that has no cache of its own, so that its reads reach the store."""
-    work, (port,) = store.bench.dir / f'kube-{store.clients[0]}', free_ports(1)
+    """Starts a kube-apiserver and yields a client. The watch cache is off, so that all reads reach the store."""
+    work, port = store.bench.dir / f'kube-{store.leader.port}', store.cluster.reserve_port()
     work.mkdir(exist_ok=True)
     (work / 'tokens.csv').write_text(f'{os.urandom(16).hex()},admin,1,system:masters\n')
     subprocess.run(['openssl', 'genrsa', '-out', work / 'sa.key', '2048'], check=True, capture_output=True)
-    flags = {'etcd-servers': f'http://127.0.0.1:{store.clients[0]}', 'etcd-compaction-interval': 0, 'watch-cache': 'false',
+    flags = {'etcd-servers': f'http://{store.leader.address}', 'etcd-compaction-interval': 0, 'watch-cache': 'false',
              'bind-address': '127.0.0.1', 'advertise-address': '127.0.0.1', 'external-hostname': '127.0.0.1',
              'secure-port': port, 'endpoint-reconciler-type': 'none', 'service-cluster-ip-range': '10.96.0.0/16',
              'cert-dir': work / 'certs', 'token-auth-file': work / 'tokens.csv', 'authorization-mode': 'AlwaysAllow',
              'service-account-issuer': 'https://mainstay.test', 'service-account-key-file': work / 'sa.key',
-             'service-account-signing-key-file': work / 'sa.key'}
-    with open(work / 'log', 'wb') as log:
-        process = subprocess.Popen([binary, *(f'--{name}={value}' for name, value in flags.items())], stdout=log, stderr=log)
+             'service-account-signing-key-file': work / 'sa.key', 'permit-address-sharing': 'true'}
+    server = Process(work / 'log').spawn(binary, *(f'--{name}={value}' for name, value in flags.items()))
 
     def ready():
+        assert server.is_running(), server.log_tail()
         with contextlib.suppress(OSError):
             return all(kube.Api(work, port).call('GET', path)[0] == 200 for path in ('/readyz', '/api/v1/namespaces/default'))
-    try:
-        end = time.monotonic() + 120
-        while not ready():
-            if process.poll() is not None or time.monotonic() > end:
-                raise RuntimeError(f'{binary} does not serve:\n{(work / "log").read_text(errors="replace")[-2000:]}')
-            time.sleep(0.2)
+    with contextlib.closing(server):
+        wait_until(ready, server.log_tail, timeout=120, interval=0.2)
         yield kube.Api(work, port)
-    finally:
-        process.kill()
-        process.wait()
 
 
 def api_p99_ms(api, seconds):
-    """Of one client that creates, reads, updates, lists and deletes ConfigMaps."""
+    """Returns the p99 latency of one client that creates, reads, updates, lists and deletes ConfigMaps."""
     path, took, end = '/api/v1/namespaces/default/configmaps', [], time.monotonic() + seconds
     while time.monotonic() < end:
         name = os.urandom(8).hex()
         old, new, own = kube.config_map(name, 'a' * VALUE_BYTES), kube.config_map(name, 'b' * VALUE_BYTES), f'{path}/{name}'
         for request in ('POST', path, old), ('GET', own), ('PUT', own, new), ('GET', path), ('DELETE', own):
             begin = time.monotonic()
-            status, answer = api.call(*request)
+            status, response = api.call(*request)
             took.append(time.monotonic() - begin)
             if status not in (200, 201):
-                raise RuntimeError(f'{request[:2]}: {status} {answer}')
+                raise RuntimeError(f'{request[:2]}: {status} {response}')
     return sorted(took)[len(took) * 99 // 100] * 1000

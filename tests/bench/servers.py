@@ -1,10 +1,8 @@
 """Starts servers on fresh data directories and runs the load generator against them.
 
-    bench = Bench(directory, load_binary)
-    with bench.start(binary) as server:
+    with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
         result = server.load(work='put', seconds=5)
 """
-import contextlib
 import http.client
 import json
 import os
@@ -12,7 +10,6 @@ import pathlib
 import resource
 import shutil
 import signal
-import socket
 import ssl
 import statistics
 import subprocess
@@ -20,45 +17,39 @@ import sys
 import tempfile
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+import harness  # noqa: E402
+from harness import ROOT, Cluster, http_get, wait_until  # noqa: E402
+
 QUOTA = 16 << 30
-SYSCALLS = 'raw_syscalls:sys_enter'  # as perf counts them
+SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.
 
 
 def common_options(parser):
-    """What all the tools of this folder take."""
-    parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='where load and relay are')
-    parser.add_argument('--dir', default=ROOT / 'build', help='a folder on the disk to measure on (build)')
-    parser.add_argument('--docs', type=pathlib.Path, default=ROOT / 'docs/performance.md', help='the page to update')
-    parser.add_argument('--no-docs', action='store_true', help='only print')
+    """Adds the options that all benchmark scripts accept."""
+    parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='the directory that contains load and relay')
+    parser.add_argument('--dir', default=ROOT / 'build', help='a directory on the disk to measure (default: build)')
+    parser.add_argument('--docs', type=pathlib.Path, default=ROOT / 'build/benchmarks/results.md', help='the results file to update')
+    parser.add_argument('--no-docs', action='store_true', help='only print the results')
 
 
 def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def free_ports(count):
-    """Ports that nobody uses now; all are held until the last is found."""
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(('127.0.0.1', 0))
-        return [one.getsockname()[1] for one in sockets]
-
-
 class Bench:
-    """A working directory on the disk that is measured, removed at the end."""
+    """A temporary working directory on the disk that is being measured."""
 
     def __init__(self, directory, binaries):
-        self.binaries = pathlib.Path(binaries)
+        harness.set_bin_dir(binaries)
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix='bench.', dir=directory))
         self._certificates = None
         self.counts_syscalls = self._perf_counts()
 
     def __enter__(self):
-        # An end by signal is to end the servers too.
+        # Turn SIGTERM into an exception, so that the servers are stopped too.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit('ended by SIGTERM'))
-        # A thousand connections are more files than a shell allows by itself.
+        # A thousand connections exceed the usual soft limit on open files.
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         return self
@@ -68,9 +59,9 @@ class Bench:
 
     @staticmethod
     def _perf_counts():
-        """Whether perf may count system calls here: it needs its tracepoints and the right to them."""
+        """Returns whether perf can count system calls here, which requires tracepoints and permission to use them."""
         if shutil.which('perf') is None:
-            say('there is no perf: system calls are not counted')
+            say('perf is not installed, so system calls are not counted')
             return False
         tried = subprocess.run(['perf', 'stat', '-e', SYSCALLS, 'true'], capture_output=True, text=True)
         if tried.returncode != 0:
@@ -78,29 +69,32 @@ class Bench:
         return tried.returncode == 0
 
     def certificates(self):
-        """A folder with ca, server and client certificates of today."""
+        """Returns a directory with a CA, a server certificate and a client certificate. Creates them on first use."""
         if self._certificates is None:
-            folder = self.dir / 'certificates'
-            folder.mkdir()
+            directory = self.dir / 'certificates'
+            directory.mkdir()
             new_key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
 
             def openssl(*arguments):
-                subprocess.run(['openssl', *arguments], cwd=folder, check=True, capture_output=True)
+                subprocess.run(['openssl', *arguments], cwd=directory, check=True, capture_output=True)
             openssl('req', '-x509', *new_key, '-subj', '/CN=bench', '-days', '2', '-keyout', 'ca.key', '-out', 'ca.crt')
-            (folder / 'names').write_text('subjectAltName=IP:127.0.0.1,DNS:localhost\n')
+            (directory / 'names').write_text('subjectAltName=IP:127.0.0.1,DNS:localhost\n')
             for name in 'server', 'client':
                 openssl('req', *new_key, '-subj', f'/CN={name}', '-keyout', f'{name}.key', '-out', f'{name}.csr')
                 openssl('x509', '-req', '-in', f'{name}.csr', '-CA', 'ca.crt', '-CAkey', 'ca.key', '-CAcreateserial',
                         '-days', '2', '-extfile', 'names', '-out', f'{name}.crt')
-            self._certificates = folder
+            self._certificates = directory
         return self._certificates
 
     def disk_sync_ms(self, seconds=0.5):
-        """The median time to write 4 KiB over others, and to sync them: what no durable put can beat."""
+        """Returns the median time to overwrite and sync 4 KiB. This is the lower bound for the latency of a durable
+        put.
+        """
         path = self.dir / 'sync'
         took = []
         with open(path, 'wb') as file:
-            for at in range(0, 8 << 20, 32 << 10):  # blocks that are only allocated change metadata when they are written
+            # Fill the file first, because the first write to a preallocated block also changes metadata.
+            for at in range(0, 8 << 20, 32 << 10):
                 os.pwrite(file.fileno(), bytes(32 << 10), at)
             os.fsync(file.fileno())
             end = time.monotonic() + seconds
@@ -117,105 +111,91 @@ class Bench:
 
 
 class Server:
-    """One member, or a cluster on this machine; clients talk to its leader."""
+    """A running cluster of one or more members on this machine. The load goes to its leader."""
 
     def __init__(self, bench, binary, members=1, tls=False, delay_us=0):
-        self.bench, self.binary, self.tls = bench, str(binary), tls
-        self.dir = pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir))
-        ports = free_ports(3 * members)
-        self.clients, self.peers, self.links = ports[:members], ports[members:2 * members], ports[2 * members:]
-        if not delay_us:
-            self.links = self.peers
-        self.processes, self.relay, self.leader = [], None, 0
-        if delay_us:
-            self.relay = subprocess.Popen([bench.binaries / 'relay', str(delay_us)] +
-                                          [f'{a}:{b}' for a, b in zip(self.links, self.peers)])
-        self.seconds_to_health = 0
+        self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members)
         try:
+            if tls:
+                self._use_tls()
+            if delay_us:
+                self._delay_peer_traffic(delay_us)
             self._start()
         except BaseException:
             self.__exit__()
             raise
 
+    def create(self, bench, binary, directory, members):
+        """Sets up the cluster without starting it."""
+        self.bench, self.binary, self.dir = bench, str(binary), directory
+        self.cluster = Cluster(members, f'--quota-backend-bytes={QUOTA}', work=directory)
+        self.members, self.leader = self.cluster.members, self.cluster.members[0]
+        for member in self.members:
+            member.binary, member.flags = self.binary, []
+
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        self.kill()
-        if self.relay:
-            self.relay.kill()
-            self.relay.wait()
+        self.cluster.close()
         shutil.rmtree(self.dir)
 
-    def _flags(self, i):
-        scheme = 'https' if self.tls else 'http'
-        client, link = f'{scheme}://127.0.0.1:{self.clients[i]}', f'http://127.0.0.1:{self.links[i]}'
-        flags = ['--name', f'm{i}', '--data-dir', self.dir / f'm{i}', '--listen-client-urls', client,
-                 '--advertise-client-urls', client, '--listen-peer-urls', f'http://127.0.0.1:{self.peers[i]}',
-                 '--initial-advertise-peer-urls', link, '--initial-cluster',
-                 ','.join(f'm{j}=http://127.0.0.1:{port}' for j, port in enumerate(self.links)),
-                 f'--quota-backend-bytes={QUOTA}']
-        if self.tls:
-            folder = self.bench.certificates()
-            flags += ['--cert-file', folder / 'server.crt', '--key-file', folder / 'server.key',
-                      '--trusted-ca-file', folder / 'ca.crt', '--client-cert-auth']
-        return flags
+    def _use_tls(self):
+        pki = self.bench.certificates()
+        context = ssl.create_default_context(cafile=pki / 'ca.crt')
+        context.load_cert_chain(pki / 'client.crt', pki / 'client.key')
+        for member in self.members:
+            member.tls = context
+            member.flags += ['--cert-file', pki / 'server.crt', '--key-file', pki / 'server.key',
+                             '--trusted-ca-file', pki / 'ca.crt', '--client-cert-auth']
+
+    def _delay_peer_traffic(self, delay_us):
+        """Makes each member advertise a port of the relay, which delays and forwards the traffic."""
+        routes = []
+        for member in self.members:
+            relay_port = self.cluster.reserve_port()
+            routes.append(f'{relay_port}:{member.peer_url.rsplit(":", 1)[1]}')
+            member.flags += ['--listen-peer-urls', member.peer_url]
+            member.peer_url = f'http://127.0.0.1:{relay_port}'
+        self.cluster.spawn('relay', str(delay_us), *routes)
 
     def _start(self):
         begin = time.monotonic()
-        for i in range(len(self.clients)):
-            with open(self.dir / f'm{i}.log', 'ab') as log:
-                self.processes.append(subprocess.Popen([self.binary, *self._flags(i)], stdout=log, stderr=log))
-        while not all('"true"' in self.get(i, '/health') for i in range(len(self.clients))):
-            self._check_alive(begin)
-            time.sleep(0.005)
+        for member in self.members:
+            member.launch()
+        self._wait_until(lambda: all('"true"' in self.get(member, '/health') for member in self.members))
         self.seconds_to_health = time.monotonic() - begin
-        leads = [i for i in range(len(self.clients)) if '\netcd_server_is_leader 1' in self.get(i, '/metrics')]
-        while not leads:
-            self._check_alive(begin)
-            leads = [i for i in range(len(self.clients)) if '\netcd_server_is_leader 1' in self.get(i, '/metrics')]
-        self.leader = leads[0]
+        self.leader = self._wait_until(lambda: [m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')])[0]
 
-    def _check_alive(self, begin):
-        for i, process in enumerate(self.processes):
-            if process.poll() is not None or time.monotonic() - begin > 120:
-                log = (self.dir / f'm{i}.log').read_text(errors='replace')
-                raise RuntimeError(f'{self.binary} does not serve:\n{log[-2000:]}')
+    def _wait_until(self, condition):
+        """Like wait_until(), but fails immediately if a member exits."""
+        def poll():
+            assert all(member.is_running() for member in self.members), f'{self.binary} exited:\n{self.cluster.logs()}'
+            return condition()
+        return wait_until(poll, self.cluster.logs, timeout=120, interval=0.005)
 
-    def get(self, member, path):
-        """The body of a page of a member; empty if it does not answer yet."""
-        context = None
-        if self.tls:
-            folder = self.bench.certificates()
-            context = ssl.create_default_context(cafile=folder / 'ca.crt')
-            context.load_cert_chain(folder / 'client.crt', folder / 'client.key')
-        kind = http.client.HTTPSConnection if self.tls else http.client.HTTPConnection
-        connection = kind('127.0.0.1', self.clients[member], timeout=5, **({'context': context} if self.tls else {}))
+    @staticmethod
+    def get(member, path):
+        """Returns the body of an HTTP page, or an empty string if the member does not respond."""
         try:
-            connection.request('GET', path)
-            return connection.getresponse().read().decode()
+            return http_get(member.port, path, member.tls, timeout=5)[1]
         except (OSError, http.client.HTTPException):
             return ''
-        finally:
-            connection.close()
 
     @property
     def pid(self):
-        return self.processes[self.leader].pid
+        return self.leader.process.pid
 
     def kill(self):
-        for process in self.processes:
-            process.kill()
-            process.wait()
-        self.processes = []
+        for member in self.members:
+            member.kill(timeout=None)
 
     def restart(self):
-        """Ends the members as an operator would and starts them again on their data."""
-        for process in self.processes:
-            process.send_signal(signal.SIGTERM)
-        for process in self.processes:
-            process.wait()
-        self.processes = []
+        """Shuts all members down at the same time, and starts them again on their data."""
+        for member in self.members:
+            member.process.terminate()
+        for member in self.members:
+            member.process.wait()
         self._start()
 
     def cpu_seconds(self):
@@ -223,7 +203,7 @@ class Server:
         return sum(map(int, ticks)) / os.sysconf('SC_CLK_TCK')
 
     def settle(self, seconds_max=60):
-        """Waits until the leader has finished what earlier loads left it to do, such as to compact its store."""
+        """Waits until the leader is idle, which means that it has finished the background work of earlier loads."""
         end = time.monotonic() + seconds_max
         busy = True
         while busy and time.monotonic() < end:
@@ -244,17 +224,17 @@ class Server:
         pathlib.Path(f'/proc/{self.pid}/clear_refs').write_text('5')
 
     def disk_mb(self):
-        files = (self.dir / f'm{self.leader}').rglob('*')
+        files = self.leader.dir.rglob('*')
         return sum(f.stat().st_blocks for f in files if f.is_file()) * 512 / (1 << 20)
 
     def start_load(self, **options):
-        """The load generator under way; options as its flags, with _ for -."""
-        pids = [self.pid] + [p.pid for p in self.processes if p.pid != self.pid]
-        flags = {'port': self.clients[self.leader], 'pid': ','.join(map(str, pids)), **options}
-        if self.tls:
-            folder = self.bench.certificates()
-            flags.update(ca=folder / 'ca.crt', cert=folder / 'client.crt', key=folder / 'client.key')
-        return subprocess.Popen([self.bench.binaries / 'load'] +
+        """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""
+        pids = [self.pid] + [member.process.pid for member in self.members if member is not self.leader]
+        flags = {'port': self.leader.port, 'pid': ','.join(map(str, pids)), **options}
+        if self.leader.tls:
+            directory = self.bench.certificates()
+            flags.update(ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key')
+        return subprocess.Popen([harness.binary('load')] +
                                 [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()],
                                 stdout=subprocess.PIPE, text=True)
 
@@ -263,8 +243,7 @@ class Server:
 
 
 def finish(load, may_fail=False):
-    """Waits for a load generator; returns what it printed. It has told on stderr what failed. `may_fail`: some of its
-    requests may have."""
+    """Waits for a load generator and returns its report. With `may_fail`, failed requests do not raise an exception."""
     output = load.communicate()[0]
     if load.returncode != 0 and not (may_fail and load.returncode == 3):
         raise RuntimeError(f'the load failed: {" ".join(map(str, load.args))}\n{output}')

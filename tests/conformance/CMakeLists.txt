@@ -1,7 +1,7 @@
-# The test service on the wire engine; tests/conformance/wire.sh runs the official tools against it.
+# A gRPC test service on Mainstay's network stack. wire.sh runs the official conformance tools against it.
 add_executable(grpc_test_server grpc_test_server.cc)
 target_link_libraries(grpc_test_server PRIVATE ms_net)
-# Tools are given with -DMAINSTAY_INTEROP_CLIENT=... -DMAINSTAY_H2SPEC=...; without them the test says that it was skipped.
+# The "wire" test is skipped unless these two variables name the tools.
 set(MAINSTAY_INTEROP_CLIENT "" CACHE FILEPATH "grpc-go's interop client")
 set(MAINSTAY_H2SPEC "" CACHE FILEPATH "h2spec")
 add_test(NAME wire COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/wire.sh $<TARGET_FILE:grpc_test_server>

@@ -1,34 +1,24 @@
 #!/usr/bin/env bash
-# ctl_compare.sh CTL_A CTL_B SERVER: runs one list of commands through two etcdctl-like programs, each against a fresh
-# SERVER on the same addresses (so that ids agree), and compares stdout, stderr and exit codes byte for byte.
-# With a fourth argument the second program talks to that server instead: etcdctl against etcd and against Mainstay.
-# Times, the server's file sizes, lease ids and the clients' own JSON log lines and hints are normalised. Differences that are meant are listed in
-# docs/cli.md and left out here. Exits 0 (equal), 1 (different), 77 (a program is missing).
+# Usage: ctl_compare.sh CTL_A CTL_B SERVER [SERVER_B]
+#
+# Runs the same commands through two etcdctl-compatible clients, and compares their stdout, stderr and exit statuses byte for
+# byte. Each client talks to a fresh SERVER on the same ports, so that member IDs agree. If SERVER_B is given, the second
+# client talks to that server instead, which compares two servers.
+#
+# Times, database sizes and lease IDs are normalized, and the clients' JSON log lines and hints are dropped. Commands whose
+# output differs on purpose are left out; docs/reference/cli.md lists them. Exits with status 0 if the outputs are equal, 1 if
+# they differ, and 77 if a binary is missing.
 set -u
+# shellcheck source-path=SCRIPTDIR
+. "$(dirname "$0")/../harness/shell/harness.sh"
 ctl_a=${1:-} ctl_b=${2:-} server_a=${3:-} server_b=${4:-${3:-}}
-for program in "$ctl_a" "$ctl_b" "$server_a" "$server_b"; do
-  if ! [ -x "$program" ]; then
-    echo "skipped: no such program: '${program}' (usage: ctl_compare.sh CTL_A CTL_B SERVER [SERVER_B])"
-    exit 77
-  fi
-done
-work=$(mktemp -d)
-pid=
-trap 'if [ -n "$pid" ]; then kill "$pid" 2>/dev/null; wait "$pid" 2>/dev/null; fi; rm -rf "$work"' EXIT
+require "$ctl_a" "$ctl_b" "$server_a" "$server_b"
 unset "${!ETCDCTL_@}" 2>/dev/null
-port() {
-  local p
-  while :; do
-    p=$((20000 + RANDOM % 12000))
-    (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null || { echo "$p"; return; }
-  done
-}
-client_port=$(port)
-peer_port=$(port)
+port=$(client_port 1)
 
-# One command: t [flags and arguments]; IN is its stdin. `n` is a sed script of its own for the output.
+# t ARGUMENT...: runs one command with $IN as its input, and appends the normalized result to the transcript $out.
 t() {
-  printf '%s' "${IN-}" | timeout 30 "$ctl" "$@" >"$work/o" 2>"$work/e"
+  printf '%s' "${IN-}" | timeout 30 "$client" "$@" >"$work/o" 2>"$work/e"
   local rc=$?
   {
     printf '$ %s\n' "$*" | norm
@@ -39,7 +29,7 @@ t() {
     grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | usage_cut | norm
   } >>"$out"
 }
-# Usage blocks are in words of our own; only what stands before them must agree.
+# Mainstay's usage texts are its own, so only the output before them is compared.
 usage_cut() { awk '/^Usage:/ { skip = 1 } /^Error:/ { skip = 0 } !skip'; }
 norm() {
   sed -E -e "s/(took[= \":]*)[0-9.]+(ns|µs|ms|s|m[0-9.]+s)/\1T/g" -e 's/("Took" : )[0-9.]+(µs|ms|s)/\1T/' \
@@ -53,14 +43,14 @@ formats="simple json fields protobuf table"
 keys() {
   local w
   for w in $formats; do
-    t put foo bar -w $w
-    t put foo bar2 --prev-kv -w $w
-    t get foo -w $w
-    t get nothing -w $w
-    t get foo --hex -w $w
-    t del foo --prev-kv -w $w
-    t del foo -w $w
-    t put foo "a<b>&\"'é" --hex -w $w
+    t put foo bar -w "$w"
+    t put foo bar2 --prev-kv -w "$w"
+    t get foo -w "$w"
+    t get nothing -w "$w"
+    t get foo --hex -w "$w"
+    t del foo --prev-kv -w "$w"
+    t del foo -w "$w"
+    t put foo "a<b>&\"'é" --hex -w "$w"
   done
   for k in a b c d/1 d/2 e; do t put $k "v-$k"; done
   t get a c
@@ -144,8 +134,8 @@ transactions() {
   t put k v
   t put cnt 1
   for w in $formats; do
-    IN=$'value("k") = "v"\n\nput k w\nget k\ndel cnt\n\nget k\n\n' t txn -w $w
-    IN=$'value("k") = "v"\n\nput k w\n\nget k\nput k v\n\n' t txn -w $w
+    IN=$'value("k") = "v"\n\nput k w\nget k\ndel cnt\n\nget k\n\n' t txn -w "$w"
+    IN=$'value("k") = "v"\n\nput k w\n\nget k\nput k v\n\n' t txn -w "$w"
   done
   local op target
   for op in = '!=' '<' '>'; do
@@ -176,29 +166,29 @@ transactions() {
   IN=$'\nput dup 1\nput dup 2\n\n\n' t txn
   IN=$'\n\n\n' t txn -i
   IN=$'\nget q\n' t txn
-  IN= t txn
+  IN='' t txn
   t txn arg
 }
 
 leases() {
   local w
   for w in $formats; do
-    lease=$("$ctl" lease grant 1000 | sed -E 's/lease ([0-9a-f]+) .*/\1/')
+    lease=$("$client" lease grant 1000 | sed -E 's/lease ([0-9a-f]+) .*/\1/')
     lease_decimal=$((16#$lease))
-    t put leased v --lease "$lease" -w $w
-    [ $w != protobuf ] && t get leased -w $w && t get leased --hex -w $w
-    t lease timetolive "$lease" -w $w
-    t lease timetolive "$lease" --keys -w $w
-    t lease timetolive "$lease" --keys --hex -w $w
-    t lease list -w $w
-    t lease list --hex -w $w
-    t lease keep-alive --once "$lease" -w $w
-    t lease keep-alive --once "$lease" --hex -w $w
-    # Go prints a pointer in the protobuf form's error.
-    if [ $w = protobuf ]; then "$ctl" lease revoke "$lease" >/dev/null; else t lease revoke "$lease" -w $w; fi
-    t lease list -w $w
-    t lease timetolive "$lease" -w $w
-    [ $w != protobuf ] && t lease keep-alive "$lease" -w $w
+    t put leased v --lease "$lease" -w "$w"
+    [ "$w" != protobuf ] && t get leased -w "$w" && t get leased --hex -w "$w"
+    t lease timetolive "$lease" -w "$w"
+    t lease timetolive "$lease" --keys -w "$w"
+    t lease timetolive "$lease" --keys --hex -w "$w"
+    t lease list -w "$w"
+    t lease list --hex -w "$w"
+    t lease keep-alive --once "$lease" -w "$w"
+    t lease keep-alive --once "$lease" --hex -w "$w"
+    # etcdctl's error for the protobuf format contains a pointer value.
+    if [ "$w" = protobuf ]; then "$client" lease revoke "$lease" >/dev/null; else t lease revoke "$lease" -w "$w"; fi
+    t lease list -w "$w"
+    t lease timetolive "$lease" -w "$w"
+    [ "$w" != protobuf ] && t lease keep-alive "$lease" -w "$w"
   done
   t lease keep-alive --once 1234
   t lease revoke 1234
@@ -216,15 +206,15 @@ leases() {
 cluster() {
   local w
   for w in $formats; do
-    [ $w != table ] && t endpoint health -w $w && t endpoint health --cluster -w $w
-    [ $w != fields ] && t endpoint status -w $w
-    t endpoint hashkv -w $w
-    t endpoint hashkv --rev 8 -w $w
-    t member list -w $w
-    t member list --hex -w $w
-    t alarm list -w $w
-    t alarm disarm -w $w
-    t member update 1234 --peer-urls http://127.0.0.1:1 -w $w
+    [ "$w" != table ] && t endpoint health -w "$w" && t endpoint health --cluster -w "$w"
+    [ "$w" != fields ] && t endpoint status -w "$w"
+    t endpoint hashkv -w "$w"
+    t endpoint hashkv --rev 8 -w "$w"
+    t member list -w "$w"
+    t member list --hex -w "$w"
+    t alarm list -w "$w"
+    t alarm disarm -w "$w"
+    t member update 1234 --peer-urls http://127.0.0.1:1 -w "$w"
   done
   t endpoint hashkv --rev 99999
   t endpoint health --endpoints 127.0.0.1:1 --command-timeout 500ms
@@ -269,30 +259,30 @@ cluster() {
   t put a b --endpoints 127.0.0.1:1 --command-timeout 500ms
   local none
   for none in 0s -1s; do
-    t put a timeless --command-timeout $none
-    t get a --command-timeout $none
-    t get a --stream --command-timeout $none
-    t del a --command-timeout $none
-    IN=$'\n\nput a timeless\n\n' t txn --command-timeout $none
-    t compaction 2 --command-timeout $none
-    t lease grant 60 --command-timeout $none
-    t lease list --command-timeout $none
-    t lease revoke 1 --command-timeout $none
-    t lease timetolive 1 --command-timeout $none
-    t member list --command-timeout $none
-    t alarm list --command-timeout $none
-    t endpoint status --command-timeout $none
-    t endpoint health --command-timeout $none
-    t endpoint hashkv --command-timeout $none
-    t defrag --command-timeout $none
-    t snapshot save "$work/timeless.snap" --command-timeout $none
+    t put a timeless --command-timeout "$none"
+    t get a --command-timeout "$none"
+    t get a --stream --command-timeout "$none"
+    t del a --command-timeout "$none"
+    IN=$'\n\nput a timeless\n\n' t txn --command-timeout "$none"
+    t compaction 2 --command-timeout "$none"
+    t lease grant 60 --command-timeout "$none"
+    t lease list --command-timeout "$none"
+    t lease revoke 1 --command-timeout "$none"
+    t lease timetolive 1 --command-timeout "$none"
+    t member list --command-timeout "$none"
+    t alarm list --command-timeout "$none"
+    t endpoint status --command-timeout "$none"
+    t endpoint health --command-timeout "$none"
+    t endpoint hashkv --command-timeout "$none"
+    t defrag --command-timeout "$none"
+    t snapshot save "$work/timeless.snap" --command-timeout "$none"
     t get a
   done
   unset ETCDCTL_ENDPOINTS
-  t get a --endpoints "http://127.0.0.1:$client_port"
-  t get a --endpoints "127.0.0.1:1,127.0.0.1:$client_port"
+  t get a --endpoints "http://127.0.0.1:$port"
+  t get a --endpoints "127.0.0.1:1,127.0.0.1:$port"
   t get a --endpoints ""
-  export ETCDCTL_ENDPOINTS=127.0.0.1:$client_port
+  export ETCDCTL_ENDPOINTS=127.0.0.1:$port
 }
 
 watches() {
@@ -305,22 +295,22 @@ watches() {
   local w
   t put w 1; t put w 2; t del w; t put w/1 $'x\n"y"'
   local from
-  from=$("$ctl" get w/1 -w json | sed -E 's/.*"mod_revision":([0-9]+).*/\1/')
+  from=$("$client" get w/1 -w json | sed -E 's/.*"mod_revision":([0-9]+).*/\1/')
   for w in $formats; do
-    w_run "$w" watch w --rev $((from - 3)) -w $w
-    w_run "$w" watch w --prefix --prev-kv --rev $((from - 3)) -w $w
-    w_run "$w" watch w w0 --rev $((from - 3)) -w $w --hex
+    t_watch "$w" watch w --rev $((from - 3)) -w "$w"
+    t_watch "$w" watch w --prefix --prev-kv --rev $((from - 3)) -w "$w"
+    t_watch "$w" watch w w0 --rev $((from - 3)) -w "$w" --hex
   done
-  w_run exec watch w --rev $((from - 3)) -- sh -c 'env | grep ETCD_WATCH_ | sort'
-  w_run execenv watch --rev $((from - 3)) -- echo got
-  w_run fail watch w --rev $((from - 3)) -- false
-  IN=$'watch w --rev '$((from - 3))$'\n' w_run inter watch -i
+  t_watch exec watch w --rev $((from - 3)) -- sh -c 'env | grep ETCD_WATCH_ | sort'
+  t_watch execenv watch --rev $((from - 3)) -- echo got
+  t_watch fail watch w --rev $((from - 3)) -- false
+  IN=$'watch w --rev '$((from - 3))$'\n' t_watch inter watch -i
   IN=$'foo\n\nwatch\nwatch a b --prefix\n' t watch -i
 }
-# A watch never ends by itself: it gets a second.
-w_run() {
+# Like t, but for a watch, which never exits by itself. The first argument is a label for the reader.
+t_watch() {
   shift
-  { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$ctl" "$@" >"$work/o" 2>"$work/e"
+  { printf '%s' "${IN-}"; sleep 1; } | timeout 0.7 "$client" "$@" >"$work/o" 2>"$work/e"
   { rc=$?; printf '$ %s\nexit %s\n' "$*" $rc; norm <"$work/o"; echo "-- stderr"
     grep -v -e '^{"level":' -e '^Hint: ' "$work/e" | norm; } >>"$out"
 }
@@ -355,11 +345,11 @@ auth() {
   t role grant-permission r read a b --prefix
   t role grant-permission r read a --prefix --from-key
   for w in $formats; do
-    t role get r -w $w
-    t user grant-role u r -w $w
-    t user get u -w $w
-    t user get u --detail -w $w
-    t user revoke-role u r -w $w
+    t role get r -w "$w"
+    t user grant-role u r -w "$w"
+    t user get u -w "$w"
+    t user get u --detail -w "$w"
+    t user revoke-role u r -w "$w"
   done
   t role revoke-permission r a
   t role revoke-permission r b c
@@ -388,35 +378,21 @@ auth() {
   t auth status
 }
 
+# run NAME CTL SERVER: writes the transcript $work/NAME.
 run() {
-  local name=$1 server=$3
-  ctl=$2 out=$work/$1
-  mkdir "$work/bin.$name"
-  ln -s "$(readlink -f "$ctl")" "$work/bin.$name/etcdctl"
-  ctl=$work/bin.$name/etcdctl
-  "$server" --name default --data-dir "$work/data.$name" --logger zap --log-level error \
-    --listen-client-urls "http://127.0.0.1:$client_port" --advertise-client-urls "http://127.0.0.1:$client_port" \
-    --listen-peer-urls "http://127.0.0.1:$peer_port" --initial-advertise-peer-urls "http://127.0.0.1:$peer_port" \
-    --initial-cluster "default=http://127.0.0.1:$peer_port" >"$work/log.$name" 2>&1 &
-  pid=$!
-  export ETCDCTL_ENDPOINTS=127.0.0.1:$client_port
-  for _ in $(seq 100); do
-    (exec 3<>"/dev/tcp/127.0.0.1/$client_port") 2>/dev/null && "$ctl" get x >/dev/null 2>&1 && break
-    kill -0 "$pid" 2>/dev/null || { cat "$work/log.$name"; exit 1; }
-  done
-  lease= lease_decimal=
+  local part
+  server=$3 client=$work/bin.$1/etcdctl out=$work/$1
+  mkdir "$work/bin.$1"
+  ln -s "$(readlink -f "$2")" "$client"  # Both clients must print the same command name.
+  rm -rf "$work/m1"
+  start_member 1
+  export ETCDCTL_ENDPOINTS=127.0.0.1:$port
+  lease='' lease_decimal=''
   for part in ${CTL_COMPARE_PARTS:-keys transactions cluster leases watches auth}; do
     "$part"
   done
-  kill "$pid"
-  wait "$pid" 2>/dev/null
-  pid=
+  stop m1
 }
 run a "$ctl_a" "$server_a"
 run b "$ctl_b" "$server_b"
-if diff -a "$work/a" "$work/b" >"$work/diff"; then
-  echo "equal: $(grep -ac '^exit ' "$work/a") commands"
-  exit 0
-fi
-diff -a -U4 "$work/a" "$work/b"
-exit 1
+diff -a -U4 "$work/a" "$work/b" && echo "equal: $(grep -ac '^exit ' "$work/a") commands"

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# mixed.sh ETCD MAINSTAY [OPERATIONS] [SEED] [FLAGS...]: a cluster of three stock etcds becomes one of three Mainstays and
-# one of three etcds again, member by member, with OPERATIONS (100,000) on the way; see crash/mixed.go. Then the faults of
-# crash/faults.go strike a cluster of both kinds 100 times. ETCD is the binary of etcd 3.7. Exit 77: skipped.
+# Usage: mixed.sh ETCD MAINSTAY [OPERATIONS] [SEED] [FLAG...]
+#
+# Replaces three etcd members with Mainstay and back, one member at a time, during OPERATIONS requests (default
+# 100,000); see crash/mixed.go. Then injects 100 faults from crash/faults.go into a mixed cluster. ETCD is an etcd 3.7
+# binary. Exits with status 77 if a tool is missing.
 set -eu
 for tool in "${1:-}" "${2:-}"; do
   [ -x "$tool" ] || { echo "skipped: no binary '$tool'"; exit 77; }

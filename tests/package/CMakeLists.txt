@@ -1,4 +1,4 @@
-# ./run needs root and foreign tools, so it is not in ctest (docs/testing.md).
+# ./run is not a CTest test, because it needs root and external tools.
 find_package(Python3 COMPONENTS Interpreter)
 if(Python3_FOUND)
   add_test(NAME recipes COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/recipes_test.py ${CMAKE_BINARY_DIR}/bin)

@@ -1,7 +1,7 @@
-"""recipes_test.py BIN_DIR: a member reports readiness to systemd's socket, has every metric that deploy/monitoring uses,
-and answers the commands of docs/zookeeper.md as that page says."""
-import contextlib
-import http.client
+"""Usage: recipes_test.py BIN_DIR [TEST...]
+
+Tests what the deployment files and the documentation expect of a member.
+"""
 import os
 import pathlib
 import re
@@ -9,31 +9,41 @@ import socket
 import subprocess
 import sys
 
-SOURCE = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(SOURCE / 'tests/integration/disk'))
-from members import TIMEOUT_S, Cluster
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate  # noqa: E402
 
-with contextlib.closing(Cluster(sys.argv[1], 1)) as cluster, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-    systemd.bind('')  # The kernel chooses an abstract name.
-    systemd.settimeout(TIMEOUT_S)
-    os.environ['NOTIFY_SOCKET'] = '@' + systemd.getsockname()[1:].decode()
-    member = cluster.members[0]
-    # The TLS metrics exist only if a listener has a certificate.
-    cert, key = cluster.work / 'cert.pem', cluster.work / 'key.pem'
-    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=member', '-out', cert, '-keyout', key],
-                   check=True, capture_output=True)
-    member.launch('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', cert, '--key-file', key)
-    assert systemd.recv(100) == b'READY=1'
 
-    connection = http.client.HTTPConnection('127.0.0.1', member.port, timeout=TIMEOUT_S)
-    connection.request('GET', '/metrics')
-    served = set(re.findall(r'mainstay_\w+', connection.getresponse().read().decode()))
-    for path in (SOURCE / 'deploy/monitoring').iterdir():
-        used = set(re.findall(r'mainstay_\w+', path.read_text()))
-        assert used and used <= served, (path, used - served)
+class RecipesTest(TestCase):
+    def test_a_member_serves_when_it_reports_readiness_to_systemd(self):
+        systemd = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
+        systemd.bind('')  # The kernel chooses an abstract name.
+        systemd.settimeout(TIMEOUT_S)
+        member, = self.cluster(1).members
+        member.environment = {'NOTIFY_SOCKET': '@' + systemd.getsockname()[1:].decode()}
+        member.launch()
+        self.assertEqual(systemd.recv(100), b'READY=1')
+        self.assertEqual(member.post('kv/put', {'key': 'aw=='})[0], 200)
 
-    script = '\n'.join(re.findall(r'(?m)^    (.*)', (SOURCE / 'docs/zookeeper.md').read_text()))
-    os.environ.update(PATH=f'{cluster.bin}:{os.environ["PATH"]}', ETCDCTL_ENDPOINTS=f'127.0.0.1:{member.port}',
-                      ETCDCTL_COMMAND_TIMEOUT=f'{TIMEOUT_S}s')
-    printed = subprocess.check_output(['bash', '-eo', 'pipefail', '-c', script], text=True, timeout=TIMEOUT_S)
-    assert printed.splitlines() == re.findall(r'#> (.*)', script), printed
+    def test_a_member_has_every_metric_that_the_dashboard_and_alerts_use(self):
+        cluster = self.cluster(1)
+        member, = cluster.members
+        pem = self_signed_certificate(cluster.work, 'member')  # The TLS metrics exist only if a listener has a certificate.
+        member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem)
+        served = set(re.findall(r'mainstay_\w+', member.metrics()))
+        for path in (ROOT / 'deploy/monitoring').iterdir():
+            used = set(re.findall(r'mainstay_\w+', path.read_text()))
+            self.assertTrue(used, path)
+            self.assertEqual(used - served, set(), path)
+
+    def test_the_zookeeper_guide_shows_the_real_output_of_its_commands(self):
+        script = docs.shell_commands((ROOT / 'docs/getting-started/from-zookeeper.md').read_text())
+        self.assertIn('#>', script)
+        environment = {'PATH': f'{binary("mainstayctl").parent}:{os.environ["PATH"]}', 'ETCDCTL_ENDPOINTS': self.member().address,
+                       'ETCDCTL_COMMAND_TIMEOUT': f'{TIMEOUT_S}s'}
+        printed = subprocess.check_output(['bash', '-eo', 'pipefail', '-c', script], env=os.environ | environment, text=True,
+                                          timeout=TIMEOUT_S)
+        self.assertEqual(printed.splitlines(), re.findall(r'#> (.*)', script))
+
+
+if __name__ == '__main__':
+    main()

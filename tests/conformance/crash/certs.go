@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// An authority and one certificate for everybody, for servers and clients alike. renew() replaces the files while the
-// members run: they must take the new ones without a restart.
+// certificates is a CA and one certificate that all members and clients share. renew replaces the certificate while
+// the members run, and they must pick it up without a restart.
 type certificates struct {
 	dir    string
 	hosts  []string
@@ -56,14 +56,14 @@ func makeCertificates(dir string, hosts []string) (*certificates, error) {
 }
 
 func writePem(path, kind string, der []byte) error {
-	// By rename: a member that reads meanwhile finds the old file or the new one.
+	// Rename the file into place, so that a running member reads either the old or the new content.
 	if err := os.WriteFile(path+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0600); err != nil {
 		return err
 	}
 	return os.Rename(path+".new", path)
 }
 
-// renew signs a new certificate for the same key: the pair of files fits at every moment.
+// renew signs a new certificate for the same key, so the certificate file and the key file always match.
 func (c *certificates) renew() error {
 	c.serial++
 	path := filepath.Join(c.dir, "key.pem")

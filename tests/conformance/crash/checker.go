@@ -7,23 +7,23 @@ import (
 	"sync"
 )
 
-// What a client asked for and, if it was answered, what the answer said.
+// operation is a write request and, if the client received one, its response.
 type operation struct {
 	id    int64
 	kind  string            // put, delete, txn, revoke
 	puts  map[string]string // key -> value
-	lease int64             // of the puts; of the revoke
-	gone  []string          // keys of deletes
+	lease int64             // The lease that the puts attach, or the lease to revoke.
+	gone  []string          // The keys to delete.
 
-	after    int64 // newest revision known when the request went out: what it wrote is above
+	after    int64 // The newest known revision when the request was sent. The write must have a higher revision.
 	acked    bool
-	revision int64 // of the answer's header
-	changed  bool  // the answer says that something was written
+	revision int64 // The revision in the response header.
+	changed  bool  // The response says that something was written.
 	guard    string
-	guardMod int64 // the txn's condition: mod revision of guard
+	guardMod int64 // The txn succeeds only if this is the mod revision of the key `guard`.
 }
 
-// An event of a watch, or a pair of a range.
+// pair is a watch event or a key-value from a range response.
 type pair struct {
 	key, value           string
 	deleted              bool
@@ -47,30 +47,31 @@ func describe(group []pair) string {
 	return strings.Join(lines, "; ")
 }
 
-// What a read saw at the revision of its header.
+// sighting records what a read observed about one key at the revision in its response header.
 type sighting struct {
 	key    string
-	mod    int64 // 0: the key was not there
-	not    bool  // the mod revision was another one than mod
+	mod    int64 // 0 means that the key did not exist.
+	not    bool  // If true, the read observed that the mod revision differs from mod.
 	reader string
 }
 
-// checker replays the store's history, revision by revision, and holds every answer against it.
+// checker replays the store's history one revision at a time, and checks every response against it.
 type checker struct {
 	sync.Mutex
 	verified  int64 // every revision up to here has been replayed
 	state     map[string]pair
-	open      map[int64]*operation // asked for, not seen in the history yet
-	acked     map[int64]*operation // by the revision that the answer named
+	open      map[int64]*operation // Operations that were sent but have not appeared in the history yet.
+	acked     map[int64]*operation // Acknowledged writes, by the revision in their response.
 	sightings map[int64][]sighting
-	highest   int64            // newest revision of any answer
-	leases    map[int64]string // granted, acknowledged: long, short, or revoking (asked, maybe done)
-	revoked   map[int64]bool   // acknowledged
-	history   map[int64]string // what was replayed lately, for the live watcher
+	highest   int64            // The newest revision in any response.
+	leases    map[int64]string // Granted leases: "long", "short", or "revoking" if a revocation has no response yet.
+	revoked   map[int64]bool   // Leases whose revocation was acknowledged.
+	history   map[int64]string // Recently replayed revisions, to compare with what the live watchers saw.
 	failures  []string
-	// A cluster: what was not answered may still come, from a log or a queue of a member that was away.
+	// In a cluster, a request without a response may still be applied later, from the Raft log or queue of a member that
+	// was unreachable.
 	stragglers bool
-	checked    int64 // groups
+	checked    int64 // The number of replayed revisions.
 }
 
 func newChecker() *checker {
@@ -89,17 +90,18 @@ func (c *checker) begin(o *operation) {
 	c.open[o.id] = o
 }
 
-// Sent was the newest revision that anybody knew of when the request went out: an answer may not be older.
+// saw records the revision of a response. It must not be older than `sent`, the newest revision that any client knew
+// when the request was sent.
 func (c *checker) saw(revision, sent int64, who string) {
 	if revision < sent {
-		c.fail("%s answered at revision %d, after %d was known", who, revision, sent)
+		c.fail("%s responded at revision %d, after %d was known", who, revision, sent)
 	}
 	if revision > c.highest {
 		c.highest = revision
 	}
 }
 
-func (c *checker) answered(o *operation, revision, sent int64, changed bool) {
+func (c *checker) acknowledge(o *operation, revision, sent int64, changed bool) {
 	c.Lock()
 	defer c.Unlock()
 	c.saw(revision, sent, o.kind)
@@ -130,7 +132,7 @@ func (c *checker) known() int64 {
 	return c.highest
 }
 
-// replay takes the next revision's events. Groups must come one by one, each revision once.
+// replay applies the events of the next revision. Each revision must be passed exactly once, in order.
 func (c *checker) replay(group []pair) {
 	c.Lock()
 	defer c.Unlock()
@@ -177,11 +179,12 @@ func (c *checker) checkFields(p pair) {
 	case there && (p.create != before.create || p.version != before.version+1):
 		c.fail("history: %v after %v", p, before)
 	case !there && (p.create != p.mod || p.version != 1):
-		c.fail("history: %v begins a life", p)
+		c.fail("history: %v has the wrong create revision or version for a new key", p)
 	}
 }
 
-// explain finds the one operation that the group is the whole of.
+// explain returns the operation that wrote exactly this group of events, or nil if a lease expired or nothing
+// matches.
 func (c *checker) explain(revision int64, group []pair) *operation {
 	if o := c.acked[revision]; o != nil {
 		delete(c.acked, revision)
@@ -190,8 +193,9 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 		}
 		return o
 	}
-	// What a lease's end explains is not held against a delete in doubt of the same key: that one may still come. A
-	// revoked lease is given no more keys, so a revocation that is taken for another delete does not come again.
+	// If the end of a lease explains the group, do not attribute it to an unacknowledged delete of the same key, because
+	// that delete may still be applied later. The opposite mistake is harmless: a revoked lease gets no new keys, so its
+	// revocation cannot appear a second time.
 	if lease := c.leaseOf(group); lease != 0 {
 		for _, o := range c.open {
 			if o.kind == "revoke" && o.lease == lease && revision > o.after && (!o.acked || o.revision == revision) {
@@ -207,11 +211,11 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 			return o
 		}
 	}
-	c.fail("revision %d holds what nobody asked for: %s", revision, describe(group))
+	c.fail("revision %d matches no request: %s", revision, describe(group))
 	return nil
 }
 
-// leaseOf returns the lease whose keys, all of them and no other, the group deletes; 0 if there is none.
+// leaseOf returns the lease if the group deletes exactly all keys of one lease. Otherwise it returns 0.
 func (c *checker) leaseOf(group []pair) int64 {
 	lease := c.state[group[0].key].lease
 	n := 0
@@ -266,7 +270,8 @@ func (c *checker) checkSightings(revision int64) {
 	delete(c.sightings, revision)
 }
 
-// settle is called when the history has been replayed up to the store's revision, with all that the store holds.
+// settle runs the final checks after the history has been replayed up to `revision`. `all` is the store's content at
+// that revision.
 func (c *checker) settle(revision int64, all []pair) {
 	c.Lock()
 	defer c.Unlock()
@@ -279,7 +284,7 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 	c.checkSightings(c.verified)
 	for at := range c.sightings {
-		c.fail("a read was answered at revision %d, which is not in the history", at)
+		c.fail("a read responded at revision %d, which is not in the history", at)
 	}
 	for at, o := range c.acked {
 		c.fail("lost: %s %d, acknowledged at revision %d", o.kind, o.id, at)
@@ -294,7 +299,7 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 	c.acked, c.sightings = map[int64]*operation{}, map[int64][]sighting{}
 	if !c.stragglers {
-		// What was not answered and is not in the history never comes: the process that held it is gone.
+		// With a single member, an unacknowledged request that is not in the history is lost with the killed process.
 		c.open = map[int64]*operation{}
 	}
 }
@@ -306,7 +311,7 @@ func (c *checker) settleLeases(there map[int64]bool) {
 		if kind == "long" && !there[id] {
 			c.fail("lease %x is lost", id)
 		}
-		// A short one that is gone may have ended behind the history that was replayed: it stays known.
+		// Keep a missing short lease, because it may have expired after the last replayed revision.
 		if !there[id] && kind != "short" {
 			delete(c.leases, id)
 		} else if kind == "revoking" && !c.stragglers {

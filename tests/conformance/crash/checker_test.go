@@ -9,13 +9,13 @@ func put(key, value string, create, mod, version int64) pair {
 	return pair{key: key, value: value, create: create, mod: mod, version: version}
 }
 
-// Each history has one fault; the checker must name it.
+// Each history contains at most one violation, which the checker must report.
 func TestCheckerFindsEachFault(t *testing.T) {
-	ask := func(c *checker, id int64, key, value string, revision int64) {
+	write := func(c *checker, id int64, key, value string, revision int64) {
 		o := &operation{id: id, kind: "put", puts: map[string]string{key: value}}
 		c.begin(o)
 		if revision > 0 {
-			c.answered(o, revision, 0, true)
+			c.acknowledge(o, revision, 0, true)
 		}
 	}
 	cases := []struct {
@@ -23,8 +23,8 @@ func TestCheckerFindsEachFault(t *testing.T) {
 		run          func(c *checker)
 	}{
 		{"good", "", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
-			ask(c, 2, "a", "2", 0)
+			write(c, 1, "a", "1", 2)
+			write(c, 2, "a", "2", 0)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			c.replay([]pair{put("a", "2", 2, 3, 2)})
 			c.settle(3, []pair{put("a", "2", 2, 3, 2)})
@@ -45,66 +45,66 @@ func TestCheckerFindsEachFault(t *testing.T) {
 				c.replay([]pair{{key: "a", deleted: true, mod: revision + 1}})
 			}
 		}},
-		{"a write older than its request", "nobody asked", func(c *checker) {
+		{"a write older than its request", "matches no request", func(c *checker) {
 			c.saw(2, 0, "grant")
-			ask(c, 1, "a", "1", 0)
+			write(c, 1, "a", "1", 0)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 		}},
 		{"gap", "follows", func(c *checker) {
-			ask(c, 1, "a", "1", 0)
+			write(c, 1, "a", "1", 0)
 			c.replay([]pair{put("a", "1", 3, 3, 1)})
 		}},
 		{"duplicate", "follows", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+			write(c, 1, "a", "1", 2)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 		}},
 		{"lost write", "lost", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+			write(c, 1, "a", "1", 2)
 			c.settle(1, nil)
 		}},
 		{"revision went back", "went back", func(c *checker) {
 			c.saw(9, 0, "grant")
 			c.settle(1, nil)
 		}},
-		{"resurrected", "nobody asked", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+		{"resurrected", "matches no request", func(c *checker) {
+			write(c, 1, "a", "1", 2)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			d := &operation{id: 2, kind: "delete", gone: []string{"a"}}
 			c.begin(d)
-			c.answered(d, 3, 0, true)
+			c.acknowledge(d, 3, 0, true)
 			c.replay([]pair{{key: "a", deleted: true, mod: 3}})
 			c.replay([]pair{put("a", "1", 4, 4, 1)})
 		}},
-		{"applied twice", "nobody asked", func(c *checker) {
-			ask(c, 1, "a", "1", 0)
+		{"applied twice", "matches no request", func(c *checker) {
+			write(c, 1, "a", "1", 0)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			c.replay([]pair{put("a", "1", 2, 3, 2)})
 		}},
-		{"half a txn", "nobody asked", func(c *checker) {
+		{"half a txn", "matches no request", func(c *checker) {
 			c.begin(&operation{id: 1, kind: "txn", puts: map[string]string{"a": "1", "b": "1"}})
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 		}},
 		{"guard ignored", "went through", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+			write(c, 1, "a", "1", 2)
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			c.begin(&operation{id: 2, kind: "txn", puts: map[string]string{"a": "2"}, guard: "a", guardMod: 7})
 			c.replay([]pair{put("a", "2", 2, 3, 2)})
 		}},
 		{"stale read", "after 5 was known", func(c *checker) { c.sight(3, 5, sighting{reader: "get", key: "a"}) }},
 		{"wrong read", "saw a", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+			write(c, 1, "a", "1", 2)
 			c.sight(2, 0, sighting{reader: "get", key: "a", mod: 0})
 			c.replay([]pair{put("a", "1", 2, 2, 1)})
 			c.settle(2, []pair{put("a", "1", 2, 2, 1)})
 		}},
 		{"wrong version", "history", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
+			write(c, 1, "a", "1", 2)
 			c.replay([]pair{put("a", "1", 2, 2, 4)})
 		}},
 		{"one revision for two", "two writes", func(c *checker) {
-			ask(c, 1, "a", "1", 2)
-			ask(c, 2, "b", "1", 2)
+			write(c, 1, "a", "1", 2)
+			write(c, 2, "b", "1", 2)
 		}},
 		{"lease lost", "is lost", func(c *checker) {
 			c.leases[7] = "long"
@@ -114,7 +114,7 @@ func TestCheckerFindsEachFault(t *testing.T) {
 			c.revoked[7] = true
 			c.settleLeases(map[int64]bool{7: true})
 		}},
-		{"some keys of a lease", "nobody asked", func(c *checker) {
+		{"some keys of a lease", "matches no request", func(c *checker) {
 			c.leases[7] = "short"
 			for i, key := range []string{"a", "b"} {
 				p := put(key, "1", int64(2+i), int64(2+i), 1)

@@ -10,34 +10,30 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"mainstay/harness"
 )
 
-// One process of a cluster and, if the cluster has them, the network namespace that it lives in.
+// member adds the state of fault injection to a harness member.
 type member struct {
-	name, ip, dir      string
-	binary             string   // empty: the cluster's
-	initial            []string // name=URL of each member when it joined; empty: one of the first
-	namespace          string   // empty: the machine's own network
-	clientPort, peer   int
-	cmd                *exec.Cmd
-	log                *os.File
-	stopped, cut, dead bool // SIGSTOP; cut off from the others; killed
-	joins              bool // it was added to a running cluster
-	supervised         bool // started again if it ends by itself
+	*harness.Member
+	namespace  string // The member's network namespace. Empty if it uses the machine's network.
+	cut        bool   // An nftables filter is installed.
+	supervised bool   // agree restarts the member if it exits by itself.
 }
 
+// cluster is a set of members and the facilities that inject faults into them.
 type cluster struct {
-	binary, dir string
-	members     []*member
-	certs       *certificates // nil: plaintext
-	bridge      string        // empty: no namespaces
-	extra       []string      // flags for every member
-	diskShim    string        // library that makes disks obey setDisk; empty: none
+	dir      string
+	members  []*member
+	certs    *certificates // nil means plaintext.
+	bridge   string        // The bridge that connects the network namespaces. Empty if there are none.
+	extra    []string      // Flags for every member.
+	diskShim string        // The preloaded library that implements setDisk. Empty if there is none.
 }
 
 func command(name string, args ...string) error {
@@ -48,9 +44,10 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// newCluster makes directories, certificates and, with namespaces, a network of its own on a bridge that this program made.
+// newCluster creates the members without starting them. With `namespaces`, it also creates a bridge and gives each
+// member a network namespace on it. With `secure`, it creates certificates for mutual TLS.
 func newCluster(binary, dir string, size int, namespaces, secure bool) (*cluster, error) {
-	c := &cluster{binary: binary, dir: dir}
+	c := &cluster{dir: dir}
 	var ips []string
 	if namespaces {
 		c.bridge = fmt.Sprintf("ms%d", os.Getpid()%100000)
@@ -66,13 +63,13 @@ func newCluster(binary, dir string, size int, namespaces, secure bool) (*cluster
 		}
 	}
 	for i := 0; i < size; i++ {
-		m, err := c.newMember(fmt.Sprintf("m%d", i+1), "")
+		m, err := c.newMember(fmt.Sprintf("m%d", i+1), binary)
 		if err != nil {
 			return c, err
 		}
 		c.members = append(c.members, m)
 		if namespaces {
-			m.ip, m.clientPort, m.peer = ips[i], 2379, 2380
+			m.Host, m.ClientPort, m.PeerPort = ips[i], 2379, 2380
 			if err := c.addNamespace(m, i); err != nil {
 				return c, err
 			}
@@ -85,33 +82,36 @@ func newCluster(binary, dir string, size int, namespaces, secure bool) (*cluster
 			return c, err
 		}
 	}
+	var initial []*harness.Member
+	for _, m := range c.members {
+		if secure {
+			m.Scheme = "https"
+		}
+		initial = append(initial, m.Member)
+	}
+	harness.FormCluster(initial...)
 	return c, nil
 }
 
-// newMember gives a member ports, a directory and a log; it belongs to nothing yet.
+// newMember creates a member without adding it to the cluster.
 func (c *cluster) newMember(name, binary string) (*member, error) {
-	m := &member{name: name, binary: binary, ip: "127.0.0.1", dir: filepath.Join(c.dir, name)}
-	var err error
-	if m.log, err = os.OpenFile(m.dir+".log", os.O_CREATE|os.O_TRUNC|os.O_APPEND|os.O_WRONLY, 0600); err != nil {
-		return nil, err
+	m, err := harness.NewMember(binary, c.dir, name)
+	if c.certs != nil {
+		m.Scheme = "https"
 	}
-	for _, port := range []*int{&m.clientPort, &m.peer} {
-		if *port, err = freePort(); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	return &member{Member: m}, err
 }
 
 func (c *cluster) addNamespace(m *member, i int) error {
 	m.namespace = fmt.Sprintf("%s-%d", c.bridge, i)
+	m.CommandPrefix = []string{"ip", "netns", "exec", m.namespace}
 	outside, inside := fmt.Sprintf("%s.%d", c.bridge, i), "eth0"
 	for _, args := range [][]string{
 		{"netns", "add", m.namespace},
 		{"link", "add", outside, "type", "veth", "peer", "name", inside, "netns", m.namespace},
 		{"link", "set", outside, "master", c.bridge, "up"},
 		{"-n", m.namespace, "link", "set", "lo", "up"},
-		{"-n", m.namespace, "addr", "add", m.ip + "/24", "dev", inside},
+		{"-n", m.namespace, "addr", "add", m.Host + "/24", "dev", inside},
 		{"-n", m.namespace, "link", "set", inside, "up"},
 	} {
 		if err := command("ip", args...); err != nil {
@@ -121,52 +121,20 @@ func (c *cluster) addNamespace(m *member, i int) error {
 	return nil
 }
 
-func (c *cluster) url(m *member, port int) string {
-	scheme := "http"
-	if c.certs != nil {
-		scheme = "https"
-	}
-	return fmt.Sprintf("%s://%s:%d", scheme, m.ip, port)
-}
-
+// start launches the member with the cluster's flags and a healthy disk. It does not wait.
 func (c *cluster) start(m *member) error {
-	initial, state := m.initial, "existing"
-	if len(initial) == 0 {
-		state = "new"
-		for _, other := range c.members {
-			initial = append(initial, other.name+"="+c.url(other, other.peer))
-		}
-	}
-	if m.joins {
-		state = "existing"
-	}
-	binary := c.binary
-	if m.binary != "" {
-		binary = m.binary
-	}
-	args := []string{binary, "--name", m.name, "--data-dir", m.dir,
-		"--listen-client-urls", c.url(m, m.clientPort), "--advertise-client-urls", c.url(m, m.clientPort),
-		"--listen-peer-urls", c.url(m, m.peer), "--initial-advertise-peer-urls", c.url(m, m.peer),
-		"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", state, "--log-level", "info"}
+	m.Flags = []string{"--log-level", "info"}
 	if c.certs != nil {
-		args = append(args, c.certs.flags()...)
+		m.Flags = append(m.Flags, c.certs.flags()...)
 	}
-	args = append(args, c.extra...)
-	if m.namespace != "" {
-		// "ip netns exec" becomes the program: its process id is the server's.
-		args = append([]string{"ip", "netns", "exec", m.namespace}, args...)
-	}
-	m.cmd = exec.Command(args[0], args[1:]...)
-	m.cmd.Stdout, m.cmd.Stderr = m.log, m.log
+	m.Flags = append(m.Flags, c.extra...)
 	if c.diskShim != "" {
 		if err := m.setDisk(0, false); err != nil {
 			return err
 		}
-		m.cmd.Env = append(os.Environ(), "LD_PRELOAD="+c.diskShim, "DISK_FAULTS="+m.diskFaults())
+		m.Env = []string{"LD_PRELOAD=" + c.diskShim, "DISK_FAULTS=" + m.diskFaults()}
 	}
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	m.dead = false
-	return m.cmd.Start()
+	return m.Launch()
 }
 
 func (c *cluster) startAll() error {
@@ -178,41 +146,19 @@ func (c *cluster) startAll() error {
 	return nil
 }
 
-// kill ends the process by `signal` and waits for its end.
-func (m *member) kill(signal syscall.Signal) {
-	if m.cmd == nil || m.cmd.Process == nil || m.dead {
-		return
-	}
-	m.resume()
-	_ = m.cmd.Process.Signal(signal)
-	_ = m.cmd.Wait()
-	m.dead = true
-}
-
-func (m *member) pause() {
-	m.stopped = true
-	_ = m.cmd.Process.Signal(syscall.SIGSTOP)
-}
-
-func (m *member) resume() {
-	if m.stopped {
-		_ = m.cmd.Process.Signal(syscall.SIGCONT)
-		m.stopped = false
-	}
-}
-
-// drop makes m lose what comes from `others` and, unless `oneWay`, what goes to them. Clients still reach it.
+// drop discards the packets that m receives from `others` and, unless `oneWay`, those that it sends to them.
+// Clients can still reach m.
 func (m *member) drop(others []*member, oneWay bool) error { return m.filter(others, oneWay, "drop") }
 
 func (m *member) filter(others []*member, oneWay bool, rule string) error {
 	rules := "table inet faults {\n chain in { type filter hook input priority 0; policy accept;\n"
 	for _, other := range others {
-		rules += fmt.Sprintf("  ip saddr %s %s\n", other.ip, rule)
+		rules += fmt.Sprintf("  ip saddr %s %s\n", other.Host, rule)
 	}
 	rules += " }\n chain out { type filter hook output priority 0; policy accept;\n"
 	for _, other := range others {
 		if !oneWay {
-			rules += fmt.Sprintf("  ip daddr %s %s\n", other.ip, rule)
+			rules += fmt.Sprintf("  ip daddr %s %s\n", other.Host, rule)
 		}
 	}
 	rules += " }\n}\n"
@@ -235,7 +181,7 @@ func (m *member) heal() error {
 
 func (c *cluster) close() {
 	for _, m := range c.members {
-		m.kill(syscall.SIGKILL)
+		m.Kill()
 		if m.namespace != "" {
 			_ = command("ip", "netns", "del", m.namespace)
 		}
@@ -249,7 +195,7 @@ func (c *cluster) client(members ...*member) (*clientv3.Client, error) {
 	config := clientv3.Config{DialTimeout: 2 * time.Second, Logger: zap.NewNop(), DialKeepAliveTime: time.Second,
 		DialKeepAliveTimeout: time.Second}
 	for _, m := range members {
-		config.Endpoints = append(config.Endpoints, c.url(m, m.clientPort))
+		config.Endpoints = append(config.Endpoints, m.ClientURL())
 	}
 	if c.certs != nil {
 		config.TLS = c.certs.client
@@ -257,8 +203,8 @@ func (c *cluster) client(members ...*member) (*clientv3.Client, error) {
 	return clientv3.New(config)
 }
 
-// replace takes a member out of the cluster for good, and a new one with an empty disk into its place: first as a learner,
-// a voter once it has caught up.
+// replace removes a member from the cluster and adds a new one with an empty data directory in its place. The new
+// member joins as a learner and is promoted when it has caught up.
 func (c *cluster) replace(m *member) error {
 	cl, err := c.client(c.others(m)...)
 	if err != nil {
@@ -272,29 +218,24 @@ func (c *cluster) replace(m *member) error {
 		return fmt.Errorf("member list: %w", err)
 	}
 	again := func(what string, do func() error) error {
-		// Right after a change the others may not have been connected for long enough yet.
-		for {
-			err := do()
-			if err == nil || ctx.Err() != nil {
-				return wrap(what, err)
-			}
-			time.Sleep(50 * time.Millisecond)
-		}
+		// The cluster rejects a membership change until its members have been connected for a while.
+		deadline, _ := ctx.Deadline()
+		return wrap(what, harness.Eventually(time.Until(deadline), do))
 	}
 	for _, old := range list.Members {
-		if old.Name == m.name {
+		if old.Name == m.Name {
 			if err := again("member remove", func() error { _, err := cl.MemberRemove(ctx, old.ID); return err }); err != nil {
 				return err
 			}
 		}
 	}
-	m.kill(syscall.SIGKILL)
-	if err := os.RemoveAll(m.dir); err != nil {
+	m.Kill()
+	if err := os.RemoveAll(m.DataDir); err != nil {
 		return err
 	}
 	var id uint64
 	err = again("member add", func() error {
-		r, err := cl.MemberAddAsLearner(ctx, []string{c.url(m, m.peer)})
+		r, err := cl.MemberAddAsLearner(ctx, []string{m.PeerURL()})
 		if err == nil {
 			id = r.Member.ID
 		}
@@ -303,7 +244,7 @@ func (c *cluster) replace(m *member) error {
 	if err != nil {
 		return err
 	}
-	m.joins = true
+	m.Joins = true
 	if err := c.start(m); err != nil {
 		return err
 	}
@@ -317,12 +258,12 @@ func wrap(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// leader asks everybody who leads; nil if nobody says.
+// leader returns the member that a majority reports as the leader, or nil.
 func (c *cluster) leader() *member {
 	ids := map[uint64]*member{}
 	votes := map[uint64]int{}
 	for _, m := range c.members {
-		if m.dead || m.stopped {
+		if !m.Running() || m.Paused() {
 			continue
 		}
 		cl, err := c.client(m)
@@ -330,7 +271,7 @@ func (c *cluster) leader() *member {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		if r, err := cl.Status(ctx, c.url(m, m.clientPort)); err == nil {
+		if r, err := cl.Status(ctx, m.ClientURL()); err == nil {
 			ids[r.Header.MemberId] = m
 			votes[r.Leader]++
 		}
@@ -345,56 +286,59 @@ func (c *cluster) leader() *member {
 	return nil
 }
 
-// agree waits until every member holds the same history: equal revision and equal hash.
-func (c *cluster) agree(patience time.Duration) error {
-	end := time.Now().Add(patience)
-	last := ""
-	for time.Now().Before(end) {
-		var seen []string
-		at := int64(0)
+// agree waits until all members have the same hash at the same revision. It restarts supervised members that exited.
+func (c *cluster) agree(limit time.Duration) error {
+	return wrap("the members do not agree", harness.Eventually(limit, func() error {
+		var restartErrs []error
 		for _, m := range c.members {
-			if m.supervised && m.ended() {
-				if err := c.start(m); err != nil {
-					return err
-				}
-			}
-			cl, err := c.client(m)
-			if err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-			// A linearizable read first: the member has then applied what the others have. Others' clients may go on: all
-			// members are compared at the revision of the first.
-			g, err := cl.Get(ctx, "ready")
-			if err == nil {
-				if at == 0 {
-					at = g.Header.Revision
-				}
-				var h *clientv3.HashKVResponse
-				if h, err = cl.HashKV(ctx, c.url(m, m.clientPort), at); err == nil {
-					seen = append(seen, fmt.Sprintf("revision %d hash %d", at, h.Hash))
-				}
-			}
-			cancel()
-			cl.Close()
-			if err != nil {
-				seen = append(seen, fmt.Sprintf("%s: %v", m.name, err))
+			if m.supervised && !m.Running() {
+				restartErrs = append(restartErrs, c.start(m))
 			}
 		}
-		last = strings.Join(seen, "; ")
-		same := true
-		for _, s := range seen {
-			same = same && s == seen[0] && strings.HasPrefix(s, "revision")
+		if err := errors.Join(restartErrs...); err != nil {
+			return err
 		}
-		if same {
-			return nil
+		// Clients may still be writing, so all members are compared at the revision of the first one.
+		revision, want, err := c.hashAt(c.members[0], 0)
+		if err != nil {
+			return wrap(c.members[0].Name, err)
 		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	return errors.New("members do not agree: " + last)
+		for _, m := range c.members[1:] {
+			if _, got, err := c.hashAt(m, revision); err != nil {
+				return wrap(m.Name, err)
+			} else if got != want {
+				return fmt.Errorf("at revision %d, %s has hash %d but %s has %d", revision, m.Name, got, c.members[0].Name, want)
+			}
+		}
+		return nil
+	}))
 }
 
-// tlsConfig of a client that shows its certificate.
+// hashAt returns a revision and the member's HashKV at that revision. Revision 0 selects the current one.
+func (c *cluster) hashAt(m *member, revision int64) (int64, uint32, error) {
+	cl, err := c.client(m)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	// After a linearizable read, the member has applied every acknowledged write.
+	g, err := cl.Get(ctx, "ready")
+	if err != nil {
+		return 0, 0, err
+	}
+	if revision == 0 {
+		revision = g.Header.Revision
+	}
+	h, err := cl.HashKV(ctx, m.ClientURL(), revision)
+	if err != nil {
+		return 0, 0, err
+	}
+	return revision, h.Hash, nil
+}
+
+// tlsConfig returns the configuration of a client that presents a certificate.
 func tlsConfig(cert, key, ca string) (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {

@@ -19,14 +19,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A fault begins, lasts while the clients go on, and is mended.
+// A fault is injected, lasts for a while under load, and is then repaired.
 type fault struct {
 	name       string
-	namespaces bool // needs members in networks of their own
-	secure     bool // needs certificates
-	disk       bool // needs members whose disk obeys
-	// strike returns how the fault is mended. `victim` is the leader as often as not.
-	strike func(c *cluster, victim *member, rng *rand.Rand) (mend func() error, err error)
+	namespaces bool // Requires -namespaces.
+	secure     bool // Requires -tls.
+	disk       bool // Requires the disk shim.
+	// inject starts the fault and returns the function that repairs it.
+	inject func(c *cluster, victim *member, rng *rand.Rand) (repair func() error, err error)
 }
 
 func (c *cluster) others(than *member) []*member {
@@ -39,10 +39,9 @@ func (c *cluster) others(than *member) []*member {
 	return out
 }
 
-func end(signal syscall.Signal) func(*cluster, *member, *rand.Rand) (func() error, error) {
+func stopWith(signal syscall.Signal) func(*cluster, *member, *rand.Rand) (func() error, error) {
 	return func(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
-		victim.kill(signal)
-		return func() error { return c.start(victim) }, nil
+		return func() error { return c.start(victim) }, victim.Stop(signal, time.Minute)
 	}
 }
 
@@ -50,13 +49,13 @@ func cut(oneWay bool) func(*cluster, *member, *rand.Rand) (func() error, error) 
 	return func(c *cluster, victim *member, rng *rand.Rand) (func() error, error) {
 		others := c.others(victim)
 		if rng.Intn(3) == 0 {
-			others = others[:1] // one link only: both ends still reach the rest
+			others = others[:1] // Cut only one link, so that both of its ends still reach the other members.
 		}
 		return victim.heal, victim.drop(others, oneWay)
 	}
 }
 
-// Of what the others send to the victim and it to them, some or all is lost, or what is too much for a thin line.
+// badLink applies an nftables rule, such as random loss or a rate limit, to all of the victim's peer traffic.
 func badLink(rule string) func(*cluster, *member, *rand.Rand) (func() error, error) {
 	return func(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
 		return victim.heal, victim.filter(c.others(victim), false, rule)
@@ -64,28 +63,28 @@ func badLink(rule string) func(*cluster, *member, *rand.Rand) (func() error, err
 }
 
 var faults = []fault{
-	{name: "kill", strike: end(syscall.SIGKILL)},
-	{name: "stop", strike: end(syscall.SIGTERM)},
-	{name: "pause", strike: func(_ *cluster, victim *member, _ *rand.Rand) (func() error, error) {
-		victim.pause()
-		return func() error { victim.resume(); return nil }, nil
+	{name: "kill", inject: stopWith(syscall.SIGKILL)},
+	{name: "stop", inject: stopWith(syscall.SIGTERM)},
+	{name: "pause", inject: func(_ *cluster, victim *member, _ *rand.Rand) (func() error, error) {
+		victim.Pause()
+		return func() error { victim.Resume(); return nil }, nil
 	}},
-	{name: "crash-all", strike: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
+	{name: "crash-all", inject: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
 		for _, m := range c.members {
-			m.kill(syscall.SIGKILL)
+			m.Kill()
 		}
 		return c.startAll, nil
 	}},
-	{name: "replace", strike: func(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
+	{name: "replace", inject: func(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
 		return func() error { return nil }, c.replace(victim)
 	}},
-	{name: "partition", namespaces: true, strike: cut(false)},
-	{name: "one-way", namespaces: true, strike: cut(true)},
-	{name: "lossy-link", namespaces: true, strike: badLink("numgen random mod 100 < 15 drop")},
-	{name: "slow-link", namespaces: true, strike: badLink("limit rate over 200 kbytes/second burst 20 kbytes drop")},
-	{name: "slow-disk", disk: true, strike: slowDisk},
-	{name: "full-disk", disk: true, strike: fullDisk},
-	{name: "certificates", secure: true, strike: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
+	{name: "partition", namespaces: true, inject: cut(false)},
+	{name: "one-way", namespaces: true, inject: cut(true)},
+	{name: "lossy-link", namespaces: true, inject: badLink("numgen random mod 100 < 15 drop")},
+	{name: "slow-link", namespaces: true, inject: badLink("limit rate over 200 kbytes/second burst 20 kbytes drop")},
+	{name: "slow-disk", disk: true, inject: slowDisk},
+	{name: "full-disk", disk: true, inject: fullDisk},
+	{name: "certificates", secure: true, inject: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
 		return func() error { return nil }, c.certs.renew()
 	}},
 }
@@ -98,12 +97,12 @@ type clusterProgram struct {
 	rng      *rand.Rand
 	ids      atomic.Int64
 	acked    atomic.Int64
-	liveLow  atomic.Int64 // no live watcher stands below: compaction stays under it
+	liveLow  atomic.Int64 // The position of the slowest live watcher. Compaction stays below it.
 	roundMs  int
-	recovery map[string][]time.Duration // from the strike to the first write that began after it
+	recovery map[string][]time.Duration // By fault: the time from the repair to the first successful write.
 }
 
-// workers make requests, each through the member that it finds working, until ctx ends.
+// worker sends requests through a random member, and picks another one after an error, until ctx is done.
 func (p *clusterProgram) worker(ctx context.Context, rng *rand.Rand) {
 	for ctx.Err() == nil {
 		l := &load{c: p.clients[rng.Intn(len(p.clients))], check: p.check, ids: &p.ids, acked: &p.acked, liveNext: &p.liveLow}
@@ -132,7 +131,7 @@ func (p *clusterProgram) follow(ctx context.Context, i int) {
 	}
 }
 
-// firstWrite tells how long it takes from now until a write that begins now or later succeeds.
+// firstWrite returns how long it takes until a new write succeeds.
 func (p *clusterProgram) firstWrite(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	for i := 0; ctx.Err() == nil; i++ {
@@ -144,7 +143,7 @@ func (p *clusterProgram) firstWrite(ctx context.Context) (time.Duration, error) 
 			return time.Since(began), nil
 		}
 	}
-	return 0, errors.New("no write goes through")
+	return 0, errors.New("no write succeeds")
 }
 
 func (p *clusterProgram) round(f fault) error {
@@ -167,17 +166,17 @@ func (p *clusterProgram) round(f fault) error {
 		spawn(func() { p.worker(ctx, rng) })
 	}
 	time.Sleep(time.Duration(p.rng.Intn(p.roundMs)) * time.Millisecond)
-	mend, err := f.strike(p.c, victim, p.rng)
+	repair, err := f.inject(p.c, victim, p.rng)
 	if err != nil {
 		return err
 	}
 	time.Sleep(time.Duration(p.rng.Intn(4*p.roundMs)) * time.Millisecond)
-	if err := mend(); err != nil {
+	if err := repair(); err != nil {
 		return err
 	}
-	patience, done := context.WithTimeout(context.Background(), 30*time.Second)
+	limit, done := context.WithTimeout(context.Background(), 30*time.Second)
 	defer done()
-	took, err := p.firstWrite(patience)
+	took, err := p.firstWrite(limit)
 	if err != nil {
 		return fmt.Errorf("30 s after the end of the fault: %w", err)
 	}
@@ -194,12 +193,12 @@ func (p *clusterProgram) round(f fault) error {
 		w.compare(p.check)
 	}
 	if len(p.check.failures) > 0 {
-		return errors.New("the history does not hold")
+		return errors.New("the history is inconsistent")
 	}
 	return nil
 }
 
-// runCluster strikes `rounds` times, with one fault after the other in an order that the seed draws.
+// runCluster injects `rounds` faults, one at a time, in an order that the seed determines.
 func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) error {
 	p := &clusterProgram{c: c, check: newChecker(), rng: rand.New(rand.NewSource(seed)), roundMs: roundMs,
 		recovery: map[string][]time.Duration{}}
@@ -231,10 +230,10 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 	if err := c.agree(60 * time.Second); err != nil {
 		return err
 	}
-	struck := map[string]int{}
+	injected := map[string]int{}
 	for round := 1; round <= rounds; round++ {
 		f := chosen[p.rng.Intn(len(chosen))]
-		struck[f.name]++
+		injected[f.name]++
 		if err := p.round(f); err != nil {
 			for i, failure := range p.check.failures {
 				if i < 20 {
@@ -248,18 +247,19 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 		}
 	}
 	var kinds []string
-	for name := range struck {
+	for name := range injected {
 		kinds = append(kinds, name)
 	}
 	sort.Strings(kinds)
 	for _, name := range kinds {
-		fmt.Printf("%-12s %4d times, written again after %s\n", name, struck[name], spread(p.recovery[name]))
+		fmt.Printf("%-12s %4d times, writes resumed after %s\n", name, injected[name], spread(p.recovery[name]))
 	}
 	return nil
 }
 
-// runHold keeps a cluster for somebody else's clients and strikes one member after the other, every `every`. Where the
-// clients find it stands in `file`; each fault is a line. After `span` it holds still until its input ends.
+// runHold runs a cluster for external clients, and injects a fault into one member after each pause of `every`. It
+// writes the endpoints to `file` and prints one line per fault. After `span` it prints "quiet" and keeps the cluster
+// running until standard input is closed.
 func runHold(c *cluster, file string, span, every time.Duration, seed int64) error {
 	if err := c.startAll(); err != nil {
 		return err
@@ -270,7 +270,7 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 	where := map[string]string{}
 	var endpoints []string
 	for _, m := range c.members {
-		endpoints = append(endpoints, c.url(m, m.clientPort))
+		endpoints = append(endpoints, m.ClientURL())
 	}
 	where["endpoints"] = strings.Join(endpoints, ",")
 	if c.certs != nil {
@@ -307,11 +307,11 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 			if leader := c.leader(); leader != nil && (rng.Intn(2) == 0 || victim == leader) {
 				victim, role = leader, "leader"
 			}
-			fmt.Printf("%.3f %s %s %s\n", float64(time.Now().UnixMicro())/1e6, name, role, victim.name)
-			mend, err := f.strike(c, victim, rng)
+			fmt.Printf("%.3f %s %s %s\n", float64(time.Now().UnixMicro())/1e6, name, role, victim.Name)
+			repair, err := f.inject(c, victim, rng)
 			if err == nil {
 				time.Sleep(time.Duration(1+rng.Intn(8)) * time.Second)
-				err = mend()
+				err = repair()
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
@@ -326,8 +326,8 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 	return nil
 }
 
-// runGap kills the leader `kills` times while a client writes every millisecond through another member, and tells the
-// longest time without a write that went through.
+// runGap signals the leader `kills` times while a client writes every millisecond through another member. It prints
+// the distribution of the longest gap between successful writes.
 func runGap(c *cluster, kills int, signal syscall.Signal) error {
 	if err := c.startAll(); err != nil {
 		return err
@@ -340,7 +340,7 @@ func runGap(c *cluster, kills int, signal syscall.Signal) error {
 	for i := 0; i < kills; i++ {
 		leader := c.leader()
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("there is no leader")
 		}
 		cl, err := c.client(c.others(leader)[i%2])
 		if err != nil {
@@ -353,8 +353,8 @@ func runGap(c *cluster, kills int, signal syscall.Signal) error {
 		}
 		gaps = append(gaps, gap)
 		failed += errs
-		leader.resume()
-		if leader.dead {
+		leader.Resume()
+		if !leader.Running() {
 			if err := c.start(leader); err != nil {
 				return err
 			}
@@ -380,15 +380,15 @@ func measureGap(c *cluster, cl *clientv3.Client, leader *member, signal syscall.
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	began := time.Now()
-	struck := false
+	injected := false
 	for now := range tick.C {
-		if now.Sub(began) > 300*time.Millisecond && !struck {
-			struck = true
+		if now.Sub(began) > 300*time.Millisecond && !injected {
+			injected = true
 			if signal == syscall.SIGSTOP {
-				leader.pause()
+				leader.Pause()
 			} else {
 				group.Add(1)
-				go func() { defer group.Done(); leader.kill(signal) }()
+				go func() { defer group.Done(); _ = leader.Stop(signal, time.Minute) }()
 			}
 		}
 		if now.Sub(began) > 4*time.Second {
@@ -411,7 +411,7 @@ func measureGap(c *cluster, cl *clientv3.Client, leader *member, signal syscall.
 	}
 	group.Wait()
 	if len(answered) < 2 {
-		return 0, 0, errors.New("no writes went through")
+		return 0, 0, errors.New("no writes succeeded")
 	}
 	sort.Slice(answered, func(i, j int) bool { return answered[i].Before(answered[j]) })
 	longest := time.Duration(0)

@@ -12,13 +12,13 @@ import (
 
 const keys = 40
 
-// load makes requests until its client's server is gone; each goroutine ends at its first error.
+// load sends random requests and reports them to the checker. Each call of run returns at its first error.
 type load struct {
 	c        *clientv3.Client
 	check    *checker
 	ids      *atomic.Int64
 	acked    *atomic.Int64
-	liveNext *atomic.Int64 // where the live watcher stands: compaction stays below it
+	liveNext *atomic.Int64 // The next revision that the live watcher expects. Compaction stays below it.
 }
 
 func keyName(n int) string { return fmt.Sprintf("k/%02d", n) }
@@ -65,11 +65,11 @@ func (l *load) put(ctx context.Context, rng *rand.Rand, lease int64) error {
 		return l.unlessLeaseGone(o, lease, err)
 	}
 	l.acked.Add(1)
-	l.check.answered(o, r.Header.Revision, sent, true)
+	l.check.acknowledge(o, r.Header.Revision, sent, true)
 	return nil
 }
 
-// A lease with a short life may end before it is used; that refusal writes nothing.
+// unlessLeaseGone ignores a "lease not found" error, because a short lease may expire before it is used.
 func (l *load) unlessLeaseGone(o *operation, lease int64, err error) error {
 	if lease == 0 || err.Error() != "etcdserver: requested lease not found" {
 		return err
@@ -92,14 +92,15 @@ func (l *load) remove(ctx context.Context, key string) error {
 		return err
 	}
 	l.acked.Add(1)
-	l.check.answered(o, r.Header.Revision, sent, r.Deleted > 0)
+	l.check.acknowledge(o, r.Header.Revision, sent, r.Deleted > 0)
 	if r.Deleted == 0 {
 		l.check.sight(r.Header.Revision, sent, sighting{reader: "delete", key: key})
 	}
 	return nil
 }
 
-// As the API server writes: read, then write if nobody else did; two keys and a delete in one revision.
+// guarded writes as the API server does: it reads a key and writes only if the key is unchanged. The txn puts two
+// keys and deletes a third in one revision.
 func (l *load) guarded(ctx context.Context, rng *rand.Rand) error {
 	a, b, d := rng.Intn(keys), rng.Intn(keys), rng.Intn(keys)
 	if a == b || b == d || a == d {
@@ -117,7 +118,7 @@ func (l *load) guarded(ctx context.Context, rng *rand.Rand) error {
 	}
 	l.check.sight(g.Header.Revision, sent, sighting{reader: "get", key: guard, mod: mod})
 	if rng.Intn(10) == 0 {
-		mod++ // a guess that is nearly always wrong
+		mod++ // This makes the comparison fail almost always.
 	}
 	o := &operation{id: l.next(), kind: "txn", gone: []string{keyName(d)}, guard: guard, guardMod: mod}
 	value := strconv.FormatInt(o.id, 10)
@@ -131,7 +132,7 @@ func (l *load) guarded(ctx context.Context, rng *rand.Rand) error {
 		return err
 	}
 	l.acked.Add(1)
-	l.check.answered(o, r.Header.Revision, sent, r.Succeeded)
+	l.check.acknowledge(o, r.Header.Revision, sent, r.Succeeded)
 	if !r.Succeeded {
 		l.check.sight(r.Header.Revision, sent, sighting{reader: "txn", key: guard, mod: mod, not: true})
 	}
@@ -180,8 +181,8 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	l.check.Unlock()
 	r, err := l.c.Revoke(ctx, clientv3.LeaseID(lease))
 	if err != nil && err.Error() == "etcdserver: requested lease not found" {
-		// It has ended by itself, or by this revocation: the client library asks again when an answer is lost, as with a
-		// member that is replaced. So it stays in doubt.
+		// The lease either expired or was revoked by this request, because the client library retries when a response is
+		// lost. The outcome therefore stays unknown.
 		return nil
 	}
 	if err != nil {
@@ -189,7 +190,7 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	}
 	l.check.Lock()
 	defer l.check.Unlock()
-	// Whether it had keys, and so a revision of its own, only the history knows: it stays open.
+	// The operation stays open, because only the history shows whether the lease had keys and so took a revision.
 	l.check.saw(r.Header.Revision, sent, "revoke")
 	o.acked, o.revision = true, r.Header.Revision
 	l.check.revoked[lease] = true
@@ -197,7 +198,7 @@ func (l *load) revoke(ctx context.Context, lease int64) error {
 	return nil
 }
 
-// Never beyond what was replayed and what the live watcher has seen: the history must stay readable.
+// compact never passes the replayed revision or the live watcher, because both still need to read the history.
 func (l *load) compact(ctx context.Context, rng *rand.Rand) error {
 	l.check.Lock()
 	at := min(l.check.verified, l.liveNext.Load()-1) - int64(rng.Intn(3))

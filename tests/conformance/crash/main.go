@@ -1,12 +1,18 @@
-// crash: kills a server with SIGKILL at random moments under load and checks, after each restart, every revision of its
-// history: that each acknowledged write is there with its values, versions and revisions, that each write in doubt is
-// there once, whole, or not at all, that nothing else is, that reads saw what the history held, that leases and
-// revocations stayed, and that a watcher which lives through all of it misses and repeats nothing.
+// Command crash kills a server with SIGKILL at random moments under load. After each restart it replays every
+// revision and checks that:
 //
-//	crash -server BINARY [-rounds 500] [-seed 1] [-round-ms 300] [-dir DIR]
+//   - each acknowledged write is present with its values, versions and revisions;
+//   - each unacknowledged write is either present exactly once and complete, or absent;
+//   - the history contains nothing else, and every read agrees with it;
+//   - lease grants and revocations are durable;
+//   - a watcher that runs through all restarts misses and repeats no event.
 //
-// Works on Mainstay and on etcd 3.7: the flags are the same. A failure keeps the directory with data and log, and prints
-// the command that repeats the run.
+// Usage:
+//
+//	crash -server BINARY [-rounds 500] [-seed 1] [-round-ms 170] [-dir DIR]
+//
+// The server can be Mainstay or etcd 3.7. With -members above 1, the command injects the faults of faults.go into a
+// cluster. After a failure, it keeps the data and logs and prints the command that repeats the run.
 package main
 
 import (
@@ -15,10 +21,8 @@ import (
 	"flag"
 	"fmt"
 	"math/rand"
-	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"sort"
 	"strings"
 	"sync"
@@ -28,51 +32,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"mainstay/harness"
 )
-
-type server struct {
-	binary, dir string
-	port, peer  int
-	cmd         *exec.Cmd
-	log         *os.File
-}
-
-var givenPorts = map[int]bool{}
-
-// freePort gives no port twice: the system may.
-func freePort() (int, error) {
-	for {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return 0, err
-		}
-		port := l.Addr().(*net.TCPAddr).Port
-		l.Close()
-		if !givenPorts[port] {
-			givenPorts[port] = true
-			return port, nil
-		}
-	}
-}
-
-func (s *server) start() error {
-	url := func(port int) string { return fmt.Sprintf("http://127.0.0.1:%d", port) }
-	s.cmd = exec.Command(s.binary, "--name", "crash", "--data-dir", s.dir,
-		"--listen-client-urls", url(s.port), "--advertise-client-urls", url(s.port),
-		"--listen-peer-urls", url(s.peer), "--initial-advertise-peer-urls", url(s.peer),
-		"--initial-cluster", "crash="+url(s.peer), "--snapshot-count", "500", "--log-level", "warn")
-	s.cmd.Stderr, s.cmd.Stdout = s.log, s.log
-	// Whatever ends this program ends the server.
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return s.cmd.Start()
-}
-
-func (s *server) kill() {
-	if s.cmd != nil && s.cmd.Process != nil {
-		s.cmd.Process.Kill()
-		s.cmd.Wait()
-	}
-}
 
 func toPair(e *clientv3.Event) pair {
 	kv := e.Kv
@@ -80,7 +42,7 @@ func toPair(e *clientv3.Event) pair {
 		create: kv.CreateRevision, mod: kv.ModRevision, version: kv.Version, lease: kv.Lease}
 }
 
-// history hands over the events of each revision from `from` on, whole, until take returns false.
+// history watches from the revision `from` and passes all events of each revision to take, until take returns false.
 func history(ctx context.Context, c *clientv3.Client, from int64, take func(group []pair) bool) error {
 	var group []pair
 	for r := range c.Watch(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(from)) {
@@ -100,7 +62,7 @@ func history(ctx context.Context, c *clientv3.Client, from int64, take func(grou
 			}
 			group = append(group, p)
 		}
-		// Without fragments a response ends with a whole revision.
+		// Without fragmentation, a watch response never splits a revision.
 		if len(group) > 0 {
 			if !take(group) {
 				return nil
@@ -111,13 +73,13 @@ func history(ctx context.Context, c *clientv3.Client, from int64, take func(grou
 	return ctx.Err()
 }
 
-// verify replays what the store says happened since the last time, and holds the end against its content.
+// verify replays the revisions since its last call, and compares the result with the store's content.
 func verify(c *clientv3.Client, check *checker) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	g, err := c.Get(ctx, "k/", clientv3.WithPrefix())
 	if err != nil {
-		return fmt.Errorf("the server does not answer after its restart: %w", err)
+		return fmt.Errorf("the server does not respond after its restart: %w", err)
 	}
 	end := g.Header.Revision
 	if check.verified < end {
@@ -132,7 +94,7 @@ func verify(c *clientv3.Client, check *checker) error {
 			return fmt.Errorf("history from %d to %d stands at %d: %w", check.verified, end, check.verified, err)
 		}
 	}
-	// Leases may end while this runs: read what the end of the history is the end of.
+	// Leases may expire meanwhile, so read at exactly the last replayed revision.
 	g, err = c.Get(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(check.verified))
 	if err != nil {
 		return err
@@ -155,7 +117,7 @@ func verify(c *clientv3.Client, check *checker) error {
 	return nil
 }
 
-// watcher follows the history while it is made, across kills; what it saw must be what is replayed later.
+// watcher follows the live history across kills. The events that it sees must equal the later replay.
 type watcher struct {
 	next atomic.Int64
 	mu   sync.Mutex
@@ -163,13 +125,13 @@ type watcher struct {
 }
 
 func (w *watcher) follow(ctx context.Context, c *clientv3.Client, check *checker) {
-	// The error is the server's end; what matters is what came before it.
+	// An error only means that the server was killed.
 	_ = history(ctx, c, w.next.Load(), func(group []pair) bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if got := group[0].mod; got != w.next.Load() {
 			check.Lock()
-			check.fail("live watch: revision %d came where %d was due", got, w.next.Load())
+			check.fail("live watch: revision %d arrived instead of %d", got, w.next.Load())
 			check.Unlock()
 			return false
 		}
@@ -193,7 +155,7 @@ func (w *watcher) compare(check *checker) {
 }
 
 type program struct {
-	s        *server
+	s        *harness.Member
 	check    *checker
 	live     *watcher
 	rng      *rand.Rand
@@ -203,44 +165,30 @@ type program struct {
 	restarts []time.Duration
 }
 
-// round starts the server, verifies what it holds and, unless it is the last, loads it and kills it.
+// round starts the server and verifies its data. Unless this is the last round, it then runs the load and kills the
+// server.
 func (p *program) round(last bool) error {
 	began := time.Now()
-	if err := p.s.start(); err != nil {
+	if err := p.s.Launch(); err != nil {
 		return err
 	}
-	// The client would wait a second after a refused connection.
-	for deadline := began.Add(60 * time.Second); time.Now().Before(deadline); {
-		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", p.s.port))
-		if err == nil {
-			conn.Close()
-			break
-		}
-		time.Sleep(2 * time.Millisecond)
+	// Wait before dialing, because the client would back off for a second after a refused connection.
+	if err := p.s.WaitReady(time.Minute); err != nil {
+		return err
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{fmt.Sprintf("127.0.0.1:%d", p.s.port)},
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{p.s.ClientAddr()},
 		DialTimeout: 30 * time.Second, Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ready, cancelReady := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancelReady()
-	for {
-		if _, err = c.Get(ready, "ready"); err == nil {
-			break
-		}
-		if ready.Err() != nil {
-			return fmt.Errorf("not ready after 30 s: %w", err)
-		}
-	}
 	p.restarts = append(p.restarts, time.Since(began))
 	if err := verify(c, p.check); err != nil {
 		return err
 	}
 	p.live.compare(p.check)
 	if len(p.check.failures) > 0 {
-		return errors.New("the history does not hold")
+		return errors.New("the history is inconsistent")
 	}
 	if last {
 		return nil
@@ -259,8 +207,8 @@ func (p *program) round(last bool) error {
 		spawn(func() { l.run(ctx, rng) })
 	}
 	time.Sleep(time.Duration(20+p.rng.Intn(2*p.roundMs)) * time.Millisecond)
-	p.s.kill()
-	time.Sleep(20 * time.Millisecond) // answers that were on their way
+	p.s.Kill()
+	time.Sleep(20 * time.Millisecond) // Lets responses that were already sent arrive.
 	cancel()
 	group.Wait()
 	return nil
@@ -273,22 +221,22 @@ func spread(times []time.Duration) string {
 }
 
 func run() error {
-	binary := flag.String("server", "", "server binary")
-	rounds := flag.Int("rounds", 500, "kills")
-	seed := flag.Int64("seed", 1, "seed")
-	roundMs := flag.Int("round-ms", 170, "mean time of load before a kill")
+	binary := flag.String("server", "", "the server binary")
+	rounds := flag.Int("rounds", 500, "number of kills or faults")
+	seed := flag.Int64("seed", 1, "seed of the random generator")
+	roundMs := flag.Int("round-ms", 170, "mean duration of the load before a kill, in milliseconds")
 	dir := flag.String("dir", "", "working directory (a temporary one by default)")
-	members := flag.Int("members", 1, "members of the cluster; with more than one see faults.go")
-	names := flag.String("faults", "", "only these faults, comma-separated")
-	namespaces := flag.Bool("namespaces", false, "each member in a network namespace of its own (root)")
-	secure := flag.Bool("tls", false, "mutual TLS between members and with clients")
+	members := flag.Int("members", 1, "number of members; with more than one, see faults.go")
+	names := flag.String("faults", "", "inject only these faults, separated by commas")
+	namespaces := flag.Bool("namespaces", false, "run each member in its own network namespace (needs root)")
+	secure := flag.Bool("tls", false, "use mutual TLS between members and with clients")
 	gap := flag.String("gap", "", "measure the longest gap in writes when the leader gets this signal: KILL, TERM or STOP")
-	hold := flag.String("hold", "", "keep a cluster for others; this file will say where it is")
-	span := flag.Duration("for", 30*time.Minute, "with -hold: how long to strike")
+	hold := flag.String("hold", "", "run a cluster for external clients, and write its endpoints to this file")
+	span := flag.Duration("for", 30*time.Minute, "with -hold: how long to inject faults")
 	every := flag.Duration("every", 10*time.Second, "with -hold: time between faults")
-	other := flag.String("other", "", "every second member runs this binary: Mainstay and etcd in one cluster")
-	mixed := flag.Int64("mixed", 0, "replace members by -other's and back, one by one, with so many operations on the way; see mixed.go")
-	extra := flag.String("flags", "", "further flags for every member, separated by blanks")
+	other := flag.String("other", "", "run this binary on every second member, to mix Mainstay and etcd")
+	mixed := flag.Int64("mixed", 0, "replace -other by -server and back during this many operations; see mixed.go")
+	extra := flag.String("flags", "", "additional flags for every member, separated by spaces")
 	flag.Parse()
 	if *dir == "" {
 		made, err := os.MkdirTemp("", "crash")
@@ -316,8 +264,8 @@ func run() error {
 			}
 		}
 		for i, m := range c.members {
-			if i%2 == 1 {
-				m.binary = *other
+			if i%2 == 1 && *other != "" {
+				m.Binary = *other
 			}
 		}
 		fmt.Printf("%d members, seed %d, %s\n", *members, *seed, *binary)
@@ -337,19 +285,15 @@ func run() error {
 		c.close()
 		return os.RemoveAll(*dir)
 	}
-	log, err := os.Create(filepath.Join(*dir, "log"))
+	server, err := harness.NewMember(*binary, *dir, "crash")
 	if err != nil {
 		return err
 	}
-	p := &program{s: &server{binary: *binary, dir: filepath.Join(*dir, "data"), log: log}, check: newChecker(),
-		live: &watcher{seen: map[int64]string{}}, rng: rand.New(rand.NewSource(*seed)), roundMs: *roundMs}
+	defer server.Kill()
+	server.Flags = []string{"--snapshot-count", "500", "--log-level", "warn"}
+	p := &program{s: server, check: newChecker(), live: &watcher{seen: map[int64]string{}},
+		rng: rand.New(rand.NewSource(*seed)), roundMs: *roundMs}
 	p.live.next.Store(2)
-	defer p.s.kill()
-	for _, port := range []*int{&p.s.port, &p.s.peer} {
-		if *port, err = freePort(); err != nil {
-			return err
-		}
-	}
 	fmt.Printf("seed %d, %s\n", *seed, *binary)
 	for round := 1; round <= *rounds+1; round++ {
 		if err := p.round(round > *rounds); err != nil {
@@ -368,7 +312,7 @@ func run() error {
 	fmt.Printf("%d kills passed: %d writes acknowledged, %d revisions replayed\n", *rounds, p.acked.Load(), p.check.checked)
 	n := min(50, len(p.restarts))
 	fmt.Printf("ready after a restart: first %d: %s; last %d: %s\n", n, spread(p.restarts[:n]), n, spread(p.restarts[len(p.restarts)-n:]))
-	p.s.kill()
+	p.s.Kill()
 	return os.RemoveAll(*dir)
 }
 

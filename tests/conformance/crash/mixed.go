@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand"
-	"os"
 	"sort"
 	"strings"
 	"syscall"
@@ -14,21 +12,23 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"mainstay/harness"
 )
 
-// mixture is a cluster in which members of stock etcd and of Mainstay come, go, lead and restart while clients write.
+// mixture is a cluster in which etcd and Mainstay members join, leave, lead and restart while clients write.
 type mixture struct {
 	c              *cluster
 	etcd, mainstay string
 	rng            *rand.Rand
 	names          int
-	logKept        int // entries that a member keeps for others
+	logKept        int // The number of Raft entries that a member retains for slow followers.
 	load           *mixedLoad
 	began          time.Time
 }
 
 func (p *mixture) kind(m *member) string {
-	if m.binary == p.etcd {
+	if m.Binary == p.etcd {
 		return "etcd"
 	}
 	return "Mainstay"
@@ -38,26 +38,16 @@ func (p *mixture) say(format string, args ...any) {
 	fmt.Printf("%6.1f s, %6d operations: %s\n", time.Since(p.began).Seconds(), p.load.done.Load(), fmt.Sprintf(format, args...))
 }
 
-// eventually repeats `try` until it succeeds; the error of the last time tells what was missing.
-func eventually(patience time.Duration, try func(ctx context.Context) error) error {
-	whole, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for {
-		ctx, done := context.WithTimeout(whole, 5*time.Second)
-		err := try(ctx)
-		done()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-whole.Done():
-			return fmt.Errorf("not within %v: %w", patience, err)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+// eventually repeats `try` until it succeeds or the limit passes. Each attempt gets five seconds.
+func eventually(limit time.Duration, try func(ctx context.Context) error) error {
+	return harness.Eventually(limit, func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		return try(ctx)
+	})
 }
 
-// through makes one client of one member for one use.
+// through calls `use` with a temporary client that connects only to m.
 func (p *mixture) through(m *member, use func(cl *clientv3.Client) error) error {
 	cl, err := p.c.client(m)
 	if err != nil {
@@ -69,7 +59,7 @@ func (p *mixture) through(m *member, use func(cl *clientv3.Client) error) error 
 
 func (p *mixture) id(ctx context.Context, m *member) (id uint64, err error) {
 	err = p.through(m, func(cl *clientv3.Client) error {
-		s, err := cl.Status(ctx, p.c.url(m, m.clientPort))
+		s, err := cl.Status(ctx, m.ClientURL())
 		if err == nil {
 			id = s.Header.MemberId
 		}
@@ -78,8 +68,8 @@ func (p *mixture) id(ctx context.Context, m *member) (id uint64, err error) {
 	return id, err
 }
 
-// join adds a member through one that runs, as a learner that is promoted or as a voter at once; at the addresses of `place`,
-// which has left, or at new ones.
+// join adds a new member, either as a learner that is then promoted or directly as a voter. If `place` is not nil,
+// the new member reuses the ports of that removed member.
 func (p *mixture) join(binary string, asLearner bool, place *member) (*member, error) {
 	p.names++
 	m, err := p.c.newMember(fmt.Sprintf("m%d", p.names), binary)
@@ -87,17 +77,18 @@ func (p *mixture) join(binary string, asLearner bool, place *member) (*member, e
 		return nil, err
 	}
 	if place != nil {
-		m.clientPort, m.peer = place.clientPort, place.peer
+		m.ClientPort, m.PeerPort = place.ClientPort, place.PeerPort
 	}
-	door := p.c.members[p.rng.Intn(len(p.c.members))]
+	m.Joins = true
+	via := p.c.members[p.rng.Intn(len(p.c.members))]
 	var id uint64
 	err = eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(door, func(cl *clientv3.Client) error {
+		return p.through(via, func(cl *clientv3.Client) error {
 			add := cl.MemberAdd
 			if asLearner {
 				add = cl.MemberAddAsLearner
 			}
-			r, err := add(ctx, []string{p.c.url(m, m.peer)})
+			r, err := add(ctx, []string{m.PeerURL()})
 			if err != nil {
 				return err
 			}
@@ -105,17 +96,17 @@ func (p *mixture) join(binary string, asLearner bool, place *member) (*member, e
 			for _, other := range r.Members {
 				name := other.Name
 				if other.ID == id {
-					name = m.name
+					name = m.Name
 				}
 				for _, url := range other.PeerURLs {
-					m.initial = append(m.initial, name+"="+url)
+					m.InitialCluster = append(m.InitialCluster, name+"="+url)
 				}
 			}
 			return nil
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("adding %s through %s: %w", m.name, door.name, err)
+		return nil, fmt.Errorf("adding %s through %s: %w", m.Name, via.Name, err)
 	}
 	p.c.members = append(p.c.members, m)
 	if err := p.c.start(m); err != nil {
@@ -123,53 +114,45 @@ func (p *mixture) join(binary string, asLearner bool, place *member) (*member, e
 	}
 	if asLearner {
 		err = eventually(time.Minute, func(ctx context.Context) error {
-			return p.through(door, func(cl *clientv3.Client) error { _, err := cl.MemberPromote(ctx, id); return err })
+			return p.through(via, func(cl *clientv3.Client) error { _, err := cl.MemberPromote(ctx, id); return err })
 		})
 		if err != nil {
-			return nil, fmt.Errorf("promoting %s through %s: %w", m.name, door.name, err)
+			return nil, fmt.Errorf("promoting %s through %s: %w", m.Name, via.Name, err)
 		}
 	}
 	if err := p.serves(m); err != nil {
 		return nil, err
 	}
-	p.say("%s of %s joined through %s of %s (learner first: %v)", m.name, p.kind(m), door.name, p.kind(door), asLearner)
+	p.say("%s of %s joined through %s of %s (learner first: %v)", m.Name, p.kind(m), via.Name, p.kind(via), asLearner)
 	return m, nil
 }
 
-// leave removes a member, which must then end by itself.
+// leave removes a member, which must then exit by itself.
 func (p *mixture) leave(m *member) error {
 	others := p.c.others(m)
 	p.load.follow(others)
-	door := others[p.rng.Intn(len(others))]
+	via := others[p.rng.Intn(len(others))]
 	var id uint64
 	if err := eventually(time.Minute, func(ctx context.Context) (err error) { id, err = p.id(ctx, m); return err }); err != nil {
 		return err
 	}
 	err := eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(door, func(cl *clientv3.Client) error {
+		return p.through(via, func(cl *clientv3.Client) error {
 			_, err := cl.MemberRemove(ctx, id)
 			if err != nil && err.Error() == "etcdserver: member not found" {
-				return nil // the answer to an earlier try was lost
+				return nil // An earlier attempt succeeded, but its response was lost.
 			}
 			return err
 		})
 	})
 	if err != nil {
-		return fmt.Errorf("removing %s through %s: %w", m.name, door.name, err)
+		return fmt.Errorf("removing %s through %s: %w", m.Name, via.Name, err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- m.cmd.Wait() }()
-	select {
-	case err := <-ended:
-		m.dead = true
-		if err != nil {
-			return fmt.Errorf("%s was removed and ended with: %w", m.name, err)
-		}
-	case <-time.After(30 * time.Second):
-		return fmt.Errorf("%s was removed and still runs after 30 s", m.name)
+	if err := m.WaitExit(30 * time.Second); err != nil {
+		return fmt.Errorf("%s after its removal: %w", m.Name, err)
 	}
 	p.c.members = others
-	p.say("%s of %s was removed through %s of %s, and ended", m.name, p.kind(m), door.name, p.kind(door))
+	p.say("%s of %s was removed through %s of %s, and exited", m.Name, p.kind(m), via.Name, p.kind(via))
 	return nil
 }
 
@@ -181,7 +164,7 @@ func (p *mixture) lead(m *member) error {
 			return nil
 		}
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("there is no leader")
 		}
 		id, err := p.id(ctx, m)
 		if err != nil {
@@ -189,25 +172,27 @@ func (p *mixture) lead(m *member) error {
 		}
 		err = p.through(leader, func(cl *clientv3.Client) error { _, err := cl.MoveLeader(ctx, id); return err })
 		if err == nil {
-			err = errors.New("it does not lead yet")
+			err = errors.New("it is not the leader yet")
 		}
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("moving leadership to %s: %w", m.name, err)
+		return fmt.Errorf("moving leadership to %s: %w", m.Name, err)
 	}
 	return nil
 }
 
-// restart ends a member in one of two ways and starts it again.
+// restart stops a member with SIGTERM or SIGKILL and starts it again.
 func (p *mixture) restart(m *member) error {
 	signal := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[p.rng.Intn(2)]
 	p.load.follow(p.c.others(m))
-	m.kill(signal)
+	if err := m.Stop(signal, time.Minute); err != nil {
+		return err
+	}
 	if err := p.load.more(200); err != nil {
 		return err
 	}
-	p.say("%s of %s ended by %v, starts again", m.name, p.kind(m), signal)
+	p.say("%s of %s was stopped (%v) and restarts", m.Name, p.kind(m), signal)
 	return p.startAgain(m)
 }
 
@@ -218,36 +203,36 @@ func (p *mixture) startAgain(m *member) error {
 	return p.serves(m)
 }
 
-// serves waits until a member answers, and lets the load through it.
+// serves waits until the member responds, and then directs load to it.
 func (p *mixture) serves(m *member) error {
 	err := eventually(time.Minute, func(ctx context.Context) error {
 		return p.through(m, func(cl *clientv3.Client) error { _, err := cl.Get(ctx, "ready"); return err })
 	})
 	if err != nil {
-		return fmt.Errorf("reading through %s after its start: %w", m.name, err)
+		return fmt.Errorf("reading through %s after its start: %w", m.Name, err)
 	}
 	p.load.follow(p.c.members)
 	return nil
 }
 
-// install keeps `m` away until the others have released the log that it needs: `leader` must send it a snapshot.
+// install keeps m down until the others have discarded the Raft entries that it needs, so `leader` must send a
+// snapshot.
 func (p *mixture) install(m, leader *member) error {
 	if err := p.lead(leader); err != nil {
 		return err
 	}
-	seen, err := os.ReadFile(m.log.Name())
-	if err != nil {
+	logSize := len(m.Log())
+	p.load.follow(p.c.others(m))
+	if err := m.Stop(syscall.SIGTERM, time.Minute); err != nil {
 		return err
 	}
-	p.load.follow(p.c.others(m))
-	m.kill(syscall.SIGTERM)
 	if err := p.load.more(int64(4 * p.logKept)); err != nil {
 		return err
 	}
-	// Mainstay lets go of its log behind what its store has on disk; this writes it there.
-	err = eventually(time.Minute, func(ctx context.Context) error {
+	// Mainstay discards only Raft entries that its store has flushed. A defragmentation flushes the store.
+	err := eventually(time.Minute, func(ctx context.Context) error {
 		return p.through(leader, func(cl *clientv3.Client) error {
-			_, err := cl.Defragment(ctx, p.c.url(leader, leader.clientPort))
+			_, err := cl.Defragment(ctx, leader.ClientURL())
 			return err
 		})
 	})
@@ -258,44 +243,43 @@ func (p *mixture) install(m, leader *member) error {
 		return err
 	}
 	if now := p.c.leader(); now != leader {
-		return fmt.Errorf("%s should have gone on leading", leader.name)
+		return fmt.Errorf("%s is no longer the leader", leader.Name)
 	}
 	if err := p.startAgain(m); err != nil {
 		return err
 	}
 	err = eventually(time.Minute, func(context.Context) error {
-		text, err := os.ReadFile(m.log.Name())
-		if err == nil && !bytes.Contains(text[len(seen):], []byte(`"applied snapshot"`)) {
-			err = errors.New("no snapshot was installed")
+		if !strings.Contains(m.Log()[logSize:], `"applied snapshot"`) {
+			return errors.New("no snapshot was installed")
 		}
-		return err
+		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%s behind %s: %w", m.name, leader.name, err)
+		return fmt.Errorf("%s behind %s: %w", m.Name, leader.Name, err)
 	}
-	p.say("%s of %s took a snapshot of %s of %s", m.name, p.kind(m), leader.name, p.kind(leader))
+	p.say("%s of %s installed a snapshot from %s of %s", m.Name, p.kind(m), leader.Name, p.kind(leader))
 	return p.equal()
 }
 
-// What one member holds, as far as it can be asked.
-type holding struct {
+// memberState is the part of a member's state that a client can read.
+type memberState struct {
 	revision, compacted int64
 	hashes              []uint32
 	leases, members     string
 	alarms              int
 }
 
-// holdings asks every member for its content as of the revisions `at`.
-func (p *mixture) holding(ctx context.Context, m *member, at []int64) (h holding, err error) {
+// memberState reads the state of m, with its hashes at the revisions `at`.
+func (p *mixture) memberState(ctx context.Context, m *member, at []int64) (h memberState, err error) {
 	err = p.through(m, func(cl *clientv3.Client) error {
-		// Linearizable: afterwards the member has applied what any other had acknowledged.
+		// After a linearizable read, the member has applied every acknowledged write.
 		g, err := cl.Get(ctx, "ready")
 		if err != nil {
 			return err
 		}
 		h.revision = g.Header.Revision
 		for _, revision := range at {
-			r, err := cl.HashKV(ctx, p.c.url(m, m.clientPort), revision)
+			r, err := cl.HashKV(ctx, m.ClientURL(), revision)
 			if err != nil {
 				return fmt.Errorf("hash at %d: %w", revision, err)
 			}
@@ -332,33 +316,34 @@ func (p *mixture) holding(ctx context.Context, m *member, at []int64) (h holding
 	return h, err
 }
 
-// equal holds all members against each other while nobody writes: revision, hashes at several revisions, leases, members.
+// equal pauses the load and compares all members: the revision, hashes at several revisions, leases and the member
+// list.
 func (p *mixture) equal() error {
 	p.load.pause()
 	defer p.load.resume()
 	first := p.c.members[0]
 	err := eventually(time.Minute, func(ctx context.Context) error {
-		// Where history begins, and where it ends.
-		h, err := p.holding(ctx, first, []int64{0})
+		// Read the compacted and the current revision.
+		h, err := p.memberState(ctx, first, []int64{0})
 		if err != nil {
-			return fmt.Errorf("%s: %w", first.name, err)
+			return fmt.Errorf("%s: %w", first.Name, err)
 		}
 		at := []int64{h.revision}
 		for span := h.revision - h.compacted; len(at) < 4 && span > 1; {
 			at = append(at, h.revision-p.rng.Int63n(span))
 		}
 		if h.alarms > 0 {
-			return errors.New("an alarm is up: the members' own checks found a difference")
+			return errors.New("an alarm is active: the members' own checks found a difference")
 		}
-		var all []holding
+		var all []memberState
 		for _, m := range p.c.members {
-			h, err := p.holding(ctx, m, at)
+			h, err := p.memberState(ctx, m, at)
 			if err != nil {
-				return fmt.Errorf("%s of %s: %w", m.name, p.kind(m), err)
+				return fmt.Errorf("%s of %s: %w", m.Name, p.kind(m), err)
 			}
 			all = append(all, h)
 			if got, want := fmt.Sprintf("%+v", h), fmt.Sprintf("%+v", all[0]); got != want {
-				return fmt.Errorf("at %v %s of %s holds\n  %s\nwhere %s of %s holds\n  %s", at, m.name, p.kind(m), got, first.name,
+				return fmt.Errorf("at %v %s of %s holds\n  %s\nwhere %s of %s holds\n  %s", at, m.Name, p.kind(m), got, first.Name,
 					p.kind(first), want)
 			}
 		}
@@ -367,11 +352,11 @@ func (p *mixture) equal() error {
 	if err != nil {
 		return fmt.Errorf("the members differ: %w", err)
 	}
-	p.say("%d members hold the same", len(p.c.members))
+	p.say("%d members have the same state", len(p.c.members))
 	return nil
 }
 
-// leases renews, asks for and lets expire leases at a member that does not lead.
+// leases renews and queries a lease through a follower, and then lets it expire.
 func (p *mixture) leases(follower, leader *member) error {
 	if err := p.lead(leader); err != nil {
 		return err
@@ -379,7 +364,7 @@ func (p *mixture) leases(follower, leader *member) error {
 	return p.through(follower, func(cl *clientv3.Client) error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		// Long enough for a busy machine; far above the minimum that an election timeout sets.
+		// The TTL is long enough for a busy machine, and far above the minimum that the election timeout implies.
 		const ttl = 8
 		l, err := cl.Grant(ctx, ttl)
 		if err != nil {
@@ -391,34 +376,36 @@ func (p *mixture) leases(follower, leader *member) error {
 		for began := time.Now(); time.Since(began) < (ttl+2)*time.Second; time.Sleep(time.Second) {
 			r, err := cl.KeepAliveOnce(ctx, l.ID)
 			if err != nil || r.TTL != ttl {
-				return fmt.Errorf("keep-alive through %s: TTL %+v, %w", follower.name, r, err)
+				return fmt.Errorf("keep-alive through %s: TTL %+v, %w", follower.Name, r, err)
 			}
 		}
 		t, err := cl.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
 		if err != nil || t.GrantedTTL != ttl || t.TTL < ttl-3 || len(t.Keys) != 1 || string(t.Keys[0]) != "leased" {
-			return fmt.Errorf("time to live through %s: %+v, %v", follower.name, t, err)
+			return fmt.Errorf("time to live through %s: %+v, %v", follower.Name, t, err)
 		}
 		left := time.Now()
-		for {
+		var readErr error
+		err = harness.Eventually(time.Minute, func() error {
 			g, err := cl.Get(ctx, "leased")
-			if err != nil {
-				return err
+			if err == nil && len(g.Kvs) > 0 {
+				return errors.New("the lease has not expired")
 			}
-			if len(g.Kvs) == 0 {
-				break
-			}
-			time.Sleep(50 * time.Millisecond)
+			readErr = err
+			return nil
+		})
+		if err = errors.Join(err, readErr); err != nil {
+			return err
 		}
 		if took := time.Since(left); took < (ttl-4)*time.Second {
-			return fmt.Errorf("a lease of %d s, renewed through %s, ended after %v", ttl, follower.name, took)
+			return fmt.Errorf("a lease of %d s, renewed through %s, ended after %v", ttl, follower.Name, took)
 		}
-		p.say("a lease lived by keep-alives through %s of %s to %s of %s", follower.name, p.kind(follower), leader.name, p.kind(leader))
+		p.say("a lease was kept alive through %s of %s to %s of %s", follower.Name, p.kind(follower), leader.Name, p.kind(leader))
 		return nil
 	})
 }
 
-// alarm raises an alarm through one member while clients write, and takes it back through another: what it forbids, it must
-// forbid at the same entries everywhere.
+// alarm raises an alarm through one member and clears it through another while clients write. All members must reject
+// the same Raft entries, or their hashes differ afterwards.
 func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -435,21 +422,21 @@ func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 	if err := set(by, pb.AlarmRequest_ACTIVATE); err != nil {
 		return err
 	}
-	time.Sleep(time.Second) // the load goes on against it
+	time.Sleep(time.Second) // Lets the load run against the alarm.
 	for _, m := range p.c.members {
 		err := p.through(m, func(cl *clientv3.Client) error { _, err := cl.Put(ctx, "x/alarm", "v"); return err })
 		if err == nil {
-			return fmt.Errorf("%s of %s takes a put under the alarm %v", m.name, p.kind(m), which)
+			return fmt.Errorf("%s of %s accepts a put during the alarm %v", m.Name, p.kind(m), which)
 		}
 	}
 	if err := set(back, pb.AlarmRequest_DEACTIVATE); err != nil {
 		return err
 	}
-	p.say("the alarm %v came through %s and went through %s", which, p.kind(by), p.kind(back))
+	p.say("the alarm %v was raised through %s and cleared through %s", which, p.kind(by), p.kind(back))
 	return p.equal()
 }
 
-// auth asks what a stock etcd writes into the log to answer it, though it changes nothing.
+// auth sends the read-only auth requests that etcd passes through the Raft log. Mainstay must apply those entries.
 func (p *mixture) auth() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -457,9 +444,9 @@ func (p *mixture) auth() error {
 		err := p.through(m, func(cl *clientv3.Client) error {
 			s, err := cl.AuthStatus(ctx)
 			if err == nil && s.Enabled {
-				err = errors.New("it is on")
+				err = errors.New("authentication is enabled")
 			}
-			if err != nil || m.binary != p.etcd {
+			if err != nil || m.Binary != p.etcd {
 				return err
 			}
 			if _, err = cl.UserList(ctx); err == nil {
@@ -468,23 +455,24 @@ func (p *mixture) auth() error {
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("the state of authentication through %s of %s: %w", m.name, p.kind(m), err)
+			return fmt.Errorf("the state of authentication through %s of %s: %w", m.Name, p.kind(m), err)
 		}
 	}
 	return p.equal()
 }
 
-// oneOf is a member of a kind, drawn from those there are.
+// oneOf returns a random member that runs this binary.
 func (p *mixture) oneOf(binary string) *member {
 	for _, i := range p.rng.Perm(len(p.c.members)) {
-		if m := p.c.members[i]; m.binary == binary {
+		if m := p.c.members[i]; m.Binary == binary {
 			return m
 		}
 	}
 	return nil
 }
 
-// together runs `operations` while leadership moves between the kinds and members of both restart.
+// together runs the load until it has completed `operations`, while leadership moves between etcd and Mainstay and
+// members of both kinds restart.
 func (p *mixture) together(operations int64) error {
 	for _, way := range [][2]string{{p.etcd, p.mainstay}, {p.mainstay, p.etcd}} {
 		follower, leader := p.oneOf(way[0]), p.oneOf(way[1])
@@ -509,7 +497,7 @@ func (p *mixture) together(operations int64) error {
 		if err := p.lead(leader); err != nil {
 			return err
 		}
-		p.say("%s of %s leads", leader.name, p.kind(leader))
+		p.say("%s of %s leads", leader.Name, p.kind(leader))
 		if err := p.load.until(operations * turn / turns); err != nil {
 			return err
 		}
@@ -523,8 +511,8 @@ func (p *mixture) together(operations int64) error {
 	return p.equal()
 }
 
-// replace puts members of one kind in the place of those of the other, one by one, and stops for `half` in the middle. The
-// last one leaves before its successor comes, which takes over its addresses.
+// replace replaces all members, one at a time, with members that run the binary `by`. It calls `half` when both kinds
+// have two members. The last old member leaves before its successor joins and reuses its ports.
 func (p *mixture) replace(by string, half func() error) error {
 	old := append([]*member(nil), p.c.members...)
 	for i, m := range old {
@@ -555,18 +543,18 @@ func (p *mixture) replace(by string, half func() error) error {
 	return nil
 }
 
-// runMixed makes a cluster of three etcds one of three Mainstays and that one of three etcds again, member by member,
-// under load; while there are both kinds, `operations` are made and everything that the kinds do for each other is tried.
+// runMixed replaces three etcd members with Mainstay and back, one member at a time and under load. While the cluster
+// is mixed, it runs `operations` requests and tests every interaction between the two kinds.
 func runMixed(c *cluster, etcd, mainstay string, operations, seed int64) error {
 	const count, catchup = 500, 200
 	c.extra = append(c.extra, fmt.Sprintf("--snapshot-count=%d", count), fmt.Sprintf("--snapshot-catchup-entries=%d", catchup),
-		// The members' own comparisons, and remaining times of leases in the log.
+		// Enable the members' own corruption checks, and lease checkpoints in the Raft log.
 		"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,LeaseCheckpoint=true,LeaseCheckpointPersist=true",
 		"--corrupt-check-time=5s", "--compact-hash-check-time=5s")
 	p := &mixture{c: c, etcd: etcd, mainstay: mainstay, rng: rand.New(rand.NewSource(seed)), names: len(c.members),
 		logKept: count + catchup, began: time.Now()}
 	for _, m := range c.members {
-		m.binary = etcd
+		m.Binary = etcd
 	}
 	if err := c.startAll(); err != nil {
 		return err

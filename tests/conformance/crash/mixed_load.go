@@ -19,8 +19,9 @@ const (
 	mixedKeys    = 300
 )
 
-// What a request may be refused with: the state forbids it, or the cluster was between two leaders. Anything else is a fault.
-var mixedRefusals = []string{
+// expectedErrors lists the expected errors: the state forbids the request, or a member is down or has no leader. Any
+// other error fails the test.
+var expectedErrors = []string{
 	"requested lease not found", "lease already exists", "required revision has been compacted", "key not found",
 	"database space exceeded", "corrupt cluster",
 	"leader changed", "no leader", "request timed out", "raft proposal dropped", "server stopped", "context deadline exceeded",
@@ -28,20 +29,20 @@ var mixedRefusals = []string{
 	"the connection is draining", "received prior goaway", "client connection is closing", "too many requests", "not ready", "is stopped",
 }
 
-// mixedLoad makes requests of every kind through every member; what they did is compared between the members by hash.
+// mixedLoad sends requests of every kind through every member. Their effects are compared between members by hash.
 type mixedLoad struct {
 	c      *cluster
 	done   atomic.Int64 // requests that succeeded
-	gate   sync.RWMutex // held for reading by each request, for writing by whoever wants silence
+	gate   sync.RWMutex // Each request holds the read lock. pause takes the write lock.
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
 	mu      sync.Mutex
 	clients map[*member]*clientv3.Client
 	members []*member
-	kinds   map[string]int // successes and refusals by name
+	kinds   map[string]int // Counts of successes and expected errors, by name.
 	fault   error
-	leases  []clientv3.LeaseID // a few that were granted lately, by anybody
+	leases  []clientv3.LeaseID // Some recently granted leases.
 }
 
 func newMixedLoad(c *cluster, seed int64) *mixedLoad {
@@ -64,7 +65,7 @@ func (l *mixedLoad) stop() {
 func (l *mixedLoad) pause()  { l.gate.Lock() }
 func (l *mixedLoad) resume() { l.gate.Unlock() }
 
-// follow makes the members known that requests go through from now on.
+// follow sets the members that receive requests from now on.
 func (l *mixedLoad) follow(members []*member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -154,7 +155,7 @@ func (l *mixedLoad) count(kind string, err error) {
 		l.kinds[kind]++
 		return
 	}
-	for _, known := range mixedRefusals {
+	for _, known := range expectedErrors {
 		if strings.Contains(err.Error(), known) {
 			l.kinds["\""+known+"\""]++
 			return
@@ -167,7 +168,7 @@ func (l *mixedLoad) count(kind string, err error) {
 
 func mixedKey(rng *rand.Rand) string { return fmt.Sprintf("x/%03d", rng.Intn(mixedKeys)) }
 
-// value is now and then as long as a page of etcd's file, or several.
+// value returns a random value. Occasionally the value spans one or more pages of etcd's database.
 func value(rng *rand.Rand) string {
 	length := rng.Intn(100)
 	if rng.Intn(200) == 0 {
@@ -185,7 +186,7 @@ func (l *mixedLoad) lease(rng *rand.Rand) clientv3.LeaseID {
 	return l.leases[rng.Intn(len(l.leases))]
 }
 
-// writes draws one writing operation; a txn takes no two that touch the same key, so each has its own share of the keys.
+// writes returns a random operation for a txn. A txn must not write a key twice, so `share` makes the key unique.
 func (l *mixedLoad) writes(rng *rand.Rand, share string) clientv3.Op {
 	key := mixedKey(rng) + share
 	switch n := rng.Intn(10); {
@@ -194,7 +195,7 @@ func (l *mixedLoad) writes(rng *rand.Rand, share string) clientv3.Op {
 	case n < 6:
 		return clientv3.OpPut(key, value(rng), clientv3.WithLease(l.lease(rng)))
 	case n < 7:
-		return clientv3.OpPut(key, "", clientv3.WithIgnoreValue()) // refused, and the txn with it, if there is no such key
+		return clientv3.OpPut(key, "", clientv3.WithIgnoreValue()) // This fails the whole txn if the key does not exist.
 	case n < 9:
 		return clientv3.OpDelete(key, clientv3.WithPrevKV())
 	default:
@@ -225,7 +226,7 @@ func (l *mixedLoad) txn(rng *rand.Rand, depth int, share string) clientv3.Op {
 	return clientv3.OpTxn(compares[rng.Intn(len(compares)):][:1], yes, no)
 }
 
-// request makes one request; `kind` names it.
+// request sends one random request and returns its kind.
 func (l *mixedLoad) request(ctx context.Context, cl *clientv3.Client, rng *rand.Rand) (kind string, err error) {
 	switch n := rng.Intn(1000); {
 	case n < 400:
@@ -263,7 +264,7 @@ func (l *mixedLoad) request(ctx context.Context, cl *clientv3.Client, rng *rand.
 	}
 }
 
-// putAndRead writes through one member and reads through another, of whatever kind: the write must show.
+// putAndRead writes through one member. Sometimes it then reads through a random member, which must see the write.
 func (l *mixedLoad) putAndRead(ctx context.Context, cl *clientv3.Client, rng *rand.Rand) error {
 	key := mixedKey(rng)
 	w, err := cl.Put(ctx, key, value(rng))

@@ -26,3 +26,7 @@ require (
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
 )
+
+require mainstay/harness v0.0.0
+
+replace mainstay/harness => ../../harness/go

@@ -39,10 +39,10 @@ func TestPutGetDelete(t *testing.T) {
 	}
 	want(t, "deleting nothing takes no revision", again.Header.Revision, del.Header.Revision)
 	mustPut(t, c, p+"a", "3")
-	want(t, "a new life starts at version 1", mustGet(t, c, p+"a").Kvs[0].Version, int64(1))
+	want(t, "a recreated key starts at version 1", mustGet(t, c, p+"a").Kvs[0].Version, int64(1))
 }
 
-func TestRangeEdgesC20(t *testing.T) {
+func TestRangeBoundaries(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	for _, k := range []string{"a", "a\xff", "b", "\xff", "\xff\xff"} {
 		mustPut(t, c, p+k, k)
@@ -112,7 +112,7 @@ func TestRangeOptions(t *testing.T) {
 	want(t, "by version, descending, limit 1",
 		keysOf(get(clientv3.WithSort(clientv3.SortByVersion, clientv3.SortDescend), clientv3.WithLimit(1)), p), "a")
 	want(t, "by value", keysOf(get(clientv3.WithSort(clientv3.SortByValue, clientv3.SortDescend)), p), "d c b a")
-	// etcd sorts only the first limit+1 keys if the request has no order (docs/compatibility.md).
+	// etcd sorts only the first limit+1 keys if the request has no order. Mainstay sorts all keys.
 	oldest := "a"
 	if endpointIsMainstay(t) {
 		oldest = "c"
@@ -121,7 +121,7 @@ func TestRangeOptions(t *testing.T) {
 		keysOf(get(clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortNone), clientv3.WithLimit(1)), p), oldest)
 	filtered := get(clientv3.WithMinModRev(revs[2]))
 	want(t, "min mod", keysOf(filtered, p), "a b d")
-	want(t, "count ignores filters (C17)", filtered.Count, int64(4))
+	want(t, "count ignores filters", filtered.Count, int64(4))
 	want(t, "max create", keysOf(get(clientv3.WithMaxCreateRev(revs[1])), p), "a c")
 	keys := get(clientv3.WithKeysOnly())
 	want(t, "keys only", len(keys.Kvs[0].Value), 0)
@@ -198,7 +198,7 @@ func TestTxnBranchesAndHeaders(t *testing.T) {
 	want(t, "failure branch ran", string(failed.Responses[0].GetResponseRange().Kvs[0].Value), "2")
 }
 
-func TestTxnDuplicatesC13(t *testing.T) {
+func TestTxnRejectsDuplicateKeysAndInvalidOperations(t *testing.T) {
 	p := prefix(t)
 	kv := kvClient(t)
 	a, b, z := p+"a", p+"b", p+"c"
@@ -235,7 +235,7 @@ func TestTxnDuplicatesC13(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, "etcdserver: too many operations in txn request")
 }
 
-func TestTxnIsAtomicC15(t *testing.T) {
+func TestTxnIsAtomic(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	kv := kvClient(t)
 	before := mustPut(t, c, p+"k", "1").Header.Revision
@@ -295,7 +295,7 @@ func TestTxnCompareRules(t *testing.T) {
 	want(t, "missing operand is 0", holds(&pb.Compare{Key: missing, Target: pb.Compare_LEASE}), true)
 }
 
-func TestPagingC19(t *testing.T) {
+func TestPaging(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	for _, k := range strings.Split("0123456789", "") {
 		mustPut(t, c, p+k, "v")

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-func TestLeaseLifeC24(t *testing.T) {
+func TestLeaseTimeToLiveAndRevoke(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	before := mustPut(t, c, p+"x", "v").Header.Revision
 	empty, err := c.Grant(ctx(t), 60)
@@ -50,7 +50,7 @@ func TestLeaseLifeC24(t *testing.T) {
 	want(t, "in key order", string(m.Events[0].Kv.Key), p+"a")
 }
 
-func TestLeaseRulesC25(t *testing.T) {
+func TestLeaseIDAndTTLRules(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	lease := pb.NewLeaseClient(rawConn(t))
 	for _, id := range []int64{-1, math.MinInt64} {

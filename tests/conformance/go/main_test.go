@@ -1,6 +1,9 @@
-// Goal: the official Go client 3.7.4 and raw gRPC see the same server whether it is etcd or Mainstay.
-// Method: every expectation runs against the server named by CONFORMANCE_ENDPOINT (host:port, plaintext). Run it on a
-// real etcd 3.7.1 first: what fails there is a wrong expectation.
+// Package conformance checks that the official Go client 3.7.4 and raw gRPC see the same behavior from etcd and
+// Mainstay.
+//
+// Most tests use the running server at CONFORMANCE_ENDPOINT (host:port, plaintext). Tests that need their own members
+// start the binary that CONFORMANCE_SERVER names. Run a new test against etcd 3.7 first: a failure there means that
+// the expectation is wrong.
 package conformance
 
 import (
@@ -33,7 +36,7 @@ func TestMain(m *testing.M) {
 func needEndpoint(t *testing.T) {
 	t.Helper()
 	if endpoint == "" {
-		t.Skip("CONFORMANCE_ENDPOINT is not set: this test wants a running server")
+		t.Skip("CONFORMANCE_ENDPOINT is not set: this test needs a running server")
 	}
 }
 
@@ -67,7 +70,7 @@ func ctx(t *testing.T) context.Context {
 	return c
 }
 
-// A prefix of its own for each test, so that tests can run on a server with other data.
+// prefix returns a key prefix that is unique to this test, so that tests can share a server.
 func prefix(t *testing.T) string {
 	return fmt.Sprintf("conf/%s/%d/", t.Name(), time.Now().UnixNano())
 }

@@ -10,11 +10,12 @@ import (
 
 const (
 	compactedText = "etcdserver: mvcc: required revision has been compacted"
-	// CRC-32C of "key", the bucket's name: the hash of no record at all.
+	// emptyHash is HashKV without any key-value: the CRC-32C of the bucket name "key".
 	emptyHash = uint32(1084519789)
 )
 
-// Revisions below zero: a range takes them as the newest one, a range in a txn as compacted, and a hash hashes nothing.
+// For a negative revision, a range reads the current revision, a range in a txn fails as compacted, and HashKV hashes
+// no keys.
 func TestNegativeRevisions(t *testing.T) {
 	m := startMember(t)
 	conn := m.rawConn()
@@ -54,7 +55,7 @@ func TestNegativeRevisions(t *testing.T) {
 	}
 	for _, revision := range []int64{-1, -2, math.MinInt64} {
 		hash(revision, -1)
-		txns(revision, revision < -1) // -1 is what stands for "never compacted"
+		txns(revision, revision < -1) // A store that was never compacted has the compact revision -1.
 		r, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), Revision: revision})
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +71,7 @@ func TestNegativeRevisions(t *testing.T) {
 	txns(-1, true)
 }
 
-// The other numbers of a read that may be negative.
+// Tests negative values in the other numeric fields of a range request.
 func TestNegativeLimitsAndFilters(t *testing.T) {
 	kv := pb.NewKVClient(startMember(t).rawConn())
 	for _, key := range []string{"a", "b", "c"} {
@@ -101,7 +102,8 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 	}
 }
 
-// Compacting at revision 0 works once; its stored hash is then what revision 0, "the newest", is answered with.
+// A compaction at revision 0 succeeds once. HashKV for revision 0 then returns the hash that this compaction stored,
+// instead of the hash at the current revision.
 func TestCompactAtZero(t *testing.T) {
 	conn := startMember(t).rawConn()
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)

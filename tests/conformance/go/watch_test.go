@@ -74,7 +74,8 @@ func (w *rawWatch) recv() *pb.WatchResponse {
 	return nil
 }
 
-// Nothing else arrives before the answer to a request sent now: cancelling a fresh watch is that request.
+// quiet checks that no response is pending. It creates a watch with the ID `fence`, whose confirmation must come
+// next.
 func (w *rawWatch) quiet(fence int64) {
 	w.t.Helper()
 	w.create(&pb.WatchCreateRequest{Key: []byte("fence"), WatchId: fence})
@@ -108,13 +109,13 @@ func TestWatchLive(t *testing.T) {
 	want(t, "delete prev", string(e.PrevKv.Value), "2")
 	w.cancel(0)
 	m = w.recv()
-	want(t, "cancel answer", m.Canceled, true)
+	want(t, "cancel response", m.Canceled, true)
 	want(t, "cancel has no reason", m.CancelReason, "")
 	mustPut(t, c, p+"a", "3")
 	w.quiet(77)
 }
 
-func TestWatchIdsAndRefusals(t *testing.T) {
+func TestWatchIDsAndRejections(t *testing.T) {
 	w := openWatch(t)
 	w.create(&pb.WatchCreateRequest{Key: []byte("x")})
 	want(t, "id 0", w.recv().WatchId, int64(0))
@@ -140,7 +141,7 @@ func TestWatchIdsAndRefusals(t *testing.T) {
 	want(t, "empty key", w.recv().Canceled, false)
 }
 
-func TestWatchHistoryC04(t *testing.T) {
+func TestWatchDeliversADeleteAtTheCompactRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	k := p + "k"
 	for i := 0; i < 3; i++ {
@@ -164,7 +165,7 @@ func TestWatchHistoryC04(t *testing.T) {
 	want(t, "then put", string(events[1].Kv.Value), "again")
 }
 
-func TestWatchCompactedC11(t *testing.T) {
+func TestWatchOnACompactedRevisionIsCanceled(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	var rev int64
 	for i := 0; i < 20; i++ {
@@ -220,7 +221,7 @@ func TestWatchFuture(t *testing.T) {
 	want(t, "first event at the start revision", m.Events[0].Kv.ModRevision, now+3)
 }
 
-func TestManualProgressC01(t *testing.T) {
+func TestProgressRequestWhileCatchingUp(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	const n = 3000
 	first := int64(0)
@@ -254,7 +255,7 @@ func TestManualProgressC01(t *testing.T) {
 	deadline := time.After(20 * time.Second)
 	for !answered {
 		if time.Since(asked) > 200*time.Millisecond {
-			w.progress() // etcd drops requests while a watcher catches up; ask again
+			w.progress() // etcd drops progress requests while a watcher is catching up.
 			asked = time.Now()
 		}
 		select {
@@ -295,12 +296,12 @@ func TestManualProgressC01(t *testing.T) {
 			}
 		case <-time.After(50 * time.Millisecond):
 		case <-deadline:
-			t.Fatal("no progress answer")
+			t.Fatal("no progress response")
 		}
 	}
 }
 
-func TestManualProgressC02(t *testing.T) {
+func TestProgressRequestOnAnIdleWatch(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	now := mustPut(t, c, p+"other", "v").Header.Revision
 	w := openWatch(t)
@@ -311,15 +312,15 @@ func TestManualProgressC02(t *testing.T) {
 		mustPut(t, c, p+"other", "w")
 		select {
 		case m := <-w.in:
-			want(t, "answer", m.WatchId, int64(-1))
+			want(t, "response", m.WatchId, int64(-1))
 			return
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	t.Fatal("no answer on an idle watch")
+	t.Fatal("no response on an idle watch")
 }
 
-func TestWatchNegativeStartC06(t *testing.T) {
+func TestNegativeStartRevisionDoesNotAffectOtherWatches(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	var first int64
 	for i := 0; i < 500; i++ {
@@ -373,7 +374,7 @@ func TestWatchFragments(t *testing.T) {
 	}
 }
 
-func TestWatchEndsCancelled(t *testing.T) {
+func TestWatchSurvivesHalfCloseAndEndsWhenCanceled(t *testing.T) {
 	c, cancel := context.WithCancel(context.Background())
 	stream, err := pb.NewWatchClient(rawConn(t)).Watch(c)
 	if err != nil {

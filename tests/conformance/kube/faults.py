@@ -1,28 +1,34 @@
 #!/usr/bin/env python3
-"""A real kube-apiserver on a cluster of three whose members are killed, paused, cut off and replaced, one at a time.
+"""Runs a real kube-apiserver on three members that are killed, paused, partitioned and replaced, one at a time.
 
-faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10] [--port N]
+Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10] [--port N]
 
-Objects are created and changed all the time, by clients that give a request two seconds as controllers with a lease do
-(what a paused process has taken, nobody can answer for it), and one watch follows them. In the end every change that was
-acknowledged must be there, and the watch must have seen each object's changes in order. After each fault it is told how
-long the API server answered no write. Needs root (network namespaces), nftables and go; exit 1 if something was lost or an outage was
-longer than --outage seconds (5).
+Clients keep creating and updating objects while one watch follows them. The clients time out after two seconds, like
+controllers that hold a lease, because a request that reached a paused member gets no response. At the end, every
+acknowledged change must be present, and the watch must have seen each object's changes in order.
+
+For each kind of fault, the script prints how long the API server accepted no writes. It exits with status 1 if a
+change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
+nftables and Go. The Go tool in ../crash runs the members and injects the faults.
 """
 import argparse
 import json
 import os
+import pathlib
 import signal
 import subprocess
 import sys
 import threading
 import time
 
-from kube import Api, Checks, config_map
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import wait_until  # noqa: E402
+from kube import Api, Checks, config_map, eventually  # noqa: E402
 
 
 class Writer(threading.Thread):
-    """Changes its own objects for ever; knows what was acknowledged."""
+    """Keeps updating its own objects, and records which updates were acknowledged."""
 
     def __init__(self, api, number, stop, successes):
         super().__init__(daemon=True)
@@ -42,7 +48,7 @@ class Writer(threading.Thread):
                                                   content="application/merge-patch+json")
                 else:
                     status, reply = self.api.call("POST", path, config_map(name, str(n)))
-                    if status == 409:  # an earlier try that was not acknowledged had gone through
+                    if status == 409:  # An earlier, unacknowledged attempt did succeed.
                         status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
                                                       content="application/merge-patch+json")
             except OSError:
@@ -58,7 +64,7 @@ class Writer(threading.Thread):
 
 
 def follow(api, stop, seen):
-    """One watch, resumed where it ended, as an informer does."""
+    """Watches all ConfigMaps. When the watch ends, resumes it from the last version, as an informer does."""
     version = api.call("GET", "/api/v1/namespaces/default/configmaps", query={"limit": 1})[1]["metadata"]["resourceVersion"]
     while not stop.is_set():
         try:
@@ -104,10 +110,9 @@ def main():
     apiserver = None
     c = Checks()
     try:
-        while not os.path.exists(where):
-            if cluster.poll() is not None:
-                sys.exit("the cluster did not start")
-            time.sleep(0.1)
+        wait_until(lambda: os.path.exists(where) or cluster.poll() is not None, timeout=300)
+        if not os.path.exists(where):
+            sys.exit("the cluster did not start")
         with open(where, encoding="utf-8") as f:
             at = json.load(f)
         run = os.environ.get("APISERVER_RUN", os.path.join(a.apiserver_dir, "run-apiserver.sh"))
@@ -130,8 +135,8 @@ def main():
             if len(words) == 4 and words[1].isalpha() or "one-way" in words:
                 faults.append((float(words[0]), " ".join(words[1:3])))
                 print(time.strftime("%H:%M:%S"), " ".join(words[1:]), flush=True)
-        c.check("the cluster lived through %d faults" % len(faults), cluster.poll() is None and bool(faults))
-        time.sleep(5)
+        c.check("the cluster survived %d faults" % len(faults), cluster.poll() is None and bool(faults))
+        time.sleep(5)  # Keeps the load running, so that an outage after the last fault is measured too.
         stop.set()
         for w in writers:
             w.join(60)
@@ -153,19 +158,19 @@ def main():
         total = len(successes)
         c.check("%d acknowledged changes, none lost (%d requests failed meanwhile)" % (total, sum(w.errors for w in writers)),
                 not lost and not any(w.strange for w in writers), (lost[:3], [w.strange[:1] for w in writers]))
-        for _ in range(100):
-            behind = [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
-            if not behind:
-                break
-            time.sleep(0.1)
+
+        def unseen():
+            return [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
+        eventually(lambda: not unseen(), 10)
+        behind = unseen()
         disorder = [n for n, values in seen.items() if n and values != sorted(values)]
-        c.check("the watch saw every object's changes in order, to the last", not behind and not disorder, (behind[:3], disorder[:3]))
+        c.check("the watch saw every object's changes in order", not behind and not disorder, (behind[:3], disorder[:3]))
     finally:
         if apiserver:
-            os.kill(apiserver, signal.SIGKILL)  # it would wait for its store
+            os.kill(apiserver, signal.SIGKILL)  # A graceful shutdown would wait for the store.
         cluster.stdin.close()
         try:
-            cluster.wait(120)  # it mends its last fault and takes its networks away
+            cluster.wait(120)  # The tool repairs its last fault and removes its network namespaces.
         except subprocess.TimeoutExpired:
             cluster.kill()
     print("%d passed, %d failed" % (c.passed, c.failed))

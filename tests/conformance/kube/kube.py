@@ -1,16 +1,17 @@
 #!/usr/bin/env python3
-"""A real kube-apiserver against an etcd-compatible server: what Kubernetes does to its store, end to end.
+"""Tests an etcd-compatible server end to end under a real kube-apiserver.
 
-kube.py --apiserver-dir DIR --etcd URL --work DIR [--port N] [--scale F]
+Usage: kube.py --apiserver-dir DIR --etcd URL --work DIR [--port N] [--scale F]
 
-DIR holds run-apiserver.sh (or APISERVER_RUN names it) and the apiserver binary. TLS to the store: ETCD_CA, ETCD_CERT,
-ETCD_KEY, as run-apiserver.sh takes them. Prints a line a check and "N passed, N failed"; exit 1 if any failed.
-Standard library only. --scale 0.1 makes a tenth of the objects, for a quick run.
+The apiserver directory contains the kube-apiserver binary and run-apiserver.sh, unless APISERVER_RUN names that
+script. For TLS to the store, set ETCD_CA, ETCD_CERT and ETCD_KEY. --scale 0.1 creates a tenth of the objects, for a
+quick run. The script prints one line per check and exits with status 1 if any check fails.
 """
 import argparse
 import http.client
 import json
 import os
+import pathlib
 import signal
 import ssl
 import subprocess
@@ -19,9 +20,19 @@ import threading
 import time
 import urllib.parse
 
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import wait_until  # noqa: E402
+
+
+def eventually(condition, seconds):
+    """Polls the condition for at most this long. A timeout is not an error here, because a later check reports it."""
+    deadline = time.monotonic() + seconds
+    wait_until(lambda: condition() or time.monotonic() > deadline, timeout=float("inf"), interval=0.2)
+
 
 class Api:
-    """One API server: JSON over HTTPS with the admin token."""
+    """A client that talks JSON over HTTPS to one API server, with the admin token."""
 
     def __init__(self, work, port, timeout=120):
         self.port, self.timeout = port, timeout
@@ -81,7 +92,7 @@ class Checks:
 
 
 def parallel(count, workers, work):
-    """Runs work(i) for i in range(count) on some threads; returns the results that are true."""
+    """Runs work(i) for i in range(count) on `workers` threads. Returns the results that are true."""
     results, lock, next_index = [], threading.Lock(), [0]
 
     def run():
@@ -117,7 +128,7 @@ def create_objects(api, c, namespaces, maps):
         api.call("POST", "/api/v1/namespaces/ns-%d/configmaps" % (i % namespaces), config_map("map-%d" % i, "x" * 200))))
     c.check("%d ConfigMaps (%.0f/s)" % (maps, maps / (time.time() - started)), not bad, bad[:1])
     status, listed = api.call("GET", "/api/v1/configmaps", query={"resourceVersion": ""})
-    c.check("a whole list has them all", status == 200 and
+    c.check("a full list contains all ConfigMaps", status == 200 and
             len([m for m in listed["items"] if m["metadata"]["name"].startswith("map-")]) == maps, status)
 
 
@@ -128,7 +139,8 @@ def paging(api, c, maps, etcd_compact):
         if token:
             query["continue"] = token
         status, page = api.call("GET", "/api/v1/configmaps", query=query)
-        if not c.check("page %d" % pages, status == 200, page) if status != 200 else False:
+        if status != 200:
+            c.check("page %d" % pages, False, page)
             return
         names += [m["metadata"]["namespace"] + "/" + m["metadata"]["name"] for m in page["items"]]
         counts.append(page["metadata"].get("remainingItemCount", 0) + len(names))
@@ -148,9 +160,9 @@ def paging(api, c, maps, etcd_compact):
     status, expired = api.call("GET", "/api/v1/configmaps", query={"limit": 10, "continue": token})
     fresh = expired.get("metadata", {}).get("continue") if isinstance(expired, dict) else None
     if c.check("a page across a compaction is 410", status == 410, (status, expired)):
-        c.check("with a fresh token", bool(fresh), expired)
+        c.check("the 410 response has a fresh continue token", bool(fresh), expired)
         status, page = api.call("GET", "/api/v1/configmaps", query={"limit": 10, "continue": fresh})
-        c.check("which goes on", status == 200 and len(page["items"]) == 10, status)
+        c.check("the fresh token continues the list", status == 200 and len(page["items"]) == 10, status)
 
 
 def watching(api, c, updates):
@@ -208,15 +220,13 @@ def custom_resources(api, c, count):
     status, reply = api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
     c.check("a CRD", status in (201, 409), reply)
     path = "/apis/example.org/v1/namespaces/ns-1/widgets"
-    deadline = time.time() + 60
-    while api.call("GET", path)[0] != 200 and time.time() < deadline:
-        time.sleep(0.2)
+    eventually(lambda: api.call("GET", path)[0] == 200, 60)
     bad = parallel(count, 8, lambda i: (lambda s: s[0] != 201 and s)(
         api.call("POST", path, {"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "w-%d" % i},
                                 "spec": {"size": i}})))
     c.check("%d custom resources" % count, not bad, bad[:1])
     status, listed = api.call("GET", path)
-    c.check("listed", status == 200 and len(listed["items"]) == count, status)
+    c.check("the list contains all custom resources", status == 200 and len(listed["items"]) == count, status)
 
 
 def leases(api, c, count, seconds):
@@ -259,11 +269,8 @@ def events(api, c, count, ttl):
         "apiVersion": "v1", "kind": "Event", "metadata": {"name": "event-%d" % i}, "reason": "Test", "message": "m", "type": "Normal",
         "involvedObject": {"kind": "Pod", "namespace": "ns-3", "name": "p"}})))
     c.check("%d Events" % count, not bad, bad[:1])
-    deadline = time.time() + ttl + 90
-    left = count
-    while left and time.time() < deadline:
-        time.sleep(1)
-        left = len(api.call("GET", path)[1]["items"])
+    eventually(lambda: not api.call("GET", path)[1]["items"], ttl + 90)
+    left = len(api.call("GET", path)[1]["items"])
     c.check("Events disappear after their TTL", left == 0, left)
 
 
@@ -286,7 +293,7 @@ def main():
         return int(out.stdout.strip()) if out.returncode == 0 else None
 
     def etcd_compact():
-        """Compacts at the present revision through the store's JSON API or, with TLS, with the client certificate."""
+        """Compacts the store at its current revision through the JSON gateway."""
         url = urllib.parse.urlsplit(args.etcd.split(",")[0])
         if url.scheme == "https":
             context = ssl.create_default_context(cafile=os.environ["ETCD_CA"])
@@ -312,32 +319,24 @@ def main():
         create_objects(api, c, namespaces, maps)
         paging(api, c, maps, etcd_compact)
         watching(api, c, updates)
-        watch_list(api, c, maps + 0)
+        watch_list(api, c, maps)
         custom_resources(api, c, widgets)
         leases(api, c, lease_count, 20)
         events(api, c, int(200 * args.scale), ttl)
         os.kill(pid, signal.SIGTERM)
-        for _ in range(600):
-            try:
-                os.kill(pid, 0)
-                time.sleep(0.1)
-            except ProcessLookupError:
-                break
+        eventually(lambda: not os.path.exists("/proc/%d" % pid), 60)
         pid = start()
         if c.check("the API server starts again", pid is not None):
             api = Api(args.work, args.port)
             status, listed = api.call("GET", "/api/v1/configmaps")
             c.check("all ConfigMaps are there after the restart",
                     len([m for m in listed["items"] if m["metadata"]["name"].startswith("map-")]) == maps)
-            deadline = time.time() + 60  # the API server answers 429 while it sets up a definition's storage
-            while True:
-                status, listed = api.call("GET", "/apis/example.org/v1/namespaces/ns-1/widgets")
-                if status == 200 or time.time() > deadline:
-                    break
-                time.sleep(0.5)
-            c.check("all custom resources too", status == 200 and len(listed["items"]) == widgets, status)
+            path = "/apis/example.org/v1/namespaces/ns-1/widgets"
+            eventually(lambda: api.call("GET", path)[0] == 200, 60)  # The API server returns 429 while it sets up the CRD's storage.
+            status, listed = api.call("GET", path)
+            c.check("all custom resources survive the restart", status == 200 and len(listed["items"]) == widgets, status)
             status, listed = api.call("GET", "/apis/coordination.k8s.io/v1/namespaces/ns-2/leases")
-            c.check("all Leases too", status == 200 and len(listed["items"]) == lease_count, status)
+            c.check("all Leases survive the restart", status == 200 and len(listed["items"]) == lease_count, status)
     finally:
         if pid:
             os.kill(pid, signal.SIGTERM)

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""What a Python user of etcd does, on the client etcd3 and on the JSON gateway. Usage: conformance.py HOST:PORT
+"""Usage: conformance.py HOST:PORT
 
-Every expectation holds on etcd 3.7.1; run it there first.
+Tests typical uses of etcd from Python, through the etcd3 client and through the JSON gateway. Every expectation must
+also hold for etcd 3.7, so run a new check against etcd first.
 """
 import base64
 import json
@@ -59,7 +60,7 @@ def transactions(c):
 
 
 def collect(c, count, **options):
-    """The first events of a watch that starts in the past."""
+    """Returns the first `count` events of a watch that starts at a past revision."""
     done, events = threading.Event(), []
 
     def take(response):
@@ -87,7 +88,7 @@ def watches(c):
     threading.Thread(target=lambda: c.put("py/live", "now")).start()
     check("a live event", next(live).value, b"now")
     cancel()
-    # Compacted before its start: the client raises.
+    # The client raises an exception if the start revision of a watch has been compacted.
     newest = c.put("py/w3", "x").header.revision
     c.compact(newest)
     iterator, cancel = c.watch("py/w1", start_revision=first)

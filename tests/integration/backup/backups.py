@@ -1,46 +1,36 @@
-"""A cluster that makes backups, and the tools that read them."""
+"""A cluster that writes backups, and helpers that read and restore them with mainstayutl."""
 import contextlib
 import datetime
-import http.client
 import json
 import pathlib
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'disk'))
-from members import TIMEOUT_S, Cluster, encode, until  # noqa: E402
-
-EVERYTHING = {'key': encode('\0'), 'range_end': encode('\0')}
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, Cluster, binary, encode, wait_until  # noqa: E402
 
 
 def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
 
-def ask(member, method, path, body=None):
-    """One attempt; returns the status and the text."""
-    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', member.port, timeout=TIMEOUT_S)) as connection:
-        connection.request(method, path, body and json.dumps(body), member.headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-
-
 def metric(member, name):
-    return float(ask(member, 'GET', '/metrics')[1].split(f'\nmainstay_backup_{name} ')[1].split('\n')[0])
+    return float(member.metrics().split(f'\nmainstay_backup_{name} ')[1].split('\n')[0])
 
 
 def state(member):
-    """The revision, the compacted revision and HashKV."""
+    """Returns the current revision, the compacted revision and HashKV."""
     member.call('kv/range', {'key': encode('barrier')})
-    answer = member.call('maintenance/hashkv', {})
-    return int(answer['hash_revision']), int(answer['compact_revision']), answer['hash']
+    response = member.call('maintenance/hashkv', {})
+    return int(response['hash_revision']), int(response['compact_revision']), response['hash']
 
 
-class BackedUp(Cluster):
-    """Its members back up to `url`, which is a directory at first."""
+class BackupCluster(Cluster):
+    """A cluster whose members write backups to `url`. The target is a local directory until configure() changes it."""
 
-    def __init__(self, bin_dir, size):
-        super().__init__(bin_dir, size)
+    def __init__(self, size):
+        super().__init__(size)
         self.target, self.scratch, self.key_file = self.work / 'target', self.work / 'scratch', self.work / 'key'
         self.target.mkdir()
         self.scratch.mkdir()
@@ -48,31 +38,30 @@ class BackedUp(Cluster):
         self.configure(f'file://{self.target}')
 
     def configure(self, url, *flags, access=()):
-        """`access` has the flags that both the members and mainstayutl get."""
+        """Sets the backup target and flags. `access` holds the flags that both the members and mainstayutl need."""
         self.url, self.access = url, access
         self.flags = ['--backup-to', url, '--backup-log-every=100ms', '--backup-keep-log=1d', '--unsafe-no-fsync', *access, *flags]
 
     def running(self):
-        return [m for m in self.members if m.process and m.process.poll() is None and m.program.name == 'mainstay']
+        return [m for m in self.members if m.is_running() and m.binary.name == 'mainstay']
 
-    def logs(self):
-        return '\n'.join(m.log()[-4000:] for m in self.members if m.process)
-
-    def await_saved(self, member):
-        """Waits until the member's present state can be restored, and returns that state."""
+    def wait_until_archived(self, member):
+        """Waits until the member's current state can be restored from the target, and returns that state."""
         present = state(member)
-        until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()), self.logs)
+        wait_until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()), self.logs)
         return present
 
-    def await_backup(self, member):
+    def wait_for_backup(self, member):
+        """Waits until a full backup contains the member's current state, and returns that state."""
         present = state(member)
-        until(lambda: any(metric(m, 'revision') >= present[0] for m in self.running()), self.logs)
+        wait_until(lambda: any(metric(m, 'revision') >= present[0] for m in self.running()), self.logs)
         return present
 
     def command(self, *arguments):
-        return ['env', f'TMPDIR={self.scratch}', self.bin / 'mainstayutl', *map(str, arguments), *self.access]
+        return ['env', f'TMPDIR={self.scratch}', binary('mainstayutl'), *map(str, arguments), *self.access]
 
     def attempt(self, *arguments):
+        """Runs mainstayutl, which may fail, and checks that it leaves no scratch files. Returns the CompletedProcess."""
         done = subprocess.run(self.command(*arguments), capture_output=True, text=True, timeout=TIMEOUT_S)
         assert not list(self.scratch.iterdir()), 'scratch files were left'
         return done
@@ -89,19 +78,19 @@ class BackedUp(Cluster):
         return [row[0] for row in self.rows('snapshot', 'ls', '--backups', self.url)]
 
     def histories(self):
-        """The IDs of the histories that have backups, the most recently written one last."""
+        """Returns the IDs of the histories that have backups. The most recently written history is last."""
         return list(dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url)))
 
-    def refusal(self, *flags):
-        """The error of a restore that must fail and make no directory."""
+    def restore_error(self, *flags):
+        """Runs a restore that must fail without creating a directory, and returns its error output."""
         done = self.attempt('restore', '--from', self.url, '--data-dir', self.work / 'refused', *flags)
         assert done.returncode == 1 and not (self.work / 'refused').exists(), done
         return done.stderr
 
     @contextlib.contextmanager
     def restored(self, *flags):
-        """A running member of a new cluster."""
-        with contextlib.closing(Cluster(self.bin, 1, '--unsafe-no-fsync')) as other:
+        """Restores from the target into a new single-member cluster, and yields the running member."""
+        with Cluster(1, '--unsafe-no-fsync') as other:
             member = other.members[0]
             self.utl('restore', '--from', self.url, *member.identity_flags(), *flags)
             member.start()

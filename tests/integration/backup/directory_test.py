@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""directory_test.py BIN_DIR [TEST...]: real members back up to a directory, and mainstayutl reads it.
-$MAINSTAY_ETCD names a stock etcd with etcdutl beside it; without it two tests are skipped."""
+"""Usage: directory_test.py BIN_DIR [TEST...]
+
+Real members write backups to a directory, and mainstayutl reads them. Set MAINSTAY_ETCD to a stock etcd binary with
+etcdutl in the same directory. Without it, two tests are skipped.
+"""
 import contextlib
 import ctypes
 import hashlib
@@ -8,22 +11,22 @@ import json
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 import sys
 import unittest
 import unittest.mock
 
 sys.dont_write_bytecode = True
-from backups import EVERYTHING, BackedUp, Cluster, ask, encode, metric, now, state, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from backups import BackupCluster, metric, now, state  # noqa: E402
+from harness import ALL_KEYS, Cluster, TestCase, check_output, encode, main, run, wait_until  # noqa: E402
 
-BIN = sys.argv.pop(1)
 ETCD = os.environ.get('MAINSTAY_ETCD')
 
 
 @contextlib.contextmanager
 def replaced(path, content):
-    """Changes the file for a while; None removes it."""
+    """Temporarily replaces the content of the file, or deletes the file if `content` is None."""
     original = path.read_bytes()
     path.unlink() if content is None else path.write_bytes(content)
     yield
@@ -44,16 +47,9 @@ def decompressed(path):
 
 
 def enable_auth(member):
-    """Logs in as root, and returns the part of the token that the Raft log has."""
-    member.call('auth/user/add', {'name': 'root', 'password': 'hunter2'})
-    member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
-    member.call('auth/enable', {})
-    return log_in(member)
-
-
-def log_in(member):
-    member.headers['Authorization'] = member.call('auth/authenticate', {'name': 'root', 'password': 'hunter2'})['token']
-    return member.headers['Authorization'].split('.')[0].encode()
+    """Enables authentication and logs in as root. Returns the part of the token that is stored in the Raft log."""
+    member.enable_auth('hunter2')
+    return member.log_in('hunter2').split('.')[0].encode()
 
 
 def everything_on(target):
@@ -61,23 +57,23 @@ def everything_on(target):
                     for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*') for path in target.glob(pattern))
 
 
-class OneMemberTest(unittest.TestCase):
+class OneMemberTest(TestCase):
     def setUp(self):
-        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        self.c = self.enterContext(BackupCluster(1))
         self.m = self.c.members[0]
 
     def start(self, *flags):
         self.m.start(*flags)
-        return self.c.await_saved(self.m)
+        return self.c.wait_until_archived(self.m)
 
     def save(self, pairs):
         self.m.put(pairs)
-        return self.c.await_saved(self.m)
+        return self.c.wait_until_archived(self.m)
 
     def files(self, pattern):
         return sorted(self.c.target.glob('*/' + pattern))
 
-    def test_any_moment_has_its_leases_users_alarms_and_compactions(self):
+    def test_a_point_in_time_restore_includes_leases_users_alarms_and_compactions(self):
         m, c = self.m, self.c
         self.assertEqual(self.start('--bcrypt-cost=4')[0], 1)
         for lease in 7, 8:
@@ -88,17 +84,15 @@ class OneMemberTest(unittest.TestCase):
         m.call('kv/compaction', {'revision': 3})
         m.call('kv/txn', {'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
                           'success': [{'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab']})
-        # An alarm ends with its member, and the put after that must not be refused in the replay.
+        # Removing a member clears its alarm, so the replay must accept the put that follows.
         learner = m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})['member']['ID']
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'})
-        self.assertNotEqual(ask(m, 'POST', '/v3/kv/put', {'key': encode('refused')})[0], 200)
+        self.assertNotEqual(m.post('kv/put', {'key': encode('refused')})[0], 200)
         m.call('cluster/member/remove', {'ID': learner})
         m.put({'c': '1'})
         middle = state(m)
-        m.call('auth/user/add', {'name': 'root', 'password': 'p'})
-        m.call('auth/user/grant', {'user': 'root', 'role': 'root'})
-        m.call('auth/enable', {})
-        m.headers['Authorization'] = m.call('auth/authenticate', {'name': 'root', 'password': 'p'})['token']
+        m.enable_auth()
+        m.log_in()
         last = self.save({'d': '1'})
         with c.restored('--at', early_time) as copy:
             self.assertEqual(state(copy), early)
@@ -106,16 +100,17 @@ class OneMemberTest(unittest.TestCase):
         with c.restored('--revision', middle[0]) as copy:
             self.assertEqual((state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}]))
         with c.restored() as copy:
-            self.assertNotEqual(ask(copy, 'POST', '/v3/kv/range', EVERYTHING)[0], 200)
-            copy.headers['Authorization'] = copy.call('auth/authenticate', {'name': 'root', 'password': 'p'})['token']
+            self.assertNotEqual(copy.post('kv/range', ALL_KEYS)[0], 200)
+            copy.log_in()
             self.assertEqual(state(copy), last)
         self.assertIn(['hash', str(last[2]), str(last[2]), 'ok'], c.rows('drill', '--from', c.url))
         idle_time = now()
-        until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
-        self.assertIn(f'ends too early; the last state before that is --revision {last[0]}', c.refusal('--at', '2199-01-01T00:00:00Z'))
-        self.assertIn('ends too early', c.refusal('--revision', last[0] + 1))
-        self.assertIn('the oldest backup is', c.refusal('--at', '2001-01-01T00:00:00+02:00'))
-        self.assertIn('--at must be', c.refusal('--at', ''))
+        wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
+        self.assertIn(f'ends too early; the last state before that is --revision {last[0]}',
+                      c.restore_error('--at', '2199-01-01T00:00:00Z'))
+        self.assertIn('ends too early', c.restore_error('--revision', last[0] + 1))
+        self.assertIn('the oldest backup is', c.restore_error('--at', '2001-01-01T00:00:00+02:00'))
+        self.assertIn('--at must be', c.restore_error('--at', ''))
 
     def test_no_token_reaches_the_target(self):
         m, c = self.m, self.c
@@ -137,8 +132,8 @@ class OneMemberTest(unittest.TestCase):
                               ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
                               ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
                               ('lock/lock', {'name': encode('l'), 'lease': 1}), ('election/resign', {'leader': key})):
-            self.assertIn('user name is empty', ask(m, 'POST', '/v3/' + path, request)[1], path)
-        self.assertIn('authentication failed', ask(m, 'POST', '/v3/auth/authenticate', {'name': 'root', 'password': 'no'})[1])
+            self.assertIn('user name is empty', m.post(path, request)[1], path)
+        self.assertIn('authentication failed', m.post('auth/authenticate', {'name': 'root', 'password': 'no'})[1])
         m.headers = headers
         self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
 
@@ -155,8 +150,8 @@ class OneMemberTest(unittest.TestCase):
         enable_auth(m)
 
         def ctl(name, *arguments):
-            done = subprocess.run([c.bin / 'mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.crt', f'--key={name}.key',
-                                   '--dial-timeout=60s', '--command-timeout=60s', *arguments], cwd=c.work, capture_output=True, text=True)
+            done = run('mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.crt', f'--key={name}.key',
+                       '--dial-timeout=60s', '--command-timeout=60s', *arguments, cwd=c.work)
             return done.stdout + done.stderr
         index = m.call('maintenance/status', {})['raftIndex']
         for name, admin_error in ('stranger', 'user name not found'), ('nameless', 'user name is empty'):
@@ -174,12 +169,13 @@ class OneMemberTest(unittest.TestCase):
         def anonymous(path, request):
             index = m.call('maintenance/status', {})['raftIndex']
             with unittest.mock.patch.object(m, 'headers', {}):
-                text = ask(m, 'POST', '/v3/' + path, request)[1]
+                text = m.post(path, request)[1]
             self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
             return text
         key, empty = {'key': encode('k')}, {'request_txn': {}}
         response = json.loads(anonymous('kv/txn', {'success': [empty, empty], 'failure': [empty]}))
-        self.assertEqual((response.get('succeeded'), [one['response_txn']['succeeded'] for one in response.get('responses', [])]), (True, [True, True]))
+        nested = [one['response_txn']['succeeded'] for one in response.get('responses', [])]
+        self.assertEqual((response.get('succeeded'), nested), (True, [True, True]))
         self.assertIn('user name is empty', anonymous('kv/txn', {'success': [empty], 'failure': [{'request_txn': {'compare': [key]}}]}))
         self.assertIn('request is too large', anonymous('kv/put', {**key, 'value': encode('v' * 1000)}))
         for alarm, put_error, delete_error in ('NOSPACE', 'space exceeded', 'user name is empty'), ('CORRUPT', 'corrupt', 'corrupt'):
@@ -189,7 +185,7 @@ class OneMemberTest(unittest.TestCase):
             self.assertIn('user name is empty', anonymous('auth/role/add', {'name': 'r'}))
         self.assertIn('corrupt', anonymous('kv/txn', {'success': [empty]}))
 
-    def test_verification_agrees_with_the_store_after_compactions_and_a_bump(self):
+    def test_verification_agrees_with_the_store_after_compactions_and_a_revision_bump(self):
         m, c = self.m, self.c
         for _ in range(2):
             self.start('--backup-every=100ms')
@@ -197,9 +193,9 @@ class OneMemberTest(unittest.TestCase):
             m.call('kv/deleterange', {'key': encode('deleted')})
             m.call('kv/compaction', {'revision': state(m)[0]})
             m.put({'changed': '2'})
-            c.await_backup(m)
-            m.call('kv/deleterange', EVERYTHING)
-            revision = c.await_backup(m)[0]
+            c.wait_for_backup(m)
+            m.call('kv/deleterange', ALL_KEYS)
+            revision = c.wait_for_backup(m)[0]
             m.stop()
             self.assertNotIn('failed to make', m.log())
             shutil.rmtree(m.dir)
@@ -207,38 +203,38 @@ class OneMemberTest(unittest.TestCase):
         self.assertEqual(self.start()[:2], (revision + 1000, revision + 1000))
         c.utl('drill', '--from', c.url)
 
-    def test_damage_is_named_and_never_skipped(self):
+    def test_damaged_backup_files_are_reported_and_never_skipped(self):
         c = self.c
         self.start()
         states = [self.save({'k': str(i)}) for i in range(3)]
-        until(lambda: (duty := json.loads(self.files('duty.json')[0].read_text())['content'])['saved'] == duty['index'], c.logs)
+        wait_until(lambda: (lease := json.loads(self.files('duty.json')[0].read_text())['content'])['saved'] == lease['index'], c.logs)
         self.m.stop()
-        (snapshot, manifest), pieces = self.files('snapshots/*'), self.files('log/*')[-3:]
-        for path in snapshot, manifest, pieces[1]:
-            for content in flipped(path), path.read_bytes()[:-1], b'', pieces[0].read_bytes():
+        (snapshot, manifest), segments = self.files('snapshots/*'), self.files('log/*')[-3:]
+        for path in snapshot, manifest, segments[1]:
+            for content in flipped(path), path.read_bytes()[:-1], b'', segments[0].read_bytes():
                 with replaced(path, content):
-                    self.assertIn(f'{path.name} is damaged', c.refusal())
-        with replaced(pieces[1], None):
-            self.assertRegex(c.refusal(), f'has a gap.*--revision {states[0][0]},')
+                    self.assertIn(f'{path.name} is damaged', c.restore_error())
+        with replaced(segments[1], None):
+            self.assertRegex(c.restore_error(), f'has a gap.*--revision {states[0][0]},')
             self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
-        with replaced(pieces[2], None):
-            self.assertIn('were saved, but are gone', c.refusal())
+        with replaced(segments[2], None):
+            self.assertIn('were saved, but are gone', c.restore_error())
         with replaced(self.files('duty.json')[0], None):
-            self.assertRegex(c.refusal(), f'may not end at revision {states[2][0]}.*add --at latest')
+            self.assertRegex(c.restore_error(), f'may not end at revision {states[2][0]}.*add --at latest')
             self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
             self.assertIn('Warning: the history may not end', c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr)
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
-        # This manifest passes its own check, so only the drill's server shows that it is wrong.
+        # This manifest has a valid checksum, so only the server that the drill starts can reveal that it is wrong.
         content = json.dumps({**json.loads(manifest.read_text())['content'], 'hash': 1, 'keys': 5})
         check = hashlib.sha256(f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()).hexdigest()
         with replaced(manifest, f'{{"key":"","check":"{check}","content":{content}}}\n'.encode()):
             done = c.attempt('drill', '--from', c.url, '--backup', manifest.stem, '-w', 'json')
             self.assertEqual([row['check'] for row in json.loads(done.stdout) if row['result'] != 'ok'], ['hash', 'keys', 'drill'])
-            self.assertIn('does not hold the state that its manifest says', c.refusal())
+            self.assertIn('does not hold the state that its manifest says', c.restore_error())
 
-    def test_encryption_and_a_new_key(self):
+    def test_encryption_and_key_rotation(self):
         c = self.c
         c.configure(c.url, access=('--backup-key-file', c.key_file))
         self.start()
@@ -246,17 +242,17 @@ class OneMemberTest(unittest.TestCase):
         self.m.stop()
         self.assertFalse([path for path in self.files('*/*') if b'confidential' in path.read_bytes()])
         with replaced(c.key_file, b'11' * 32):
-            self.assertIn('needs a key that is not in the key file', c.refusal())
+            self.assertIn('needs a key that is not in the key file', c.restore_error())
         with replaced(c.key_file, b'password'):
-            self.assertIn('must be 64 hex digits', self.m.refusal())
+            self.assertIn('must be 64 hex digits', self.m.startup_error())
         c.key_file.write_text('11' * 32 + '\n' + c.key_file.read_text())
         self.start()
         self.assertEqual(self.save({'b': '2'}), c.restored_state())
         self.assertEqual(len(c.backups()), 1)
         c.access = ()
-        self.assertIn('needs --backup-key-file', c.refusal())
+        self.assertIn('needs --backup-key-file', c.restore_error())
 
-    def test_a_restored_cluster_begins_a_history_and_the_old_one_stays(self):
+    def test_a_restored_cluster_starts_a_new_history_and_keeps_the_old_one(self):
         m, c = self.m, self.c
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
@@ -267,17 +263,18 @@ class OneMemberTest(unittest.TestCase):
         self.start()
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
-        self.assertIn('each of them has the requested moment', c.refusal('--revision', old[0]))
+        self.assertIn('each of them has the requested moment', c.restore_error('--revision', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
 
-    def test_a_restore_under_another_cluster_id_is_followed_while_the_original_is_silent(self):
+    def test_a_restored_history_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(self):
         m, c = self.m, self.c
         self.start()
         old, old_time = self.save({'k': 'old'}), now()
-        until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs)
+        wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs)
         m.stop()
         original = m.dir.rename(c.work / 'original')
-        c.utl('restore', '--from', c.url, *m.identity_flags(), '--initial-cluster-token=other', '--bump-revision=1000', '--mark-compacted')
+        c.utl('restore', '--from', c.url, *m.identity_flags(), '--initial-cluster-token=other', '--bump-revision=1000',
+              '--mark-compacted')
         self.start()
         self.save({'k': 'new'})
         m.stop()
@@ -288,9 +285,9 @@ class OneMemberTest(unittest.TestCase):
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--history', first, '--to-history', second), [['changed', 'k', '2', '1003']])
         m.dir = original
         self.start()
-        self.assertIn(f'history {first} may have been in use after {second} began', c.refusal())
+        self.assertIn(f'history {first} may have been in use after {second} began', c.restore_error())
 
-    def test_a_second_restore_goes_above_every_revision_that_clients_have_seen(self):
+    def test_a_second_restore_bumps_the_revision_above_all_that_clients_have_seen(self):
         m, c = self.m, self.c
         self.start()
         moment, seen = self.save({'k': 'v'})[0], 0
@@ -303,7 +300,7 @@ class OneMemberTest(unittest.TestCase):
         self.assertIn(f'clients may have seen revision {seen}',
                       c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--history', c.histories()[0]).stderr)
 
-    def test_a_second_restore_of_one_history_replaces_the_first_while_that_is_silent(self):
+    def test_a_second_restore_of_a_history_replaces_the_first_while_the_first_is_inactive(self):
         m, c = self.m, self.c
         self.start()
         moment, revisions = self.save({'k': 'original'})[0], []
@@ -320,9 +317,9 @@ class OneMemberTest(unittest.TestCase):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         m.dir = previous
         self.start()
-        self.assertIn(f'history {first} may have been in use after {second} began', c.refusal())
+        self.assertIn(f'history {first} may have been in use after {second} began', c.restore_error())
 
-    def test_a_cluster_that_started_empty_neither_hides_nor_removes_the_old_one(self):
+    def test_a_cluster_that_started_empty_neither_hides_nor_deletes_older_backups(self):
         m, c = self.m, self.c
         self.start()
         old = self.save({'k': 'only in the archived WAL'})
@@ -330,31 +327,31 @@ class OneMemberTest(unittest.TestCase):
         objects = self.files('*/*')
         shutil.rmtree(m.dir)
         self.start('--backup-every=100ms', '--backup-keep=1s', '--backup-keep-log=1s')
-        new = self.save({'a': '1', 'b': '2'})  # It has the same cluster ID and comes further.
-        until(lambda: metric(m, 'successes_total') > 3, m.log)
+        new = self.save({'a': '1', 'b': '2'})  # The new cluster has the same cluster ID and reaches a higher revision.
+        wait_until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
         first, second = c.histories()
         for flags in (), ('--at', 'latest'), ('--revision', old[0]):
-            self.assertRegex(c.refusal(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
+            self.assertRegex(c.restore_error(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
         self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
         self.assertEqual([c.restored_state('--history', one) for one in (first, second)], [old, new])
         self.assertTrue(all(path.exists() for path in objects))
 
-    def test_a_snapshot_that_lost_its_manifest_stays_if_it_is_the_only_one(self):
+    def test_a_snapshot_without_a_manifest_is_kept_if_it_is_the_only_one(self):
         self.start()
         self.m.stop()
         snapshot, manifest = self.files('snapshots/*')
         manifest.unlink()
         self.start('--backup-every=100ms')
-        until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
+        wait_until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
         self.assertTrue(snapshot.exists())
 
-    def test_two_copies_of_a_member_are_never_mixed(self):
+    def test_backups_from_two_copies_of_a_member_are_never_mixed(self):
         m, c = self.m, self.c
         self.start()
         self.save({'k': 'common'})
         m.stop()
-        twin = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        twin = self.enterContext(BackupCluster(1))
         subprocess.run(['cp', '-a', m.dir, c.target, twin.work], check=True)
         other = twin.members[0]
         self.start()
@@ -362,77 +359,77 @@ class OneMemberTest(unittest.TestCase):
         other.start()
         for value in 'ab':
             other.put({'k': value})
-            twin.await_saved(other)
+            twin.wait_until_archived(other)
         other.stop()
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
-        self.assertIn('belongs to another history', c.refusal())
+        self.assertIn('belongs to another history', c.restore_error())
         os.remove(foreign)
-        m.stop()  # Its silence does not make the copy the owner of its backups.
+        m.stop()  # Stopping the original must not let the copy take over its backups.
         other.start('--backup-to', c.url)
-        theirs = twin.await_saved(other)
-        self.assertIn('a diverged copy of history', c.refusal())
+        theirs = twin.wait_until_archived(other)
+        self.assertIn('a diverged copy of history', c.restore_error())
         self.assertEqual([c.restored_state('--history', one) for one in c.histories()], [ours, theirs])
 
-    def test_another_cluster_at_the_same_url_by_yaml_and_environment(self):
+    def test_two_clusters_share_a_target_and_backup_options_work_in_yaml_and_the_environment(self):
         self.start()
         ours = self.save({'k': 'ours'})
-        second = self.enterContext(contextlib.closing(Cluster(BIN, 1)))
+        second = self.enterContext(Cluster(1))
         other, config = second.members[0], second.work / 'config.yaml'
-        config.write_text(f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://127.0.0.1:{other.port}\n'
+        config.write_text(f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://{other.address}\n'
                           f'backup-to: {self.c.url}\nbackup-every: 2h\nbackup-log-every: 50ms\nbackup-keep: 1h 2d\nbackup-keep-log: 0\n')
         other.start('--config-file', config)
-        self.assertTrue(other.says('made and verified a backup'))
+        self.assertTrue(other.wait_for_log('made and verified a backup'))
         self.assertEqual((metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0))
         other.stop()
-        self.assertIn('choose one with --history ID', self.c.refusal())
+        self.assertIn('choose one with --history ID', self.c.restore_error())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
         self.assertEqual(self.c.restored_state('--cluster-id', f'{cluster_id:x}'), ours)
         with unittest.mock.patch.dict(os.environ, ETCD_BACKUP_TO='s3://user:hunter2@bucket'):
             other.launch()
-        self.assertFalse(other.serves())
+        self.assertFalse(other.wait_ready())
         self.assertIn('must not hold credentials', other.log())
         self.assertNotIn('hunter2', other.log())
 
-    def test_a_target_that_is_away_hangs_or_was_emptied(self):
+    def test_the_member_tolerates_a_missing_emptied_or_hanging_target(self):
         m, c = self.m, self.c
         self.start()
         away = c.target.rename(c.work / 'away')
         m.put({'while': 'away'})
-        self.assertTrue(m.says('"advice":"check that the target'))
+        self.assertTrue(m.wait_for_log('"advice":"check that the target'))
         away.rename(c.target)
-        self.assertEqual(c.await_saved(m), c.restored_state())
+        self.assertEqual(c.wait_until_archived(m), c.restored_state())
         c.target.rename(away)
         c.target.mkdir()
-        until(lambda: metric(m, 'successes_total') == 2, m.log)
+        wait_until(lambda: metric(m, 'successes_total') == 2, m.log)
         self.assertEqual(state(m), c.restored_state())
         self.files('snapshots/*.zst')[-1].unlink()
-        until(lambda: metric(m, 'successes_total') == 3, m.log)
+        wait_until(lambda: metric(m, 'successes_total') == 3, m.log)
         c.utl('drill', '--from', c.url)
         m.stop()
-        duty, = self.files('duty.json')
-        duty.unlink()
-        os.mkfifo(duty)  # Opening it never returns, as on a dead NFS server.
+        lease, = self.files('duty.json')
+        lease.unlink()
+        os.mkfifo(lease)  # Opening a FIFO blocks forever, like a file on a dead NFS server.
         m.start()
         m.put({'while': 'hanging'})
         m.stop()
         self.assertIn('closed etcd server', m.log())
 
-    def test_old_backups_go_but_not_under_the_corrupt_alarm(self):
+    def test_old_backups_are_pruned_except_while_the_corrupt_alarm_is_active(self):
         m, c = self.m, self.c
         self.start('--backup-every=150ms', '--backup-keep=1h', '--backup-keep-log=1s')
         self.save({'k': 'first'})
         oldest = self.files('snapshots/*')[:2] + self.files('log/*')
         notes = oldest[0].with_name('notes.txt')
         notes.touch()
-        until(lambda: self.save({'k': 'more'}) and not any(path.exists() for path in oldest), m.log)
+        wait_until(lambda: self.save({'k': 'more'}) and not any(path.exists() for path in oldest), m.log)
         last = state(m)
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': 1, 'alarm': 'CORRUPT'})
-        self.assertTrue(m.says('the CORRUPT alarm is raised'))
+        self.assertTrue(m.wait_for_log('the CORRUPT alarm is raised'))
         m.stop()
         self.assertTrue(notes.exists())
         self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db', '--backup', c.backups()[0], '--at', 'latest'))
 
-    def test_the_drill_repeats_checks_the_age_and_leaves_nothing_when_killed(self):
+    def test_the_drill_repeats_checks_the_backup_age_and_cleans_up_when_killed(self):
         c = self.c
         self.start()
         self.assertRegex(c.attempt('drill', '--from', c.url, '--max-age=1ms').stdout, 'age.*FAILED')
@@ -442,10 +439,10 @@ class OneMemberTest(unittest.TestCase):
                 for _ in range(2):
                     self.assertEqual(json.loads(drill.stdout.readline())[-1]['result'], 'ok')
                 scratch, = c.scratch.iterdir()
-                until((scratch / 'drill/server.log').exists, str)
+                wait_until((scratch / 'drill/server.log').exists, str)
             finally:
                 drill.kill()
-        until(lambda: not scratch.exists(), str)
+        wait_until(lambda: not scratch.exists(), str)
 
     def test_ls_get_and_diff_on_each_kind_of_source(self):
         m, c = self.m, self.c
@@ -462,17 +459,18 @@ class OneMemberTest(unittest.TestCase):
                              [['/r/pods/', '1', '13', '4', '43'], ['/r/nodes/', '1', '13', '2', '26'], ['\\x1b', '1', '2', '1', '2']])
             self.assertEqual(c.utl('snapshot', 'get', source, '/r/pods/b', '--revision', before), '/r/pods/b\n22\n')
             self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--revision', before), changes)
-        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-revision=2'), [['added', '/r/pods/a', '0', '2']])
+        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-revision=2'),
+                         [['added', '/r/pods/a', '0', '2']])
         self.assertIn('has the revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
 
-    def test_deleted_keys_come_back_and_nothing_is_overwritten(self):
+    def test_undelete_restores_deleted_keys_and_overwrites_nothing(self):
         m, c = self.m, self.c
         self.start()
         m.call('lease/grant', {'ID': 7, 'TTL': 900})
         m.call('kv/put', {'key': encode('p/lock'), 'value': encode('v'), 'lease': 7})
         pairs = m.put({f'p/{i}': str(i) for i in range(130)})
         whole = state(m)[0]
-        m.call('kv/deleterange', EVERYTHING)
+        m.call('kv/deleterange', ALL_KEYS)
         m.call('lease/revoke', {'ID': 7})
         newer = self.save({'p/0': 'newer'})[0]
         get = ('snapshot', 'get', '--deleted', f'--endpoints=127.0.0.1:{m.port}', '--command-timeout=60s', c.url)
@@ -495,40 +493,41 @@ class OneMemberTest(unittest.TestCase):
         m.stop()
         subprocess.run(['zstd', '-qd', *self.files('snapshots/*.zst'), '-o', c.work / 'zstd.db'], check=True)
         c.utl('snapshot', 'unpack', c.url, c.work / 'unpacked.db')
-        c.flags, m.program = [], pathlib.Path(ETCD)
+        c.flags, m.binary = [], pathlib.Path(ETCD)
         for name, expected in states.items():
             shutil.rmtree(m.dir)
-            c.run(m.program.with_name('etcdutl'), 'snapshot', 'restore', c.work / name, *m.identity_flags())
+            check_output(m.binary.with_name('etcdutl'), 'snapshot', 'restore', c.work / name, *m.identity_flags())
             m.start()
             self.assertEqual(state(m), expected)
             m.stop()
         self.assertEqual(c.utl('snapshot', 'get', m.dir, 'k', '--print-value-only'), 'from the log\n')
 
 
-class ThreeMembersTest(unittest.TestCase):
+class ThreeMembersTest(TestCase):
     def setUp(self):
-        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 3)))
+        self.c = self.enterContext(BackupCluster(3))
 
-    def follower_on_duty(self, members):
+    def follower_with_backup_lease(self, members):
+        """Waits until exactly one of the members holds the backup lease and is a follower. Returns that member."""
         def settled():
-            on_duty = [m for m in members if metric(m, 'on_duty')]
-            return len(on_duty) == 1 and not on_duty[0].leads() and on_duty[0]
-        return until(settled, self.c.logs)
+            holders = [m for m in members if metric(m, 'on_duty')]
+            return len(holders) == 1 and not holders[0].is_leader() and holders[0]
+        return wait_until(settled, self.c.logs)
 
-    def test_one_follower_is_on_duty_and_a_frozen_one_leaves_no_gap(self):
+    def test_one_follower_holds_the_backup_lease_and_freezing_it_leaves_no_gap(self):
         c = self.c
         c.start()
-        first = self.follower_on_duty(c.members)
-        c.await_saved(first)
+        first = self.follower_with_backup_lease(c.members)
+        c.wait_until_archived(first)
         others = [m for m in c.members if m is not first]
-        first.process.send_signal(signal.SIGSTOP)
+        first.pause()
         others[0].put({'while': 'frozen'})
-        second = self.follower_on_duty(others)
-        first.process.send_signal(signal.SIGCONT)
+        second = self.follower_with_backup_lease(others)
+        first.resume()
         move = {'targetID': second.call('maintenance/status', {})['header']['member_id']}
-        until(lambda: any(ask(m, 'POST', '/v3/maintenance/transfer-leadership', move)[0] == 200 for m in c.members), c.logs)
-        self.follower_on_duty(c.members).put({'after': 'the move'})
-        last = c.await_saved(first)
+        wait_until(lambda: any(m.post('maintenance/transfer-leadership', move)[0] == 200 for m in c.members), c.logs)
+        self.follower_with_backup_lease(c.members).put({'after': 'the move'})
+        last = c.wait_until_archived(first)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         for member in c.members:
             member.kill()
@@ -544,23 +543,23 @@ class ThreeMembersTest(unittest.TestCase):
         for member in others:
             member.launch(*flags, '--backup-to=')
         behind.start(*flags)
-        c.await_saved(behind)
+        c.wait_until_archived(behind)
         behind.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        for member in others:  # A restart drops the Raft log that the store holds, but not the WAL's files.
+        for member in others:  # A restart drops the Raft log entries that the store already has, but keeps the WAL segments.
             member.stop()
         away, (leader, third) = c.target.rename(c.work / 'away'), others
         third.launch(*flags, '--backup-to=')
         leader.start(*flags)
         move = {'targetID': leader.call('maintenance/status', {})['header']['member_id']}
-        until(lambda: third.serves() and ask(third, 'POST', '/v3/maintenance/transfer-leadership', move) and leader.leads(), c.logs)
+        wait_until(lambda: third.wait_ready() and third.post('maintenance/transfer-leadership', move) and leader.is_leader(), c.logs)
         behind.start(*flags)
-        self.assertTrue(behind.says('applied snapshot'))
+        self.assertTrue(behind.wait_for_log('applied snapshot'))
         away.rename(c.target)
-        self.assertEqual(c.await_saved(behind), c.restored_state('--backup', c.backups()[0], '--at', 'latest'))
+        self.assertEqual(c.wait_until_archived(behind), c.restored_state('--backup', c.backups()[0], '--at', 'latest'))
         self.assertEqual(len(c.backups()), 1)
 
-    def test_a_member_that_fell_behind_names_the_gap_and_makes_a_backup(self):
+    def test_a_member_that_fell_behind_reports_the_gap_and_makes_a_new_backup(self):
         c = self.c
         saver, *others = c.members
         flags = ('--backup-to=', '--snapshot-count=1', '--snapshot-catchup-entries=1')
@@ -568,51 +567,52 @@ class ThreeMembersTest(unittest.TestCase):
             member.launch(*flags)
         saver.start()
         saver.put({'before': 'the gap'})
-        before = c.await_saved(saver)
+        before = c.wait_until_archived(saver)
         saver.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
-        for member in others:  # A restart drops the log that the store holds, so the saver needs a snapshot.
+        for member in others:  # A restart drops the Raft log entries that the store already has, so the saver needs a snapshot.
             member.stop()
         for member in others:
             member.launch(*flags)
-        self.assertTrue(all(member.serves() for member in others))
+        self.assertTrue(all(member.wait_ready() for member in others))
         saver.start()
-        c.await_backup(saver)
+        c.wait_for_backup(saver)
         self.assertIn('a new series begins', saver.log())
         saver.put({'after': 'the gap'})
-        self.assertEqual(c.await_saved(saver), c.restored_state())
-        self.assertIn(f'the last state before that is --revision {before[0]},', c.refusal('--revision', before[0] + 5))
-        self.assertIn('does not reach the backup', c.refusal('--backup', c.backups()[0], '--at', 'latest'))
+        self.assertEqual(c.wait_until_archived(saver), c.restored_state())
+        self.assertIn(f'the last state before that is --revision {before[0]},', c.restore_error('--revision', before[0] + 5))
+        self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
 
     @unittest.skipUnless(ETCD, 'needs MAINSTAY_ETCD')
-    def test_a_cluster_with_etcd_members(self):
+    def test_backups_work_in_a_cluster_with_etcd_members(self):
         c = self.c
         (saver, *others), flags, c.flags = c.members, c.flags, []
         for member in others:
-            member.program = pathlib.Path(ETCD)
+            member.binary = pathlib.Path(ETCD)
             member.launch()
-        self.assertTrue(all(member.serves() for member in others))
+        self.assertTrue(all(member.wait_ready() for member in others))
         saver.start(*flags)
-        c.await_saved(saver)
+        c.wait_until_archived(saver)
         others[0].put({'by': 'etcd'})
-        c.await_saved(saver)
+        c.wait_until_archived(saver)
         early, early_time = state(others[0]), now()
         others[1].call('lease/grant', {'ID': 7, 'TTL': 3})
         others[1].call('kv/put', {'key': encode('expires'), 'value': encode('v'), 'lease': 7})
-        until(lambda: 'expires' not in saver.contents(), c.logs)
-        self.assertEqual(c.await_saved(others[0]), c.restored_state())
+        wait_until(lambda: 'expires' not in saver.contents(), c.logs)
+        self.assertEqual(c.wait_until_archived(others[0]), c.restored_state())
         self.assertEqual(c.restored_state('--at', early_time), early)
         token = enable_auth(others[0])
-        log_in(saver)
+        saver.log_in('hunter2')
         others[0].put({'with': 'a token'})
-        c.await_saved(saver)
-        self.assertIn('user name is empty', ask(others[1], 'POST', '/v3/kv/put', {'key': encode('anonymous')})[1])
+        c.wait_until_archived(saver)
+        self.assertIn('user name is empty', others[1].post('kv/put', {'key': encode('anonymous')})[1])
         others[0].put({'k': 'archived'})
-        last = c.await_saved(saver)
+        last = c.wait_until_archived(saver)
         saver.stop()
         stored = everything_on(c.target)
         self.assertEqual([text for text in (token, b'hunter2', b'anonymous', b'archived') if text in stored], [b'archived'])
         self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db'))
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

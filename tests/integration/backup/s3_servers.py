@@ -1,5 +1,9 @@
-"""S3 servers for tests: SeaweedFS if $MAINSTAY_WEED names its program, else a small one of our own. A Link in front of
-either injects faults. Run as a program (FOLDER PORT), this file is the small server."""
+"""S3 servers for the backup tests.
+
+S3Server runs SeaweedFS if MAINSTAY_WEED names its binary, and otherwise the minimal server in this file. A FaultyLink
+in front of either server injects faults. Running this file with the arguments DIRECTORY PORT starts the minimal
+server.
+"""
 import contextlib
 import hashlib
 import hmac
@@ -17,7 +21,9 @@ import time
 import urllib.parse
 import uuid
 
-from backups import TIMEOUT_S, until
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, Process, wait_until  # noqa: E402
 
 KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
 
@@ -54,11 +60,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version, disable_nagle_algorithm = 'HTTP/1.1', True
 
     def handle(self):
-        with contextlib.suppress(OSError, http.client.HTTPException):  # The other end was killed, or a fault cuts the connection.
+        with contextlib.suppress(OSError, http.client.HTTPException):  # The peer was killed, or a fault closed the connection.
             super().handle()
 
     def do_GET(self):
-        self.reply(*self.answer())
+        self.reply(*self.response())
     do_PUT = do_POST = do_DELETE = do_GET
 
     def read_body(self):
@@ -78,7 +84,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class SmallS3(Handler):
     PAGE = 20
 
-    def answer(self):
+    def response(self):
         body, given = self.read_body(), self.headers['authorization']
         signed = {name: self.headers[name] for name in re.search('SignedHeaders=([^,]*)', given)[1].split(';')}
         if given != authorization(self.command, self.path, {**signed, 'x-amz-content-sha256': hashlib.sha256(body).hexdigest()}):
@@ -117,8 +123,8 @@ class SmallS3(Handler):
 
     def listing(self, query):
         prefix, after = query['prefix'], query.get('continuation-token') or query.get('start-after', '')
-        folder = pathlib.Path(BUCKET, prefix)
-        keys = [prefix + one.name + '/' * one.is_dir() for one in (os.scandir(folder) if folder.exists() else [])]
+        directory = pathlib.Path(BUCKET, prefix)
+        keys = [prefix + one.name + '/' * one.is_dir() for one in (os.scandir(directory) if directory.exists() else [])]
         keys = sorted(key for key in keys if key > after)
         page = [xml('CommonPrefixes', xml('Prefix', k)) if k[-1] == '/' else xml('Contents', xml('Key', k)) for k in keys[:self.PAGE]]
         if len(keys) > self.PAGE:
@@ -145,10 +151,11 @@ class SmallS3(Handler):
         return 200, xml('CompleteMultipartUploadResult')
 
 
-class S3Server:
-    """`host` is a Cluster, which gives the folder and the ports."""
+class S3Server(Process):
+    """An S3 server process. The Cluster `host` provides its directory and ports."""
 
     def __init__(self, host):
+        super().__init__(host.work / 's3.log')
         self.dir, self.port, self.weed = host.work / 's3', host.reserve_port(), os.environ.get('MAINSTAY_WEED')
         self.dir.mkdir()
         self.command = [sys.executable, '-B', os.path.abspath(__file__), self.dir, str(self.port)]
@@ -160,7 +167,6 @@ class S3Server:
             self.command = [self.weed, f'-logdir={self.dir}', 'server', '-ip=127.0.0.1', f'-dir={self.dir}', '-s3', '-s3.config=s3.json',
                             '-s3.port.iceberg=0', '-volume.max=50', '-master.volumeSizeLimitMB=100',
                             *(f'-{name}={port}' for name, port in ports.items())]
-        self.process = None
 
     def call(self, method, target, body=b''):
         headers = {'host': 's3', 'x-amz-date': time.strftime('%Y%m%dT%H%M%SZ', time.gmtime()),
@@ -174,36 +180,37 @@ class S3Server:
                 if self.weed:
                     self.call('PUT', '')
                 return self.call('PUT', '/probe', b'x' * 2000)[0] == 200
-        with open(self.dir / 'log', 'ab') as log:
-            self.process = subprocess.Popen(self.command, cwd=self.dir, stdout=log, stderr=log)
-        until(serves, (self.dir / 'log').read_text)
+        self.spawn(*self.command, cwd=self.dir)
+        wait_until(serves, self.log)
 
     def set_full(self, full):
-        """SeaweedFS gets a quota of 1 MiB, which the bucket must exceed."""
+        """Makes writes fail or succeed again. SeaweedFS gets a quota of 1 MiB, so the bucket must already be larger
+        than that.
+        """
         def took_effect():
             if self.weed:
-                script = f'lock\ns3.bucket.quota -name={BUCKET} -op=set -sizeMB={1 if full else 9999}\ns3.bucket.quota.enforce -apply\nunlock\n'
+                script = (f'lock\ns3.bucket.quota -name={BUCKET} -op=set -sizeMB={1 if full else 9999}\n'
+                          's3.bucket.quota.enforce -apply\nunlock\n')
                 subprocess.run([self.weed, 'shell', f'-master={self.master}'], input=script.encode(), capture_output=True, check=True)
             return (self.call('PUT', '/probe', b'x' * 2000)[0] != 200) == full
         (self.dir / 'full').touch() if full else (self.dir / 'full').unlink(missing_ok=True)
-        until(took_effect, (self.dir / 'log').read_text)
-
-    def close(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        wait_until(took_effect, self.log)
 
 
 class Relay(Handler):
     def forward(self):
         return exchange(self.server.behind.port, self.command, self.path, self.read_body(), dict(self.headers))
 
-    def answer(self):
+    def response(self):
         return self.server.fault(self) or self.forward()
 
 
-class Link(http.server.ThreadingHTTPServer):
-    """`fault(request)` may wait, raise ConnectionError, or return the arguments of reply()."""
+class FaultyLink(http.server.ThreadingHTTPServer):
+    """An HTTP proxy in front of an S3 server that calls `fault(request)` for each request.
+
+    The hook may block, raise ConnectionError, or return the arguments for reply(). If it returns a false value, the
+    request is forwarded.
+    """
 
     def __init__(self, behind, tls=None):
         super().__init__(('127.0.0.1', 0), Relay)

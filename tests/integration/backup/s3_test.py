@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""s3_test.py BIN_DIR [TEST...]: backups to an S3 server that refuses, is full, cuts connections, lies or is slow."""
+"""Usage: s3_test.py BIN_DIR [TEST...]
+
+Tests backups to an S3 server that denies access, is full, drops connections, returns wrong data or is slow.
+"""
 import collections
 import contextlib
 import os
@@ -7,29 +10,27 @@ import pathlib
 import random
 import re
 import ssl
-import subprocess
 import sys
 import threading
-import unittest
 import unittest.mock
 
 sys.dont_write_bytecode = True
-from backups import BackedUp, Cluster, ask, metric, state, until  # noqa: E402
-from s3_servers import KEY_ID, SECRET, Link, S3Server, error  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from backups import BackupCluster, metric, state  # noqa: E402
+from harness import Cluster, TestCase, main, self_signed_certificate, wait_until  # noqa: E402
+from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
 
-BIN = sys.argv.pop(1)
 
-
-class S3Test(unittest.TestCase):
+class S3Test(TestCase):
     @classmethod
     def setUpClass(cls):
-        host = cls.enterClassContext(contextlib.closing(Cluster(BIN, 0)))
+        host = cls.enterClassContext(Cluster(0))
         cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
         cls.s3.start()
 
     def setUp(self):
-        self.link = self.enterContext(contextlib.closing(Link(self.s3)))
-        self.c = self.enterContext(contextlib.closing(BackedUp(BIN, 1)))
+        self.link = self.enterContext(contextlib.closing(FaultyLink(self.s3)))
+        self.c = self.enterContext(BackupCluster(1))
         self.m, self.credentials = self.c.members[0], self.c.work / 'credentials'
         self.write_credentials(SECRET)
         self.c.configure(self.link.url, access=('--backup-credentials-file', self.credentials))
@@ -41,57 +42,54 @@ class S3Test(unittest.TestCase):
     def fill(self, mebibytes):
         self.m.start('--backup-to=')
         for i in range(mebibytes):
-            subprocess.run([self.c.bin / 'mainstayctl', f'--endpoints=127.0.0.1:{self.m.port}', '--command-timeout=60s', 'put', f'large{i}'],
-                           input=random.Random(i).randbytes(1 << 20), check=True, capture_output=True)
+            self.m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
         self.m.stop()
 
-    def test_wrong_keys_are_named_never_shown_and_can_be_replaced(self):
+    def test_wrong_credentials_are_reported_never_printed_and_can_be_replaced(self):
         self.write_credentials('WRONG' + SECRET)
         self.m.start('--log-level=debug')
-        self.assertTrue(self.m.says('HTTP 403 SignatureDoesNotMatch","advice":"check the credentials'))
+        self.assertTrue(self.m.wait_for_log('HTTP 403 SignatureDoesNotMatch","advice":"check the credentials'))
         self.assertGreater(metric(self.m, 'failures_total{step="log"}'), 0)
         self.assertEqual(metric(self.m, 'age_seconds'), float('inf'))
-        shown = self.c.refusal()
+        shown = self.c.restore_error()
         self.assertIn('HTTP 403', shown)
         self.m.put({'a': '1'})
         self.write_credentials(SECRET)
-        self.assertEqual(self.c.await_saved(self.m), self.c.restored_state())
-        shown += self.m.log() + ask(self.m, 'GET', '/metrics')[1] + pathlib.Path(f'/proc/{self.m.process.pid}/cmdline').read_text()
+        self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
+        shown += self.m.log() + self.m.metrics() + pathlib.Path(f'/proc/{self.m.process.pid}/cmdline').read_text()
         self.assertNotRegex(shown, f'{KEY_ID}|{re.escape(SECRET)}')
 
     def test_https_with_credentials_from_the_environment(self):
-        cert, key = self.c.work / 'cert.pem', self.c.work / 'key.pem'
-        subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-subj', '/CN=s3',
-                        '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert], check=True, capture_output=True)
+        cert = self_signed_certificate(self.c.work, 's3')
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(cert, key)
-        link = self.enterContext(contextlib.closing(Link(self.s3, tls)))
+        tls.load_cert_chain(cert)
+        link = self.enterContext(contextlib.closing(FaultyLink(self.s3, tls)))
         self.enterContext(unittest.mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET))
         self.c.configure(f'{link.url}&ca-file={cert}')
         self.m.start()
-        self.c.await_saved(self.m)
+        self.c.wait_until_archived(self.m)
         self.c.utl('drill', '--from', self.c.url)
-        self.assertIn('certificate', self.c.refusal('--from', link.url))
+        self.assertIn('certificate', self.c.restore_error('--from', link.url))
 
-    def test_a_full_bucket_costs_no_backup_and_no_revision(self):
+    def test_a_full_bucket_loses_no_backup_and_no_revision(self):
         self.fill(2)
         self.m.start('--backup-every=1s', '--backup-keep=1s')
-        before = self.c.await_saved(self.m)
+        before = self.c.wait_until_archived(self.m)
         self.addCleanup(self.s3.set_full, False)
         self.s3.set_full(True)
         self.m.put({'while': 'full'})
         during = state(self.m)
-        self.assertTrue(self.m.says('failed to make a backup'))
+        self.assertTrue(self.m.wait_for_log('failed to make a backup'))
         self.assertRegex(self.m.log(), 'failed to make a backup.*"advice":.*(room|quota)')
         self.assertEqual(self.c.restored_state(), before)
         self.m.put({'still': 'full'})
         self.s3.set_full(False)
-        self.c.await_backup(self.m)
-        self.c.await_saved(self.m)
-        self.m.stop()  # or it might prune the backup that the restore has just chosen
+        self.c.wait_for_backup(self.m)
+        self.c.wait_until_archived(self.m)
+        self.m.stop()  # A running member might prune the backup that the restore has just chosen.
         self.assertEqual(self.c.restored_state('--revision', during[0]), during)
 
-    def test_a_multipart_upload_survives_a_cut_in_every_request_and_every_answer(self):
+    def test_a_multipart_upload_survives_a_disconnect_in_every_request_and_every_response(self):
         self.fill(6)
         attempts = collections.Counter()
 
@@ -104,11 +102,11 @@ class S3Test(unittest.TestCase):
             return attempts[which] == 2 and (*request.forward(), True)
         self.link.fault = cut
         self.m.start()
-        self.assertEqual(self.c.await_backup(self.m), self.c.restored_state())
+        self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
         self.assertTrue(any('partNumber=2' in path for _, path, _ in list(attempts)))
         self.assertEqual(metric(self.m, 'failures_total{step="backup"}'), 0)
 
-    def test_a_slow_link_delays_neither_compaction_nor_a_stop_and_leaves_no_parts(self):
+    def test_a_slow_link_delays_neither_compaction_nor_shutdown_and_leaves_no_partial_upload(self):
         self.fill(6)
         uploading, finished = threading.Event(), threading.Event()
         self.addCleanup(finished.set)
@@ -122,23 +120,23 @@ class S3Test(unittest.TestCase):
                 raise ConnectionError
         self.link.fault = trickle
         self.m.start()
-        until(uploading.is_set, self.m.log)
+        wait_until(uploading.is_set, self.m.log)
         self.m.put({'a': '1', 'b': '2'})
         self.m.call('kv/compaction', {'revision': state(self.m)[0], 'physical': True})
         self.m.stop()
         abandoned = self.upload_id
         self.assertIn(abandoned, self.s3.call('GET', '?uploads=')[1])
         self.m.start('--backup-timeout=300ms')
-        self.assertTrue(self.m.says('raise --backup-timeout'))
+        self.assertTrue(self.m.wait_for_log('raise --backup-timeout'))
         self.m.stop()
         self.link.fault = lambda request: finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6) and None
         self.m.start()
-        self.assertEqual(self.c.await_backup(self.m), self.c.restored_state())
+        self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
         self.assertNotIn(abandoned, self.s3.call('GET', '?uploads=')[1])
 
-    def test_a_backlog_crosses_a_slow_link_in_small_pieces(self):
+    def test_a_wal_backlog_is_archived_in_small_segments_over_a_slow_link(self):
         self.m.start()
-        self.c.await_saved(self.m)
+        self.c.wait_until_archived(self.m)
         self.link.fault = lambda request: (request.read_body(), error(503, 'SlowDown'))[1]
         self.m.put({f'k{i}': random.Random(i).randbytes(100000).hex() for i in range(4)})
         sizes = []
@@ -148,20 +146,20 @@ class S3Test(unittest.TestCase):
                 sizes.append(int(request.headers['content-length']))
                 threading.Event().wait(0.3)
         self.link.fault = slow
-        self.assertEqual(self.c.await_saved(self.m), self.c.restored_state())
+        self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
         self.assertLess(max(sizes), 150000)
 
-    def test_the_drill_fails_while_the_log_cannot_be_saved(self):
+    def test_the_drill_fails_while_the_wal_cannot_be_archived(self):
         self.m.start()
-        self.c.await_saved(self.m)
+        self.c.wait_until_archived(self.m)
         self.link.fault = lambda r: r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(403, 'AccessDenied')
         self.m.put({'k': 'v'})
-        until(lambda: metric(self.m, 'failures_total{step="log"}') > 2, self.m.log)
+        wait_until(lambda: metric(self.m, 'failures_total{step="log"}') > 2, self.m.log)
         self.assertRegex(self.c.attempt('drill', '--from', self.c.url).stdout, 'later log.*FAILED')
 
-    def test_a_stale_listing_costs_no_backup(self):
+    def test_a_stale_listing_does_not_cause_a_backup_to_be_deleted(self):
         self.m.start()
-        self.c.await_saved(self.m)
+        self.c.wait_until_archived(self.m)
         self.m.stop()
         first, = self.c.backups()
 
@@ -170,36 +168,38 @@ class S3Test(unittest.TestCase):
             return status, body.replace(f'{first}.json<'.encode(), b'hidden<'), etag
         self.link.fault = hide_manifest
         self.m.start('--backup-every=100ms')
-        until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
+        wait_until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
         self.m.stop()
         self.link.heal()
         self.c.utl('snapshot', 'ls', self.c.url, '--backup', first)
 
-    def test_a_backup_that_reads_back_wrong_does_not_count(self):
+    def test_a_backup_that_fails_verification_does_not_count(self):
         def flip(request):
             if request.command == 'GET' and '.db.' in request.path:
                 status, body, _ = request.forward()
                 return status, body[:-1] + bytes([body[-1] ^ 1])
         self.link.fault = flip
         self.m.start()
-        self.assertTrue(self.m.says('is damaged: frame 0'))
+        self.assertTrue(self.m.wait_for_log('is damaged: frame 0'))
         self.assertEqual((metric(self.m, 'successes_total'), self.c.backups()), (0, []))
         self.link.heal()
-        self.c.await_backup(self.m)
+        self.c.wait_for_backup(self.m)
         self.assertNotIn('has no manifest', self.m.log())
 
-    def test_a_bucket_that_forbids_removal_still_gets_backups(self):
+    def test_backups_succeed_in_a_bucket_that_forbids_deletion(self):
         self.link.fault = lambda request: (request.command == 'DELETE' or 'uploads=' in request.path) and error(403, 'AccessDenied')
         self.m.start('--backup-every=200ms')
-        until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
+        wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
         self.assertGreater(metric(self.m, 'failures_total{step="prune"}'), 0)
 
-    def test_hostile_answers_are_named(self):
+    def test_malformed_responses_fail_with_specific_errors(self):
         endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
-        for answer, words in (((200, endless), 'does not end'), ((200, '<html/>'), 'the answer lacks'), ((200, '<a>' * 999), 'not the XML'),
-                              ((200, ' ' * (5 << 20)), 'answers with more than'), (error(403, KEY_ID), 'HTTP 403 \n')):
-            self.link.fault = lambda request: answer
-            self.assertIn(words, self.c.refusal())
+        for response, text in (((200, endless), 'does not end'), ((200, '<html/>'), 'the answer lacks'),
+                               ((200, '<a>' * 999), 'not the XML'), ((200, ' ' * (5 << 20)), 'answers with more than'),
+                               (error(403, KEY_ID), 'HTTP 403 \n')):
+            self.link.fault = lambda request: response
+            self.assertIn(text, self.c.restore_error())
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

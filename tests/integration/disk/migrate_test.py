@@ -1,6 +1,7 @@
-"""mainstayctl migrate between real clusters. Usage: migrate_test.py BIN [TEST...]
+"""Usage: migrate_test.py BIN_DIR [TEST...]
 
-The source is Mainstay. tests/conformance/migration runs the same tests with a stock etcd as the source.
+Tests `mainstayctl migrate` between real clusters. Here the source runs Mainstay. tests/conformance/migration runs the
+same tests with a stock etcd as the source.
 """
 import contextlib
 import http.client
@@ -17,24 +18,15 @@ import subprocess
 import sys
 import threading
 import time
-import unittest
 
-from member_state import disarm, log_in, revision
-from members import TIMEOUT_S, Cluster, encode, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2, http_get, main, run, wait_until  # noqa: E402
+from harness.member_state import crc32c_update, disarm, revision  # noqa: E402
 
-WAITS = 'serving no client until'
-# A busy machine must not make the command give up.
-PATIENT = ['--max-pause=1m', '--command-timeout=30s']
-KILL_COMMAND = '--stop-source=kill -9 $PPID'
-EVERY_KEY = {'key': encode('\0'), 'range_end': encode('\0')}
-
-
-def post(member, path, request):
-    """One attempt; returns the status and the body."""
-    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', member.port, timeout=TIMEOUT_S)) as connection:
-        connection.request('POST', '/v3/' + path, json.dumps(request), member.headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
+WAITING_FOR_MIGRATION = 'serving no client until'
+# These limits keep the command from giving up on a busy machine.
+GENEROUS_TIMEOUTS = ['--max-pause=1m', '--command-timeout=30s']
+KILL_COMMAND = '--stop-source=kill -9 $PPID'  # Makes the command kill itself in the middle of the handover.
 
 
 def alarms(member):
@@ -46,24 +38,24 @@ def compact(member):
 
 
 def hash_kv(member, at):
-    status, body = post(member, 'maintenance/hashkv', {'revision': at})
-    if status == 404:  # The gateway of etcd 3.4 lacks it.
-        body = member.cluster.run('mainstayctl', f'--endpoints=127.0.0.1:{member.port}', '--user=root:secret', 'endpoint', 'hashkv', f'--rev={at}', '-wjson')
-        return json.loads(body)[0]['HashKV']
+    status, body = member.post('maintenance/hashkv', {'revision': at})
+    if status == 404:  # The gateway of etcd 3.4 lacks this method.
+        return json.loads(member.ctl('--user=root:secret', 'endpoint', 'hashkv', f'--rev={at}', '-wjson'))[0]['HashKV']
     return json.loads(body)
 
 
 def history(member, last):
-    """Everything that a client can read of the revisions up to `last`; of a long history, a sample."""
+    """Returns the compacted revision, and hashes and contents at a sample of the revisions up to `last`."""
     compacted = int(hash_kv(member, 0)['compact_revision'])
     first = max(compacted, 1)
     revisions = {*range(first, last, 1 + (last - first) // 8), last}
     return (compacted, {at: hash_kv(member, at)['hash'] for at in revisions - {first}},
-            [member.call('kv/range', {**EVERY_KEY, 'revision': at}).get('kvs') for at in (first, last)])
+            [member.call('kv/range', {**ALL_KEYS, 'revision': at}).get('kvs') for at in (first, last)])
 
 
 def leases(member):
-    found = (member.call('lease/timetolive', {'ID': lease['ID'], 'keys': True}) for lease in member.call('lease/leases', {}).get('leases', []))
+    listed = member.call('lease/leases', {}).get('leases', [])
+    found = (member.call('lease/timetolive', {'ID': lease['ID'], 'keys': True}) for lease in listed)
     return {lease['ID']: (lease['grantedTTL'], sorted(lease.get('keys', []))) for lease in found}
 
 
@@ -75,25 +67,17 @@ def message(*fields):
                     for number, value in zip(fields[::2], fields[1::2]))
 
 
-def crc_register(register, data):
-    for byte in data:
-        register ^= byte
-        for _ in range(8):
-            register = register >> 1 ^ 0x82F63B78 * (register & 1)
-    return register
-
-
 def invisible_key(key):
-    """Returns a KeyValue of revision 1 that leaves the CRC-32C of HashKV as it is."""
-    row_key, record = (1).to_bytes(8, 'big') + b'_' + bytes(8), message(1, key, 2, 1, 3, 1, 4, 1, 5, b'....')[:-4]
-    start = wanted = crc_register(0xFFFFFFFF, b'key')
+    """Returns a serialized KeyValue of revision 1 that is crafted to leave the CRC-32C of HashKV unchanged."""
+    entry_key, key_value = (1).to_bytes(8, 'big') + b'_' + bytes(8), message(1, key, 2, 1, 3, 1, 4, 1, 5, b'....')[:-4]
+    start = wanted = crc32c_update(0xFFFFFFFF, b'key')
     for _ in range(32):
         wanted = (wanted ^ 0x82F63B78) << 1 | 1 if wanted >> 31 else wanted << 1
-    return record + (wanted ^ crc_register(start, row_key + record)).to_bytes(4, 'little')
+    return key_value + (wanted ^ crc32c_update(start, entry_key + key_value)).to_bytes(4, 'little')
 
 
 class Intruder:
-    """Sends its own requests to the migration URL of a new cluster."""
+    """An attacker who sends requests directly to the migration URL of the target cluster."""
     BEGIN, USERS, CHANGES, SEAL = 2, 4, 5, 7
     HASH_OF_GUESS = b'$2b$04$abcdefghijklmnopqrstuuH.6T/5lILiYI6jxaEuOqp4fspei./aW'
 
@@ -104,40 +88,31 @@ class Intruder:
 
     def call(self, path, request):
         """Returns the response message of a gRPC call, or None if the call fails."""
-        def frame(kind, flags, stream, payload):
-            return len(payload).to_bytes(3, 'big') + bytes([kind, flags, 0, 0, 0, stream]) + payload
-
-        def length(n):
-            return bytes([n] if n < 127 else [127, (n - 127) & 127 | 128, (n - 127) >> 7])
-        head = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'localhost', 'content-type': 'application/grpc'}
-        if self.token:
-            head['token'] = self.token
-        fields = b''.join(b'\0%c%s%s%s' % (len(name), name.encode(), length(len(value)), value.encode())
-                          for name, value in head.items())
+        metadata = {'token': self.token} if self.token else {}
         with socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S) as connection, connection.makefile('rb') as frames:
-            connection.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + frame(4, 0, 0, b'') + frame(1, 4, 1, fields) +
-                               frame(0, 1, 1, len(request).to_bytes(5, 'big') + request))
+            connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, path, request, **metadata))
             while True:
-                header = frames.read(9)
-                payload = frames.read(int.from_bytes(header[:3], 'big'))
-                if header[3] == 0 or (header[3] == 1 and header[4] & 1):  # DATA, or HEADERS that end the stream
-                    return payload[5:] if header[3] == 0 else None
+                kind, flags, _, payload = http2.read_frame(frames)
+                if kind == http2.DATA:
+                    return payload[5:]
+                if kind == http2.HEADERS and flags & http2.END_STREAM:
+                    return None
 
     def step(self, action, *fields):
         self.state = self.call('/migrationpb.Migration/Step', message(1, action, 2, self.session, *fields))
         assert self.state is not None
 
     def plant_root(self, name, auth_revision, enabled):
-        rows = [(b'auth', b'authRevision', auth_revision.to_bytes(8, 'big')), (b'auth', b'authEnabled', bytes([enabled]))]
-        rows += [(b'authUsers', user, message(1, user, 2, self.HASH_OF_GUESS, 3, b'root')) for user in {b'root', name}]
-        self.step(self.USERS, *itertools.chain(*((6, message(1, bucket, 2, key, 3, value)) for bucket, key, value in rows)))
+        entries = [(b'auth', b'authRevision', auth_revision.to_bytes(8, 'big')), (b'auth', b'authEnabled', bytes([enabled]))]
+        entries += [(b'authUsers', user, message(1, user, 2, self.HASH_OF_GUESS, 3, b'root')) for user in {b'root', name}]
+        self.step(self.USERS, *itertools.chain(*((6, message(1, bucket, 2, key, 3, value)) for bucket, key, value in entries)))
 
     def claim_to_follow(self, *changes):
         self.step(self.CHANGES, *changes, 9, 1)
 
 
 class Writer(threading.Thread):
-    """Writes to one member whenever that lets it, and notes key, revision and time of each success."""
+    """Keeps trying to write to one member, and records the key, revision and time of each success."""
 
     def __init__(self, member, prefix):
         super().__init__(daemon=True)
@@ -148,53 +123,50 @@ class Writer(threading.Thread):
         for n in itertools.takewhile(lambda _: not self.stopping.wait(0.005), itertools.count()):
             with contextlib.suppress(OSError, http.client.HTTPException):
                 key = encode(f'{self.prefix}{n}')
-                status, body = post(self.member, 'kv/put', {'key': key, 'value': key})
+                status, body = self.member.post('kv/put', {'key': key, 'value': key})
                 if status == 200:
                     self.done.append((key, int(json.loads(body)['header']['revision']), time.monotonic()))
 
     def advance(self, count=10):
         goal = len(self.done) + count
-        until(lambda: len(self.done) >= goal, self.member.log)
+        wait_until(lambda: len(self.done) >= goal, self.member.log)
 
 
-class Fixture(unittest.TestCase):
-    bin, etcd = None, None
-
-    def cluster(self, size, *flags):
-        cluster = Cluster(self.bin, size, '--bcrypt-cost=4', '--heartbeat-interval=50', '--election-timeout=500', *flags)
-        self.addCleanup(cluster.close)
-        return cluster.members
+class Fixture(TestCase):
+    cluster_flags = ('--bcrypt-cost=4', '--heartbeat-interval=50', '--election-timeout=500')
+    etcd = None  # The binary of the source cluster, if it is not Mainstay.
 
     def start_source(self, size=1, *flags, prepare=lambda member: None):
-        self.sources = self.cluster(size, *flags)
+        self.sources = self.cluster(size, *flags).members
         for member in self.sources:
-            member.program, member.own_flags, member.url = self.etcd or member.program, [], f'127.0.0.1:{member.port}'
+            member.binary, member.flags, member.url = self.etcd or member.binary, [], f'127.0.0.1:{member.port}'
             prepare(member)
             member.launch()
         for member in self.sources:
-            self.assertTrue(member.serves(), member.log())
-            until(lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log)
+            self.assertTrue(member.wait_ready(), member.log())
+            wait_until(lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log)
         return self.sources[0]
 
     def start_target(self, size=1, *flags, scheme='http'):
-        self.targets = self.cluster(size, *flags)
+        self.targets = self.cluster(size, *flags).members
         for member in self.targets:
             member.url = f'{scheme}://127.0.0.1:{member.cluster.reserve_port()}'
-            member.own_flags = ['--listen-migration-urls', member.url]
+            member.flags = ['--listen-migration-urls', member.url]
         self.restart(*self.targets)
         return self.targets[0]
 
-    def restart(self, *members, says=WAITS):
+    def restart(self, *members, expect=WAITING_FOR_MIGRATION):
         for member in members:
             member.kill()
             member.launch()
         for member in members:
-            self.assertTrue(member.says(says), member.log())
+            self.assertTrue(member.wait_for_log(expect), member.log())
 
     def spawn(self, *flags, stderr=subprocess.STDOUT):
         command = subprocess.Popen(
-            [self.bin / 'mainstayctl', 'migrate', '--from', ','.join(m.url for m in self.sources), '--to', ','.join(m.url for m in self.targets),
-             '--spool-dir', self.sources[0].cluster.work, *PATIENT, *flags], stdout=subprocess.PIPE, stderr=stderr, text=True)
+            [binary('mainstayctl'), 'migrate', '--from', ','.join(m.url for m in self.sources),
+             '--to', ','.join(m.url for m in self.targets), '--spool-dir', self.sources[0].cluster.work, *GENEROUS_TIMEOUTS, *flags],
+            stdout=subprocess.PIPE, stderr=stderr, text=True)
         limit = threading.Timer(3 * TIMEOUT_S, command.terminate)
         limit.start()
         self.addCleanup(lambda: (limit.cancel(), command.kill(), command.wait(), command.stdout.close()))
@@ -202,17 +174,20 @@ class Fixture(unittest.TestCase):
 
     def migrate(self, *flags, code=0):
         command = self.spawn(*flags)
-        said = command.communicate(timeout=3 * TIMEOUT_S)[0]
-        self.assertEqual(command.returncode, code, said)
-        return said
+        output = command.communicate(timeout=3 * TIMEOUT_S)[0]
+        self.assertEqual(command.returncode, code, output)
+        return output
 
     def before_the_alarm(self, action):
-        """Puts a relay in front of the source, which runs `action` before it passes on the request that closes the source."""
+        """Puts a relay in front of the source. The relay runs `action` just before it forwards the alarm that stops
+        writes.
+        """
         old, listener = self.sources[0], socket.create_server(('127.0.0.1', 0))
         old.url = f'127.0.0.1:{listener.getsockname()[1]}'
 
         def relay():
-            with listener, listener.accept()[0] as near, socket.create_connection(('127.0.0.1', old.port)) as far, contextlib.suppress(OSError):
+            with (listener, listener.accept()[0] as near, socket.create_connection(('127.0.0.1', old.port)) as far,
+                  contextlib.suppress(OSError)):
                 while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
                     if ready is near and re.search(b'\x08\x01\x10[\x80-\xff]{4,9}[\0-\x7f]\x18\x02', data):
                         action()
@@ -220,12 +195,12 @@ class Fixture(unittest.TestCase):
         threading.Thread(target=relay, daemon=True).start()
 
     def read_until(self, command, pattern):
-        said = ''
-        while not re.search(pattern, said):
+        output = ''
+        while not re.search(pattern, output):
             line = command.stdout.readline()
-            self.assertTrue(line, said)
-            said += line
-        return said
+            self.assertTrue(line, output)
+            output += line
+        return output
 
     def follow(self, *flags):
         command = self.spawn('--follow', *flags)
@@ -241,7 +216,7 @@ class Fixture(unittest.TestCase):
 
     def check_moved(self):
         old = self.sources[0]
-        self.assertIn('corrupt cluster', post(old, 'kv/put', {'key': encode('late')})[1])
+        self.assertIn('corrupt cluster', old.post('kv/put', {'key': encode('late')})[1])
         last = revision(old)
         expected = history(old, last)
         for member in self.targets:
@@ -250,13 +225,15 @@ class Fixture(unittest.TestCase):
             self.assertEqual((leases(member), alarms(member)), (leases(old), []))
 
     def check_writers(self, old, new):
-        """Returns the time in which neither cluster took a write."""
+        """Checks that no acknowledged write was lost. Returns the seconds during which neither cluster accepted
+        writes.
+        """
         new.advance()
         for writer in (old, new):
             writer.stopping.set()
             writer.join()
         self.assertLess(old.done[-1][1], new.done[0][1])
-        stored = {(kv['key'], int(kv['mod_revision'])) for kv in self.targets[0].call('kv/range', EVERY_KEY)['kvs']}
+        stored = {(kv['key'], int(kv['mod_revision'])) for kv in self.targets[0].call('kv/range', ALL_KEYS)['kvs']}
         self.assertEqual({write[:2] for write in old.done + new.done} - stored, set())
         self.check_moved()
         return new.done[0][2] - old.done[-1][2]
@@ -286,7 +263,7 @@ class MigrateTest(Fixture):
         self.assertEqual(writers[1].done, [])
         self.migrate()
         self.check_writers(*writers)
-        self.restart(*self.targets, says='ready to serve client requests')
+        self.restart(*self.targets, expect=READY)
         self.check_moved()
         self.assertIn('handed over', self.migrate())
         self.assertIn('the hand-over is done', self.migrate('--abort', code=1))
@@ -334,7 +311,7 @@ class MigrateTest(Fixture):
         self.migrate()
         self.check_moved()
 
-    def test_an_unfinished_hand_over_is_taken_back_or_finished(self):
+    def test_an_interrupted_handover_can_be_aborted_or_completed(self):
         old, new = self.start_source(), self.start_target()
         writers = self.start_writers()
         self.assertIn('--stop-source has failed', self.migrate('--stop-source=false', code=1))
@@ -352,8 +329,9 @@ class MigrateTest(Fixture):
         old.start()
         self.check_writers(*writers)
 
-    def test_a_sealed_copy_that_equals_the_source_is_opened(self):
-        old, new = self.start_source(), self.start_target()
+    def test_a_sealed_copy_that_matches_the_source_starts_serving(self):
+        old = self.start_source()
+        self.start_target()
         old.call('auth/user/add', {'name': 'user', 'password': 'secret'})
         old.call('auth/role/add', {'name': 'role'})
         old.call('lease/grant', {'ID': 1, 'TTL': 1000})
@@ -365,7 +343,7 @@ class MigrateTest(Fixture):
         self.assertRegex(self.migrate(), '^verifying the copy that an earlier run has sealed\nhanded over')
         self.check_moved()
 
-    def test_wrong_clusters_are_refused(self):
+    def test_wrong_clusters_are_rejected(self):
         old, new = self.start_source(), self.start_target()
         old.put({'a': '1'})
         self.migrate()
@@ -374,7 +352,7 @@ class MigrateTest(Fixture):
         self.sources = [old]
         url, new.url = new.url, f'127.0.0.1:{new.port}'
         self.assertIn('is not one of the --listen-migration-urls', self.migrate(code=1))
-        read = subprocess.run([self.bin / 'mainstayctl', '--endpoints', url, 'get', 'a'], capture_output=True, text=True)
+        read = run('mainstayctl', '--endpoints', url, 'get', 'a')
         self.assertIn('Unimplemented', read.stderr)
         self.start_target()
         self.assertIn('not of this migration', self.migrate(code=1))
@@ -391,19 +369,20 @@ class MigrateTest(Fixture):
         self.assertIn('a copy of another source', self.migrate(code=1))
 
     def test_tls_and_authentication(self):
-        work = self.cluster(1)[0].cluster.work
+        work = self.cluster(1).work
         tls = {}
         for side in ('old', 'new'):
             cert, key = work / f'{side}.crt', work / f'{side}.key'
-            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-noenc', '-subj', '/CN=' + side,
-                            '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert], check=True, capture_output=True)
+            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-noenc',
+                            '-subj', '/CN=' + side, '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
+                           check=True, capture_output=True)
             tls[side] = ['--client-cert-auth', f'--trusted-ca-file={cert}', f'--cert-file={cert}', f'--key-file={key}']
         flags = [f'--{prefix}{flag}={work}/{side}.{end}' for prefix, side in (('', 'old'), ('dest-', 'new'))
                  for flag, end in (('cacert', 'crt'), ('cert', 'crt'), ('key', 'key'))]
 
         def add_tls_port(member):
             member.url = f'https://127.0.0.1:{member.cluster.reserve_port()}'
-            member.own_flags = [f'--listen-client-urls=http://127.0.0.1:{member.port},{member.url}']
+            member.flags = [f'--listen-client-urls=http://127.0.0.1:{member.port},{member.url}']
         old, new = self.start_source(1, *tls['old'], prepare=add_tls_port), self.start_target(1, *tls['new'], scheme='https')
         old.put({'open': '1', 'secret': '2'})
         for name in ('root', 'reader', 'gone'):
@@ -413,7 +392,7 @@ class MigrateTest(Fixture):
         old.call('auth/role/grant', {'name': 'reader', 'perm': {'key': encode('open')}})
         self.follow(*flags).kill()
         old.call('auth/enable', {})
-        log_in(old)
+        old.log_in()
         self.follow(*flags, '--user=root:secret').kill()
         self.assertRegex(self.migrate(*flags, '--user=reader:secret', code=1), '--to .*permission denied')
         self.assertRegex(self.migrate(*flags, code=1), '--to .*user name not found')
@@ -422,55 +401,52 @@ class MigrateTest(Fixture):
         self.migrate(*flags, '--user=root:secret')
         new.stop()
         new.start()
-        log_in(new)
+        new.log_in()
         self.check_moved()
         self.assertEqual(new.call('auth/user/list', {})['users'], ['reader', 'root'])
         new.headers = {'Authorization': new.call('auth/authenticate', {'name': 'reader', 'password': 'changed'})['token']}
-        self.assertEqual([post(new, 'kv/range', {'key': encode(key)})[0] for key in ('open', 'secret')], [200, 403])
+        self.assertEqual([new.post('kv/range', {'key': encode(key)})[0] for key in ('open', 'secret')], [200, 403])
 
 
 class TargetTest(Fixture):
-    def test_clients_are_turned_away_even_without_the_flag(self):
+    def test_a_waiting_target_rejects_clients_even_after_a_restart_without_the_flag(self):
         new = self.start_target()
         new.stop()
-        export = subprocess.run([self.bin / 'mainstayutl', 'export', '--in-place', '--storage-version=3.7', '--data-dir', new.dir],
-                                capture_output=True, text=True)
+        export = run('mainstayutl', 'export', '--in-place', '--storage-version=3.7', '--data-dir', new.dir)
         self.assertIn('steps of mainstayctl migrate', export.stderr)
         metrics = new.cluster.reserve_port()
-        new.own_flags = [f'--listen-metrics-urls=http://127.0.0.1:{metrics}']
+        new.flags = [f'--listen-metrics-urls=http://127.0.0.1:{metrics}']
         self.restart(new)
         for path, status in (('/livez', 200), ('/readyz', 503), ('/health', 503)):
-            with contextlib.closing(http.client.HTTPConnection('127.0.0.1', metrics)) as probe:
-                probe.request('GET', path)
-                self.assertEqual(probe.getresponse().status, status)
-        with socket.create_connection(('127.0.0.1', new.port), TIMEOUT_S) as grpc, grpc.makefile('rb') as answer:
-            grpc.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
-            self.assertEqual(post(new, 'kv/range', EVERY_KEY), (503, ''))
-            self.assertEqual(answer.read(), bytes.fromhex('000000040000000000' '000008070000000000' '0000000000000000'))
+            self.assertEqual(http_get(metrics, path)[0], status)
+        with socket.create_connection(('127.0.0.1', new.port), TIMEOUT_S) as grpc, grpc.makefile('rb') as response:
+            grpc.sendall(http2.PREFACE)
+            self.assertEqual(new.post('kv/range', ALL_KEYS), (503, ''))
+            self.assertEqual(response.read(), bytes.fromhex('000000040000000000' '000008070000000000' '0000000000000000'))
 
-    def test_a_cluster_with_data_does_not_begin_to_wait(self):
+    def test_a_cluster_with_data_cannot_become_a_target(self):
         used = self.start_source()
         written = used.put({'a': '1'})
         used.kill()
-        self.assertIn('has data of its own', used.refusal('--listen-migration-urls=http://127.0.0.1:0'))
+        self.assertIn('has data of its own', used.startup_error('--listen-migration-urls=http://127.0.0.1:0'))
         used.start()
         self.assertEqual(used.contents(), written)
 
-    def test_a_member_that_serves_ends_when_its_cluster_begins_to_wait(self):
-        late, *others = self.cluster(3)
-        self.restart(*others, says='ready to serve client requests')
+    def test_a_serving_member_exits_when_its_cluster_becomes_a_target(self):
+        late, *others = self.cluster(3).members
+        self.restart(*others, expect=READY)
         late.launch('--listen-migration-urls=http://127.0.0.1:0')
-        ended = until(lambda: [member for member in others if member.process.poll() == 1], late.log)
+        ended = wait_until(lambda: [member for member in others if member.process.poll() == 1], late.log)
         self.assertIn('has begun to wait', ended[0].log())
 
-    def test_the_source_opens_again_when_the_target_hangs_in_the_pause(self):
+    def test_the_source_accepts_writes_again_if_the_target_hangs_during_the_handover(self):
         old, new = self.start_source(), self.start_target()
-        self.before_the_alarm(lambda: new.process.send_signal(signal.SIGSTOP))
+        self.before_the_alarm(lambda: new.pause())
         self.assertIn('the hand-over failed', self.migrate('--max-pause=2s', '--retries=0', code=1))
-        self.assertTrue(old.says('alarm disarmed'))
+        self.assertTrue(old.wait_for_log('alarm disarmed'))
         old.put({'a': '1'})
 
-    def test_leases_that_are_granted_again_just_before_the_hand_over(self):
+    def test_leases_that_are_granted_again_just_before_the_handover_are_copied(self):
         old, new = self.start_source(), self.start_target()
         for lease in (1, 2, 3):
             old.call('lease/grant', {'ID': lease, 'TTL': 1000})
@@ -513,15 +489,13 @@ class TargetTest(Fixture):
         self.migrate()
         self.assertEqual(new.call('auth/user/list', {}).get('users'), None)
 
-    def test_the_jwt_of_a_planted_user_is_worthless_in_both_clusters(self):
-        key = self.cluster(1)[0].cluster.work / 'jwt.key'
+    def test_the_jwt_of_a_planted_user_is_invalid_in_both_clusters(self):
+        key = self.cluster(1).work / 'jwt.key'
         key.write_text('shared by both clusters')
         jwt = f'--auth-token=jwt,sign-method=HS256,priv-key={key}'
         old, new = self.start_source(1, jwt), self.start_target(1, jwt)
-        old.call('auth/user/add', {'name': 'root', 'password': 'secret'})
-        old.call('auth/user/grant', {'user': 'root', 'role': 'root'})
-        old.call('auth/enable', {})
-        log_in(old)
+        old.enable_auth()
+        old.log_in()
         intruder = Intruder(new, old)
         intruder.plant_root(b'root', 1000, True)
         login = intruder.call('/etcdserverpb.Auth/Authenticate', message(1, b'root', 2, b'guess'))
@@ -530,7 +504,7 @@ class TargetTest(Fixture):
         self.migrate('--user=root:secret')
         for member in (new, old):
             member.headers = {'Authorization': intruder.token}
-            self.assertNotEqual(post(member, 'auth/user/list', {})[0], 200)
+            self.assertNotEqual(member.post('auth/user/list', {})[0], 200)
 
     def test_a_terminal_shows_the_lag(self):
         old = self.start_source()
@@ -540,9 +514,8 @@ class TargetTest(Fixture):
         self.read_until(self.spawn('--follow', stderr=theirs), 'hashes are equal')
         os.close(theirs)
         old.put({'a': '1'})
-        until(lambda: b'\rfollowing: revision 2, lag 0 revisions\x1b[K' in os.read(ours, 4096), old.log)
+        wait_until(lambda: b'\rfollowing: revision 2, lag 0 revisions\x1b[K' in os.read(ours, 4096), old.log)
 
 
 if __name__ == '__main__':
-    Fixture.bin = pathlib.Path(sys.argv.pop(1)).resolve()
-    unittest.main()
+    main()

@@ -1,15 +1,17 @@
-"""read_errors_test.py BIN_DIR LIBRARY [TEST...]: reads that fail for a while, and files from a copy of the data directory.
+"""Usage: read_errors_test.py BIN_DIR LIBRARY [TEST...]
 
-LIBRARY is the build of read_faults.cc.
+Tests temporary read errors, and files that come from a diverged copy of the data directory. LIBRARY is the shared
+library that is built from read_faults.cc.
 """
 import json
+import pathlib
 import shutil
 import sys
-import unittest
 
-from members import Cluster, encode, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TestCase, encode, main, wait_until  # noqa: E402
 
-BIN_DIR, LIBRARY = sys.argv.pop(1), sys.argv.pop(1)
+LIBRARY = sys.argv.pop(2)
 RETRIES = 'a disk operation failed'
 
 
@@ -43,10 +45,9 @@ def compact(member):
     member.call('kv/compaction', {'revision': catch_up(member), 'physical': True})
 
 
-class Fixture(unittest.TestCase):
+class Fixture(TestCase):
     def members(self, size):
-        cluster = Cluster(BIN_DIR, size)
-        self.addCleanup(cluster.close)
+        cluster = self.cluster(size)
         for member in cluster.members:
             member.environment = {'LD_PRELOAD': LIBRARY, 'READ_FAULTS': str(control_file(member))}
         return cluster.start()
@@ -55,18 +56,19 @@ class Fixture(unittest.TestCase):
         """Restarts the members after the writes, so that no value is in a cache. Returns them, the leader first."""
         members = self.members(size)
         self.written = members[0].put({'a': 'first', 'b': 'second'})
-        for member in members:  # one at a time, so that none falls behind and gets a snapshot
+        for member in members:  # Restarts one at a time, so that no member falls behind and receives a snapshot.
             catch_up(member)
             member.stop()
             member.start()
         for member in members:
             catch_up(member)
-        return sorted(members, key=lambda member: not member.leads())
+        return sorted(members, key=lambda member: not member.is_leader())
 
-    def assert_nothing_was_given_up(self, *members):
+    def assert_no_data_was_discarded(self, *members):
         for member in members:
             self.assertEqual(member.contents(), self.written)
-            self.assertEqual([*member.dir.rglob('store.faulty'), *member.dir.rglob('store-*'), *member.dir.rglob('*.damaged')], [], member.log())
+            discarded = [*member.dir.rglob('store.faulty'), *member.dir.rglob('store-*'), *member.dir.rglob('*.damaged')]
+            self.assertEqual(discarded, [], member.log())
             self.assertNotIn('the store is faulty', member.log())
 
 
@@ -75,39 +77,39 @@ class ReadErrorTest(Fixture):
         members = self.members_with_values_on_disk(3)
         for member in members:
             fail_reads(member, 'eio', '.rec')
-        reads = [member.begin('kv/range', {'key': encode('a'), 'serializable': True}) for member in members]
-        write = members[0].begin('kv/put', {'key': encode('b'), 'value': encode('second'), 'prev_kv': True})
-        watch = members[1].begin('watch', {'create_request': {'key': encode('a'), 'start_revision': 1}}).getresponse()
+        reads = [member.begin_call('kv/range', {'key': encode('a'), 'serializable': True}) for member in members]
+        write = members[0].begin_call('kv/put', {'key': encode('b'), 'value': encode('second'), 'prev_kv': True})
+        watch = members[1].begin_call('watch', {'create_request': {'key': encode('a'), 'start_revision': 1}}).getresponse()
         for member in members:
-            self.assertTrue(member.says(RETRIES), member.log())
+            self.assertTrue(member.wait_for_log(RETRIES), member.log())
         for member in members:
             control_file(member).unlink()
         for read in reads:
             self.assertEqual(json.load(read.getresponse())['kvs'][0]['value'], encode('first'))
         self.assertEqual(json.load(write.getresponse())['prev_kv']['value'], encode('second'))
         self.assertIn(encode('first').encode(), watch.readline() + watch.readline())
-        self.assert_nothing_was_given_up(*members)
+        self.assert_no_data_was_discarded(*members)
 
-    def test_a_member_restarts_itself_when_it_cannot_apply_an_entry_for_long(self):
+    def test_a_member_restarts_itself_when_read_errors_keep_blocking_an_entry(self):
         member, = self.members_with_values_on_disk(1)
         member.stop()
         member.start('--force-new-cluster')
         fail_reads(member, 'eio', '.rec')
-        member.begin('kv/put', {'key': encode('b'), 'value': encode('third'), 'prev_kv': True})
-        self.assertTrue(member.says('failed to read the data directory; trying again'), member.log())
+        member.begin_call('kv/put', {'key': encode('b'), 'value': encode('third'), 'prev_kv': True})
+        self.assertTrue(member.wait_for_log('failed to read the data directory; trying again'), member.log())
         control_file(member).unlink()
-        until(lambda: member.log().count('ready to serve client requests') == 2, member.log)
+        wait_until(lambda: member.log().count('ready to serve client requests') == 2, member.log)
         self.assertEqual(member.log().count('forcing restart member'), 1)
         self.written['b'] = 'third'
-        self.assert_nothing_was_given_up(member)
+        self.assert_no_data_was_discarded(member)
 
-    def test_a_leader_whose_values_stay_unreadable_gets_another_store(self):
+    def test_a_leader_whose_values_stay_unreadable_replaces_its_store(self):
         leader, *_ = self.members_with_values_on_disk(3)
         fail_reads(leader, 'eio', f'/store/{0:016x}.rec')
-        response = leader.begin('kv/range', {'key': encode('a')}).getresponse()
+        response = leader.begin_call('kv/range', {'key': encode('a')}).getresponse()
         self.assertEqual(response.status, 503)
         self.assertIn(b'cannot read its store', response.read())
-        self.assertTrue(leader.says('the faulty store has been replaced'), leader.log())
+        self.assertTrue(leader.wait_for_log('the faulty store has been replaced'), leader.log())
         self.assertEqual(leader.contents(), self.written)
 
     def test_startup_waits_for_errors_to_stop(self):
@@ -117,60 +119,60 @@ class ReadErrorTest(Fixture):
                 member.kill()
                 fail_reads(member, 'eio', suffix)
                 member.launch()
-                self.assertTrue(member.says(RETRIES), member.log())
+                self.assertTrue(member.wait_for_log(RETRIES), member.log())
                 control_file(member).unlink()
-                self.assertTrue(member.serves(), member.log())
-                self.assert_nothing_was_given_up(member)
+                self.assertTrue(member.wait_ready(), member.log())
+                self.assert_no_data_was_discarded(member)
 
-    def test_a_read_that_returns_wrong_bytes_once_is_no_damage(self):
+    def test_a_single_read_that_returns_wrong_bytes_is_not_treated_as_damage(self):
         member, = self.members_with_values_on_disk(1)
         fail_reads(member, 'zeros', '.rec')
-        self.assert_nothing_was_given_up(member)
+        self.assert_no_data_was_discarded(member)
         for suffix in '.rec', '.sst', '.wal', '/CURRENT':
             self.assertFalse(control_file(member).exists())
             member.kill()
             fail_reads(member, 'zeros', suffix)
             member.start()
-            self.assert_nothing_was_given_up(member)
+            self.assert_no_data_was_discarded(member)
 
     def test_garbage_collection_does_not_keep_wrong_bytes(self):
         member, = self.members_with_values_on_disk(1)
         self.written |= member.put({'b': 'third'})
         compact(member)
         fail_reads(member, 'zeros', '.rec')
-        member.begin('maintenance/defragment', {}).getresponse()
+        member.begin_call('maintenance/defragment', {}).getresponse()
         self.assertFalse(control_file(member).exists())
         member.call('maintenance/defragment', {})
         member.stop()
         member.start()
-        self.assert_nothing_was_given_up(member)
+        self.assert_no_data_was_discarded(member)
 
-    def test_a_flush_waits_until_it_can_read_its_new_table(self):
+    def test_a_flush_waits_until_it_can_read_its_new_sst_file(self):
         member, = self.members_with_values_on_disk(1)
         self.written |= member.put({'b': 'third'})
-        member.call('maintenance/hashkv', {})  # opens the tables that exist
+        member.call('maintenance/hashkv', {})  # Opens the existing SST files.
         fail_reads(member, 'eio', '.sst')
-        flush = member.begin('maintenance/defragment', {})
-        self.assertTrue(member.says(RETRIES), member.log())
+        flush = member.begin_call('maintenance/defragment', {})
+        self.assertTrue(member.wait_for_log(RETRIES), member.log())
         control_file(member).unlink()
         self.assertEqual(flush.getresponse().status, 200)
         self.written |= member.put({'b': 'fourth'})
-        self.assert_nothing_was_given_up(member)
+        self.assert_no_data_was_discarded(member)
 
     def test_a_rocksdb_compaction_that_fails_does_not_stop_writes(self):
         member, = self.members_with_values_on_disk(1)
         member.put({'b': 'third'})
         member.stop()
         member.start()
-        member.call('maintenance/hashkv', {})  # opens all tables
+        member.call('maintenance/hashkv', {})  # Opens all SST files.
         member.put({'b': 'fourth'})
         oldest = min(store(member).glob('*.sst'))
         fail_reads(member, 'eio', oldest.name)
-        self.assertEqual(member.begin('maintenance/defragment', {}).getresponse().status, 500)
+        self.assertEqual(member.begin_call('maintenance/defragment', {}).getresponse().status, 500)
         control_file(member).unlink()
         self.written |= member.put({'b': 'fifth'})
         member.call('maintenance/defragment', {})
-        self.assert_nothing_was_given_up(member)
+        self.assert_no_data_was_discarded(member)
 
     def test_intact_stores_that_are_marked_as_faulty_are_used_again(self):
         members = self.members_with_values_on_disk(3)
@@ -178,10 +180,10 @@ class ReadErrorTest(Fixture):
             member.kill()
             (member.dir / 'member' / 'store.faulty').write_text(
                 f'store store: {store(member)}/{0:016x}.rec cannot be read at offset 0: Input/output error')
-        self.assert_nothing_was_given_up(*members[0].cluster.start())
+        self.assert_no_data_was_discarded(*members[0].cluster.start())
 
     def test_damage_in_a_compacted_value_does_not_matter(self):
-        for end in 'stop', 'kill':  # after kill, the compaction is only in the WAL
+        for end in 'stop', 'kill':  # After a kill, the compaction is recorded only in the WAL.
             with self.subTest(end):
                 member, = self.members_with_values_on_disk(1)
                 self.written |= member.put({'a': 'third'})
@@ -190,13 +192,15 @@ class ReadErrorTest(Fixture):
                 flip_a_bit_in(member, 'first')
                 member.start()
                 if end == 'kill':
-                    self.assertTrue(member.says('all files of the store fit their checksums'), member.log())
-                self.assert_nothing_was_given_up(member)
+                    self.assertTrue(member.wait_for_log('all files of the store fit their checksums'), member.log())
+                self.assert_no_data_was_discarded(member)
 
 
 class DivergedCopyTest(Fixture):
     def setUp(self):
-        """Leaves a stopped member, and the store of a copy that took other writes of the same size."""
+        """Creates a stopped member, and the store of a copy of that member that received different writes of the same
+        size.
+        """
         self.member = member = self.members(1)[0]
         self.written = member.put({'common': '0'})
         member.stop()
@@ -214,34 +218,34 @@ class DivergedCopyTest(Fixture):
         for path in paths:
             shutil.copyfile(path, store(self.member) / path.name)
 
-    def test_a_value_file_is_refused(self):
+    def test_a_foreign_value_log_segment_is_rejected(self):
         self.take('*.rec')
-        self.assertIn('may be from a copy of the data directory', self.member.refusal())
+        self.assertIn('may be from a copy of the data directory', self.member.startup_error())
 
-    def test_a_value_file_that_is_overwritten_while_the_member_runs_is_not_served(self):
+    def test_a_value_log_segment_that_is_overwritten_while_the_member_runs_is_not_served(self):
         self.member.start()
         self.take('*.rec')
-        self.assertEqual(self.member.begin('kv/range', {'key': encode('a')}).getresponse().status, 503)
-        until(lambda: 'may be from a copy of the data directory' in self.member.log(), self.member.log)
+        self.assertEqual(self.member.begin_call('kv/range', {'key': encode('a')}).getresponse().status, 503)
+        wait_until(lambda: 'may be from a copy of the data directory' in self.member.log(), self.member.log)
 
-    def test_an_index_checkpoint_is_not_used(self):
+    def test_a_foreign_index_checkpoint_is_ignored(self):
         self.take('key-index')
         self.member.start()
         self.assertIn('this store did not write it', self.member.log())
         self.assertEqual(self.member.contents(), self.written)
 
-    def test_a_table_is_refused(self):
+    def test_a_foreign_sst_file_is_rejected(self):
         self.take('*.sst')
-        self.assertIn('no other member has the data', self.member.refusal())
+        self.assertIn('no other member has the data', self.member.startup_error())
 
-    def test_the_whole_store_is_refused(self):
+    def test_a_foreign_store_is_rejected(self):
         shutil.rmtree(store(self.member))
         shutil.copytree(self.foreign, store(self.member))
-        self.assertIn('is from a copy of the data directory', self.member.refusal())
+        self.assertIn('is from a copy of the data directory', self.member.startup_error())
 
 
 class InitialCheckTest(Fixture):
-    def test_it_compares_with_all_peers_after_a_compaction_that_the_store_lacks(self):
+    def test_the_check_covers_all_peers_after_a_compaction_that_the_store_lacks(self):
         leader, member, other = self.members(3)
         for while_it_runs in True, False:
             member.put({'a': '1'})
@@ -257,4 +261,5 @@ class InitialCheckTest(Fixture):
             self.assertRegex(member.log(), 'initial corruption checking passed.*"number-of-peers-checked":2')
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""takeover_test.py BIN: the programs on directories that real etcds left after kill -9.
+"""Usage: takeover_test.py BIN_DIR [TEST...]
 
-Each etcd-X.Y.tar.gz holds such a directory and what that etcd answered last. `tests/conformance/migration fixture` makes them.
+Tests takeover and export on data directories that a real etcd left behind after kill -9. Each etcd-X.Y.tar.gz
+contains such a directory and the last state that etcd reported. `tests/conformance/migration fixture` creates the
+archives.
 """
 import fcntl
 import json
@@ -10,20 +12,13 @@ import shutil
 import socket
 import subprocess
 import sys
-import unittest
 
-from member_state import cluster_version, describe, disarm, files, log_in, logged
-from members import Cluster, until
-
-BIN = sys.argv.pop(1)
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TestCase, check_output, main, wait_until  # noqa: E402
+from harness.member_state import cluster_version, describe, disarm, files  # noqa: E402
 
 
-class TakeoverTest(unittest.TestCase):
-    def cluster(self, size):
-        cluster = Cluster(BIN, size)
-        self.addCleanup(cluster.close)
-        return cluster
-
+class TakeoverTest(TestCase):
     def unpack(self, version):
         cluster = self.cluster(1)
         shutil.unpack_archive(pathlib.Path(__file__).with_name(f'etcd-{version}.tar.gz'), cluster.work)
@@ -33,7 +28,7 @@ class TakeoverTest(unittest.TestCase):
 
     def export(self, member, version, *flags):
         out = member.dir.with_name(member.dir.name + '.out')
-        member.cluster.run('mainstayutl', 'export', '--data-dir', member.dir, '--output-dir', out, '--storage-version', version, *flags)
+        check_output('mainstayutl', 'export', '--data-dir', member.dir, '--output-dir', out, '--storage-version', version, *flags)
         member.dir = out
 
     def test_each_version_is_served_and_exported(self):
@@ -42,7 +37,7 @@ class TakeoverTest(unittest.TestCase):
                 member, state = self.unpack(version)
                 snap, wal = files(member.dir / 'member/snap'), files(member.wal)
                 member.start()
-                self.assertGreater(logged(member, 'converted the data of etcd')['entries-only-in-log'], 3)
+                self.assertGreater(member.log_entries('converted the data of etcd')[0]['entries-only-in-log'], 3)
                 self.assertEqual(describe(member), state)
                 self.assertEqual(files(member.dir / 'member/snap.etcd'), snap)
                 self.assertEqual(files(member.wal / 'wal.etcd'), wal)
@@ -55,11 +50,11 @@ class TakeoverTest(unittest.TestCase):
                 self.assertEqual(describe(member), state)
                 self.assertEqual(cluster_version(member), version)
 
-    def test_log_in_a_folder_of_its_own(self):
+    def test_a_separate_wal_directory_is_taken_over(self):
         member, state = self.unpack('3.6')
         wal = member.wal.rename(member.cluster.work / 'wal')
         before = files(member.dir)
-        self.assertIn('check --wal-dir', member.refusal())
+        self.assertIn('check --wal-dir', member.startup_error())
         self.assertEqual(files(member.dir), before)
         member.start('--wal-dir', wal)
         self.assertEqual(describe(member), state)
@@ -67,7 +62,7 @@ class TakeoverTest(unittest.TestCase):
         self.assertRaisesRegex(AssertionError, 'check --wal-dir', self.export, member, '3.6')
         self.export(member, '3.6', '--wal-dir', wal)
 
-    def test_a_start_that_fails_on_its_configuration_takes_nothing_over(self):
+    def test_a_configuration_error_prevents_the_takeover(self):
         member, _ = self.unpack('3.5')
         work, before = member.cluster.work, files(member.dir)
         busy = socket.create_server(('127.0.0.1', 0))
@@ -80,45 +75,45 @@ class TakeoverTest(unittest.TestCase):
 
         def tls(name):
             return [f'--listen-metrics-urls=https://{free}', f'--cert-file={work / name}', f'--key-file={work / name}.key']
-        for words, flags in (('address already in use', [f'--listen-client-urls={busy_url}']),
-                             ('no-such-key', [f'--backup-to=file://{work}/backups', '--backup-key-file=no-such-key']),
-                             ('needs an empty data directory', [f'--listen-migration-urls=http://{free}']),
-                             ('malformed crl', [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good']),
-                             ('has expired', tls('expired'))):
-            self.assertIn(words, member.refusal(*flags))
-            self.assertEqual(files(member.dir), before, words)
+        for text, flags in (('address already in use', [f'--listen-client-urls={busy_url}']),
+                            ('no-such-key', [f'--backup-to=file://{work}/backups', '--backup-key-file=no-such-key']),
+                            ('needs an empty data directory', [f'--listen-migration-urls=http://{free}']),
+                            ('malformed crl', [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good']),
+                            ('has expired', tls('expired'))):
+            self.assertIn(text, member.startup_error(*flags))
+            self.assertEqual(files(member.dir), before, text)
 
-    def test_both_locks_of_etcd_are_respected(self):
+    def test_both_file_locks_of_etcd_are_respected(self):
         member, _ = self.unpack('3.7')
         before = files(member.dir)
-        for lock, path in ((fcntl.flock, member.dir / 'member/snap/db'), (fcntl.lockf, member.segments()[-1])):
+        for lock, path in ((fcntl.flock, member.dir / 'member/snap/db'), (fcntl.lockf, member.wal_segments()[-1])):
             with open(path, 'r+b') as file:
                 lock(file, fcntl.LOCK_EX)
-                self.assertIn(f'{path} is locked by another process', member.refusal())
+                self.assertIn(f'{path} is locked by another process', member.startup_error())
         self.assertEqual(files(member.dir), before)
 
     def test_the_operator_raises_the_cluster_version(self):
         member, _ = self.unpack('3.5')
         member.start('--enable-v2=false', '--proxy=off', '--experimental-initial-corrupt-check=true')
-        log_in(member)
+        member.log_in()
         for learner in member.call('cluster/member/list', {})['members']:
-            if learner.get('isLearner'):  # it never ran, so its version is unknown
+            if learner.get('isLearner'):  # The learner never ran, so its version is unknown.
                 member.call('cluster/member/remove', {'ID': learner['ID']})
         member.stop()
         member.start()
-        self.assertTrue(member.says('the cluster version stays as it was found'))
+        self.assertTrue(member.wait_for_log('the cluster version stays as it was found'))
         self.assertEqual(cluster_version(member), '3.5')
         member.stop()
         member.start('--raise-cluster-version')
-        until(lambda: cluster_version(member) == '3.7', member.log)
+        wait_until(lambda: cluster_version(member) == '3.7', member.log)
         member.stop()
         member.start()
-        log_in(member)
-        for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):  # a cancelled downgrade needs no flag
+        member.log_in()
+        for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):  # A canceled downgrade needs no flag.
             member.call('maintenance/downgrade', {'action': action, 'version': '3.6'})
-            until(lambda: cluster_version(member) == version, member.log)
+            wait_until(lambda: cluster_version(member) == version, member.log)
 
-    def test_export_refuses_what_etcd_must_not_get(self):
+    def test_export_rejects_data_that_is_unsafe_for_etcd(self):
         member, state = self.unpack('3.7')
         member.start()
         self.assertRaisesRegex(AssertionError, 'held by another process', self.export, member, '3.7')
@@ -134,4 +129,5 @@ class TakeoverTest(unittest.TestCase):
         self.assertEqual((describe(member), cluster_version(member)), (state, '3.5'))
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

@@ -1,25 +1,26 @@
 #!/usr/bin/env bash
-# systemd_test.sh SOURCE_DIR BIN_DIR: the unit is sound. Where systemd runs, it is started and stopped; elsewhere
-# systemd-analyze reads it. Exit 77: skipped.
+# Usage: systemd_test.sh BIN_DIR
+#
+# Checks the systemd unit with systemd-analyze. If systemd is running, also starts and stops the unit.
 set -eu
-source=$1 bin=$2
-command -v systemd-analyze >/dev/null || { echo "skipped: no systemd-analyze"; exit 77; }
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+# shellcheck source-path=SCRIPTDIR
+. "$(dirname "$0")/../../harness/shell/harness.sh"
+use_binaries "$1"
+require systemd-analyze
 unit=$work/mainstay-test-$$.service
-# The program where it was built, run by whoever runs this test.
+# Make the unit run the binary from the build directory, as the current user.
 sed -e "s#^ExecStart=.*#ExecStart=$bin/mainstay#" -e '/^User=/d' -e '/^Group=/d' -e '/^Documentation=/d' \
-  "$source/deploy/systemd/mainstay.service" >"$unit"
+  "$root/deploy/systemd/mainstay.service" >"$unit"
 findings=$(systemd-analyze verify "$unit" 2>&1 | grep -F "$(basename "$unit")" || true)
 [ -z "$findings" ] || { echo "$findings"; exit 1; }
 grep -q '^Type=notify$' "$unit"
 echo "ok: systemd-analyze finds nothing"
-[ -d /run/systemd/system ] || { echo "systemd does not run here: not started"; exit 0; }
+[ -d /run/systemd/system ] || { echo "systemd is not running, so the unit is not started"; exit 0; }
 cp "$unit" /run/systemd/system/
 name=$(basename "$unit")
-trap 'systemctl stop "$name" || true; rm -f "/run/systemd/system/$name"; systemctl daemon-reload; rm -rf "$work"' EXIT
+trap 'systemctl stop "$name" || true; rm -f "/run/systemd/system/$name"; systemctl daemon-reload; cleanup' EXIT
 systemctl daemon-reload
-systemctl start "$name" # Type=notify: returns once READY=1 was sent
+systemctl start "$name" # With Type=notify, this returns after the member has sent READY=1.
 systemctl is-active "$name"
 systemctl stop "$name"
 [ "$(systemctl show -p Result --value "$name")" = success ]

@@ -1,17 +1,18 @@
-"""How mainstayctl reaches members, what it says when it cannot, and how it compares them."""
+"""Tests how mainstayctl connects to members, how it explains connection failures, and how it compares members."""
 import base64
 import concurrent.futures
 import contextlib
 import json
 import os
+import pathlib
 import select
-import signal
 import socket
 import subprocess
+import sys
 import threading
-import unittest
 
-from harness import BIN, TIMEOUT_S, OperatorTest, address, certificate, ctl, encode, run, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until  # noqa: E402
 
 FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 
@@ -21,14 +22,14 @@ def environment(**variables):
 
 
 def last_lines(*commands):
-    """Runs failing commands of mainstayctl side by side. Returns the last line of each."""
+    """Runs mainstayctl commands concurrently and expects them to fail. Returns the last line of each error output."""
     with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
         results = list(pool.map(lambda command: run('mainstayctl', '--command-timeout=1s', *command), commands))
     assert all(result.returncode == 1 for result in results), results
     return [result.stderr.splitlines()[-1] for result in results]
 
 
-class Reaching(OperatorTest):
+class ConnectingTest(FastTestCase):
     def connect_proxy(self, member):
         """Starts an HTTP proxy that tunnels every CONNECT to the member. Returns its port and the list of its requests."""
         listener, requests = socket.create_server(('127.0.0.1', 0)), []
@@ -55,11 +56,11 @@ class Reaching(OperatorTest):
         done = run('mainstayctl', '--endpoints', endpoint, '--command-timeout=20s', *flags, 'put', 'k', 'v', env=environment(**variables))
         self.assertEqual(done.stdout, 'OK\n', done.stderr)
 
-    def test_the_proxy_variables_count_as_in_go(self):
+    def test_proxy_environment_variables_work_as_in_go(self):
         member = self.member()
         port, requests = self.connect_proxy(member)
         proxy = f'http://me:p%40ss@127.0.0.1:{port}'
-        self.assert_reaches(address(member), http_proxy=proxy, https_proxy=proxy, grpc_proxy=proxy)
+        self.assert_reaches(member.address, http_proxy=proxy, https_proxy=proxy, grpc_proxy=proxy)
         self.assert_reaches(f'0.0.0.0:{member.port}', http_proxy=proxy, HTTP_PROXY=proxy)
         self.assert_reaches(f'0.0.0.0:{member.port}', https_proxy=proxy, NO_PROXY='0.0.0.0/8')
         self.assertEqual(requests, [])
@@ -67,14 +68,12 @@ class Reaching(OperatorTest):
         self.assertIn('CONNECT behind.invalid:2379 ', requests[0])
         self.assertIn('Basic ' + base64.b64encode(b'me:p@ss').decode(), requests[0])
 
-    def test_the_proxies_reach_an_endpoint_without_a_host_directly(self):
+    def test_grpc_proxy_and_gateway_connect_directly_to_an_endpoint_without_a_host(self):
         member = self.member()
         for kind in ('grpc-proxy', 'gateway'):
             port = member.cluster.reserve_port()
-            proxy = subprocess.Popen([BIN / 'mainstay-proxy', kind, 'start', f'--endpoints=:{member.port}', f'--listen-addr=127.0.0.1:{port}'],
-                                     env=environment(http_proxy='http://127.0.0.1:1'), stderr=subprocess.DEVNULL)
-            self.addCleanup(proxy.wait)
-            self.addCleanup(proxy.kill)
+            member.cluster.spawn('mainstay-proxy', kind, 'start', f'--endpoints=:{member.port}', f'--listen-addr=127.0.0.1:{port}',
+                                 env=environment(http_proxy='http://127.0.0.1:1'))
             self.assert_reaches(f'127.0.0.1:{port}')
 
     def test_an_endpoint_without_a_host_is_local(self):
@@ -85,78 +84,76 @@ class Reaching(OperatorTest):
     def test_tls_1_2_works_with_the_curves_and_ciphers_of_go(self):
         for flags in ((), ('--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256',)):
             member, = self.cluster(1).members
-            url = f'https://{address(member)}'
+            url = f'https://{member.address}'
             member.start('--auto-tls', '--tls-max-version=TLS1.2', f'--listen-client-urls={url}', f'--advertise-client-urls={url}', *flags)
             self.assert_reaches(url, '--insecure-skip-tls-verify')
 
-    def test_version_names_mainstay(self):
+    def test_the_version_command_prints_the_mainstay_version(self):
         version = run('mainstay', '--version').stdout.split('Mainstay Version: ')[1].split()[0]
-        for program in ('mainstayctl', 'mainstayutl'):
-            self.assertIn(f'\nMainstay version: {version}\n', run(program, 'version').stdout)
+        for name in ('mainstayctl', 'mainstayutl'):
+            self.assertIn(f'\nMainstay version: {version}\n', run(name, 'version').stdout)
 
 
-class Explaining(OperatorTest):
-    def test_a_lost_quorum_is_named_with_the_members_that_are_down(self):
+class ErrorHintTest(FastTestCase):
+    def test_the_hint_for_a_lost_quorum_names_the_members_that_are_down(self):
         left, *gone = self.cluster(3, *FAST_ELECTIONS).start()
         for member in gone:
             member.kill()
-        until(lambda: 'leader' not in left.call('maintenance/status', {}), left.log)
+        wait_until(lambda: 'leader' not in left.call('maintenance/status', {}), left.log)
         commands = (['get', 'k'], ['put', 'k', 'v'], ['member', 'list'], ['alarm', 'list'], ['endpoint', 'health'])
-        for line in last_lines(*(['--endpoints', address(left), *command] for command in commands)):
+        for line in last_lines(*(['--endpoints', left.address, *command] for command in commands)):
             self.assertIn('cannot reach a quorum', line)
             for member in gone:
-                self.assertIn(f'{member.name} (http://{address(member)})', line)
+                self.assertIn(f'{member.name} (http://{member.address})', line)
 
-    def test_a_member_without_a_quorum_since_its_start_reports_its_status(self):
+    def test_a_member_that_never_had_a_quorum_reports_its_status(self):
         cluster = self.cluster(3, *FAST_ELECTIONS)
         alone, second, _ = cluster.members
-        pem = certificate(cluster.work, 'both')
+        pem = self_signed_certificate(cluster.work, 'both')
         secure = f'https://127.0.0.1:{cluster.reserve_port()}'
         tls = ['--endpoints', secure, '--cacert', pem, '--cert', pem, '--key', pem]
-        alone.launch(f'--listen-client-urls=http://{address(alone)},{secure}', '--client-cert-auth',
+        alone.launch(f'--listen-client-urls=http://{alone.address},{secure}', '--client-cert-auth',
                      *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca')))
-        self.assertIn('etcdserver: no leader', cluster.run('mainstayctl', *tls, '--command-timeout=30s', 'endpoint', 'status'))
+        self.assertIn('etcdserver: no leader', check_output('mainstayctl', *tls, '--command-timeout=30s', 'endpoint', 'status'))
         for line in last_lines([*tls, 'get', 'k'], [*tls, 'get', 'k', '--consistency=s'], [*tls, 'member', 'list']):
             self.assertIn('cannot reach a quorum', line)
-        self.assertEqual([self.get(alone, path)[0] for path in ('/livez', '/readyz', '/health')], [200, 503, 503])
-        waiting = self.spawn_ctl(alone, '--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
+        self.assertEqual([alone.get(path)[0] for path in ('/livez', '/readyz', '/health')], [200, 503, 503])
+        waiting = alone.spawn_ctl('--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
         second.launch()
-        self.assertEqual(waiting.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
+        self.assertEqual(waiting.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
 
-    def test_writes_go_past_a_member_that_is_not_ready(self):
+    def test_a_write_skips_a_member_that_is_not_ready(self):
         stuck, healthy = self.cluster(3, *FAST_ELECTIONS).members[0], self.member()
         stuck.launch()
-        self.assertTrue(stuck.says('serving only status and health requests'))
+        self.assertTrue(stuck.wait_for_log('serving only status and health requests'))
         # The healthy member is frozen until the other one has refused the write.
-        healthy.process.send_signal(signal.SIGSTOP)
-        put = self.spawn_ctl(stuck, '--endpoints', address(healthy), '--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
-        until(lambda: any(b'"Put"' in line and b'"Unavailable"' in line and not line.endswith(b' 0')
-                          for line in self.get(stuck, '/metrics')[1].splitlines()), stuck.log)
-        healthy.process.send_signal(signal.SIGCONT)
-        self.assertEqual(put.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
+        healthy.pause()
+        put = stuck.spawn_ctl('--endpoints', healthy.address, '--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
+        wait_until(lambda: any('"Put"' in line and '"Unavailable"' in line and not line.endswith(' 0')
+                               for line in stuck.metrics().splitlines()), stuck.log)
+        healthy.resume()
+        self.assertEqual(put.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
         self.assertEqual(healthy.contents(), {'k': 'v'})
 
     def test_a_member_that_is_not_ready_refuses_the_streams_of_other_grpc_clients(self):
         stuck = self.cluster(3, *FAST_ELECTIONS).members[0]
         stuck.launch()
-        self.assertTrue(stuck.says('serving only status and health requests'))
-        head = {':method': 'POST', ':scheme': 'http', ':path': '/etcdserverpb.KV/Put', ':authority': 'a', 'content-type': 'application/grpc'}
-        fields = ''.join(f'\0{chr(len(name))}{name}{chr(len(value))}{value}' for name, value in head.items()).encode()
+        self.assertTrue(stuck.wait_for_log('serving only status and health requests'))
         with socket.create_connection(('127.0.0.1', stuck.port), TIMEOUT_S) as connection, connection.makefile('rb') as response:
-            connection.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + bytes.fromhex(f'000000040000000000 {len(fields):06x}010400000001') + fields)
+            connection.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put'))
             frames = response.read()
         self.assertIn(bytes.fromhex('000004030000000001 00000007'), frames, 'RST_STREAM with REFUSED_STREAM')
         self.assertIn(bytes.fromhex('000008070000000000 00000001 00000000'), frames, 'GOAWAY')
 
-    def test_a_wrong_port_and_a_frozen_member_are_told_apart(self):
+    def test_hints_distinguish_a_wrong_port_from_a_frozen_member(self):
         member, frozen = self.member(), self.member()
-        frozen.process.send_signal(signal.SIGSTOP)
-        causes = {member.peer_url: 'is a peer port', address(frozen): 'does not respond', f'https://{address(frozen)}': 'does not respond'}
+        frozen.pause()
+        causes = {member.peer_url: 'is a peer port', frozen.address: 'does not respond', f'https://{frozen.address}': 'does not respond'}
         for line, cause in zip(last_lines(*(['--endpoints', endpoint, 'get', 'k'] for endpoint in causes)), causes.values()):
             self.assertIn(cause, line)
 
 
-class Comparing(OperatorTest):
+class HashComparisonTest(FastTestCase):
     def test_the_members_of_a_busy_cluster_are_hashed_at_one_revision(self):
         leader = self.cluster(3).start()[0]
         stop = threading.Event()
@@ -168,12 +165,12 @@ class Comparing(OperatorTest):
         writer.start()
         self.addCleanup(lambda: (stop.set(), writer.join()))
         for flags in [()] * 5 + [('--compare',)]:
-            hashes = [row['HashKV'] for row in json.loads(ctl(leader, 'endpoint', 'hashkv', '--cluster', '-wjson', *flags))]
+            hashes = [row['HashKV'] for row in json.loads(leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags))]
             self.assertEqual((len(hashes), len({(each['hash'], each['hash_revision']) for each in hashes})), (3, 1))
 
     def test_compare_fails_unless_the_members_are_equal(self):
         one, other = self.member(), self.member()
-        compare = ['--endpoints', f'{address(one)},{address(other)}', 'endpoint', 'hashkv', '--compare']
+        compare = ['--endpoints', f'{one.address},{other.address}', 'endpoint', 'hashkv', '--compare']
         one.put({'k': 'one'})
         self.assertIn('were not compared', run('mainstayctl', '--command-timeout=2s', *compare).stderr)
         other.put({'k': 'other'})
@@ -182,4 +179,5 @@ class Comparing(OperatorTest):
         self.assertIn('hold different data at revision 2', done.stderr)
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

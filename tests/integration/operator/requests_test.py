@@ -1,17 +1,17 @@
-"""The log alone says who makes a member slow."""
+"""Tests that the server log alone identifies the clients and requests that make a member slow."""
 import json
+import pathlib
 import re
-import subprocess
-import unittest
+import sys
 
-from harness import OperatorTest, address, await_line, certificate, ctl, enable_auth, encode, lines, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until  # noqa: E402
 
 COSTS, STATS, SLOW_APPLY = 'clients that cost most', 'request stats', 'apply request took too long'
 ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'
-EVERYTHING = {'key': encode('\0'), 'range_end': encode('\0')}
 
 
-def ask(connection, path, request):
+def post_on(connection, path, request):
     connection.request('POST', '/v3/' + path, json.dumps(request))
     response = connection.getresponse()
     assert response.status == 200, response.read()
@@ -24,97 +24,98 @@ def seconds(duration):
 
 
 def stats_of(member, method):
-    return await_line(member, STATS, lambda line: line['response type'].endswith('/' + method))
+    return member.wait_for_entry(STATS, lambda line: line['response type'].endswith('/' + method))
 
 
-class Costs(OperatorTest):
-    def test_who_lists_everything(self):
-        """Fifty clients on five hosts send equally many ranges. One of them asks for all keys."""
+class ClientCostTest(FastTestCase):
+    def test_the_client_that_lists_all_keys_ranks_first(self):
+        """Fifty clients on five hosts send the same number of range requests. One of them requests all keys."""
         member = self.member('--client-cost-log-interval=1s')
         member.put({f'/registry/pods/{i}': 'v' * 100000 for i in range(40)} | {'/registry/leases/a': 'v'})
-        clients = [self.connect(member, f'127.0.0.{2 + i % 5}') for i in range(50)]
+        clients = [member.connect(f'127.0.0.{2 + i % 5}') for i in range(50)]
         heavy = clients[17]
 
         def first_of_three():
             for client in clients:
-                ask(client, 'kv/range', EVERYTHING if client is heavy else {'key': encode('/registry/leases/a')})
-            # On a busy machine an interval may pass without a whole list.
-            tops = [line['clients'][0] for line in lines(member, COSTS) if len(line['clients']) == 3]
+                post_on(client, 'kv/range', ALL_KEYS if client is heavy else {'key': encode('/registry/leases/a')})
+            # On a busy machine, an interval may pass without a complete list request.
+            tops = [line['clients'][0] for line in member.log_entries(COSTS) if len(line['clients']) == 3]
             return next((top for top in tops if top['sent-bytes'] > 4000000 and top['requests'] > 0), None)
 
-        top = until(first_of_three, member.log)
+        top = wait_until(first_of_three, member.log)
         self.assertEqual([top[name] for name in ('address', 'several-connections', 'method', 'prefix', 'ranges')],
                          ['%s:%d' % heavy.sock.getsockname(), False, '/etcdserverpb.KV/Range', '', True])
 
-    def test_an_open_watch_counts_under_its_user(self):
+    def test_the_cost_of_an_open_watch_is_attributed_to_its_user(self):
         member = self.member('--client-cost-log-interval=1s')
-        enable_auth(member, 'pw')
-        self.spawn_ctl(member, '--user=root:pw', 'watch', '--prefix', '/jobs/', stdout=subprocess.DEVNULL)
+        member.enable_auth('pw')
+        member.spawn_ctl('--user=root:pw', 'watch', '--prefix', '/jobs/')
 
         def watcher():
-            ctl(member, '--user=root:pw', 'put', '/jobs/a', 'v' * 100000)
-            return next((c for line in lines(member, COSTS) for c in line['clients'] if c['sent-bytes'] > 100000), None)
+            member.ctl('--user=root:pw', 'put', '/jobs/a', 'v' * 100000)
+            return next((c for line in member.log_entries(COSTS) for c in line['clients'] if c['sent-bytes'] > 100000), None)
 
-        found = until(watcher, member.log)
+        found = wait_until(watcher, member.log)
         self.assertEqual((found['method'], found['user'], found['prefix']), ('/etcdserverpb.Watch/Watch', 'root', '/jobs/'))
 
 
-class SlowRequests(OperatorTest):
+class SlowRequestTest(FastTestCase):
     def assert_phases(self, line, *names):
         phases = {name[5:]: seconds(text) for name, text in line.items() if name.startswith('time-')}
         self.assertLessEqual(set(names), set(phases))
         self.assertAlmostEqual(sum(phases.values()), seconds(line['time spent']))
 
-    def test_lines_say_who_asked_for_what_and_where_the_time_went(self):
+    def test_slow_request_lines_show_the_client_the_request_and_the_time_of_each_phase(self):
         leader, member, _ = self.cluster(3, *ALL_ARE_SLOW).start()
         member.put({'/a': 'v' * 900000})
-        put = await_line(member, STATS, lambda line: line['request count'] == 1 and line['code'] == 'OK')
+        put = member.wait_for_entry(STATS, lambda line: line['request count'] == 1 and line['code'] == 'OK')
         self.assertEqual((put['level'], put['request content'], put['request size']), ('warn', 'key:"/a" value_size:900000', 900008))
         self.assert_phases(put, 'queue', 'log-sync', 'apply')
-        applied = await_line(leader, SLOW_APPLY, lambda line: line['remote'] == put['remote'])
+        applied = leader.wait_for_entry(SLOW_APPLY, lambda line: line['remote'] == put['remote'])
         self.assertEqual((applied['request'], applied['revision']), (put['request content'], put['revision']))
         member.contents()
-        read = await_line(member, STATS, lambda line: line['response size'] > 900000)
+        read = member.wait_for_entry(STATS, lambda line: line['response size'] > 900000)
         self.assertEqual((read['request content'], read['response count']), (r'key:"\x00" range_end:"\x00"', 1))
         self.assert_phases(read, 'queue', 'read-index', 'read', 'sending')
-        await_line(member, SLOW_APPLY, lambda line: (line['prefix'], line['remote']) == ('read-only range ', read['remote']))
+        member.wait_for_entry(SLOW_APPLY, lambda line: (line['prefix'], line['remote']) == ('read-only range ', read['remote']))
 
-    def test_a_certificate_names_its_client(self):
+    def test_the_user_is_taken_from_the_client_certificate(self):
         member, = self.cluster(1).members
-        pem, url = certificate(member.cluster.work, 'apiserver'), 'https://' + address(member)
+        pem, url = self_signed_certificate(member.cluster.work, 'apiserver'), 'https://' + member.address
         member.start(*ALL_ARE_SLOW, '--listen-client-urls', url, '--cert-file', pem, '--key-file', pem, '--trusted-ca-file', pem)
-        ctl(member, '--cert', pem, '--key', pem, '--cacert', pem, 'get', 'a')
+        member.ctl('--cert', pem, '--key', pem, '--cacert', pem, 'get', 'a')
         self.assertEqual(stats_of(member, 'Range')['user'], 'apiserver')
 
     def test_debug_logs_each_request_and_no_secret(self):
         member = self.member('--log-level=debug', '--warning-apply-duration=1ns')
         pair = {'key': encode('"\n' + 'k' * 9000), 'value': encode('hunter2')}
-        member.call('kv/txn', {'compare': [{'target': 'VALUE', **pair}], 'failure': [{'request_txn': {'success': [{'request_put': pair}]}}],
-                               'success': [{'request_range': {'key': pair['key']}}]})
+        member.call('kv/txn', {'compare': [{'target': 'VALUE', **pair}], 'success': [{'request_range': {'key': pair['key']}}],
+                               'failure': [{'request_txn': {'success': [{'request_put': pair}]}}]})
         member.call('kv/txn', {'compare': [{'target': 'VALUE', **pair}] * 100})
-        enable_auth(member, 'hunter2')
+        member.enable_auth('hunter2')
         token = member.call('auth/authenticate', {'name': 'root', 'password': 'hunter2'})['token']
-        ctl(member, '--auth-jwt-token', token, 'put', 'a', 'hunter2')
+        member.ctl('--auth-jwt-token', token, 'put', 'a', 'hunter2')
         put = stats_of(member, 'Put')
         self.assertEqual((put['level'], put['user']), ('debug', 'root'))
         self.assertIn(r'compare:<target:VALUE key:"\"\nkkk', stats_of(member, 'Txn')['request content'])
         member.stop()
-        self.assertLess(max(len(line['request content']) for line in lines(member, STATS)), 1500)
+        self.assertLess(max(len(line['request content']) for line in member.log_entries(STATS)), 1500)
         for secret in 'hunter2', encode('hunter2'), token.split('.')[0], '$2', encode('$2a'):
             self.assertNotIn(secret, member.log())
 
     def test_many_slow_requests_are_counted_not_logged(self):
         member = self.member('--warning-unary-request-duration=1ns', '--warning-apply-duration=1h')
-        client = self.connect(member)
+        client = member.connect()
         for _ in range(500):
-            ask(client, 'kv/range', EVERYTHING)
+            post_on(client, 'kv/range', ALL_KEYS)
         client.request('GET', '/metrics')
         counts = dict(re.findall(r'^mainstay_slow_(\w+)_total (\d+)', client.getresponse().read().decode(), re.M))
         member.stop()
-        logged = len(lines(member, STATS))
+        logged = len(member.log_entries(STATS))
         self.assertEqual(counts, {'requests': '500', 'request_lines_suppressed': str(500 - logged)})
         self.assertLess(logged, 250)
-        self.assertEqual(lines(member, SLOW_APPLY), [])
+        self.assertEqual(member.log_entries(SLOW_APPLY), [])
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

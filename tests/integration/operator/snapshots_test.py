@@ -1,47 +1,53 @@
-"""The commands that read a snapshot, given a compressed file or the data directory of a dead member."""
+"""Tests the commands that read a snapshot when they are given a compressed file or the data directory of a dead
+member.
+"""
 import gzip
 import io
 import json
 import pathlib
 import shutil
 import struct
-import unittest
+import sys
 import unittest.mock
 import zipfile
 
-from harness import OperatorTest, ctl, run
-from member_state import describe, files
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import FastTestCase, check_output, main, run  # noqa: E402
+from harness.member_state import describe, files  # noqa: E402
 
 
-class SnapshotTest(OperatorTest):
+def utl(*arguments):
+    return check_output('mainstayutl', *arguments)
+
+
+class SnapshotTest(FastTestCase):
     def restored(self, source, *flags):
         member, = self.cluster(1).members
-        member.cluster.run('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
+        check_output('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
         member.start()
         return member
 
-    def refusal(self, source, *flags):
+    def restore_error(self, source, *flags):
         target = self.cluster(1).work / 'never'
         done = run('mainstayutl', 'snapshot', 'restore', source, '--data-dir', target, *flags)
         self.assertEqual((done.returncode, target.exists()), (1, False), done.stderr)
         return done.stderr.splitlines()[-1]
 
 
-class DeadMembers(SnapshotTest):
-    def test_every_acknowledged_write_is_restored_and_the_directory_stays_as_it_is(self):
+class DeadMemberTest(SnapshotTest):
+    def test_every_acknowledged_write_is_restored_and_the_directory_is_not_modified(self):
         dead = self.member()
         written = dead.put({'flushed': '1'})
         dead.stop()
         dead.start()
         written |= dead.put({f'only in the WAL {i}': '2' for i in range(5)})
-        self.assertIn('stop the member', self.refusal(dead.dir))
+        self.assertIn('stop the member', self.restore_error(dead.dir))
         dead.kill()
         for path in dead.dir.rglob('*'):
             path.chmod(0o500)
         before = files(dead.dir)
         for source in ((dead.dir / 'member/snap/db', '--skip-hash-check'), (dead.dir,), (f'{dead.dir}/member/',)):
             self.assertEqual(self.restored(*source).contents(), written)
-        utl = lambda *arguments: dead.cluster.run('mainstayutl', *arguments)
         self.assertEqual(json.loads(utl('snapshot', 'status', dead.dir / 'member/snap/db', '-wjson'))['revision'], 7)
         self.assertEqual(json.loads(utl('hashkv', dead.dir, '-wjson'))['hashRevision'], 7)
         self.assertEqual(utl('snapshot', 'get', dead.dir, 'only in the WAL 4', '--print-value-only'), '2\n')
@@ -57,19 +63,19 @@ class DeadMembers(SnapshotTest):
         follower.kill()
         self.assertEqual(self.restored(follower.dir).contents(), written)
 
-    def test_a_wal_that_is_elsewhere_or_damaged_is_not_skipped(self):
+    def test_a_missing_or_damaged_wal_fails_the_restore(self):
         dead, = self.cluster(1).members
         dead.wal = dead.cluster.work / 'wal'
         dead.start('--wal-dir', dead.wal)
         written = dead.put({'k': 'only in the WAL', 'later': 'v'})
         dead.kill()
-        self.assertIn('--source-wal-dir', self.refusal(dead.dir))
+        self.assertIn('--source-wal-dir', self.restore_error(dead.dir))
         self.assertEqual(self.restored(dead.dir, '--source-wal-dir', dead.wal).contents(), written)
-        for segment in dead.segments():
+        for segment in dead.wal_segments():
             segment.write_bytes(segment.read_bytes().replace(b'only in the WAL', b'only in the wal'))
-        self.assertIn('log repair', self.refusal(dead.dir, '--source-wal-dir', dead.wal))
+        self.assertIn('log repair', self.restore_error(dead.dir, '--source-wal-dir', dead.wal))
 
-    def test_the_wal_of_an_etcd_is_replayed_too(self):
+    def test_the_wal_of_an_etcd_directory_is_replayed(self):
         for version, inside in (('3.5', 'member/snap/db'), ('3.6', ''), ('3.7', 'member/snap/db')):
             work = self.cluster(1).work
             shutil.unpack_archive(pathlib.Path(__file__).parents[1] / f'disk/etcd-{version}.tar.gz', work)
@@ -83,7 +89,7 @@ class DeadMembers(SnapshotTest):
 
 
 class Pipe(io.BytesIO):
-    """It cannot seek, so a zip file gets its sizes after the data, as Go writes them."""
+    """An output that cannot seek. It makes zipfile write the sizes after the data, as Go does."""
 
     def seek(self, *_):
         raise OSError
@@ -96,12 +102,12 @@ def zipped(contents, method=zipfile.ZIP_DEFLATED):
     return out.getvalue()
 
 
-class CompressedFiles(SnapshotTest):
+class CompressedFileTest(SnapshotTest):
     def setUp(self):
         self.source = self.member()
         self.written = self.source.put({f'key{i}': str(i) * 700000 for i in range(3)})
         self.plain = self.source.cluster.work / 'plain'
-        ctl(self.source, 'snapshot', 'save', self.plain)
+        self.source.ctl('snapshot', 'save', self.plain)
         self.data = self.plain.read_bytes()
 
     def file(self, data):
@@ -113,7 +119,7 @@ class CompressedFiles(SnapshotTest):
         def outputs(path):
             commands = (['snapshot', 'status', path], ['hashkv', path], ['snapshot', 'ls', path], ['snapshot', 'get', path, 'key1'],
                         ['snapshot', 'diff', self.plain, path])
-            return [self.source.cluster.run('mainstayutl', *command) for command in commands]
+            return [check_output('mainstayutl', *command) for command in commands]
         expected = outputs(self.plain)
         with unittest.mock.patch('zipfile.ZIP64_LIMIT', 10):
             zip64 = zipped({'notes': 'other files are ignored', 'snapshot': self.data})
@@ -123,7 +129,7 @@ class CompressedFiles(SnapshotTest):
                        gzip.compress(self.data[:5000]) + gzip.compress(self.data[5000:])):
             self.assertEqual(outputs(self.file(packed)), expected)
 
-    def test_bad_archives_are_refused(self):
+    def test_bad_archives_are_rejected(self):
         stored = zipped({'snapshot': self.data}, zipfile.ZIP_STORED)
         huge = self.data[:56] + struct.pack('<Q', 1 << 40) + self.data[64:]
         huge = huge[:24] + struct.pack('<I', 1 << 31) + huge[28:]
@@ -132,7 +138,8 @@ class CompressedFiles(SnapshotTest):
                               (zipped({'a': self.data, 'b': self.data}), 'several snapshots'),
                               (zipped({'a': self.data}, zipfile.ZIP_BZIP2), 'other than deflate'), (gzip.compress(huge), '--scratch-dir'),
                               (gzip.compress(self.data) + gzip.compress(bytes(1 << 20)) * 1000, 'holds far more')):
-            self.assertIn(error, self.refusal(self.file(packed), '--skip-hash-check'))
+            self.assertIn(error, self.restore_error(self.file(packed), '--skip-hash-check'))
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

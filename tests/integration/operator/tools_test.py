@@ -1,4 +1,4 @@
-"""What operators and their tools meet: help, log texts, profiles, make-mirror, and the tool that damages a store."""
+"""Tests the interfaces that operators use: help, log messages, profiles and make-mirror. Also tests damage_store."""
 import concurrent.futures
 import gzip
 import os
@@ -6,26 +6,26 @@ import pathlib
 import pty
 import re
 import select
-import subprocess
-import unittest
+import sys
 import unittest.mock
 
-from harness import TIMEOUT_S, OperatorTest, address, await_line, certificate, ctl, enable_auth, encode, lines, run, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until  # noqa: E402
 
 
-def put_together(member, keys, value='v'):
+def put_in_one_txn(member, keys, value='v'):
     member.call('kv/txn', {'success': [{'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys]})
 
 
-class Texts(OperatorTest):
-    def test_help_has_defaults_and_the_start_line_has_every_flag(self):
+class MessageTest(FastTestCase):
+    def test_help_shows_defaults_and_the_startup_line_shows_every_flag(self):
         defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help').stdout, re.M))
         self.assertEqual([defaults[name] for name in ('snapshot-count', 'pre-vote', 'warning-apply-duration', 'listen-peer-urls')],
                          ['10000', 'true', '100ms', 'http://localhost:2380'])
         with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'):
             member = self.member('--snapshot-catchup-entries=1000', '--discovery-user=me:hunter2', '--v2-deprecation=gone',
                                  '--max-snapshots=9', '--bootstrap-defrag-threshold-megabytes=1000')
-        start, = lines(member, 'starting an etcd server')
+        start, = member.log_entries('starting an etcd server')
         self.assertLessEqual(set(defaults), set(start))
         self.assertEqual(start['listen-peer-urls'], [member.peer_url])
         self.assertEqual(start['quota-backend-bytes'], 2 << 30)
@@ -39,9 +39,9 @@ class Texts(OperatorTest):
         flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help').stdout, re.M))
         self.assertIn('backend-batch-limit', flags)
         member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
-        self.assertEqual({line['flag'] for line in lines(member, 'this flag has no effect in Mainstay')}, set(flags))
+        self.assertEqual({line['flag'] for line in member.log_entries('this flag has no effect in Mainstay')}, set(flags))
 
-    def test_a_quota_beyond_8_gb_brings_no_warning(self):
+    def test_a_quota_above_8_gb_causes_no_warning(self):
         member = self.member(f'--quota-backend-bytes={100 << 30}')
         member.put({'key': 'value'})
         self.assertEqual(int(member.call('maintenance/status', {})['dbSizeQuota']), 100 << 30)
@@ -52,96 +52,103 @@ class Texts(OperatorTest):
         for i in range(10):
             member.put({'key': str(i)})
         member.call('kv/compaction', {'revision': 5})
-        until(lambda: b'db_compaction_keys_total 3' in self.get(member, '/metrics')[1], member.log)
+        wait_until(lambda: 'db_compaction_keys_total 3' in member.metrics(), member.log)
         member.stop()
         self.assertNotIn('finished scheduled compaction', member.log())
         member.start()
-        self.assertEqual(await_line(member, 'finished scheduled compaction')['compact-revision'], 5)
+        self.assertEqual(member.wait_for_entry('finished scheduled compaction')['compact-revision'], 5)
 
-    def test_a_restore_names_its_members(self):
+    def test_a_restore_logs_the_members_that_it_adds(self):
         member = self.member()
         work = member.cluster.work
-        ctl(member, 'snapshot', 'save', work / 'db')
+        member.ctl('snapshot', 'save', work / 'db')
         self.assertRegex(run('mainstayutl', 'snapshot', 'restore', work / 'db', '--data-dir', work / 'new').stderr,
                          'added member.*"added-peer-id":"8e9e05c52164694d"')
 
-    def test_a_member_learns_that_its_name_is_not_allowed(self):
+    def test_a_member_logs_that_a_peer_rejects_its_certificate_name(self):
         cluster = self.cluster(2)
-        files = [certificate(cluster.work, member.name) for member in cluster.members]
+        files = [self_signed_certificate(cluster.work, member.name) for member in cluster.members]
         trusted = cluster.work / 'ca.pem'
         trusted.write_text(''.join(file.read_text().partition('-----END PRIVATE KEY-----\n')[2] for file in files))
         for member in cluster.members:
             member.peer_url = member.peer_url.replace('http', 'https')
         for member, file in zip(cluster.members, files):
-            member.launch('--peer-cert-file', file, '--peer-key-file', file, '--peer-trusted-ca-file', trusted, '--peer-cert-allowed-cn=m1')
-        self.assertTrue(cluster.members[1].says('remote error: tls: bad certificate'), cluster.members[1].log())
+            member.launch('--peer-cert-file', file, '--peer-key-file', file, '--peer-trusted-ca-file', trusted,
+                          '--peer-cert-allowed-cn=m1')
+        self.assertTrue(cluster.members[1].wait_for_log('remote error: tls: bad certificate'), cluster.members[1].log())
 
 
-class Profiles(OperatorTest):
+class ProfileTest(FastTestCase):
     def profile_under_load(self, member, name):
+        def fetch():
+            connection = member.connect()
+            connection.request('GET', '/debug/pprof/' + name)
+            response = connection.getresponse()
+            body = response.read()
+            connection.close()
+            return gzip.decompress(body) if response.status == 200 else body
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            answer = pool.submit(self.get, member, '/debug/pprof/' + name)
-            while not answer.done():
-                self.get(member, '/metrics')
-        status, body = answer.result()
-        return gzip.decompress(body) if status == 200 else body
+            profile = pool.submit(fetch)
+            while not profile.done():
+                member.metrics()
+        return profile.result()
 
-    def test_they_are_off_by_default(self):
-        self.assertEqual(self.get(self.member(), '/debug/pprof/heap')[0], 404)
+    def test_profiles_are_disabled_by_default(self):
+        self.assertEqual(self.member().get('/debug/pprof/heap')[0], 404)
 
-    def test_cpu_profiles_name_functions_and_come_one_at_a_time(self):
+    def test_cpu_profiles_contain_function_names_and_run_one_at_a_time(self):
         member = self.member('--enable-pprof')
-        self.assertEqual(self.get(member, '/debug/pprof/profile?seconds=9999999999999')[0], 400)
-        rivals = [self.connect(member) for _ in range(2)]
+        self.assertEqual(member.get('/debug/pprof/profile?seconds=9999999999999')[0], 400)
+        rivals = [member.connect() for _ in range(2)]
         for rival in rivals:
             rival.request('GET', '/debug/pprof/profile?seconds=3000')
         (refused,), _, _ = select.select([rival.sock for rival in rivals], [], [], TIMEOUT_S)
         self.assertIn(b' 500 ', refused.recv(100))
         for rival in rivals:
             rival.close()
-        until(lambda: b'RenderText' in self.profile_under_load(member, 'profile?seconds=1'), member.log)
+        wait_until(lambda: b'RenderText' in self.profile_under_load(member, 'profile?seconds=1'), member.log)
 
-    def test_the_heap_profile_names_who_allocated(self):
+    def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
         if 'jemalloc' not in pathlib.Path(f'/proc/{member.process.pid}/maps').read_text():
             self.skipTest('this build does not load jemalloc')
-        until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
+        wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
 
 
-class CommandLine(OperatorTest):
-    def test_make_mirror_copies_all_pages_and_follows(self):
+class CommandLineTest(FastTestCase):
+    def test_make_mirror_copies_all_pages_and_then_follows_changes(self):
         source, copy = self.member(), self.member('--max-txn-ops=2')
         for page in range(9):
-            put_together(source, [f'o_{page}_{i}' for i in range(112)])
+            put_in_one_txn(source, [f'o_{page}_{i}' for i in range(112)])
         source.put({'other': 'v'})
-        self.spawn_ctl(source, 'make-mirror', '--prefix=o_', '--dest-prefix=d_', '--max-txn-ops=2', address(copy))
-        until(lambda: copy.call('kv/range', {'key': encode('d_8_99')}).get('kvs'), copy.log)
-        put_together(source, ['o_a', 'o_b', 'o_c'])
+        source.spawn_ctl('make-mirror', '--prefix=o_', '--dest-prefix=d_', '--max-txn-ops=2', copy.address)
+        wait_until(lambda: copy.call('kv/range', {'key': encode('d_8_99')}).get('kvs'), copy.log)
+        put_in_one_txn(source, ['o_a', 'o_b', 'o_c'])
         source.call('kv/deleterange', {'key': encode('o_0_0')})
         source.put({'o_a': 'new'})
         expected = {'d' + key[1:]: value for key, value in source.contents().items() if key != 'other'}
-        until(lambda: copy.contents() == expected, copy.log)
+        wait_until(lambda: copy.contents() == expected, copy.log)
 
     def test_make_mirror_from_a_revision_with_a_login(self):
         source, copy = self.member(), self.member()
         source.put({'o_2': 'v', 'o_3': 'v', 'o_4': 'v'})
         source.call('kv/compaction', {'revision': 3})
-        enable_auth(copy, 'pw')
-        failed = run('mainstayctl', '--endpoints', address(source), 'make-mirror', '--rev=2', address(copy))
+        copy.enable_auth('pw')
+        failed = run('mainstayctl', '--endpoints', source.address, 'make-mirror', '--rev=2', copy.address)
         self.assertEqual((failed.returncode, failed.stderr), (1, 'Error: etcdserver: mvcc: required revision has been compacted\n'))
-        self.spawn_ctl(source, 'make-mirror', '--prefix=o_', '--no-dest-prefix', '--rev=4', '--dest-user=root:pw', address(copy))
-        self.assertEqual(until(lambda: ctl(copy, '--user=root:pw', 'get', '', '--prefix'), copy.log), '4\nv\n')
+        source.spawn_ctl('make-mirror', '--prefix=o_', '--no-dest-prefix', '--rev=4', '--dest-user=root:pw', copy.address)
+        self.assertEqual(wait_until(lambda: copy.ctl('--user=root:pw', 'get', '', '--prefix'), copy.log), '4\nv\n')
 
     def test_check_perf_draws_a_bar_on_a_terminal(self):
         screen, terminal = pty.openpty()
-        self.spawn_ctl(self.member(), 'check', 'perf', stderr=terminal, stdout=subprocess.DEVNULL)
+        self.member().spawn_ctl('check', 'perf', stderr=terminal)
         os.close(terminal)
         with open(screen, 'rb', buffering=0) as drawn:
-            until(lambda: re.search(rb'\r\d+ / 60 \[[= ]{40}\] \d+%', drawn.read(4096)), lambda: 'no bar')
+            wait_until(lambda: re.search(rb'\r\d+ / 60 \[[= ]{40}\] \d+%', drawn.read(4096)), lambda: 'no bar')
 
 
-class DamageTool(OperatorTest):
-    def test_it_changes_what_was_chosen(self):
+class DamageToolTest(FastTestCase):
+    def test_damage_store_changes_only_the_selected_data(self):
         member = self.member()
         member.put({'a': '1', 'b': '1', 'c': '1'})
         healthy = member.call('maintenance/hashkv', {})['hash']
@@ -153,8 +160,8 @@ class DamageTool(OperatorTest):
         self.assertEqual(member.contents(), {'a': '2', 'b': '1', 'c': '2'})
         self.assertNotEqual(member.call('maintenance/hashkv', {})['hash'], healthy)
         member.stop()
-        member.cluster.run('damage_store', member.dir, 'page', '0')
-        self.assertIn('no other member has the data', member.refusal())
+        check_output('damage_store', member.dir, 'page', '0')
+        self.assertIn('no other member has the data', member.startup_error())
 
     def test_the_initial_check_finds_a_changed_value(self):
         member = self.cluster(3).start()[2]
@@ -162,9 +169,10 @@ class DamageTool(OperatorTest):
         for other in member.cluster.members:
             self.assertEqual(other.contents(), {'a': '1'})
         member.stop()
-        member.cluster.run('damage_store', member.dir, 'key', 'a')
+        check_output('damage_store', member.dir, 'key', 'a')
         member.launch('--feature-gates=InitialCorruptCheck=true')
-        await_line(member, 'found different hash values from remote peer')
+        member.wait_for_entry('found different hash values from remote peer')
 
 
-unittest.main()
+if __name__ == '__main__':
+    main()

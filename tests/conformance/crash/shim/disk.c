@@ -1,6 +1,6 @@
-// Preloaded into a member, so that its disk can be slow or full while it runs. DISK_FAULTS names a file of two 32-bit
-// numbers that the test writes: milliseconds that each sync takes longer, and whether the disk is full. What has its
-// blocks already can still be written on a full disk; nothing grows.
+// This library is preloaded into a member to make its disk slow or full at run time. DISK_FAULTS names a file that
+// the test writes. The file holds two 32-bit numbers: the extra milliseconds for each sync, and whether the disk is
+// full. On a full disk, existing blocks can be overwritten but no file can grow.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -52,7 +52,7 @@ int fsync(int fd) {
 }
 
 ssize_t write(int fd, const void *bytes, size_t n) {
-  // 1 and 2 are the log, which stands elsewhere.
+  // Descriptors 1 and 2 are the server log, which is exempt.
   if (now->full && fd > 2 && grows(fd, lseek(fd, 0, SEEK_CUR) + (off_t)n)) {
     errno = ENOSPC;
     return -1;

@@ -1,5 +1,6 @@
-// Goal: what Mainstay's tests claim about Go's protobuf is true.
-// Method: reads tests/property/wire/differences.txt, or the file that WIRE_DUMP names, with etcd's own messages. Needs no server.
+// Package wire verifies the claims that Mainstay's tests make about Go's protobuf parser. It parses each input in
+// tests/property/wire/differences.txt, or in the file that WIRE_DUMP names, with etcd's own message types. It needs
+// no server.
 package wire
 
 import (
@@ -36,7 +37,7 @@ func parse(name, column string) (proto.Message, error) {
 	return message, proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(input, message)
 }
 
-func TestM46GoReadsWhatTheTableSays(t *testing.T) {
+func TestGoParsesEachInputAsTheTableSays(t *testing.T) {
 	rows := 0
 	for line := range strings.Lines(string(must(os.ReadFile(cmp.Or(os.Getenv("WIRE_DUMP"), "../../../property/wire/differences.txt"))))) {
 		columns := strings.Fields(line)

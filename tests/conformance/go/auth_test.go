@@ -42,15 +42,15 @@ const (
 	oldRevision  = "etcdserver: revision of auth store is old"
 )
 
-// A member's services, and the two users that most of these tests have: root, and u with role r.
+// authServer holds a member's clients, and the tokens of the two users that most tests need: root, and u with role r.
 type authServer struct {
 	*member
 	kv    pb.KVClient
 	auth  pb.AuthClient
 	conn  *grpc.ClientConn
-	root  string // tokens
+	root  string // root and user are tokens.
 	user  string
-	perms []*authpb.Permission // of r
+	perms []*authpb.Permission // The permissions of role r.
 }
 
 func must(t *testing.T, err error) {
@@ -79,15 +79,15 @@ func readwrite(key, end string) *authpb.Permission {
 	return &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte(key), RangeEnd: []byte(end)}
 }
 
-func overMember(m *member) *authServer {
+func newAuthServer(m *member) *authServer {
 	conn := m.rawConn()
 	return &authServer{member: m, conn: conn, kv: pb.NewKVClient(conn), auth: pb.NewAuthClient(conn)}
 }
 
-// A member on which authentication is on, and u may do what `perms` say.
+// startAuthServer starts a member with authentication enabled. User u has the permissions `perms`.
 func startAuthServer(t *testing.T, perms []*authpb.Permission, flags ...string) *authServer {
 	t.Helper()
-	s := overMember(startMember(t, append([]string{"--bcrypt-cost", "4"}, flags...)...))
+	s := newAuthServer(startMember(t, append([]string{"--bcrypt-cost", "4"}, flags...)...))
 	s.setUp(perms)
 	return s
 }
@@ -121,9 +121,9 @@ func textOf(err error) string {
 	return status.Convert(err).Message()
 }
 
-// Who manages users and roles is told what is wrong in etcd's words, and the revision counts what has changed.
+// User and role management returns etcd's error texts, and the auth revision increases only with actual changes.
 func TestAuthManagement(t *testing.T) {
-	s := overMember(startMember(t, "--bcrypt-cost", "4"))
+	s := newAuthServer(startMember(t, "--bcrypt-cost", "4"))
 	a, c := s.auth, ctx(t)
 	revision := uint64(1)
 	token := ""
@@ -251,8 +251,8 @@ func TestAuthManagement(t *testing.T) {
 	done("disable again", err, 0)
 }
 
-// Exactly one key may be read: whatever reaches further is refused; so is what goes beyond an interval.
-func TestC32_PermissionForOneKeyIsNotForAllBehindIt(t *testing.T) {
+// A permission for one key or one range does not cover requests that reach beyond it.
+func TestPermissionsDoNotCoverLargerRanges(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("k", ""), readwrite("x", "y")})
 	for _, c := range []struct {
 		key, end string
@@ -287,8 +287,8 @@ func TestC32_PermissionForOneKeyIsNotForAllBehindIt(t *testing.T) {
 	}
 }
 
-// A transaction is refused for a foreign key in it, however deep and in whichever branch.
-func TestC33_NestedTransactionsAreChecked(t *testing.T) {
+// A txn is denied if it touches a forbidden key, at any depth and in either branch.
+func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	put := func(key string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
@@ -302,7 +302,7 @@ func TestC33_NestedTransactionsAreChecked(t *testing.T) {
 		"compare": {Compare: []*pb.Compare{{Key: []byte("foreign")}}},
 		"lease":   nil,
 	}
-	// A lease that hangs on a foreign key cannot be joined.
+	// A user cannot attach a key to a lease that also holds a forbidden key.
 	lease, err := pb.NewLeaseClient(s.conn).LeaseGrant(as(t, s.root), &pb.LeaseGrantRequest{TTL: 60})
 	must(t, err)
 	_, err = s.kv.Put(as(t, s.root), &pb.PutRequest{Key: []byte("foreign"), Lease: lease.ID})
@@ -322,7 +322,7 @@ func TestC33_NestedTransactionsAreChecked(t *testing.T) {
 						request = &pb.TxnRequest{Failure: op}
 					}
 				}
-				// With a write of the user's own it goes through the log, without it may not.
+				// A txn with a write goes through the Raft log, while a read-only txn may not. Test both paths.
 				for _, writes := range []bool{false, true} {
 					whole := &pb.TxnRequest{Compare: request.Compare, Success: request.Success, Failure: request.Failure}
 					if writes && name != "lease" {
@@ -343,8 +343,8 @@ func TestC33_NestedTransactionsAreChecked(t *testing.T) {
 	must(t, err)
 }
 
-// Every call, by nobody, by a user who may use key "own" only, and by root.
-func TestC33_WhoMayCallWhat(t *testing.T) {
+// Calls every method anonymously, as a user who may only use the key "own", and as root.
+func TestEveryMethodChecksAuthorization(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	kv, lease, cluster := s.kv, pb.NewLeaseClient(s.conn), pb.NewClusterClient(s.conn)
 	maintenance, watch := pb.NewMaintenanceClient(s.conn), pb.NewWatchClient(s.conn)
@@ -501,7 +501,7 @@ func TestC33_WhoMayCallWhat(t *testing.T) {
 		for _, who := range []struct{ name, token, expected string }{
 			{"nobody", "", c.nobody}, {"u", s.user, c.user}, {"root", s.root, c.root}} {
 			got := textOf(c.call(as(t, who.token)))
-			if who.expected == "?" { // allowed, whatever comes of it
+			if who.expected == "?" { // The call must be authorized, but may fail for another reason.
 				if got == userEmpty || got == denied {
 					t.Errorf("%s by %s: %q", c.name, who.name, got)
 				}
@@ -509,7 +509,7 @@ func TestC33_WhoMayCallWhat(t *testing.T) {
 				t.Errorf("%s by %s: got %q, want %q", c.name, who.name, got, who.expected)
 			}
 		}
-		// A wrong token is refused before all else.
+		// An invalid token is rejected before any other check.
 		if c.name != "Watch" {
 			if got := textOf(c.call(as(t, "abcdefghijklmnop.1"))); got != invalidToken {
 				t.Errorf("%s with a wrong token: %q", c.name, got)
@@ -530,8 +530,9 @@ func keepAlive(c context.Context, leases pb.LeaseClient, id int64) error {
 	return err
 }
 
-// The gateway takes tokens with and without "Bearer", answers a wrong one with 401 and JSON, and keeps the connection.
-func TestC37_TokensOnTheGateway(t *testing.T) {
+// The gateway accepts tokens with and without "Bearer". It rejects an invalid token with 401 and keeps the
+// connection.
+func TestTokensOnTheGateway(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	transport := &http.Transport{MaxConnsPerHost: 1}
 	defer transport.CloseIdleConnections()
@@ -545,7 +546,7 @@ func TestC37_TokensOnTheGateway(t *testing.T) {
 		{"", 400, 3, userEmpty}, {"none", 401, 16, invalidToken}, {"Bearer abcdefghijklmnop.3", 401, 16, invalidToken},
 		{s.user, 200, 0, ""}, {"Bearer " + s.user, 200, 0, ""},
 	} {
-		r, err := http.NewRequest("POST", "http://"+s.client+"/v3/kv/range", strings.NewReader(`{"key":"`+key+`"}`))
+		r, err := http.NewRequest("POST", "http://"+s.ClientAddr()+"/v3/kv/range", strings.NewReader(`{"key":"`+key+`"}`))
 		must(t, err)
 		if c.header != "" {
 			r.Header.Set("Authorization", c.header)
@@ -556,18 +557,18 @@ func TestC37_TokensOnTheGateway(t *testing.T) {
 		must(t, err)
 		text, _ := io.ReadAll(got.Body)
 		got.Body.Close()
-		var answer map[string]any
-		if err := json.Unmarshal(text, &answer); err != nil {
+		var response map[string]any
+		if err := json.Unmarshal(text, &response); err != nil {
 			t.Fatalf("%q: %s", c.header, text)
 		}
 		want(t, fmt.Sprintf("status with %q", c.header), got.StatusCode, c.status)
 		if c.status != 200 {
-			want(t, "code", answer["code"].(float64), c.code)
-			want(t, "message", answer["message"].(string), c.message)
+			want(t, "code", response["code"].(float64), c.code)
+			want(t, "message", response["message"].(string), c.message)
 		}
 		want(t, "the connection stays", reused, i > 0)
 	}
-	login, err := http.Post("http://"+s.client+"/v3/auth/authenticate", "application/json",
+	login, err := http.Post("http://"+s.ClientAddr()+"/v3/auth/authenticate", "application/json",
 		strings.NewReader(`{"name":"u","password":"u-pw"}`))
 	must(t, err)
 	text, _ := io.ReadAll(login.Body)
@@ -577,8 +578,9 @@ func TestC37_TokensOnTheGateway(t *testing.T) {
 	}
 }
 
-// Simple tokens end with their time, a new password, their user and authentication itself; a restart keeps users.
-func TestSimpleTokensEnd(t *testing.T) {
+// A simple token becomes invalid after its TTL, a password change, a restart, the deletion of its user, and when
+// authentication is disabled. Users survive the restart.
+func TestSimpleTokensAreInvalidated(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")}, "--auth-token-ttl", "2")
 	read := func(token string) string {
 		t.Helper()
@@ -589,7 +591,7 @@ func TestSimpleTokensEnd(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password")
 	_, err = s.auth.Authenticate(ctx(t), &pb.AuthenticateRequest{Name: "x", Password: "wrong"})
 	wantStatus(t, err, codes.InvalidArgument, "etcdserver: authentication failed, invalid user ID or password")
-	for i := 0; i < 4; i++ { // each use gives it its time again
+	for i := 0; i < 4; i++ { // Each use resets the TTL of the token.
 		time.Sleep(700 * time.Millisecond)
 		want(t, "read", read(s.user), "")
 	}
@@ -606,7 +608,7 @@ func TestSimpleTokensEnd(t *testing.T) {
 	want(t, "read with the new one", read(s.user), "")
 
 	s.restart()
-	s.authServerAgain()
+	s.reconnect()
 	want(t, "anonymous after a restart", read(""), userEmpty)
 	want(t, "tokens after a restart", read(s.user), invalidToken)
 	s.root, s.user = s.login("root", "root-pw"), s.login("u", "new")
@@ -622,12 +624,12 @@ func TestSimpleTokensEnd(t *testing.T) {
 	want(t, "tokens of before", read(s.root), invalidToken)
 }
 
-func (s *authServer) authServerAgain() {
-	again := overMember(s.member)
+func (s *authServer) reconnect() {
+	again := newAuthServer(s.member)
 	s.kv, s.auth, s.conn = again.kv, again.auth, again.conn
 }
 
-// A user without a password logs in by certificate only.
+// A user without a password cannot log in with one.
 func TestUsersWithoutAPassword(t *testing.T) {
 	s := startAuthServer(t, nil)
 	_, err := s.auth.UserAdd(as(t, s.root), &pb.AuthUserAddRequest{Name: "c", Options: &authpb.UserAddOptions{NoPassword: true}})
@@ -636,7 +638,7 @@ func TestUsersWithoutAPassword(t *testing.T) {
 	wantStatus(t, err, codes.Unknown, "auth: authentication failed, password was given for no password user")
 }
 
-// JSON web tokens need no memory; any change of users and roles makes them old.
+// JSON web tokens survive a restart. Any change to users or roles makes them stale.
 func TestJwt(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "key")
 	must(t, os.WriteFile(key, []byte("a secret of some length"), 0o600))
@@ -650,7 +652,7 @@ func TestJwt(t *testing.T) {
 	}
 	want(t, "read", read(), "")
 	s.restart()
-	s.authServerAgain()
+	s.reconnect()
 	want(t, "read after a restart", read(), "")
 	_, err := s.auth.RoleAdd(as(t, s.root), &pb.AuthRoleAddRequest{Name: "another"})
 	must(t, err)
@@ -661,7 +663,7 @@ func TestJwt(t *testing.T) {
 	want(t, "read with a new token", read(), "")
 }
 
-// Events of keys that a user may see reach the user's watch, also after the token has ended: etcd asks at creation only.
+// A watch keeps delivering events after its token becomes invalid, because etcd checks permissions only at creation.
 func TestWatchOutlivesItsToken(t *testing.T) {
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
 	w, err := pb.NewWatchClient(s.conn).Watch(as(t, s.user))
@@ -679,7 +681,7 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 	want(t, "event", r.Events[0].Type, mvccpb.PUT)
 }
 
-// An authority and certificates of it, as files of a test.
+// authority is a CA that writes certificates into a temporary directory.
 type authority struct {
 	t    *testing.T
 	dir  string
@@ -693,7 +695,7 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// Writes <name>.crt and <name>.key; the common name is `name`.
+// sign writes <name>.crt and <name>.key, with `name` as the common name.
 func (a *authority) sign(name string, usage []x509.ExtKeyUsage) (*x509.Certificate, *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -727,23 +729,24 @@ func (a *authority) client(name string) []tls.Certificate {
 	return []tls.Certificate{pair}
 }
 
-// With --client-cert-auth the common name is the user, unless there is a token; the gateway wants tokens only.
+// With --client-cert-auth, the certificate's common name is the user unless the request has a token. The gateway
+// accepts only tokens.
 func TestCertificateNamesAreUsers(t *testing.T) {
 	a := newAuthority(t)
 	a.sign("server", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth})
 	m := newMember(t, "--bcrypt-cost", "4", "--peer-auto-tls", "--cert-file", a.path("server.crt"), "--key-file", a.path("server.key"),
 		"--trusted-ca-file", a.path("ca.crt"), "--client-cert-auth")
-	m.scheme = "https"
-	m.own = a.client("")
+	m.Scheme = "https"
+	m.Certificates = a.client("")
 	m.start()
 	dial := func(own []tls.Certificate) *authServer {
-		conn, err := grpc.NewClient(m.client, grpc.WithTransportCredentials(credentials.NewTLS(
+		conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(credentials.NewTLS(
 			&tls.Config{InsecureSkipVerify: true, Certificates: own})))
 		must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		return &authServer{member: m, conn: conn, kv: pb.NewKVClient(conn), auth: pb.NewAuthClient(conn)}
 	}
-	s := dial(m.own)
+	s := dial(m.Certificates)
 	s.setUp([]*authpb.Permission{readwrite("own", "")})
 	range_ := func(s *authServer, token, key string) string {
 		_, err := s.kv.Range(as(t, token), &pb.RangeRequest{Key: []byte(key)})
@@ -764,10 +767,10 @@ func TestCertificateNamesAreUsers(t *testing.T) {
 	_, err = root.auth.UserAdd(ctx(t), &pb.AuthUserAddRequest{Name: "x", Options: &authpb.UserAddOptions{NoPassword: true}})
 	must(t, err)
 
-	m.own = a.client("u")
-	code, text := m.tryGet("/v3/kv/range")
+	m.Certificates = a.client("u")
+	code, text := m.Get("/v3/kv/range")
 	want(t, "gateway with a name", fmt.Sprint(code, " ", text),
 		"400 CommonName of client sending a request against gateway will be ignored and not used as expected\n")
-	code, _ = m.tryGet("/version")
+	code, _ = m.Get("/version")
 	want(t, "other pages", code, 200)
 }

@@ -1,9 +1,7 @@
 package conformance
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,12 +12,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// CONFORMANCE_CTL names the command line under test: etcdctl or mainstayctl.
+// needCtl returns the command-line client under test, which CONFORMANCE_CTL names: etcdctl or mainstayctl.
 func needCtl(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv("CONFORMANCE_CTL")
 	if path == "" {
-		t.Skip("CONFORMANCE_CTL is not set: this case runs a command line")
+		t.Skip("CONFORMANCE_CTL is not set: this test needs a command-line client")
 	}
 	return path
 }
@@ -40,27 +38,21 @@ type ctlResult struct {
 
 func (m *member) ctl(input string, args ...string) ctlResult {
 	m.t.Helper()
-	cmd := exec.Command(needCtl(m.t), append([]string{"--endpoints", m.client}, args...)...)
-	var out, failure bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &failure
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		m.t.Fatal(err)
-	}
-	// The client library of etcdctl logs its retries as JSON lines, which is no part of an answer.
+	out, stderr, code, err := m.RunCtl(needCtl(m.t), input, args...)
+	must(m.t, err)
+	// Drop the JSON lines in which etcdctl's client library logs its retries.
 	var lines []string
-	for _, line := range strings.SplitAfter(failure.String(), "\n") {
+	for _, line := range strings.SplitAfter(stderr, "\n") {
 		if !strings.Contains(line, `"logger":"etcd-client"`) {
 			lines = append(lines, line)
 		}
 	}
-	return ctlResult{out.String(), strings.Join(lines, ""), cmd.ProcessState.ExitCode()}
+	return ctlResult{out, strings.Join(lines, ""), code}
 }
 
 var hexID = regexp.MustCompile(`^[0-9a-f]{1,16}$`)
 
-// Every field with that name anywhere in a decoded JSON value.
+// fieldsNamed returns every field with this name anywhere in a decoded JSON value.
 func fieldsNamed(v any, name string) (out []any) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -78,20 +70,21 @@ func fieldsNamed(v any, name string) (out []any) {
 	return out
 }
 
-// With a term of ten or more every format of --hex is well formed: identities may be hexadecimal, the term is decimal.
-func TestC58_HexOutput(t *testing.T) {
+// With a Raft term of 10 or more, every output format stays valid under --hex. IDs may be hexadecimal, but the term
+// is always decimal.
+func TestHexOutputIsValidInEveryFormat(t *testing.T) {
 	needCtl(t)
 	m := startMember(t)
 	c := m.newClient()
 	term := func() uint64 {
-		s, err := c.Status(ctx(t), m.client)
+		s, err := c.Status(ctx(t), m.ClientAddr())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s.RaftTerm
 	}
 	for i := 0; i < 20 && term() < 10; i++ {
-		m.kill()
+		m.Kill()
 		m.start()
 	}
 	now := term()
@@ -175,7 +168,7 @@ func checkHexJSON(t *testing.T, text, name string, asHex bool, term, id uint64) 
 		t.Fatalf("no identity in %q", text)
 	}
 	for _, got := range append(ids, fieldsNamed(v, "cluster_id")...) {
-		// etcdctl 3.7.1 prints identities in hexadecimal in `member list` alone; the others ignore --hex in JSON.
+		// In JSON, etcdctl 3.7.1 prints hexadecimal IDs only for `member list`. The other commands ignore --hex.
 		if asHex && name == "member list" {
 			s, ok := got.(string)
 			if !ok || !hexID.MatchString(s) {
@@ -192,7 +185,7 @@ func checkHexJSON(t *testing.T, text, name string, asHex bool, term, id uint64) 
 	for _, got := range ids {
 		want(t, "identity", fmt.Sprint(got), wanted)
 	}
-	// A field given twice would be lost in the decoded value, so it is looked for in the text.
+	// Decoding would hide a duplicate field, so search the text.
 	for _, field := range []string{`"raftTerm"`, `"raft_term"`, `"dbSize"`, `"members"`, `"hash"`} {
 		if strings.Count(text, field+":") > 1 {
 			t.Fatalf("%s twice in %q", field, text)
@@ -220,8 +213,9 @@ func checkFields(t *testing.T, text string, term uint64, once bool) {
 	}
 }
 
-// txn on standard input: every compare target, empty sections, quotes, CRLF and errors that are messages.
-func TestC60_TxnInput(t *testing.T) {
+// The txn command parses every comparison target, empty sections, quotes and CRLF, and reports bad input without a
+// panic.
+func TestTxnCommandParsesItsInput(t *testing.T) {
 	needCtl(t)
 	m := startMember(t)
 	c := m.newClient()
@@ -294,5 +288,5 @@ func TestC60_TxnInput(t *testing.T) {
 			t.Errorf("%q: %q %q, exit %d; want %q", b.in, r.out, r.err, r.code, b.err)
 		}
 	}
-	want(t, "the server lives", m.alive(), true)
+	want(t, "the server is running", m.Running(), true)
 }

@@ -23,12 +23,13 @@ const (
 	future       = "etcdserver: mvcc: required revision is a future revision"
 )
 
-// Overlaps of deletes and puts in one txn; the open-ended forms are accepted and applied in order (docs/compatibility.md).
-func TestC13_OverlapsInATxn(t *testing.T) {
+// A txn is rejected if a delete overlaps a put, unless the delete is open-ended. Then both are applied in order, as
+// in etcd.
+func TestOverlappingWritesInATxn(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	kv := kvClient(t)
 	a, b := p+"a", p+"b"
-	// Open-ended deletes take every later key of the server with them, which no other test needs.
+	// The open-ended deletes also remove all later keys on the shared server. No other test needs those keys.
 	forms := []struct {
 		name    string
 		ops     []*pb.RequestOp
@@ -68,7 +69,7 @@ func TestC13_OverlapsInATxn(t *testing.T) {
 			})
 		}
 	}
-	// Across the branches of one level and between a level and its nested txn the finite rule holds as well.
+	// The same rule applies between a txn and its nested txns.
 	for name, ops := range map[string][]*pb.RequestOp{
 		"outer put, nested put":    {put(b, "1"), txn(put(b, "2"))},
 		"outer delete, nested put": {del(a, p+"c"), txn(put(b, "2"))},
@@ -80,8 +81,8 @@ func TestC13_OverlapsInATxn(t *testing.T) {
 	}
 }
 
-// A txn with one operation that must fail writes nothing, wherever that operation stands.
-func TestC15_FailedTxnWritesNothing(t *testing.T) {
+// A txn that contains a failing operation writes nothing, regardless of the position of that operation.
+func TestFailedTxnWritesNothing(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	kv := pb.NewKVClient(m.rawConn())
@@ -92,7 +93,7 @@ func TestC15_FailedTxnWritesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	head := mustGet(t, c, "k").Header.Revision
-	hash, err := c.HashKV(ctx(t), m.client, 0)
+	hash, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +116,7 @@ func TestC15_FailedTxnWritesNothing(t *testing.T) {
 			want(t, "revision", r.Header.Revision, head)
 		}
 	}
-	after, err := c.HashKV(ctx(t), m.client, 0)
+	after, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +127,7 @@ func TestC15_FailedTxnWritesNothing(t *testing.T) {
 }
 
 // The count of a range ignores its revision filters.
-func TestC17_CountIgnoresRevisionFilters(t *testing.T) {
+func TestCountIgnoresRevisionFilters(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	r1 := mustPut(t, c, p+"k1", "v").Header.Revision
 	r2 := mustPut(t, c, p+"k2", "v").Header.Revision
@@ -148,8 +149,8 @@ func TestC17_CountIgnoresRevisionFilters(t *testing.T) {
 	}
 }
 
-// Pages at one revision hold every key once, whatever others write meanwhile.
-func TestC19_PagesAtOneRevision(t *testing.T) {
+// Pages that are read at one revision contain every key exactly once, despite concurrent writes.
+func TestPagingAtOneRevisionIgnoresConcurrentWrites(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	for i := 0; i < 10; i++ {
 		mustPut(t, c, fmt.Sprintf("%s%02d", p, i), "v")
@@ -202,8 +203,8 @@ func TestC19_PagesAtOneRevision(t *testing.T) {
 	want(t, "count only at that revision", mustGet(t, c, p+"04", end, clientv3.WithCountOnly(), clientv3.WithRev(rev)).Count, int64(6))
 }
 
-// Half-open ranges, open ends, inverted ranges and empty keys on a store that holds nothing else.
-func TestC20_RangeEdges(t *testing.T) {
+// Tests half-open, open-ended and inverted ranges and empty keys, on a store that holds nothing else.
+func TestRangeBoundariesOnAFreshStore(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	kv := pb.NewKVClient(m.rawConn())
@@ -268,7 +269,7 @@ func TestC20_RangeEdges(t *testing.T) {
 		wantStatus(t, call(), codes.InvalidArgument, notProvided)
 	}
 	w := openWatchOn(t, m.rawConn())
-	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 1}) // the one key "\0"
+	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 1}) // An empty key means the single key "\0".
 	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 2, RangeEnd: []byte{0}})
 	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 3, Key: []byte("b"), RangeEnd: []byte{0, 1}})
 	mustPut(t, c, "\x00", "zero")
@@ -292,8 +293,8 @@ func TestC20_RangeEdges(t *testing.T) {
 	want(t, "an open end is all of it", all, "|a|a\xff|b|\xff|\xff\xff|\x00")
 }
 
-// Every successful change has a revision of its own, and what it wrote has that revision.
-func TestC21_EveryChangeHasItsOwnRevision(t *testing.T) {
+// Every successful write gets a unique revision, and the keys that it wrote carry that revision.
+func TestEveryWriteHasItsOwnRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	each := 1500
 	if os.Getenv("CONFORMANCE_FULL") != "" {
@@ -312,7 +313,7 @@ func TestC21_EveryChangeHasItsOwnRevision(t *testing.T) {
 			defer group.Done()
 			own := newClient(t)
 			random := rand.New(rand.NewSource(int64(n)))
-			ask := func(what string, r interface{ GetRevision() int64 }, err error) int64 {
+			send := func(what string, r interface{ GetRevision() int64 }, err error) int64 {
 				if err != nil {
 					t.Errorf("writer %d, %s: %v", n, what, err)
 					return 0
@@ -324,22 +325,22 @@ func TestC21_EveryChangeHasItsOwnRevision(t *testing.T) {
 				key := fmt.Sprintf("%s%d/%d", p, n, i)
 				var rev int64
 				switch random.Intn(10) {
-				case 0: // a delete of nothing and a read-only txn see a revision and take none
+				case 0: // A delete of a missing key and a read-only txn do not increase the revision.
 					r, err := own.Delete(context.Background(), key+"/none")
-					if ask("delete", r.OpResponse().Del().Header, err) < last {
+					if send("delete", r.OpResponse().Del().Header, err) < last {
 						t.Errorf("a revision went back")
 					}
 					x, err := own.Txn(context.Background()).Then(clientv3.OpGet(key)).Commit()
-					if ask("read", x.OpResponse().Txn().Header, err) < last {
+					if send("read", x.OpResponse().Txn().Header, err) < last {
 						t.Errorf("a revision went back")
 					}
 					continue
 				case 1:
 					x, err := own.Txn(context.Background()).Then(clientv3.OpPut(key, "t"), clientv3.OpPut(key+"/2", "t")).Commit()
-					rev = ask("txn", x.OpResponse().Txn().Header, err)
+					rev = send("txn", x.OpResponse().Txn().Header, err)
 				default:
 					r, err := own.Put(context.Background(), key, "v")
-					rev = ask("put", r.OpResponse().Put().Header, err)
+					rev = send("put", r.OpResponse().Put().Header, err)
 				}
 				if rev <= last {
 					t.Errorf("writer %d: revision %d after %d", n, rev, last)

@@ -21,7 +21,7 @@ import (
 )
 
 // Revoking a lease without keys takes no revision; with keys it takes one, shared by all its deletions.
-func TestC24_RevokeTakesAtMostOneRevision(t *testing.T) {
+func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	before := mustPut(t, c, p+"x", "v").Header.Revision
 	empty, err := c.Grant(ctx(t), 60)
@@ -62,7 +62,7 @@ func TestC24_RevokeTakesAtMostOneRevision(t *testing.T) {
 
 func (m *member) postJSON(path, body string) map[string]any {
 	m.t.Helper()
-	r, err := http.Post("http://"+m.client+path, "application/json", strings.NewReader(body))
+	r, err := http.Post("http://"+m.ClientAddr()+path, "application/json", strings.NewReader(body))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func (m *member) postJSON(path, body string) map[string]any {
 }
 
 // Leases with negative IDs survive a stop and a kill, and expire with their keys.
-func TestC25_NegativeLeaseIDsSurviveARestart(t *testing.T) {
+func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	lease := pb.NewLeaseClient(m.rawConn())
@@ -130,7 +130,7 @@ func TestC25_NegativeLeaseIDsSurviveARestart(t *testing.T) {
 	check("before")
 	m.restart()
 	check("after a stop")
-	m.kill()
+	m.Kill()
 	m.start()
 	check("after a kill")
 	eventually(t, "the short lease expires with its key", 15*time.Second, func() bool { return mustGet(t, c, "short").Count == 0 })
@@ -159,9 +159,9 @@ func TestC25_NegativeLeaseIDsSurviveARestart(t *testing.T) {
 	wantStatus(t, err, codes.OutOfRange, "etcdserver: too large lease TTL")
 }
 
-// Shifts the wall clock of one process by the number of seconds in a file that is mapped at first use; a lone 8-byte
-// load follows every change. Only realtime clocks move. libfaketime cannot be used: it fails below an allocator that
-// reads the clock while it starts.
+// wallClockShim is a preloaded library that shifts the real-time clocks of one process. It maps a file that holds the
+// offset in seconds, so a change takes effect immediately. libfaketime does not work here, because it fails with an
+// allocator that reads the clock during its initialization.
 const wallClockShim = `
 #include <fcntl.h>
 #include <stdint.h>
@@ -203,7 +203,7 @@ time_t time(time_t *out) {
 }
 `
 
-// The environment of a process whose wall clock the returned function shifts.
+// shiftedClock returns the environment for a process and a function that shifts the wall clock of that process.
 func shiftedClock(t *testing.T) (env []string, shift func(seconds int64)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -212,7 +212,7 @@ func shiftedClock(t *testing.T) (env []string, shift func(seconds int64)) {
 		t.Fatal(err)
 	}
 	if _, err := exec.LookPath("cc"); err != nil {
-		t.Skip("no C compiler: this case preloads a shifted clock")
+		t.Skip("no C compiler: this test preloads a shifted clock")
 	}
 	if out, err := exec.Command("cc", "-shared", "-fPIC", "-O1", "-o", lib, source).CombinedOutput(); err != nil {
 		t.Fatalf("cc: %v %s", err, out)
@@ -234,9 +234,9 @@ func shiftedClock(t *testing.T) (env []string, shift func(seconds int64)) {
 	return []string{"LD_PRELOAD=" + lib, "SHIFTED_CLOCK=" + clock}, shift
 }
 
-// Jumps of the wall clock, forwards and back, move neither leases nor elections nor periodic compaction.
-// Go reads the clock without the C library, so etcd cannot be shown this way.
-func TestC29_WallClockJumps(t *testing.T) {
+// Jumps of the wall clock in either direction affect neither leases, nor elections, nor periodic compaction. The test
+// cannot run against etcd, because Go reads the clock without the C library.
+func TestWallClockJumpsHaveNoEffect(t *testing.T) {
 	for name, jump := range map[string]int64{"forwards": 3600, "backwards": -3600} {
 		t.Run(name, func(t *testing.T) {
 			m := newMember(t, "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "30m")
@@ -244,13 +244,13 @@ func TestC29_WallClockJumps(t *testing.T) {
 				t.Skip("a Go program does not take its clock from a preloaded library")
 			}
 			env, shift := shiftedClock(t)
-			m.env = env
+			m.Env = env
 			m.start()
 			c := m.newClient()
 			old := mustPut(t, c, "history", "v").Header.Revision
 			mustPut(t, c, "history", "v")
 			term := func() uint64 {
-				s, err := c.Status(ctx(t), m.client)
+				s, err := c.Status(ctx(t), m.ClientAddr())
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -288,7 +288,7 @@ func TestC29_WallClockJumps(t *testing.T) {
 			// The log shows that the clock did jump.
 			shift(jump)
 			m.stop()
-			stamps := regexp.MustCompile(`"ts":"([^"]+)"`).FindAllStringSubmatch(m.log.String(), -1)
+			stamps := regexp.MustCompile(`"ts":"([^"]+)"`).FindAllStringSubmatch(m.Log(), -1)
 			start, err1 := time.Parse(time.RFC3339Nano, stamps[0][1])
 			end, err2 := time.Parse(time.RFC3339Nano, stamps[len(stamps)-1][1])
 			if err1 != nil || err2 != nil {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Numbers are those of the list of cases (docs/testing.md): faults that real systems of this kind had.
+// The tests in this file cover watch bugs that have occurred in etcd and similar systems.
 
 func openWatchOn(t *testing.T, conn *grpc.ClientConn) *rawWatch {
 	t.Helper()
@@ -42,7 +42,7 @@ func rangeOf(p string) *pb.WatchCreateRequest {
 	return &pb.WatchCreateRequest{Key: []byte(p), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(p))}
 }
 
-// Keeps writing keys under a prefix until told to stop; then says the last revision written.
+// writeUntil keeps writing keys under a prefix. The returned function stops it and returns the last written revision.
 func writeUntil(c *clientv3.Client, p string) (stop func() int64) {
 	quit := make(chan struct{})
 	var done sync.WaitGroup
@@ -69,8 +69,8 @@ func writeUntil(c *clientv3.Client, p string) (stop func() int64) {
 	}
 }
 
-// A progress message with revision N comes only after every event up to N of every watch on its stream.
-func TestC01_ProgressNeverOvertakesEvents(t *testing.T) {
+// A progress notification for revision N arrives only after every event up to N, for all watches on the stream.
+func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c, p := m.newClient(), "p/"
@@ -99,7 +99,7 @@ func TestC01_ProgressNeverOvertakesEvents(t *testing.T) {
 	}
 	var promised int64
 	reach := map[int64]int64{}
-	answers := 0
+	responses := 0
 	take := func(m *pb.WatchResponse) {
 		if m.Created {
 			return
@@ -113,7 +113,7 @@ func TestC01_ProgressNeverOvertakesEvents(t *testing.T) {
 				t.Fatalf("progress goes back from %d to %d", promised, m.Header.Revision)
 			}
 			promised = m.Header.Revision
-			answers++
+			responses++
 			return
 		}
 		for _, e := range m.Events {
@@ -128,13 +128,13 @@ func TestC01_ProgressNeverOvertakesEvents(t *testing.T) {
 	}
 	deadline := time.Now().Add(20 * time.Second)
 	asked := time.Now()
-	for answers < 20 {
+	for responses < 20 {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d answers within 20 s", answers)
+			t.Fatalf("%d responses within 20 s", responses)
 		}
-		// etcd 3.7.1 drops a request while any watch of the stream catches up, so ask again; Mainstay owes an answer to
-		// the burst above before it is asked again.
-		if time.Since(asked) > 50*time.Millisecond && (answers > 0 || !mainstay) {
+		// etcd 3.7.1 drops a progress request while any watch of the stream is catching up, so repeat the request. Mainstay
+		// must respond to the burst above before it gets another request.
+		if time.Since(asked) > 50*time.Millisecond && (responses > 0 || !mainstay) {
 			w.progress()
 			asked = time.Now()
 		}
@@ -150,8 +150,8 @@ func TestC01_ProgressNeverOvertakesEvents(t *testing.T) {
 	}
 }
 
-// A watch whose key never changes answers a progress request that came before it had caught up.
-func TestC02_ProgressOfAnIdleWatch(t *testing.T) {
+// A watch on a key that never changes responds to a progress request that arrived before the watch had caught up.
+func TestEarlyProgressRequestOnAnIdleWatch(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
@@ -190,15 +190,15 @@ func TestC02_ProgressOfAnIdleWatch(t *testing.T) {
 						w.progress() // etcd 3.7.1 drops a request while the watch catches up
 					}
 				case <-deadline:
-					t.Fatal("no answer within 2 s")
+					t.Fatal("no response within 2 s")
 				}
 			}
 		})
 	}
 }
 
-// Compacting exactly at a deletion keeps it for a watch that starts there.
-func TestC04_DeleteEventAtTheCompactRevision(t *testing.T) {
+// A compaction at the revision of a delete keeps the delete event for a watch that starts there.
+func TestDeleteEventAtTheCompactRevisionSurvivesRestarts(t *testing.T) {
 	check := func(t *testing.T, conn *grpc.ClientConn, k string, at int64) {
 		t.Helper()
 		w := openWatchOn(t, conn)
@@ -208,7 +208,7 @@ func TestC04_DeleteEventAtTheCompactRevision(t *testing.T) {
 		for len(events) < 2 {
 			m := w.recv()
 			if m.Canceled {
-				t.Fatalf("cancelled: %v", m)
+				t.Fatalf("canceled: %v", m)
 			}
 			events = append(events, m.Events...)
 		}
@@ -237,15 +237,15 @@ func TestC04_DeleteEventAtTheCompactRevision(t *testing.T) {
 			check(t, m.rawConn(), "k", 5)
 			m.restart()
 			check(t, m.rawConn(), "k", 5)
-			m.kill()
+			m.Kill()
 			m.start()
 			check(t, m.rawConn(), "k", 5)
 		})
 	}
 }
 
-// A negative start revision is refused on a store that was never compacted, and harms no other watch.
-func TestC06_NegativeStartRevision(t *testing.T) {
+// A negative start revision is rejected on a store that was never compacted, and does not affect other watches.
+func TestNegativeStartRevisionOnAFreshStore(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	const n = 1000
@@ -265,7 +265,7 @@ func TestC06_NegativeStartRevision(t *testing.T) {
 	for next < n+2 || refused < 2 {
 		r := w.recv()
 		if r.Canceled {
-			want(t, "created and cancelled in one", r.Created, true)
+			want(t, "created and canceled in one", r.Created, true)
 			want(t, "id of a refused watch", r.WatchId, int64(-1))
 			want(t, "compact revision", r.CompactRevision, int64(0))
 			want(t, "reason", r.CancelReason, "etcdserver: mvcc: required revision has been compacted")
@@ -284,8 +284,8 @@ func TestC06_NegativeStartRevision(t *testing.T) {
 	want(t, "and follows", r.Events[0].Kv.ModRevision, next)
 }
 
-// A slow reader asks for prev_kv; the predecessor is compacted before its event is delivered.
-func TestC10_PrevKvOfAnUndeliveredEvent(t *testing.T) {
+// A slow client requests prev_kv, and the previous value is compacted before the event is delivered.
+func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
@@ -322,7 +322,7 @@ func TestC10_PrevKvOfAnUndeliveredEvent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Canceled {
-			want(t, "cancelled as compacted", r.CompactRevision, d.Header.Revision)
+			want(t, "canceled as compacted", r.CompactRevision, d.Header.Revision)
 			break
 		}
 		for _, e := range r.Events {
@@ -337,15 +337,15 @@ func TestC10_PrevKvOfAnUndeliveredEvent(t *testing.T) {
 			break
 		}
 	}
-	// etcd 3.7.1 leaves prev_kv out without a word here; Mainstay must not.
+	// etcd 3.7.1 silently omits prev_kv here. Mainstay must not.
 	if silent > 0 && mainstay {
 		t.Fatalf("%d events without prev_kv and without a cancellation", silent)
 	}
 	t.Logf("events without prev_kv: %d", silent)
 }
 
-// A watch below the compact revision: created, then cancelled, without events; its stream stays usable.
-func TestC11_WatchBelowTheCompactRevision(t *testing.T) {
+// A watch below the compact revision is created and then canceled without events. Its stream stays usable.
+func TestWatchBelowTheCompactRevision(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	for i := 0; i < 100; i++ {
@@ -358,13 +358,13 @@ func TestC11_WatchBelowTheCompactRevision(t *testing.T) {
 	w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 10, WatchId: 3})
 	r := w.recv()
 	want(t, "created", r.Created, true)
-	want(t, "not cancelled in the same message", r.Canceled, false)
+	want(t, "not canceled in the same message", r.Canceled, false)
 	r = w.recv()
-	want(t, "cancelled", r.Canceled, true)
+	want(t, "canceled", r.Canceled, true)
 	want(t, "id", r.WatchId, int64(3))
 	want(t, "compact revision", r.CompactRevision, int64(50))
 	want(t, "events", len(r.Events), 0)
-	// The case asks for a reason; etcd 3.7.1 sends none here (the compact revision says it all), so Mainstay sends none.
+	// etcd 3.7.1 sends no cancel reason here, so Mainstay sends none either.
 	want(t, "reason", r.CancelReason, "")
 	w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 50, WatchId: 4})
 	want(t, "the stream lives", w.recv().Created, true)

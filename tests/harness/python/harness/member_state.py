@@ -1,18 +1,16 @@
-"""What must be the same before and after a member changes between etcd and Mainstay, and a history that has some of each."""
+"""Builds a member state that uses every kind of data, and describes it for comparison.
+
+The migration tests check that this state is identical before and after a member switches between etcd and Mainstay.
+"""
 import hashlib
-import json
 import os
 
-from members import encode, until
+from .cluster import encode
+from .process import wait_until
 
 LEASE = 4660
-# With this flag etcd leaves its newest writes in the log alone.
+# With this flag, etcd keeps its newest writes only in the WAL.
 LAZY_DATABASE = '--backend-batch-interval=1h'
-
-
-def log_in(member):
-    member.headers = {}
-    member.headers = {'Authorization': member.call('auth/authenticate', {'name': 'root', 'password': 'secret'})['token']}
 
 
 def cluster_version(member):
@@ -20,9 +18,11 @@ def cluster_version(member):
 
 
 def write_history(member, *flags):
-    """Leaves etcd running with a snapshot, entries behind it in the database, and more in the log alone."""
+    """Leaves etcd running with a Raft snapshot, later entries in its database, and the newest entries only in its
+    WAL.
+    """
     member.start('--snapshot-count=10', '--bcrypt-cost=4', '--strict-reconfig-check=false', *flags)
-    until(lambda: member.version().get('storage') != 'unknown' and cluster_version(member) != 'not', member.log)
+    wait_until(lambda: member.version().get('storage') != 'unknown' and cluster_version(member) != 'not', member.log)
     learner = {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
     member.call('cluster/member/remove', {'ID': member.call('cluster/member/add', learner)['member']['ID']})
     for turn in range(3):
@@ -38,7 +38,7 @@ def write_history(member, *flags):
     member.call('auth/enable', {})
     member.stop()
     member.start(LAZY_DATABASE, *flags)
-    log_in(member)
+    member.log_in()
     member.call('kv/put', {'key': encode('leased'), 'value': encode('x'), 'lease': LEASE})
     member.put({'key0': 'only in the log', 'large': 'v' * 5000})
     member.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner})
@@ -49,20 +49,23 @@ def revision(member):
 
 
 def hashes(member, last):
-    """HashKV at each revision behind the compacted one. At that one the answer depends on whether the process ran the compaction."""
+    """Returns HashKV at each revision after the compacted one, up to `last`.
+
+    The compacted revision is skipped because its hash depends on whether this process ran the compaction.
+    """
     compacted = int(member.call('maintenance/hashkv', {})['compact_revision'])
     return [[at, member.call('maintenance/hashkv', {'revision': at})['hash']] for at in range(max(compacted, 0) + 1, last + 1)]
 
 
 def membership(member):
-    answer = member.call('cluster/member/list', {})
-    return [answer['header']['cluster_id'], answer['header']['member_id'],
-            sorted([m['ID'], m.get('name'), m['peerURLs'], m.get('isLearner')] for m in answer['members'])]
+    response = member.call('cluster/member/list', {})
+    return [response['header']['cluster_id'], response['header']['member_id'],
+            sorted([m['ID'], m.get('name'), m['peerURLs'], m.get('isLearner')] for m in response['members'])]
 
 
 def describe(member):
-    """The state of a member that has the history above."""
-    log_in(member)
+    """Returns a comparable summary of a member whose data was written by write_history()."""
+    member.log_in()
     lease = member.call('lease/timetolive', {'ID': LEASE, 'keys': True})
     return {'contents': member.contents(), 'hashes': hashes(member, revision(member)), 'members': membership(member),
             'lease': [lease['grantedTTL'], lease['keys']], 'alarms': member.call('maintenance/alarm', {}).get('alarms'),
@@ -74,9 +77,16 @@ def disarm(member):
         member.call('maintenance/alarm', {'action': 'DEACTIVATE', **alarm})
 
 
-def files(folder):
-    return {os.path.relpath(path, folder): path.is_file() and hashlib.sha256(path.read_bytes()).hexdigest() for path in folder.rglob('*')}
+def files(directory):
+    """Maps each path below the directory to the SHA-256 of its content, or to False for a subdirectory."""
+    return {os.path.relpath(path, directory): path.is_file() and hashlib.sha256(path.read_bytes()).hexdigest()
+            for path in directory.rglob('*')}
 
 
-def logged(member, message):
-    return next(json.loads(line) for line in member.log().splitlines() if f'"msg":"{message}"' in line)
+def crc32c_update(register, data):
+    """Feeds bytes into a raw CRC-32C register. The standard checksum starts from 0xFFFFFFFF and inverts the result."""
+    for byte in data:
+        register ^= byte
+        for _ in range(8):
+            register = register >> 1 ^ 0x82F63B78 * (register & 1)
+    return register

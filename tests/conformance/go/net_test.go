@@ -27,7 +27,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A certificate for 127.0.0.1 that signs itself; the files of the certificate and its key.
+// selfSigned creates a self-signed certificate for 127.0.0.1, and returns the paths of the certificate and its key.
 func selfSigned(t *testing.T) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -71,7 +71,7 @@ func dialMany(t *testing.T, n int, addresses ...string) []net.Conn {
 	return out
 }
 
-// How many of the connections the server has not ended within the limit.
+// stillOpen returns how many of the connections the server has not closed within the limit.
 func stillOpen(conns []net.Conn, limit time.Duration) int {
 	deadline := time.Now().Add(limit)
 	var open int
@@ -99,19 +99,19 @@ func stillOpen(conns []net.Conn, limit time.Duration) int {
 	return open
 }
 
-// TLS handshakes that never go on are ended, on the client and on the peer port; others are served meanwhile.
-func TestC36_HalfOpenHandshakes(t *testing.T) {
+// The server closes stalled TLS handshakes on the client and peer ports, and serves other clients meanwhile.
+func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 	cert, key := selfSigned(t)
 	m := newMember(t, "--cert-file", cert, "--key-file", key, "--peer-cert-file", cert, "--peer-key-file", key)
-	m.scheme = "https"
+	m.Scheme = "https"
 	m.start()
 	c := m.newClient()
 	mustPut(t, c, "k", "v")
 	files := m.openFiles()
-	ports := []string{m.client}
-	if c, err := net.Dial("tcp", m.peer); err == nil {
+	ports := []string{m.ClientAddr()}
+	if c, err := net.Dial("tcp", m.PeerAddr()); err == nil {
 		c.Close()
-		ports = append(ports, m.peer)
+		ports = append(ports, m.PeerAddr())
 	} else {
 		t.Logf("the peer port is left out, the server does not listen there: %v", err)
 	}
@@ -137,35 +137,35 @@ func TestC36_HalfOpenHandshakes(t *testing.T) {
 		memory = append(memory, m.residentMiB())
 	}
 	t.Logf("MiB after each round: %v", memory)
-	// An allocator gives back what it freed a while later, the later the busier the machine.
+	// The allocator returns freed memory with a delay, which is longer on a busy machine.
 	eventually(t, "memory is back where it was after the first round", 20*time.Second,
 		func() bool { return m.residentMiB() <= memory[0]+50 })
 }
 
-// Connections that say nothing, or dribble their request, on a port without TLS.
-func TestC36_SlowPlaintext(t *testing.T) {
+// The server closes plaintext connections that send nothing or send their request very slowly.
+func TestSlowPlaintextConnectionsAreClosed(t *testing.T) {
 	m := startMember(t)
 	mainstay := isMainstay(t)
 	c := m.newClient()
 	mustPut(t, c, "k", "v")
 	files := m.openFiles()
-	silent := dialMany(t, 2000, m.client)
-	first := dialMany(t, 1000, m.client)
+	silent := dialMany(t, 2000, m.ClientAddr())
+	first := dialMany(t, 1000, m.ClientAddr())
 	for _, c := range first {
 		c.Write([]byte("P"))
 	}
-	head := dialMany(t, 500, m.client)
+	head := dialMany(t, 500, m.ClientAddr())
 	for _, c := range head {
 		c.Write([]byte("GET /health HTTP/1.1\r\nHost: x\r\nX-Slow: "))
 	}
-	preface := dialMany(t, 500, m.client)
+	preface := dialMany(t, 500, m.ClientAddr())
 	for _, c := range preface {
 		c.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
 	}
 	all := append(append(append(append([]net.Conn{}, silent...), first...), head...), preface...)
 	quit := make(chan struct{})
 	defer close(quit)
-	go func() { // a byte now and then must not count as life
+	go func() { // An occasional byte must not keep a connection open.
 		for {
 			select {
 			case <-quit:
@@ -178,7 +178,7 @@ func TestC36_SlowPlaintext(t *testing.T) {
 		}
 	}()
 	mustPut(t, m.newClient(), "k", "a new client while they wait")
-	// etcd 3.7.1 gives a request head 5 minutes, and a silent connection for ever.
+	// etcd 3.7.1 waits five minutes for request headers, and forever on a silent connection.
 	limit := 45 * time.Second
 	if !mainstay {
 		limit = time.Second
@@ -195,14 +195,15 @@ func TestC36_SlowPlaintext(t *testing.T) {
 	eventually(t, "files are closed", 10*time.Second, func() bool { return m.openFiles() <= files+20 })
 }
 
-// Any Authorization header is answered with a status and JSON, on a connection that lives on. Auth is off here.
-func TestC37_AuthorizationHeaders(t *testing.T) {
+// While authentication is disabled, a request with any Authorization header gets a JSON response and keeps its
+// connection.
+func TestAuthorizationHeadersAreIgnoredWithoutAuthentication(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	mustPut(t, c, p, "v")
 	transport := &http.Transport{MaxConnsPerHost: 1}
 	defer transport.CloseIdleConnections()
 	key := base64.StdEncoding.EncodeToString([]byte(p))
-	ask := func(header, body string) (status int, answer map[string]any, reused bool) {
+	send := func(header, body string) (status int, response map[string]any, reused bool) {
 		t.Helper()
 		r, err := http.NewRequest("POST", "http://"+endpoint+"/v3/kv/range", strings.NewReader(body))
 		if err != nil {
@@ -218,28 +219,28 @@ func TestC37_AuthorizationHeaders(t *testing.T) {
 		}
 		defer got.Body.Close()
 		text, _ := io.ReadAll(got.Body)
-		if err := json.Unmarshal(text, &answer); err != nil {
+		if err := json.Unmarshal(text, &response); err != nil {
 			t.Fatalf("%q: %s", header, text)
 		}
 		want(t, "content type", got.Header.Get("Content-Type"), "application/json")
-		return got.StatusCode, answer, reused
+		return got.StatusCode, response, reused
 	}
 	for i, header := range []string{"", "none", "Bearer abc.1", "abc.1", "Basic cm9vdDpyb290", "Bearer ", "Bearer a b c"} {
-		status, answer, reused := ask(header, fmt.Sprintf(`{"key":"%s"}`, key))
+		status, response, reused := send(header, fmt.Sprintf(`{"key":"%s"}`, key))
 		t.Logf("%q: %d", header, status)
 		want(t, "status", status, 200)
-		want(t, "count", answer["count"].(string), "1")
+		want(t, "count", response["count"].(string), "1")
 		want(t, "the connection stays", reused, i > 0)
-		status, answer, reused = ask(header, `{}`)
+		status, response, reused = send(header, `{}`)
 		want(t, "status of an error", status, 400)
-		want(t, "code", answer["code"].(float64), float64(3))
-		want(t, "message", answer["message"].(string), "etcdserver: key is not provided")
+		want(t, "code", response["code"].(float64), float64(3))
+		want(t, "message", response["message"].(string), "etcdserver: key is not provided")
 		want(t, "the connection stays after an error", reused, true)
 	}
 }
 
-// Answers above 4 MiB come through the gateway and gRPC when the request limit was raised.
-func TestC39_LargeAnswers(t *testing.T) {
+// Responses above 4 MiB pass through the gateway and gRPC when the request size limit is raised.
+func TestLargeResponses(t *testing.T) {
 	m := startMember(t, "--max-request-bytes", "10485760")
 	c := m.newClient()
 	value := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
@@ -253,8 +254,8 @@ func TestC39_LargeAnswers(t *testing.T) {
 		want(t, "same bytes by gRPC", bytes.Equal(kv.Value, value), true)
 	}
 	b64 := base64.StdEncoding.EncodeToString
-	answer := m.postJSON("/v3/kv/range", fmt.Sprintf(`{"key":"%s","range_end":"%s"}`, b64([]byte("big")), b64([]byte("bih"))))
-	kvs := answer["kvs"].([]any)
+	response := m.postJSON("/v3/kv/range", fmt.Sprintf(`{"key":"%s","range_end":"%s"}`, b64([]byte("big")), b64([]byte("bih"))))
+	kvs := response["kvs"].([]any)
 	want(t, "keys by JSON", len(kvs), 5)
 	for i, kv := range kvs {
 		kv := kv.(map[string]any)
@@ -264,8 +265,8 @@ func TestC39_LargeAnswers(t *testing.T) {
 		_, there := kv["lease"]
 		want(t, "a zero lease is left out", there, false)
 	}
-	want(t, "count", answer["count"].(string), "5")
-	_, there := answer["more"]
+	want(t, "count", response["count"].(string), "5")
+	_, there := response["more"]
 	want(t, "false is left out", there, false)
 	m.postJSON("/v3/kv/put", fmt.Sprintf(`{"key":"%s","value":"%s"}`, b64([]byte("json")), b64(bytes.Repeat([]byte("y"), 6<<20))))
 	want(t, "a large put by JSON", len(mustGet(t, c, "json").Kvs[0].Value), 6<<20)
@@ -273,7 +274,7 @@ func TestC39_LargeAnswers(t *testing.T) {
 	if err == nil || err.Error() != "etcdserver: request is too large" {
 		t.Fatalf("a request above the limit: %v", err)
 	}
-	watch, err := http.Post("http://"+m.client+"/v3/watch", "application/json",
+	watch, err := http.Post("http://"+m.ClientAddr()+"/v3/watch", "application/json",
 		strings.NewReader(fmt.Sprintf(`{"create_request":{"key":"%s","range_end":"%s","start_revision":"2"}}`,
 			b64([]byte("big")), b64([]byte("bih")))))
 	if err != nil {

@@ -34,7 +34,7 @@ type lockOutcome struct {
 	err error
 }
 
-// A Lock call that goes on while the test does other things.
+// lockLater calls Lock in the background.
 func lockLater(ctx context.Context, locks lpb.LockClient, name string, lease int64) <-chan lockOutcome {
 	done := make(chan lockOutcome, 1)
 	go func() {
@@ -59,7 +59,7 @@ func outcome(t *testing.T, done <-chan lockOutcome) lockOutcome {
 	}
 }
 
-// The next event of a key is of this type.
+// awaitEvent waits for the next event of the watch and checks its type.
 func awaitEvent(t *testing.T, w clientv3.WatchChan, kind mvccpb.Event_EventType) *clientv3.Event {
 	t.Helper()
 	select {
@@ -118,7 +118,7 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	}
 }
 
-// etcd runs both services over a client of its own: errors keep their text and become Unknown.
+// etcd implements locks and elections on an internal client, so errors keep their text but get the code Unknown.
 func TestLockErrors(t *testing.T) {
 	locks, p := lpb.NewLockClient(rawConn(t)), prefix(t)
 	_, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p), Lease: 12345})
@@ -127,7 +127,7 @@ func TestLockErrors(t *testing.T) {
 	wantStatus(t, err, codes.Unknown, "etcdserver: key is not provided")
 }
 
-func TestLockWithoutALeaseGetsOneOfAMinute(t *testing.T) {
+func TestLockWithoutALeaseGetsAOneMinuteLease(t *testing.T) {
 	c, locks, p := newClient(t), lpb.NewLockClient(rawConn(t)), prefix(t)
 	r, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p)})
 	if err != nil {
@@ -142,17 +142,17 @@ func TestLockWithoutALeaseGetsOneOfAMinute(t *testing.T) {
 	want(t, "granted", ttl.GrantedTTL, int64(60))
 }
 
-func TestLockTakesItsKeyAlongWhenCancelled(t *testing.T) {
+func TestCanceledLockCallDeletesItsKey(t *testing.T) {
 	c, locks, p := newClient(t), lpb.NewLockClient(rawConn(t)), prefix(t)
 	a, b := mustGrant(t, c, 60), mustGrant(t, c, 60)
 	if _, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p), Lease: a}); err != nil {
 		t.Fatal(err)
 	}
 	keys := c.Watch(ctx(t), fmt.Sprintf("%s/%x", p, b))
-	cancelled, cancel := context.WithCancel(ctx(t))
-	done := lockLater(cancelled, locks, p, b)
+	canceled, cancel := context.WithCancel(ctx(t))
+	done := lockLater(canceled, locks, p, b)
 	awaitEvent(t, keys, mvccpb.PUT)
-	// etcd's call is still reading when its key is there; cancelled then, it leaves the key behind.
+	// etcd's Lock call is still reading just after it has created its key. Canceling it then would leave the key behind.
 	time.Sleep(200 * time.Millisecond)
 	cancel()
 	want(t, "code", status.Code(outcome(t, done).err), codes.Canceled)
@@ -160,8 +160,8 @@ func TestLockTakesItsKeyAlongWhenCancelled(t *testing.T) {
 	want(t, "keys left", mustGet(t, c, p, clientv3.WithPrefix()).Count, int64(1))
 }
 
-// A waiter whose lease has ended must not get the lock, and the next one must.
-func TestC31_LockAfterTheWaitersLeaseHasEnded(t *testing.T) {
+// A waiter whose lease has expired must not get the lock. The next waiter must get it.
+func TestWaiterWithAnExpiredLeaseDoesNotGetTheLock(t *testing.T) {
 	m := startMember(t)
 	c, locks := m.newClient(), lpb.NewLockClient(m.rawConn())
 	holder, forgotten, next := mustGrant(t, c, 60), mustGrant(t, c, 2), mustGrant(t, c, 60)
@@ -175,7 +175,7 @@ func TestC31_LockAfterTheWaitersLeaseHasEnded(t *testing.T) {
 	awaitEvent(t, watchB, mvccpb.PUT)
 	third := lockLater(ctx(t), locks, "l", next)
 	awaitEvent(t, watchC, mvccpb.PUT)
-	awaitEvent(t, watchB, mvccpb.DELETE) // its lease has ended
+	awaitEvent(t, watchB, mvccpb.DELETE) // The lease has expired.
 
 	if _, err := locks.Unlock(ctx(t), &lpb.UnlockRequest{Key: held.Key}); err != nil {
 		t.Fatal(err)
@@ -188,11 +188,11 @@ func TestC31_LockAfterTheWaitersLeaseHasEnded(t *testing.T) {
 	want(t, "keys in the queue", keysOf(mustGet(t, c, "l/", clientv3.WithPrefix()), ""), keyC)
 }
 
-// The same for elections. etcd lets the candidate win.
-func TestC31_CampaignAfterTheCandidatesLeaseHasEnded(t *testing.T) {
+// A candidate whose lease has expired must not win the election. etcd lets it win.
+func TestCandidateWithAnExpiredLeaseDoesNotWin(t *testing.T) {
 	m := startMember(t)
 	if !isMainstay(t) {
-		t.Skip("etcd 3.7.1 does not hold it")
+		t.Skip("etcd 3.7.1 lets the candidate win")
 	}
 	c, elections := m.newClient(), epb.NewElectionClient(m.rawConn())
 	leader, forgotten := mustGrant(t, c, 60), mustGrant(t, c, 2)
@@ -237,7 +237,7 @@ func TestElection(t *testing.T) {
 	want(t, "header", won.Header.Revision, kv.CreateRevision)
 	sees("a1")
 
-	// Again, with another value: it is proclaimed.
+	// A second campaign by the leader proclaims the new value.
 	won, err = elections.Campaign(ctx(t), &epb.CampaignRequest{Name: name, Lease: a, Value: []byte("a2")})
 	if err != nil {
 		t.Fatal(err)
@@ -309,17 +309,17 @@ func TestLockAndElectionOverTheGateway(t *testing.T) {
 	}
 }
 
-// Methods of both services stay out of the metrics until they are used.
+// The lock and election methods appear in the metrics only after their first use.
 func TestLockMetricsAppearWithTheFirstUse(t *testing.T) {
 	m := startMember(t)
 	const line = `grpc_server_handled_total{grpc_code="OK",grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"}`
-	if _, text := m.tryGet("/metrics"); strings.Contains(text, "v3lockpb") || strings.Contains(text, "v3electionpb") {
+	if _, text := m.Get("/metrics"); strings.Contains(text, "v3lockpb") || strings.Contains(text, "v3electionpb") {
 		t.Fatal("the methods are there before their first use")
 	}
 	if _, err := lpb.NewLockClient(m.rawConn()).Lock(ctx(t), &lpb.LockRequest{Name: []byte("l")}); err != nil {
 		t.Fatal(err)
 	}
-	if _, text := m.tryGet("/metrics"); !strings.Contains(text, line+" 1\n") {
+	if _, text := m.Get("/metrics"); !strings.Contains(text, line+" 1\n") {
 		t.Fatalf("no line %s 1", line)
 	}
 }

@@ -15,8 +15,9 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// The last operations before a compaction at the head were deletions, and the compaction is killed half-way.
-func TestC16_RevisionAfterAKillInCompaction(t *testing.T) {
+// The last writes before a compaction at the current revision are deletes, and the member is killed during the
+// compaction.
+func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 	for round := 0; round < 6; round++ {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			// Small batches with pauses make the compaction last about a second.
@@ -37,7 +38,7 @@ func TestC16_RevisionAfterAKillInCompaction(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Duration(round) * 150 * time.Millisecond)
-			m.kill()
+			m.Kill()
 			m.start()
 			c = m.newClient()
 			r := mustGet(t, c, "k", clientv3.WithPrefix())
@@ -61,7 +62,7 @@ func TestC16_RevisionAfterAKillInCompaction(t *testing.T) {
 		if _, err := c.Compact(ctx(t), d.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
 			t.Fatal(err)
 		}
-		for _, end := range []func(){m.stop, m.kill} {
+		for _, end := range []func(){m.stop, m.Kill} {
 			end()
 			m.start()
 			r := mustGet(t, c, "k")
@@ -72,8 +73,8 @@ func TestC16_RevisionAfterAKillInCompaction(t *testing.T) {
 	})
 }
 
-// A compaction that was killed half-way gives the same hash as one that was left alone, at once and when it is done.
-func TestC51_HashAfterAnInterruptedCompaction(t *testing.T) {
+// An interrupted compaction gives the same hash as an uninterrupted one, both while it resumes and after it finishes.
+func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 	prepare := func(flags ...string) (*member, int64) {
 		m := startMember(t, flags...)
 		c := m.newClient()
@@ -91,14 +92,14 @@ func TestC51_HashAfterAnInterruptedCompaction(t *testing.T) {
 		return m, head
 	}
 	hash := func(m *member) *clientv3.HashKVResponse {
-		r, err := m.newClient().HashKV(ctx(t), m.client, 0)
+		r, err := m.newClient().HashKV(ctx(t), m.ClientAddr(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r
 	}
 	twin, head := prepare()
-	for _, at := range []int64{head - 15, head} { // among the writes, and at the head with no later write
+	for _, at := range []int64{head - 15, head} { // Compact first among the writes, and then at the current revision.
 		if _, err := twin.newClient().Compact(ctx(t), at, clientv3.WithCompactPhysical()); err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +114,7 @@ func TestC51_HashAfterAnInterruptedCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)
-		m.kill()
+		m.Kill()
 		m.start()
 		for i := 0; i < 20; i++ {
 			got := hash(m)
@@ -137,8 +138,8 @@ type change struct {
 	value   string
 }
 
-// Keys that were deleted stay deleted, whatever is compacted, and a watch from any revision left says what happened.
-func TestC22_DeletedKeysStayDeleted(t *testing.T) {
+// Deleted keys stay deleted after any compaction, and a watch from any retained revision delivers the exact history.
+func TestDeletedKeysStayDeleted(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	var history []change
@@ -182,14 +183,14 @@ func TestC22_DeletedKeysStayDeleted(t *testing.T) {
 			m.restart()
 			checkModel(t, m, c, history, at, head, random)
 		case 2:
-			m.kill()
+			m.Kill()
 			m.start()
 			checkModel(t, m, c, history, at, head, random)
 		}
 	}
 }
 
-// Compares lists at and watches from revisions that are left with the history.
+// checkModel compares ranges and watches at a sample of the retained revisions with the expected history.
 func checkModel(t *testing.T, m *member, c *clientv3.Client, history []change, compact, head int64, random *rand.Rand) {
 	t.Helper()
 	revs := map[int64]bool{compact: true, head: true}
@@ -250,8 +251,9 @@ func checkWatch(t *testing.T, m *member, history []change, rev int64) {
 	}
 }
 
-// Many entries that change no key, then a kill: what is applied on disk must not fall behind the snapshot.
-func TestC48_StartsAfterEntriesWithoutWrites(t *testing.T) {
+// The member applies many Raft entries that change no key and is then killed. Its persisted applied index must not be
+// older than its Raft snapshot.
+func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
 	m := startMember(t, "--snapshot-count", "10")
 	c := m.newClient()
 	rev := mustPut(t, c, "k", "v").Header.Revision
@@ -261,18 +263,18 @@ func TestC48_StartsAfterEntriesWithoutWrites(t *testing.T) {
 			if _, err := c.AlarmList(ctx(t)); err != nil {
 				t.Fatal(err)
 			}
-			if code, text := m.tryGet("/health"); code != 200 {
+			if code, text := m.Get("/health"); code != 200 {
 				t.Fatal(text)
 			}
 		}
-		before, err := c.Status(ctx(t), m.client)
+		before, err := c.Status(ctx(t), m.ClientAddr())
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.kill()
+		m.Kill()
 		m.start()
 		c = m.newClient()
-		after, err := c.Status(ctx(t), m.client)
+		after, err := c.Status(ctx(t), m.ClientAddr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -288,7 +290,7 @@ func TestC48_StartsAfterEntriesWithoutWrites(t *testing.T) {
 
 const noSpace = "etcdserver: mvcc: database space exceeded"
 
-// Puts values until the quota refuses; says how many went in.
+// fill puts values until the quota is exceeded, and returns how many puts succeeded.
 func fill(t *testing.T, c *clientv3.Client) int {
 	t.Helper()
 	value := strings.Repeat("f", 100<<10)
@@ -304,9 +306,9 @@ func fill(t *testing.T, c *clientv3.Client) int {
 	return 0
 }
 
-func TestC53_LeavingNoSpace(t *testing.T) {
+func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 	const quota = "16777216"
-	t.Run("what works and what does not", func(t *testing.T) {
+	t.Run("only requests that need space fail", func(t *testing.T) {
 		m := startMember(t, "--quota-backend-bytes", quota)
 		c := m.newClient()
 		l, err := c.Grant(ctx(t), 300)
@@ -318,7 +320,7 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 		mustPut(t, c, "d2", "v")
 		n := fill(t, c)
 		most := 170
-		if !isMainstay(t) { // etcd knows its file's size only after a commit, every 100 ms
+		if !isMainstay(t) { // etcd learns its file size only at a commit, which happens every 100 ms.
 			most = 340
 		}
 		if n < 80 || n > most {
@@ -358,10 +360,10 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 		for _, k := range []string{"d1", "d2", "leased"} {
 			want(t, k+" is gone", mustGet(t, c, k).Count, int64(0))
 		}
-		code, text := m.tryGet("/health")
+		code, text := m.Get("/health")
 		want(t, "health", code, 503)
 		want(t, "its text", text, `{"health":"false","reason":"ALARM NOSPACE"}`+"\n")
-		code, _ = m.tryGet("/livez")
+		code, _ = m.Get("/livez")
 		want(t, "livez", code, 200)
 		m.restart()
 		_, err = m.newClient().Put(ctx(t), "a", "v")
@@ -389,8 +391,8 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 	}
 	t.Run("compact and disarm", func(t *testing.T) {
 		m, c := emptied(t)
-		if !isMainstay(t) { // etcd 3.7.1 counts the file, which only a defragmentation shrinks
-			if _, err := c.Defragment(ctx(t), m.client); err != nil {
+		if !isMainstay(t) { // etcd 3.7.1 counts the file size, which only a defragmentation reduces.
+			if _, err := c.Defragment(ctx(t), m.ClientAddr()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -404,13 +406,13 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 		}
 		want(t, "alarms", len(a.Alarms), 0)
 	})
-	t.Run("by itself", func(t *testing.T) {
+	t.Run("the alarm clears automatically", func(t *testing.T) {
 		_, c := emptied(t)
 		if !isMainstay(t) {
 			t.Skip("etcd 3.7.1 keeps the alarm until it is disarmed")
 		}
-		// Mainstay waits a minute below 90 % first, so that an operator's own disarm finds the alarm it is about.
-		eventually(t, "the alarm goes after a compaction, without defragmentation and disarm", 90*time.Second, func() bool {
+		// Mainstay clears the alarm only after a minute below 90% of the quota, so an operator's disarm still finds it.
+		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", 90*time.Second, func() bool {
 			a, err := c.AlarmList(ctx(t))
 			if err != nil {
 				t.Fatal(err)
@@ -420,7 +422,7 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 		})
 		mustPut(t, c, "a", "v")
 	})
-	t.Run("a larger quota by restart", func(t *testing.T) {
+	t.Run("a larger quota after a restart", func(t *testing.T) {
 		m := startMember(t, "--quota-backend-bytes", quota)
 		fill(t, m.newClient())
 		m.flags = []string{"--quota-backend-bytes", "67108864"}
@@ -436,8 +438,8 @@ func TestC53_LeavingNoSpace(t *testing.T) {
 var watchGauges = []string{"etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_watch_stream_total",
 	"etcd_debugging_mvcc_slow_watcher_total", "etcd_debugging_mvcc_pending_events_total"}
 
-// Watches on a compacted revision, cancelled or closed at once, leave the gauges of watchers at 0.
-func TestC57_WatcherGaugesNeverNegative(t *testing.T) {
+// Watches on a compacted revision that are canceled or closed immediately must leave the watcher gauges at 0.
+func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	for i := 0; i < 100; i++ {
@@ -483,7 +485,7 @@ func TestC57_WatcherGaugesNeverNegative(t *testing.T) {
 				cancelIt := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
 					CancelRequest: &pb.WatchCancelRequest{WatchId: 1}}}
 				switch i % 4 {
-				case 0: // cancel before the server has said a word
+				case 0: // Cancel before the server has responded.
 					stream.Send(cancelIt)
 				case 1: // cancel after it was created
 					stream.Recv()

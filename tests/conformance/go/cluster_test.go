@@ -12,51 +12,50 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"mainstay/harness"
 )
 
-// Members of one cluster, each a process of its own. CONFORMANCE_OTHER_SERVER is the binary of every second one.
+// cluster is a set of member processes. If CONFORMANCE_OTHER_SERVER is set, every second member runs that binary.
 type cluster struct {
 	t       *testing.T
 	flags   []string
 	members []*member
 }
 
-func (c *cluster) newMember(name, initial, state string) *member {
-	m := newMember(c.t)
+func (c *cluster) newMember() *member {
+	m := newMember(c.t, c.flags...)
+	m.Name = fmt.Sprint("m", len(c.members))
 	if other := os.Getenv("CONFORMANCE_OTHER_SERVER"); other != "" && len(c.members)%2 == 1 {
-		m.binary = other
+		m.Binary = other
 	}
-	m.flags = append([]string{"--name", name, "--initial-cluster", initial, "--initial-cluster-state", state}, c.flags...)
 	c.members = append(c.members, m)
 	return m
 }
 
-func (m *member) founder(name string) string { return name + "=http://" + m.peer }
-
 func startCluster(t *testing.T, size int, flags ...string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, flags: flags}
-	var founders []string
+	var initial []*harness.Member
 	for i := 0; i < size; i++ {
-		name := fmt.Sprint("m", i)
-		founders = append(founders, c.newMember(name, "", "new").founder(name))
+		initial = append(initial, c.newMember().Member)
 	}
-	for i, m := range c.members {
-		m.flags = append([]string{"--name", fmt.Sprint("m", i), "--initial-cluster", strings.Join(founders, ",")}, flags...)
+	harness.FormCluster(initial...)
+	for _, m := range c.members {
 		m.launch()
 	}
 	for _, m := range c.members {
-		m.awaitReady()
+		m.waitReady()
 	}
 	return c
 }
 
-// Leases end by themselves while everybody must log in: also under a leader that came in later by a snapshot and has
-// never seen a token, and after root's password has changed.
-func TestC30_LeasesEndWhileAuthenticationIsOn(t *testing.T) {
+// Leases expire while authentication is enabled. The leader here joined later through a snapshot, and root's password
+// changes before the leases expire.
+func TestLeasesExpireWhileAuthenticationIsEnabled(t *testing.T) {
 	const ttl = 5
 	c := startCluster(t, 3, "--bcrypt-cost", "4", "--snapshot-count", "10", "--snapshot-catchup-entries", "5")
-	s := overMember(c.members[0])
+	s := newAuthServer(c.members[0])
 	s.setUp([]*authpb.Permission{readwrite("own", "")})
 	leases := pb.NewLeaseClient(s.conn)
 	members := pb.NewClusterClient(s.conn)
@@ -67,7 +66,7 @@ func TestC30_LeasesEndWhileAuthenticationIsOn(t *testing.T) {
 
 	list, err := members.MemberList(as(t, s.root), &pb.MemberListRequest{})
 	must(t, err)
-	var founders []string
+	var initial []string
 	for _, m := range list.Members {
 		if m.Name == "m2" {
 			eventually(t, "a member is removed", 20*time.Second, func() bool {
@@ -75,21 +74,20 @@ func TestC30_LeasesEndWhileAuthenticationIsOn(t *testing.T) {
 				return err == nil
 			})
 		} else {
-			founders = append(founders, m.Name+"="+m.PeerURLs[0])
+			initial = append(initial, m.Name+"="+m.PeerURLs[0])
 		}
 	}
-	late := c.newMember("m3", "", "existing")
+	late := c.newMember()
 	var added *pb.MemberAddResponse
 	eventually(t, "a member is added", 20*time.Second, func() bool {
-		added, err = members.MemberAdd(as(t, s.root), &pb.MemberAddRequest{PeerURLs: []string{"http://" + late.peer}})
+		added, err = members.MemberAdd(as(t, s.root), &pb.MemberAddRequest{PeerURLs: []string{late.PeerURL()}})
 		return err == nil
 	})
-	late.flags = append([]string{"--name", "m3", "--initial-cluster", strings.Join(append(founders, late.founder("m3")), ","),
-		"--initial-cluster-state", "existing"}, c.flags...)
+	late.InitialCluster, late.Joins = append(initial, late.ClusterEntry()), true
 	late.start()
-	n := overMember(late)
+	n := newAuthServer(late)
 	_, err = n.kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("own")})
-	want(t, "a newcomer lets nobody in without a login", textOf(err), userEmpty)
+	want(t, "the new member requires authentication", textOf(err), userEmpty)
 	n.root = n.login("root", "root-pw")
 
 	for name, token := range map[string]string{"own": s.user, "foreign": s.root} {
@@ -100,7 +98,7 @@ func TestC30_LeasesEndWhileAuthenticationIsOn(t *testing.T) {
 	}
 	eventually(t, "the newcomer leads", 20*time.Second, func() bool {
 		for _, m := range c.members {
-			one := overMember(m)
+			one := newAuthServer(m)
 			if m == c.members[2] {
 				continue // removed
 			}
@@ -126,14 +124,15 @@ func TestC30_LeasesEndWhileAuthenticationIsOn(t *testing.T) {
 	})
 	t.Logf("gone %v after the newcomer led", time.Since(led))
 	eventually(t, "no lease is left anywhere", 5*time.Second, func() bool {
-		r, err := leases.LeaseLeases(as(t, n.root), &pb.LeaseLeasesRequest{}) // a token that another member gave out
+		r, err := leases.LeaseLeases(as(t, n.root), &pb.LeaseLeasesRequest{}) // Another member issued this token.
 		must(t, err)
 		return len(r.Leases) == 0
 	})
 }
 
-// The rows of some buckets, as a snapshot holds them. Read behind a barrier, so that all members have them.
-func (s *authServer) snapshotRows(buckets ...string) map[string]string {
+// snapshotEntries returns the entries of these buckets from a snapshot. A linearizable read first lets the member
+// catch up.
+func (s *authServer) snapshotEntries(buckets ...string) map[string]string {
 	t := s.t
 	t.Helper()
 	s.root = s.login("root", "root-pw")
@@ -141,17 +140,17 @@ func (s *authServer) snapshotRows(buckets ...string) map[string]string {
 	must(t, err)
 	stream, err := pb.NewMaintenanceClient(s.conn).Snapshot(as(t, s.root), &pb.SnapshotRequest{})
 	must(t, err)
-	var image []byte
+	var snapshot []byte
 	for {
 		r, err := stream.Recv()
 		if err == io.EOF {
 			break
 		}
 		must(t, err)
-		image = append(image, r.Blob...)
+		snapshot = append(snapshot, r.Blob...)
 	}
 	path := filepath.Join(t.TempDir(), "db")
-	must(t, os.WriteFile(path, image[:len(image)-32], 0o600))
+	must(t, os.WriteFile(path, snapshot[:len(snapshot)-32], 0o600))
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
 	must(t, err)
 	defer db.Close()
@@ -168,7 +167,8 @@ func (s *authServer) snapshotRows(buckets ...string) map[string]string {
 	return out
 }
 
-// Users, roles and logins are the same on all members, whichever was told; also in the bytes that they keep.
+// Users, roles and tokens are identical on all members, whichever member received the request. The stored bytes are
+// identical too.
 func TestAuthAcrossMembers(t *testing.T) {
 	t.Run("simple", func(t *testing.T) { authAcrossMembers(t) })
 	t.Run("jwt", func(t *testing.T) {
@@ -181,22 +181,22 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 	c := startCluster(t, 3, append([]string{"--bcrypt-cost", "4"}, flags...)...)
 	servers := make([]*authServer, len(c.members))
 	for i, m := range c.members {
-		servers[i] = overMember(m)
+		servers[i] = newAuthServer(m)
 	}
 	servers[0].setUp([]*authpb.Permission{readwrite("own", "")})
 	for i, s := range servers {
 		s.root = s.login("root", "root-pw")
 		s.user = s.login("u", "u-pw")
 		for j, other := range servers {
-			// At once: the other member may have to learn of the login first. etcd 3.7.1 waits for the entry before it
-			// only, and may then not know the token.
+			// The token is used immediately, so the other member may have to apply the login first. etcd 3.7.1 waits only for
+			// the entry before the login, and may therefore reject the token.
 			token := s.login("u", "u-pw")
 			put := func() string {
 				_, err := other.kv.Put(as(t, token), &pb.PutRequest{Key: []byte("own")})
 				return textOf(err)
 			}
 			got := put()
-			if got == invalidToken && !other.isMainstay() {
+			if got == invalidToken && !binaryIsMainstay(t, other.Binary) {
 				eventually(t, "an etcd knows the token", 5*time.Second, func() bool { got = put(); return got == "" })
 			}
 			want(t, fmt.Sprintf("put at %d with a token of %d", j, i), got, "")
@@ -234,13 +234,13 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 	_, err = servers[0].kv.Compact(as(t, servers[0].root), &pb.CompactionRequest{Revision: 3, Physical: true})
 	must(t, err)
 
-	first := servers[0].snapshotRows("auth", "authRoles", "authUsers")
-	want(t, "rows", len(first), 2+3+7)
+	first := servers[0].snapshotEntries("auth", "authRoles", "authUsers")
+	want(t, "entries", len(first), 2+3+7)
 	for _, s := range servers[1:] {
-		rows := s.snapshotRows("auth", "authRoles", "authUsers")
-		want(t, "rows", len(rows), len(first))
+		entries := s.snapshotEntries("auth", "authRoles", "authUsers")
+		want(t, "entries", len(entries), len(first))
 		for key, value := range first {
-			want(t, key, fmt.Sprintf("%q", rows[key]), fmt.Sprintf("%q", value))
+			want(t, key, fmt.Sprintf("%q", entries[key]), fmt.Sprintf("%q", value))
 		}
 	}
 	for _, s := range servers {

@@ -1,0 +1,3 @@
+module mainstay/harness
+
+go 1.26.0

@@ -1,0 +1,244 @@
+"""Clusters of real members on the loopback interface. A member can run Mainstay or etcd."""
+import base64
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import socket
+import subprocess
+import tempfile
+
+from .process import TIMEOUT_S, UNPRIVILEGED, Process, binary, check_output, wait_until
+
+READY = 'ready to serve client requests'  # Both Mainstay and etcd log this line.
+
+
+def encode(text):
+    """Encodes a key or value for the JSON gateway."""
+    return base64.b64encode(text.encode()).decode()
+
+
+ALL_KEYS = {'key': encode('\0'), 'range_end': encode('\0')}
+
+
+def _connection(port, tls=None, timeout=TIMEOUT_S, **options):
+    if tls:
+        return http.client.HTTPSConnection('127.0.0.1', port, timeout=timeout, context=tls, **options)
+    return http.client.HTTPConnection('127.0.0.1', port, timeout=timeout, **options)
+
+
+def _exchange(connection, *request):
+    with contextlib.closing(connection):
+        connection.request(*request)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def http_get(port, path, tls=None, timeout=TIMEOUT_S):
+    """Sends a GET request to a loopback port. Returns the HTTP status and the body. `tls` is an optional SSLContext."""
+    return _exchange(_connection(port, tls, timeout), 'GET', path)
+
+
+def self_signed_certificate(directory, name, subject=None):
+    """Creates a certificate for 127.0.0.1. Returns the path of one PEM file that contains the certificate and its key."""
+    path = directory / f'{name}.pem'
+    path.write_bytes(subprocess.run(
+        ['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', '-',
+         '-subj', subject or f'/CN={name}', '-addext', 'subjectAltName=IP:127.0.0.1'], check=True, capture_output=True).stdout)
+    return path
+
+
+class Member(Process):
+    """One member of a Cluster. A test may change any attribute before it launches the member."""
+
+    def __init__(self, cluster, name):
+        super().__init__(cluster.work / f'{name}.log')
+        self.cluster, self.name = cluster, name
+        self.binary = binary('mainstay')
+        self.flags = ['--socket-reuse-address']  # Flags for this member only, at every launch.
+        self.environment = {}  # Variables to add to the environment of the member.
+        self.dir = cluster.work / name
+        self.wal = self.dir / 'member' / 'wal'
+        self.port = cluster.reserve_port()  # The client port.
+        self.peer_url = f'http://127.0.0.1:{cluster.reserve_port()}'
+        self.tls = None  # An SSLContext for requests. If it is set, the client URL uses https.
+        self.headers = {}  # HTTP headers for every gateway request.
+
+    @property
+    def address(self):
+        return f'127.0.0.1:{self.port}'
+
+    # Starting. The methods that stop a member and read its log are inherited from Process.
+
+    def identity_flags(self):
+        """Returns the flags that identify the member. The restore commands of mainstayutl accept them too."""
+        return ['--name', self.name, '--data-dir', self.dir, '--initial-advertise-peer-urls', self.peer_url,
+                '--initial-cluster', ','.join(f'{m.name}={m.peer_url}' for m in self.cluster.members)]
+
+    def launch(self, *flags):
+        """Starts the process without waiting. `flags` come last, so they override all other flags."""
+        url = f'{"https" if self.tls else "http"}://{self.address}'
+        self.spawn(*UNPRIVILEGED, self.binary, *self.identity_flags(), '--listen-peer-urls', self.peer_url,
+                   '--listen-client-urls', url, '--advertise-client-urls', url, *self.flags, *self.cluster.flags, *flags,
+                   env=os.environ | self.environment)
+
+    def wait_ready(self):
+        """Waits until the member serves clients. Returns False if it exits instead."""
+        return self.wait_for_log(READY)
+
+    def start(self, *flags):
+        """Launches the member and waits until it serves clients."""
+        self.launch(*flags)
+        assert self.wait_ready(), self.log()
+
+    def wait_for_fatal_error(self):
+        """Expects the member to exit with status 1, and returns the error of its last fatal log line."""
+        assert not self.wait_ready() and self.process.returncode == 1, self.log()
+        return json.loads([line for line in self.log().splitlines() if '"fatal"' in line][-1])['error']
+
+    def startup_error(self, *flags):
+        """Launches the member, expects startup to fail, and returns the error."""
+        self.launch(*flags)
+        return self.wait_for_fatal_error()
+
+    def wal_segments(self):
+        return sorted(self.wal.glob('*.wal'))
+
+    # The command-line client.
+
+    def ctl(self, *arguments, **options):
+        """Runs mainstayctl against the member, expects success, and returns its standard output."""
+        return check_output('mainstayctl', '--endpoints', self.address, f'--command-timeout={TIMEOUT_S}s',
+                            f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+
+    def spawn_ctl(self, *arguments, **options):
+        """Starts mainstayctl against the member in the background and returns its Process."""
+        return self.cluster.spawn('mainstayctl', '--endpoints', self.address, f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+
+    # HTTP and the JSON gateway. A gateway path such as 'kv/put' is relative to /v3/.
+
+    def connect(self, source='127.0.0.1'):
+        """Returns an HTTP connection from the address `source`. It is closed with the cluster."""
+        return self.cluster.close_later(_connection(self.port, self.tls, source_address=(source, 0)))
+
+    def get(self, path):
+        """Sends a GET request. Returns the HTTP status and the body."""
+        return http_get(self.port, path, self.tls)
+
+    def post(self, path, request, timeout=TIMEOUT_S):
+        """Sends a gateway request once. Returns the HTTP status and the body."""
+        return _exchange(_connection(self.port, self.tls, timeout), 'POST', '/v3/' + path, json.dumps(request), self.headers)
+
+    def call(self, path, request):
+        """Sends a gateway request, expects success, and returns the response. Retries while the member is unavailable."""
+        def attempt():
+            status, body = self.post(path, request)
+            response = json.loads(body)
+            assert status in (200, 503), response
+            return status == 200 and [response]  # The list makes an empty response, as etcd 3.4 sends, count as true.
+        return wait_until(attempt, self.log)[0]
+
+    def begin_call(self, path, request):
+        """Sends a gateway request without waiting. Returns the connection, on which to call getresponse()."""
+        connection = self.connect()
+        connection.request('POST', '/v3/' + path, json.dumps(request), self.headers)
+        return connection
+
+    def metrics(self):
+        return self.get('/metrics')[1]
+
+    def version(self):
+        return json.loads(self.get('/version')[1])
+
+    def is_leader(self):
+        status = self.call('maintenance/status', {})
+        return status.get('leader') == status['header']['member_id']
+
+    def put(self, pairs):
+        """Writes each entry of the dict with a separate request, and returns the dict."""
+        for key, value in pairs.items():
+            self.call('kv/put', {'key': encode(key), 'value': encode(value)})
+        return pairs
+
+    def contents(self):
+        """Returns all keys and values as a dict. The read is linearizable."""
+        kvs = self.call('kv/range', ALL_KEYS).get('kvs', [])
+        return {base64.b64decode(kv['key']).decode(): base64.b64decode(kv.get('value', '')).decode() for kv in kvs}
+
+    def enable_auth(self, password='secret'):
+        """Creates the root user and enables authentication."""
+        self.call('auth/user/add', {'name': 'root', 'password': password})
+        self.call('auth/user/grant', {'user': 'root', 'role': 'root'})
+        self.call('auth/enable', {})
+
+    def log_in(self, password='secret'):
+        """Authenticates as root and returns the token. Later gateway requests carry the token."""
+        self.headers = {}
+        self.headers = {'Authorization': self.call('auth/authenticate', {'name': 'root', 'password': password})['token']}
+        return self.headers['Authorization']
+
+
+class Cluster:
+    """Owns `size` members named m1, m2, ..., their ports, a working directory, and helper processes.
+
+    The constructor starts nothing. Every member gets `flags`. The working directory is a temporary one, unless `work` names
+    an existing directory to use and keep. Call close(), or use the cluster in a `with` statement.
+    """
+
+    def __init__(self, size, *flags, work=None):
+        self.flags = flags
+        self._cleanups = contextlib.ExitStack()
+        self._spawned = 0
+        self.work = pathlib.Path(work or self._cleanups.enter_context(tempfile.TemporaryDirectory(prefix='mainstay-test-')))
+        self.members = [Member(self, f'm{i + 1}') for i in range(size)]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def close(self):
+        """Kills all processes, releases the ports, and removes the temporary directory."""
+        with self._cleanups:
+            for member in self.members:
+                member.kill()
+
+    def close_later(self, resource):
+        """Arranges for resource.close() to be called when the cluster is closed. Returns the resource."""
+        self._cleanups.callback(resource.close)
+        return resource
+
+    def reserve_port(self):
+        """Returns a port that the kernel chose and that stays reserved until the cluster is closed.
+
+        A socket stays bound to the port without listening. The kernel therefore gives the port to no other test, even while
+        a member is down, but a server that sets SO_REUSEADDR can listen on it.
+        """
+        holder = self.close_later(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(('127.0.0.1', 0))
+        return holder.getsockname()[1]
+
+    def start(self):
+        """Starts all members, which must run Mainstay. Returns them with the leader first.
+
+        Also waits until each member has saved its copy of the member list, which it needs to recover from a lost store.
+        """
+        for member in self.members:
+            member.launch()
+        for member in self.members:
+            assert member.wait_ready(), member.log()
+            wait_until((member.dir / 'member' / 'members.copy').exists, member.log)
+        return sorted(self.members, key=lambda member: not member.is_leader())
+
+    def logs(self):
+        """Returns the end of the log of every member that has been launched."""
+        return '\n'.join(member.log_tail() for member in self.members if member.process)
+
+    def spawn(self, name, *arguments, **options):
+        """Starts another binary, such as a proxy, and returns its Process. It is killed when the cluster is closed."""
+        self._spawned += 1
+        process = Process(self.work / f'{binary(name).name}-{self._spawned}.log')
+        return self.close_later(process.spawn(binary(name), *arguments, **options))

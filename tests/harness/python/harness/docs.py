@@ -1,0 +1,19 @@
+"""Extracts commands from the documentation, so that tests can run exactly what a page shows."""
+import re
+import textwrap
+
+from .process import ROOT
+
+_SHELL_BLOCK = r'^ *```(?:sh|bash)\n(.*?)^ *```'
+
+
+def shell_commands(markdown):
+    """Returns the content of all `sh` and `bash` code blocks as one script."""
+    return ''.join(map(textwrap.dedent, re.findall(_SHELL_BLOCK, markdown, re.MULTILINE | re.DOTALL)))
+
+
+def marked_commands(directory, name):
+    """Returns the shell block that follows the comment `<!-- run: name -->` in a page of docs/`directory`."""
+    pages = ''.join(path.read_text() for path in (ROOT / 'docs' / directory).glob('*.md'))
+    block, = re.findall(rf'<!-- run: {name} -->\s*?\n' + _SHELL_BLOCK, pages, re.MULTILINE | re.DOTALL)
+    return textwrap.dedent(block)

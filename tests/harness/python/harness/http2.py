@@ -1,0 +1,36 @@
+"""Builds and reads raw HTTP/2 frames, for tests that need a gRPC client that misbehaves or stops reading."""
+PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
+DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8  # Frame types.
+END_STREAM, END_HEADERS = 1, 4  # Frame flags.
+
+
+def frame(kind, flags, stream, payload=b''):
+    return len(payload).to_bytes(3, 'big') + bytes([kind, flags]) + stream.to_bytes(4, 'big') + payload
+
+
+HANDSHAKE = PREFACE + frame(SETTINGS, 0, 0)  # The first bytes of a client that keeps the default settings.
+
+
+def read_frame(file):
+    """Reads one frame. Returns its type, flags, stream ID and payload."""
+    head = file.read(9)
+    assert len(head) == 9, 'the server closed the connection'
+    return head[3], head[4], int.from_bytes(head[5:], 'big'), file.read(int.from_bytes(head[:3], 'big'))
+
+
+def _hpack_string(text):
+    size = len(text)
+    return bytes([size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7]) + text.encode()
+
+
+def grpc_headers(stream, path, **metadata):
+    """Returns the HEADERS frame that begins a call of a method such as '/etcdserverpb.KV/Put'."""
+    fields = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'localhost',
+              'content-type': 'application/grpc', 'te': 'trailers', **metadata}
+    block = b''.join(b'\0' + _hpack_string(name) + _hpack_string(value) for name, value in fields.items())
+    return frame(HEADERS, END_HEADERS, stream, block)
+
+
+def grpc_call(stream, path, request, **metadata):
+    """Returns the frames of a complete call. `request` is a serialized message that fits into one frame."""
+    return grpc_headers(stream, path, **metadata) + frame(DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request)
