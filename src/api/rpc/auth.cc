@@ -146,7 +146,7 @@ void LogIn(const CallPtr& call,
   const auto right = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(
       call,
-      [request, login, right] { *right = server::Logins::IsPassword(request->password(), *login); },
+      [request, login, right] { *right = server::Logins::VerifyPassword(request->password(), *login); },
       [call, request, login, right] {
         if (!*right) {
           MS_LOG(kInfo, "invalid password").Str("user-name", login->user);

@@ -11,7 +11,7 @@
 #include "base/common/coding.h"
 #include "cmd/cli/command.h"
 #include "member/backup/crypto.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
 

@@ -111,7 +111,7 @@ int RunOfflineHashKv(Invocation& in) {
   if (!file.ok()) {
     return Fail(kExitError, Message(file.status()));
   }
-  const auto hash = snapshot::ReadImageHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
+  const auto hash = snapshot::ReadSnapshotFileHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
   if (!hash.ok()) {
     return Fail(kExitError, FileError(in.args[0], hash.status()));
   }

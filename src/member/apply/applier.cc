@@ -137,7 +137,7 @@ void Applier::StartOfTerm(Term term) {
 void Applier::HandleEntry(ApplyItem&& item) {
   MS_CHECK_EQ(item.entry.index, last_.index.Next());
   if (batch_entries_ == 0) {
-    p_.state.store.KeepEvents(p_.hub.listens());
+    p_.state.store.KeepEvents(p_.hub.has_open_streams());
   }
   const size_t changes_before = batch_.count();
   if (item.entry.is_conf_change()) {

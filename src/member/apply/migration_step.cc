@@ -155,7 +155,7 @@ class MigrationStep {
     for (const std::string_view bucket : auth::kBuckets) {
       for (const migrationpb::AuthRow& row : step_.auth_rows()) {
         if (row.bucket() == bucket &&
-            (row.name().empty() || !auth::LoadRow(bucket, row.name(), row.value(), &next).ok())) {
+            (row.name().empty() || !auth::LoadEntry(bucket, row.name(), row.value(), &next).ok())) {
           return "a user or role is malformed";
         }
       }

@@ -143,7 +143,7 @@ class StoreReplay : public Replay {
 StatusOr<std::unique_ptr<Replay>> Replay::Open(const std::string& snapshot,
                                                const std::string& dir) {
   MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
-  MS_RETURN_IF_ERROR(snapshot::ImportImage(PosixFileSystem(), snapshot, *store, {}).status());
+  MS_RETURN_IF_ERROR(snapshot::ImportSnapshotFile(PosixFileSystem(), snapshot, *store, {}).status());
   return Open(std::move(store));
 }
 
@@ -157,10 +157,10 @@ Status WriteSnapshotFile(const backend::Backend& backend,
                          const mvcc::ReadView& view,
                          const std::string& path) {
   const backend::AppliedPosition mark = backend.applied();
-  MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows,
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows,
                       server::LoadImageRows(backend, nullptr, {mark.term, mark.index}));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image,
-                      snapshot::OpenImage(view, std::move(rows)));
+                      snapshot::OpenSnapshot(view, std::move(rows)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       PosixFileSystem().Open(path, OpenMode::kCreate));
   RunningSha256 sha;

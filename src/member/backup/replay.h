@@ -2,7 +2,7 @@
 // state machine. Leases, users, alarms and compactions therefore act as they did in the cluster.
 //
 // Threads  One at a time.
-// Errors   Those of the disk and of snapshot::ImportImage(). Unimplemented for an entry that only a
+// Errors   Those of the disk and of snapshot::ImportSnapshotFile(). Unimplemented for an entry that only a
 //          newer version can apply.
 #pragma once
 

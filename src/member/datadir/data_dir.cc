@@ -464,7 +464,7 @@ Status LoadMembersCopy(FileSystem& files,
     };
     const std::string_view bucket = word();
     const std::string_view id = word();
-    MS_RETURN_IF_ERROR(cluster->LoadRow(bucket, id, line));
+    MS_RETURN_IF_ERROR(cluster->LoadEntry(bucket, id, line));
   }
   return absl::OkStatus();
 }

@@ -16,7 +16,7 @@
 #include "member/datadir/first_entries.h"
 #include "member/datadir/history_file.h"
 #include "store/backend/backend.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 #include "store/snapshot/import.h"
 #include "store/wal/wal.h"
 
@@ -138,10 +138,10 @@ StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
     import.rows.push_back({"auth", "authEnabled", std::string(1, '\0')});
   }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                      snapshot::ImportImage(files, options.snapshot, *store, import));
+                      snapshot::ImportSnapshotFile(files, options.snapshot, *store, import));
   if (options.bump_revision > 0) {
     MS_LOG(kInfo, "bumping latest revision")
-        .Num("latest-revision", imported.image_revision)
+        .Num("latest-revision", imported.snapshot_revision)
         .Unsigned("bump-amount", options.bump_revision)
         .Num("new-latest-revision", imported.revision);
     MS_LOG(kInfo, "marking revision compacted").Num("revision", imported.compact_revision);

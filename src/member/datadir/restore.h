@@ -6,7 +6,7 @@
 //             I2 what was made is on disk when OK is returned; a failure leaves nothing.
 // Threads     The caller's; minutes for a big file.
 // Errors      In etcdutl's words: FailedPrecondition where something is in the way, InvalidArgument
-//             for a cluster that does not fit, as snapshot::ImportImage() for the file.
+//             for a cluster that does not fit, as snapshot::ImportSnapshotFile() for the file.
 // Sources     etcd: etcdutl/snapshot/v3_snapshot.go.
 #pragma once
 

@@ -6,7 +6,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/request/alarms.h"
 #include "store/auth/store.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 
 namespace mainstay::server {
 namespace {
@@ -26,7 +26,7 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
   for (const std::string_view bucket : kMembershipBuckets) {
     MS_RETURN_IF_ERROR(
         backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
-          return out->LoadRow(bucket, key, value);
+          return out->LoadEntry(bucket, key, value);
         }));
   }
   return out;
@@ -44,7 +44,7 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
   auto out = std::make_unique<lease::Lessor>(lessor, metrics);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
       backend, nullptr, kLeaseBucket,
-      [&](std::string_view key, std::string_view value) { return out->LoadRow(key, value); }));
+      [&](std::string_view key, std::string_view value) { return out->LoadEntry(key, value); }));
   store.ForEachLeasedKey([&](std::string_view key, LeaseId id) { out->LoadAttachment(key, id); });
   return out;
 }
@@ -65,7 +65,7 @@ StatusOr<auth::View> LoadUsers(const backend::Backend& backend) {
   for (const std::string_view bucket : auth::kBuckets) {
     MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(backend, nullptr, bucket,
                                            [&](std::string_view key, std::string_view value) {
-                                             return auth::LoadRow(bucket, key, value, &out);
+                                             return auth::LoadEntry(bucket, key, value, &out);
                                            }));
   }
   return out;
@@ -85,10 +85,10 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
   return raft::ConfState{};
 }
 
-StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
+StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied) {
-  snapshot::BucketRows rows;
+  snapshot::BucketEntries rows;
   for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
                                         "lease", "members", "members_removed", "meta"}) {
     MS_RETURN_IF_ERROR(

@@ -36,7 +36,7 @@ StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
 // The configuration is empty if the store is at index 0.
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
 // What a database image has beside the keys. `applied` is where the store stands at `at`.
-StatusOr<snapshot::BucketRows> LoadImageRows(const backend::Backend& backend,
+StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied);
 

@@ -19,9 +19,9 @@ Status LoadImported(const PrepareParams& params,
                     const snapshot::Imported& imported,
                     std::string_view v2_store,
                     PreparedStore* out) {
-  if (imported.image_mark.index != out->meta.index) {
+  if (imported.snapshot_position.index != out->meta.index) {
     return DataLoss("the snapshot's image is of index " +
-                    std::to_string(imported.image_mark.index.value()) + ", its message of index " +
+                    std::to_string(imported.snapshot_position.index.value()) + ", its message of index " +
                     std::to_string(out->meta.index.value()));
   }
   // etcd 3.5 goes by the members in its v2 store. Those in its database may be stale.
@@ -69,7 +69,7 @@ class PinnedImage : public ByteStream {
   const std::function<Status()> on_read_;
 };
 
-StatusOr<snapshot::BucketRows> SideRows(const PinnedState& state) {
+StatusOr<snapshot::BucketEntries> SideRows(const PinnedState& state) {
   return LoadImageRows(*state.backend, state.rows.get(), {state.applied_term, state.applied_index});
 }
 
@@ -85,10 +85,10 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
 StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
                                                        const std::function<bool()>& wanted,
                                                        const std::function<Status()>& on_read) {
-  MS_ASSIGN_OR_RETURN(snapshot::BucketRows rows, SideRows(state));
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows, SideRows(state));
   state.rows.reset();
-  MS_ASSIGN_OR_RETURN(snapshot::ImageForms forms,
-                      snapshot::OpenImageForms(std::move(state.view), std::move(rows), wanted));
+  MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
+                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), wanted));
   return transport::OutgoingImage{
       std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
       std::make_unique<PinnedImage>(state.backend, std::move(forms.rows), on_read)};
@@ -134,11 +134,11 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
   options.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
   // A row comes from one request, which may have been accepted under a higher limit.
-  options.row_bytes_max =
-      std::max(options.row_bytes_max,
+  options.entry_bytes_max =
+      std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
   if (form == transport::ImageForm::kRows) {
-    MS_ASSIGN_OR_RETURN(import_, snapshot::BeginRowImport(*made_->backend, std::move(options)));
+    MS_ASSIGN_OR_RETURN(import_, snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
     return absl::OkStatus();
   }
   const std::string spool = params_.spool_dir + "/in.snap.db";

@@ -81,7 +81,7 @@ class ArrivingStore {
   const PrepareParams& params_;
   const Buffer v2_store_;
   std::unique_ptr<PreparedStore> made_;
-  std::unique_ptr<snapshot::GradualImport> import_;
+  std::unique_ptr<snapshot::StreamingImport> import_;
 };
 
 }  // namespace mainstay::server

@@ -98,8 +98,8 @@ ErrorOr<Logins::Login> Logins::Prepare(std::string_view user) {
   return login;
 }
 
-bool Logins::IsPassword(std::string_view password, const Login& login) {
-  return auth::IsPassword(password, login.password_hash);
+bool Logins::VerifyPassword(std::string_view password, const Login& login) {
+  return auth::VerifyPassword(password, login.password_hash);
 }
 
 ErrorOr<std::string> Logins::HashPassword(std::string_view password) {

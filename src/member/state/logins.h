@@ -1,6 +1,6 @@
 // server::Logins: how clients show who they are: passwords once, then tokens or certificates.
 //
-// Role        rpc asks Identify() for each request, and runs a login: Prepare(), IsPassword() in
+// Role        rpc asks Identify() for each request, and runs a login: Prepare(), VerifyPassword() in
 //             the pool, an entry in the log, TokenFor(). apply tells what the log says.
 // Threads     Any.
 // Ownership   Borrows the users, the options, the clock and the machine's randomness.
@@ -56,7 +56,7 @@ class Logins {
   };
   ErrorOr<Login> Prepare(std::string_view user);
   // Takes as long as the hash says.
-  static bool IsPassword(std::string_view password, const Login& login);
+  static bool VerifyPassword(std::string_view password, const Login& login);
   // Base 64 of bcrypt's text, as requests carry it. Takes as long as the cost says.
   ErrorOr<std::string> HashPassword(std::string_view password);
   // After the login's entry was applied.

@@ -21,7 +21,7 @@
 #include "member/takeover/etcd_log.h"
 #include "proto/membershippb/membership.pb.h"
 #include "raft/codec.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 #include "store/snapshot/bolt_reader.h"
 
 namespace mainstay::takeover {
@@ -45,7 +45,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket == membership::kMembersBucket || bucket == membership::kRemovedBucket ||
         bucket == membership::kClusterBucket) {
-      return cluster.LoadRow(bucket, key, value);
+      return cluster.LoadEntry(bucket, key, value);
     }
     if (bucket != server::kMetaBucket) {
       return absl::OkStatus();

@@ -25,7 +25,7 @@
 #include "member/takeover/swap.h"
 #include "member/takeover/takeover.h"
 #include "proto/membershippb/membership.pb.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 #include "store/snapshot/export.h"
 
 namespace mainstay::takeover {
@@ -39,7 +39,7 @@ constexpr char kOwnLogDir[] = "/wal.mainstay";
 struct ExportPlan {
   wal::Contents log;
   membership::View cluster;
-  snapshot::BucketRows rows;
+  snapshot::BucketEntries rows;
 };
 
 // Makes the checks of a start. etcd could not tell that something is missing, and would vote.
@@ -157,7 +157,7 @@ Status WriteEtcdMember(FileSystem& files,
   MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
   MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
   MS_RETURN_IF_ERROR(
-      snapshot::ExportImage(store->View(), plan.rows, files, snap_dir + kEtcdDatabase));
+      snapshot::ExportSnapshotFile(store->View(), plan.rows, files, snap_dir + kEtcdDatabase));
   MS_ASSIGN_OR_RETURN(const auto database,
                       files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(database->DataSync());

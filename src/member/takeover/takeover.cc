@@ -171,7 +171,7 @@ class Takeover {
                     server::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                        snapshot::ImportImage(files_, etcd.database, *backend, import));
+                        snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
     if (at.index == Index(0) && imported.records > 0) {
       return DataLoss("it holds keys but does not say up to which entry of the log");
     }
@@ -187,7 +187,7 @@ class Takeover {
   Status Prefetch(const std::string& path) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files_.Open(path, OpenMode::kRead));
     MS_ASSIGN_OR_RETURN(const snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
-    database_bytes_ = reader.image_bytes();
+    database_bytes_ = reader.database_bytes();
     std::string piece;
     for (uint64_t at = 0; at < database_bytes_; at += kPrefetchPieceBytes) {
       MS_RETURN_IF_ERROR(file->ReadAt(at, kPrefetchPieceBytes, &piece));

@@ -58,7 +58,7 @@ ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Sal
   return WithVariant(*std::move(hash), 'a');
 }
 
-bool IsPassword(std::string_view password, const std::string& hash) {
+bool VerifyPassword(std::string_view password, const std::string& hash) {
   if (hash.size() != kHashSize || !hash.starts_with("$2")) {
     return false;
   }

@@ -19,7 +19,7 @@ using Salt = std::array<char, 16>;  // random
 // kPasswordTooLong, kAuthFailed for one that cannot be hashed. REQUIRES: cost in its limits.
 ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Salt& salt);
 // Also false for a malformed hash.
-bool IsPassword(std::string_view password, const std::string& hash);
+bool VerifyPassword(std::string_view password, const std::string& hash);
 
 // Returns the SHA-256 of `secret` in hex. It is fast, so it suits only secrets that cannot be
 // guessed, such as a random key or a salted hash.

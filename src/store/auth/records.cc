@@ -6,47 +6,47 @@
 namespace mainstay::auth {
 
 std::string Encode(const User& user) {
-  authpb::User row;
-  row.set_name(user.name);
-  row.set_password(user.password);
-  row.mutable_roles()->Add(user.roles.begin(), user.roles.end());
+  authpb::User message;
+  message.set_name(user.name);
+  message.set_password(user.password);
+  message.mutable_roles()->Add(user.roles.begin(), user.roles.end());
   if (user.no_password.has_value()) {
-    row.mutable_options()->set_no_password(*user.no_password);
+    message.mutable_options()->set_no_password(*user.no_password);
   }
-  return row.SerializeAsString();
+  return message.SerializeAsString();
 }
 
 std::string Encode(const Role& role) {
-  authpb::Role row;
-  row.set_name(role.name);
+  authpb::Role message;
+  message.set_name(role.name);
   for (const Permission& permission : role.permissions) {
-    authpb::Permission* const to = row.add_keypermission();
+    authpb::Permission* const to = message.add_keypermission();
     to->set_permtype(static_cast<authpb::Permission::Type>(permission.type));
     to->set_key(permission.key);
     to->set_range_end(permission.range_end);
   }
-  return row.SerializeAsString();
+  return message.SerializeAsString();
 }
 
 std::optional<User> DecodeUser(std::string_view bytes) {
-  authpb::User row;
-  if (!wire::Parse(bytes, &row)) {
+  authpb::User message;
+  if (!wire::Parse(bytes, &message)) {
     return std::nullopt;
   }
-  User user{row.name(), row.password(), {row.roles().begin(), row.roles().end()}, std::nullopt};
-  if (row.has_options()) {
-    user.no_password = row.options().no_password();
+  User user{message.name(), message.password(), {message.roles().begin(), message.roles().end()}, std::nullopt};
+  if (message.has_options()) {
+    user.no_password = message.options().no_password();
   }
   return user;
 }
 
 std::optional<Role> DecodeRole(std::string_view bytes) {
-  authpb::Role row;
-  if (!wire::Parse(bytes, &row)) {
+  authpb::Role message;
+  if (!wire::Parse(bytes, &message)) {
     return std::nullopt;
   }
-  Role role{row.name(), {}};
-  for (const authpb::Permission& permission : row.keypermission()) {
+  Role role{message.name(), {}};
+  for (const authpb::Permission& permission : message.keypermission()) {
     role.permissions.push_back({permission.permtype(), permission.key(), permission.range_end()});
   }
   return role;

@@ -54,7 +54,7 @@ bool Has(const User& user, std::string_view role) {
 }
 
 // Rebuilds the permissions of every user who has the role.
-std::vector<User> Holders(const View& view, std::string_view role) {
+std::vector<User> UsersWithRole(const View& view, std::string_view role) {
   std::vector<User> out;
   for (const auto& [name, account] : view.users) {
     if (Has(account->user, role)) {
@@ -68,7 +68,7 @@ void SetRole(Role role, View* view, backend::WriteBatch& batch) {
   backend::PutBucketEntry(batch, kRoles, role.name, Encode(role));
   const std::string name = role.name;
   view->roles[name] = std::move(role);
-  for (User& user : Holders(*view, name)) {
+  for (User& user : UsersWithRole(*view, name)) {
     SetUser(std::move(user), view);
   }
 }
@@ -107,7 +107,7 @@ View Store::Next(backend::WriteBatch& batch) const {
   return next;
 }
 
-Status LoadRow(std::string_view bucket, std::string_view key, std::string_view value, View* to) {
+Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value, View* to) {
   if (bucket == kUsers) {
     std::optional<User> user = DecodeUser(value);
     if (!user.has_value() || user->name != key) {
@@ -311,7 +311,7 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
   View next = Next(batch);
   backend::DeleteBucketEntry(batch, kRoles, name);
   next.roles.erase(next.roles.find(name));
-  for (User& user : Holders(next, name)) {
+  for (User& user : UsersWithRole(next, name)) {
     std::erase(user.roles, name);
     WriteUser(std::move(user), &next, batch);
   }

@@ -33,7 +33,7 @@ namespace mainstay::auth {
 inline constexpr std::string_view kBuckets[] = {"auth", "authRoles", "authUsers"};
 
 // Recovery: one row of one of kBuckets, in their order.
-Status LoadRow(std::string_view bucket, std::string_view key, std::string_view value, View* to);
+Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value, View* to);
 
 class Store {
  public:

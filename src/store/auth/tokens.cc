@@ -16,7 +16,7 @@ std::optional<SimpleToken> ParseToken(std::string_view token) {
                : std::nullopt;
 }
 
-void Tokens::DropEnded(Time now) {
+void Tokens::DropExpired(Time now) {
   while (!by_deadline_.empty() && by_deadline_.front().deadline <= now) {
     Drop(by_deadline_.begin());
   }
@@ -30,7 +30,7 @@ void Tokens::Drop(std::list<Token>::iterator token) {
 
 void Tokens::Add(std::string letters, std::string user, Time now) {
   MutexLock lock(mu_);
-  DropEnded(now);
+  DropExpired(now);
   if (const auto same = by_letters_.find(letters); same != by_letters_.end()) {
     Drop(same->second);
   }
@@ -45,7 +45,7 @@ void Tokens::Add(std::string letters, std::string user, Time now) {
 
 std::optional<std::string> Tokens::Use(const std::string& letters, Time now) {
   MutexLock lock(mu_);
-  DropEnded(now);
+  DropExpired(now);
   const auto found = by_letters_.find(letters);
   if (found == by_letters_.end()) {
     return std::nullopt;

@@ -48,7 +48,7 @@ class Tokens {
     std::string letters, user;
     Time deadline;
   };
-  void DropEnded(Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void DropExpired(Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Drop(std::list<Token>::iterator token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Time ttl_;

@@ -8,14 +8,14 @@ const Account* View::Find(std::string_view user) const {
 }
 
 Error View::MayUse(std::string_view user,
-                   uint64_t known_at,
+                   uint64_t user_revision,
                    Use use,
                    std::string_view key,
                    std::string_view range_end) const {
-  if (known_at == 0) {
+  if (user_revision == 0) {
     return Error::kUserEmpty;
   }
-  if (known_at < revision) {
+  if (user_revision < revision) {
     return Error::kAuthOldRevision;
   }
   const Account* account = Find(user);

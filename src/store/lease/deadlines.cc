@@ -3,8 +3,8 @@
 namespace mainstay::lease {
 
 void Deadlines::Add(Entry entry, Time at) {
-  const int64_t border = at / kSlot + (at % kSlot > Time::zero() ? 1 : 0);
-  slots_[border].push_back(entry);
+  const int64_t boundary = at / kSlot + (at % kSlot > Time::zero() ? 1 : 0);
+  slots_[boundary].push_back(entry);
 }
 
 std::optional<Deadlines::Entry> Deadlines::PopDue(Time now) {

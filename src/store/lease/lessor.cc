@@ -19,18 +19,18 @@ namespace {
 
 constexpr std::string_view kBucket = "lease";
 
-std::string RowKey(LeaseId id) {
+std::string EntryKey(LeaseId id) {
   std::string out;
   AppendBE64(&out, static_cast<uint64_t>(id.value()));
   return out;
 }
 
-std::string RowValue(LeaseId id, const Lease& lease) {
-  leasepb::Lease row;
-  row.set_id(id.value());
-  row.set_ttl(lease.ttl_seconds);
-  row.set_remainingttl(lease.remaining_seconds);
-  return row.SerializeAsString();
+std::string EntryValue(LeaseId id, const Lease& lease) {
+  leasepb::Lease message;
+  message.set_id(id.value());
+  message.set_ttl(lease.ttl_seconds);
+  message.set_remainingttl(lease.remaining_seconds);
+  return message.SerializeAsString();
 }
 
 }  // namespace
@@ -75,18 +75,18 @@ void Lessor::Adopt(Lessor& loaded) {
   loaded.state_->leases.swap(leases);
 }
 
-Status Lessor::LoadRow(std::string_view key, std::string_view value) {
-  leasepb::Lease row;
-  if (!wire::Parse(value, &row) || key != RowKey(LeaseId(row.id())) || row.id() == 0) {
+Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
+  leasepb::Lease message;
+  if (!wire::Parse(value, &message) || key != EntryKey(LeaseId(message.id())) || message.id() == 0) {
     return DataLoss("lease: malformed row " + Hex(key));
   }
   Lease lease;
   // A member with a shorter election timeout may have written the row.
-  lease.ttl_seconds = EffectiveTtl(row.ttl());
-  lease.remaining_seconds = row.remainingttl();
+  lease.ttl_seconds = EffectiveTtl(message.ttl());
+  lease.remaining_seconds = message.remainingttl();
   MutexLock lock(state_->mu);
   lease.serial = state_->next_serial++;
-  state_->leases[row.id()] = std::move(lease);
+  state_->leases[message.id()] = std::move(lease);
   return {};
 }
 
@@ -126,7 +126,7 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
   Lease& lease = at->second;
   lease.ttl_seconds = EffectiveTtl(ttl_seconds);
   lease.serial = state_->next_serial++;
-  PutBucketEntry(batch, kBucket, RowKey(id), RowValue(id, lease));
+  PutBucketEntry(batch, kBucket, EntryKey(id), EntryValue(id, lease));
   if (state_->term.has_value()) {
     state_->Arm(id, lease, After(now, lease.ttl_seconds));
     state_->ScheduleCheckpoint(id, lease, now);
@@ -160,7 +160,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
       state_->waiters.erase(at);
     }
   }
-  DeleteBucketEntry(batch, kBucket, RowKey(id));
+  DeleteBucketEntry(batch, kBucket, EntryKey(id));
   state_->revoked_total.Add();
   for (Waiter& waiter : waiters) {
     waiter();
@@ -193,7 +193,7 @@ void Lessor::ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
     }
     lease->remaining_seconds = checkpoint.remaining_ttl_seconds;
     if (persist) {
-      PutBucketEntry(batch, kBucket, RowKey(checkpoint.id), RowValue(checkpoint.id, *lease));
+      PutBucketEntry(batch, kBucket, EntryKey(checkpoint.id), EntryValue(checkpoint.id, *lease));
     }
     if (state_->term.has_value()) {
       state_->ScheduleCheckpoint(checkpoint.id, *lease, now);

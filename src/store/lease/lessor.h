@@ -86,7 +86,7 @@ class Lessor {
 
   // ---- recovery, before anything else runs
   // One row of bucket `lease`.
-  Status LoadRow(std::string_view key, std::string_view value);
+  Status LoadEntry(std::string_view key, std::string_view value);
   // Rebuilds attachments: one call per live key whose newest version names a lease. An unknown
   // lease is logged, and the key then never expires.
   void LoadAttachment(std::string_view key, LeaseId id);

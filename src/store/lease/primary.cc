@@ -11,7 +11,7 @@ namespace mainstay::lease {
 namespace {
 
 // So many wheel entries are looked at under one hold of the lock.
-constexpr int kEntriesPerHold = 4096;
+constexpr int kEntriesPerLock = 4096;
 
 // Moves deadlines later, never earlier, so that no second holds more than `per_second` of them: the
 // i-th ends at least a second after the (i - per_second)-th. REQUIRES: ascending.
@@ -125,7 +125,7 @@ std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
     if (!state_->term.has_value()) {
       return {};
     }
-    for (int i = 0; i < kEntriesPerHold && out.size() < max; ++i) {
+    for (int i = 0; i < kEntriesPerLock && out.size() < max; ++i) {
       const std::optional<Deadlines::Entry> entry = state_->expiries.PopDue(now);
       if (!entry.has_value()) {
         more = false;

@@ -11,7 +11,7 @@
 #include "base/common/json.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
-#include "store/membership/rows.h"
+#include "store/membership/buckets.h"
 
 namespace mainstay::membership {
 namespace {
@@ -157,7 +157,7 @@ void Cluster::Adopt(const View& loaded) {
   Publish(std::move(next));
 }
 
-Status Cluster::LoadRow(std::string_view bucket, std::string_view key, std::string_view value) {
+Status Cluster::LoadEntry(std::string_view bucket, std::string_view key, std::string_view value) {
   View next = *view();
   if (bucket == kMembersBucket) {
     MS_ASSIGN_OR_RETURN(const MemberId id, IdFromHex(key));

@@ -84,7 +84,7 @@ class Cluster {
   // Fixed at bootstrap, or taken from the log's metadata at a restart.
   void SetClusterId(ClusterId id);
   // One row of bucket `members`, `members_removed` or `cluster`.
-  Status LoadRow(std::string_view bucket, std::string_view key, std::string_view value);
+  Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value);
 
   // ---- apply
   // After a snapshot has replaced the store, adopts `loaded` except for its cluster id.

@@ -32,13 +32,13 @@ std::optional<BoltReader::Meta> BoltReader::ReadMeta(const File& file, uint64_t 
   out.root = LoadLE<uint64_t>(meta + 16);
   out.high_water = LoadLE<uint64_t>(meta + 40);
   out.txid = LoadLE<uint64_t>(meta + 48);
-  const bool right = LoadLE<uint16_t>(bytes.data() + 8) == kMetaPage &&
+  const bool valid = LoadLE<uint16_t>(bytes.data() + 8) == kMetaPage &&
                      LoadLE<uint32_t>(meta) == kMagic &&
                      LoadLE<uint32_t>(meta + 4) == kFormatVersion &&
                      LoadLE<uint64_t>(meta + 56) == Fnv1a(std::string_view(meta, 56)) &&
                      out.page_bytes >= kPageBytesMin && out.page_bytes <= kPageBytesMax &&
                      (out.page_bytes & (out.page_bytes - 1)) == 0;
-  return right ? std::optional(out) : std::nullopt;
+  return valid ? std::optional(out) : std::nullopt;
 }
 
 StatusOr<BoltReader> BoltReader::Open(const File& file) {

@@ -41,7 +41,7 @@ class BoltReader {
 
   uint64_t page_bytes() const { return page_bytes_; }
   // What the image takes of the file; behind it may stand a digest, or unused space.
-  uint64_t image_bytes() const { return page_bytes_ * high_water_; }
+  uint64_t database_bytes() const { return page_bytes_ * high_water_; }
 
  private:
   struct Meta {

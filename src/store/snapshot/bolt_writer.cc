@@ -11,7 +11,7 @@ namespace mainstay::snapshot {
 namespace {
 
 // A leaf takes one more page rather than leave more than this part of its room empty.
-constexpr size_t kEmptyPart = 16;
+constexpr size_t kUnusedSpaceDivisor = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
 
@@ -49,7 +49,7 @@ void BoltWriter::Add(std::string_view key, std::string_view value) {
   data_ += value;
 }
 
-void BoltWriter::AddUnread(std::string_view key, size_t value_bytes) {
+void BoltWriter::AddSizeOnly(std::string_view key, size_t value_bytes) {
   MS_CHECK(pages_ == nullptr);
   Place(key, value_bytes);
 }
@@ -58,8 +58,8 @@ void BoltWriter::AddUnread(std::string_view key, size_t value_bytes) {
 void BoltWriter::Place(std::string_view key, size_t value_bytes) {
   MS_CHECK(!key.empty() && (elements_.empty() || last_key_ < key));
   const size_t size = kElementBytes + key.size() + value_bytes;
-  const size_t room = WholePages(leaf_bytes_) * kPageBytes;
-  if (leaf_bytes_ + size > room && room - leaf_bytes_ <= room / kEmptyPart) {
+  const size_t capacity = WholePages(leaf_bytes_) * kPageBytes;
+  if (leaf_bytes_ + size > capacity && capacity - leaf_bytes_ <= capacity / kUnusedSpaceDivisor) {
     FlushLeaf(0);
   }
   Append(key, value_bytes);
@@ -194,7 +194,7 @@ BoltWriter::Layout BoltWriter::Finish() {
   return {root, next_page_};
 }
 
-std::string BoltWriter::FirstPages(const Layout& layout) {
+std::string BoltWriter::MetaPages(const Layout& layout) {
   std::string out;
   for (uint64_t id = 0; id < 2; ++id) {
     std::string page = PageHeader(id, kMetaPage, 0, 0);

@@ -31,7 +31,7 @@ class BoltWriter {
   // Keys ascending, not empty.
   void Add(std::string_view key, std::string_view value);
   // The same for a value of which only the size is known. REQUIRES: nothing is made.
-  void AddUnread(std::string_view key, size_t value_bytes);
+  void AddSizeOnly(std::string_view key, size_t value_bytes);
   void EndBucket();
 
   struct Layout {
@@ -43,7 +43,7 @@ class BoltWriter {
   // Once, at the end.
   Layout Finish();
   // The two pages that come first in the image, and can only be known last.
-  static std::string FirstPages(const Layout& layout);
+  static std::string MetaPages(const Layout& layout);
 
  private:
   struct Element {

@@ -8,36 +8,36 @@
 #include "store/mvcc/entries.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/buckets.h"
-#include "store/snapshot/row_stream.h"
+#include "store/snapshot/entry_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kPieceBytes = 256 << 10;
+constexpr size_t kExportChunkBytes = 256 << 10;
 
 template <class Writer>
 void AddBucket(Writer& writer,
                std::string_view name,
-               const std::map<std::string, std::string>& rows) {
+               const std::map<std::string, std::string>& entries) {
   writer.BeginBucket(name);
-  for (const auto& [key, value] : rows) {
+  for (const auto& [key, value] : entries) {
     writer.Add(key, value);
   }
   writer.EndBucket();
 }
 
 // What both forms are made of.
-struct ImageContent {
-  BucketRows rows;
+struct SnapshotContent {
+  BucketEntries entries;
   std::optional<mvcc::RevisionSnapshot> revisions;  // until they are read
 };
 
 template <class Writer>
-class Image : public ByteStream {
+class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
   // `head` comes before all that the writer makes.
-  Image(std::shared_ptr<ImageContent> content, Measured measured, uint64_t size, std::string head)
+  SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
       : content_(std::move(content)),
         measured_(measured),
         size_(size),
@@ -49,7 +49,7 @@ class Image : public ByteStream {
   Status Read(size_t length, std::string* out) override {
     while (ready_.size() - taken_ < length && !complete_) {
       ready_.erase(0, std::exchange(taken_, 0));
-      if (const Status made = Make(); !made.ok()) {
+      if (const Status made = EncodeNext(); !made.ok()) {
         complete_ = true;
         ready_.clear();
         return made;
@@ -62,7 +62,7 @@ class Image : public ByteStream {
 
  private:
   // A bucket, or a piece of the one that is large.
-  Status Make() {
+  Status EncodeNext() {
     if (bucket_ == kBuckets.size()) {
       complete_ = true;
       content_->revisions.reset();
@@ -71,7 +71,7 @@ class Image : public ByteStream {
     }
     const std::string_view name = kBuckets[bucket_];
     if (name != "key") {
-      AddBucket(writer_, name, content_->rows[std::string(name)]);
+      AddBucket(writer_, name, content_->entries[std::string(name)]);
       ++bucket_;
       return absl::OkStatus();
     }
@@ -80,7 +80,7 @@ class Image : public ByteStream {
     }
     MS_ASSIGN_OR_RETURN(const bool more,
                         content_->revisions->Read(
-                            kPieceBytes, [this](std::string_view key, std::string_view record) {
+                            kExportChunkBytes, [this](std::string_view key, std::string_view record) {
                               writer_.Add(key, record);
                               return absl::OkStatus();
                             }));
@@ -91,7 +91,7 @@ class Image : public ByteStream {
     return absl::OkStatus();
   }
 
-  const std::shared_ptr<ImageContent> content_;
+  const std::shared_ptr<SnapshotContent> content_;
   const Measured measured_;
   const uint64_t size_;
   std::string ready_;  // made, from `taken_` on not read
@@ -103,73 +103,73 @@ class Image : public ByteStream {
 };
 
 // Finds out the sizes, and what a database begins with.
-StatusOr<ImageForms> Measure(mvcc::ReadView view,
-                             BucketRows side,
+StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
+                             BucketEntries side,
                              const std::function<bool()>& wanted) {
-  const auto content = std::make_shared<ImageContent>(ImageContent{std::move(side), std::nullopt});
+  const auto content = std::make_shared<SnapshotContent>(SnapshotContent{std::move(side), std::nullopt});
   BoltWriter pages;
-  RowStreamWriter rows;
+  EntryStreamWriter entries;
   const auto add = [&](std::string_view key, size_t bytes) {
-    pages.AddUnread(key, bytes);
-    rows.AddUnread(key, bytes);
+    pages.AddSizeOnly(key, bytes);
+    entries.AddSizeOnly(key, bytes);
     return wanted() ? absl::OkStatus() : absl::CancelledError("the image is no longer needed");
   };
   // All ten buckets always: etcdutl takes them for granted.
   for (const std::string_view name : kBuckets) {
     if (name != "key") {
-      AddBucket(pages, name, content->rows[std::string(name)]);
-      AddBucket(rows, name, content->rows[std::string(name)]);
+      AddBucket(pages, name, content->entries[std::string(name)]);
+      AddBucket(entries, name, content->entries[std::string(name)]);
       continue;
     }
     pages.BeginBucket(name);
-    rows.BeginBucket(name);
+    entries.BeginBucket(name);
     MS_ASSIGN_OR_RETURN(content->revisions, mvcc::RevisionSnapshot::Open(std::move(view), add));
     pages.EndBucket();
   }
   const BoltWriter::Layout layout = pages.Finish();
-  const uint64_t bytes = rows.Finish();
-  return ImageForms{std::make_unique<Image<BoltWriter>>(content, layout, layout.bytes(),
-                                                        BoltWriter::FirstPages(layout)),
-                    std::make_unique<Image<RowStreamWriter>>(content, bytes, bytes, "")};
+  const uint64_t bytes = entries.Finish();
+  return SnapshotStreams{std::make_unique<SnapshotStream<BoltWriter>>(content, layout, layout.bytes(),
+                                                        BoltWriter::MetaPages(layout)),
+                    std::make_unique<SnapshotStream<EntryStreamWriter>>(content, bytes, bytes, "")};
 }
 
 }  // namespace
 
-StatusOr<ImageForms> OpenImageForms(mvcc::ReadView view,
-                                    BucketRows rows,
+StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
+                                    BucketEntries entries,
                                     const std::function<bool()>& wanted) {
-  std::map<std::string, std::string>& meta = rows["meta"];
+  std::map<std::string, std::string>& meta = entries["meta"];
   // What the image holds is what a finished compaction leaves, however far this store's own removal
   // is.
   if (view.compact_revision() >= 0) {
     meta["scheduledCompactRev"] = meta["finishedCompactRev"] =
         mvcc::RevisionKey({view.compact_revision(), 0}, false);
   }
-  std::map<std::string, std::string>& auth = rows["auth"];
+  std::map<std::string, std::string>& auth = entries["auth"];
   if (!auth.contains("authRevision")) {
     auth["authRevision"] = std::string("\0\0\0\0\0\0\0\1", 8);
   }
-  return Measure(std::move(view), std::move(rows), wanted);
+  return Measure(std::move(view), std::move(entries), wanted);
 }
 
-StatusOr<std::unique_ptr<ByteStream>> OpenImage(mvcc::ReadView view,
-                                                BucketRows rows,
+StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(mvcc::ReadView view,
+                                                BucketEntries entries,
                                                 const std::function<bool()>& wanted) {
-  MS_ASSIGN_OR_RETURN(ImageForms forms, OpenImageForms(std::move(view), std::move(rows), wanted));
+  MS_ASSIGN_OR_RETURN(SnapshotStreams forms, OpenSnapshotStreams(std::move(view), std::move(entries), wanted));
   return std::move(forms.database);
 }
 
-Status ExportImage(const mvcc::ReadView& view,
-                   BucketRows rows,
+Status ExportSnapshotFile(const mvcc::ReadView& view,
+                   BucketEntries entries,
                    FileSystem& files,
                    const std::string& path) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image, OpenImage(view, std::move(rows)));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> snapshot, OpenSnapshot(view, std::move(entries)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreate));
-  std::string piece;
-  for (uint64_t at = 0; at < image->size(); at += piece.size()) {
-    MS_RETURN_IF_ERROR(image->Read(kPieceBytes, &piece));
-    MS_CHECK(!piece.empty());  // The image has the size that it announced.
-    MS_RETURN_IF_ERROR(file->WriteAt(at, piece));
+  std::string chunk;
+  for (uint64_t at = 0; at < snapshot->size(); at += chunk.size()) {
+    MS_RETURN_IF_ERROR(snapshot->Read(kExportChunkBytes, &chunk));
+    MS_CHECK(!chunk.empty());  // The image has the size that it announced.
+    MS_RETURN_IF_ERROR(file->WriteAt(at, chunk));
   }
   return absl::OkStatus();
 }

@@ -15,7 +15,7 @@
 #include "store/mvcc/entries.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
-#include "store/snapshot/row_stream.h"
+#include "store/snapshot/entry_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -64,25 +64,25 @@ class Importer {
   }
 
   StatusOr<Imported> Finish() {
-    out_.image_revision = std::max({last_.main, out_.compact_revision, int64_t{0}});
-    out_.revision = std::max(out_.image_revision, int64_t{1});
+    out_.snapshot_revision = std::max({last_.main, out_.compact_revision, int64_t{0}});
+    out_.revision = std::max(out_.snapshot_revision, int64_t{1});
     if (options_.bump_revision > 0) {
       MS_RETURN_IF_ERROR(Bump());
     }
-    for (const ImportOptions::Row& row : options_.rows) {
-      backend::PutBucketEntry(batch_, row.bucket, row.key, row.value);
-      if (row.bucket == "auth") {
-        AddToChecksum(row.bucket, row.key, row.value);
+    for (const ImportOptions::Entry& entry : options_.entries) {
+      backend::PutBucketEntry(batch_, entry.bucket, entry.key, entry.value);
+      if (entry.bucket == "auth") {
+        AddToChecksum(entry.bucket, entry.key, entry.value);
       }
     }
     AddToChecksum("meta", kScheduled, std::to_string(out_.compact_revision));
-    out_.image_mark = out_.mark;
-    if (options_.mark) {
-      out_.mark = *options_.mark;
-    } else if (out_.mark.index == Index(0)) {
+    out_.snapshot_position = out_.position;
+    if (options_.position) {
+      out_.position = *options_.position;
+    } else if (out_.position.index == Index(0)) {
       return DataLoss("snapshot: the image does not say at which index of the log it was taken");
     }
-    MS_RETURN_IF_ERROR(Write(out_.mark));
+    MS_RETURN_IF_ERROR(Write(out_.position));
     MS_RETURN_IF_ERROR(to_.Flush());
     return out_;
   }
@@ -95,8 +95,8 @@ class Importer {
   }
 
   Status ImportRecord(std::string_view key, std::string_view record) {
-    row_key_.assign("r").append(key);
-    const auto id = mvcc::ParseRevisionEntryKey(row_key_);
+    entry_key_.assign("r").append(key);
+    const auto id = mvcc::ParseRevisionEntryKey(entry_key_);
     if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
       return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
@@ -125,12 +125,12 @@ class Importer {
   Status ImportMeta(std::string_view key, std::string_view value) {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
-      out_.mark.index = Index(index);
+      out_.position.index = Index(index);
       return absl::OkStatus();  // the applied mark says it here
     }
     if (key == "term") {
       MS_ASSIGN_OR_RETURN(const uint64_t term, Number(key, value));
-      out_.mark.term = Term(term);
+      out_.position.term = Term(term);
       return absl::OkStatus();
     }
     if (key == kScheduled || key == kFinished) {
@@ -152,13 +152,13 @@ class Importer {
   }
 
   Status Bump() {
-    const auto room =
-        static_cast<uint64_t>(std::max<int64_t>(kBumpedRevisionMax - out_.image_revision, 0));
-    if (options_.bump_revision >= room) {
+    const auto headroom =
+        static_cast<uint64_t>(std::max<int64_t>(kBumpedRevisionMax - out_.snapshot_revision, 0));
+    if (options_.bump_revision >= headroom) {
       return InvalidArgument(fmt::format("--bump-revision {} on revision {} is out of range",
-                                         options_.bump_revision, out_.image_revision));
+                                         options_.bump_revision, out_.snapshot_revision));
     }
-    const Revision to{out_.image_revision + static_cast<int64_t>(options_.bump_revision), 0};
+    const Revision to{out_.snapshot_revision + static_cast<int64_t>(options_.bump_revision), 0};
     mvcc::AddRecord(batch_, &address_, to, /*tombstone=*/false, {}, "");
     ++out_.records;
     backend::PutBucketEntry(batch_, "meta", kScheduled, mvcc::RevisionKey(to, false));
@@ -166,8 +166,8 @@ class Importer {
     return absl::OkStatus();
   }
 
-  Status Write(backend::AppliedPosition mark) {
-    MS_RETURN_IF_ERROR(to_.Write(batch_, mark));
+  Status Write(backend::AppliedPosition position) {
+    MS_RETURN_IF_ERROR(to_.Write(batch_, position));
     batch_.Clear();
     if (options_.progress) {
       options_.progress(read_bytes_);
@@ -181,7 +181,7 @@ class Importer {
   Revision last_;
   uint64_t address_ = 0;
   uint64_t read_bytes_ = 0;
-  std::string row_key_;
+  std::string entry_key_;
   Imported out_;
 };
 
@@ -192,12 +192,12 @@ Status RequireEmpty(const backend::Backend& to) {
   return absl::OkStatus();
 }
 
-class RowImport : public GradualImport {
+class EntryStreamImport : public StreamingImport {
  public:
-  RowImport(backend::Backend& to, ImportOptions options)
+  EntryStreamImport(backend::Backend& to, ImportOptions options)
       : options_(std::move(options)),
         importer_(to, options_),
-        reader_(std::bind_front(&Importer::ImportPair, &importer_), options_.row_bytes_max) {}
+        reader_(std::bind_front(&Importer::ImportPair, &importer_), options_.entry_bytes_max) {}
   Status Feed(std::string_view bytes) override { return reader_.Feed(bytes); }
   StatusOr<Imported> Finish() override {
     MS_RETURN_IF_ERROR(reader_.Finish());
@@ -207,10 +207,10 @@ class RowImport : public GradualImport {
  private:
   const ImportOptions options_;
   Importer importer_;
-  RowStreamReader reader_;
+  EntryStreamReader reader_;
 };
 
-class SpooledImport : public GradualImport {
+class SpooledImport : public StreamingImport {
  public:
   SpooledImport(FileSystem& files,
                 std::unique_ptr<File> file,
@@ -224,7 +224,7 @@ class SpooledImport : public GradualImport {
     return file_->WriteAt(std::exchange(size_, size_ + bytes.size()), bytes);
   }
   StatusOr<Imported> Finish() override {
-    return ImportImage(spool_.files(), spool_.path(), to_, options_);
+    return ImportSnapshotFile(spool_.files(), spool_.path(), to_, options_);
   }
 
  private:
@@ -237,13 +237,13 @@ class SpooledImport : public GradualImport {
 
 }  // namespace
 
-StatusOr<std::unique_ptr<GradualImport>> BeginRowImport(backend::Backend& to,
+StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options) {
   MS_RETURN_IF_ERROR(RequireEmpty(to));
-  return std::make_unique<RowImport>(to, std::move(options));
+  return std::make_unique<EntryStreamImport>(to, std::move(options));
 }
 
-StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
+StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
                                                             const std::string& spool,
                                                             backend::Backend& to,
                                                             ImportOptions options) {
@@ -251,7 +251,7 @@ StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
   return std::make_unique<SpooledImport>(files, std::move(file), to, std::move(options));
 }
 
-StatusOr<Imported> ImportImage(FileSystem& files,
+StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
                                const std::string& path,
                                backend::Backend& to,
                                const ImportOptions& options) {

@@ -30,29 +30,29 @@ namespace mainstay::snapshot {
 
 struct ImportOptions {
   // Where the log stands; nullopt: as the image's bucket `meta` says.
-  std::optional<backend::AppliedPosition> mark = std::nullopt;
+  std::optional<backend::AppliedPosition> position = std::nullopt;
   DigestCheck digest = DigestCheck::kIfPresent;
   // False: members, removed members and the Raft configuration are left out.
   bool with_membership = true;
   // Rows that come on top, in the last batch.
-  struct Row {
+  struct Entry {
     std::string bucket, key, value;
   };
-  std::vector<Row> rows = {};
+  std::vector<Entry> entries = {};
   // Not 0: the store's revision becomes so much greater than the image's, and everything up to it
   // is marked as compacted. As etcdutl, by an empty record at the new revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
   // Of one key and its value in a stream of rows, where they are held in memory while they arrive.
-  uint64_t row_bytes_max = 32 << 20;
+  uint64_t entry_bytes_max = 32 << 20;
   // Called after each batch with the bytes of keys and values that were read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
 };
 
 struct Imported {
-  backend::AppliedPosition mark;
-  backend::AppliedPosition image_mark;  // as the image says; of nothing where it does not
-  int64_t image_revision = 0;       // before a bump
+  backend::AppliedPosition position;
+  backend::AppliedPosition snapshot_position;  // as the image says; of nothing where it does not
+  int64_t snapshot_revision = 0;       // before a bump
   int64_t revision = 0;
   int64_t compact_revision = -1;
   uint64_t records = 0;
@@ -62,24 +62,24 @@ struct Imported {
   std::string storage_version;  // empty before etcd 3.6
 };
 
-StatusOr<Imported> ImportImage(FileSystem& files,
+StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
                                const std::string& path,
                                backend::Backend& to,
                                const ImportOptions& options);
 
 // The same for a snapshot that arrives in pieces, cut anywhere. Of no use after an error.
-class GradualImport {
+class StreamingImport {
  public:
-  virtual ~GradualImport() = default;
+  virtual ~StreamingImport() = default;
   virtual Status Feed(std::string_view bytes) = 0;
   virtual StatusOr<Imported> Finish() = 0;
 };
-// Rows (row_stream.h) go into `to` as they come; the mark follows once their checksum is right.
-StatusOr<std::unique_ptr<GradualImport>> BeginRowImport(backend::Backend& to,
+// Rows (entry_stream.h) go into `to` as they come; the mark follows once their checksum is right.
+StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options);
 // The pages of a database come in any order, so they wait in the new file `spool`, which goes with
 // the result.
-StatusOr<std::unique_ptr<GradualImport>> BeginSpooledImport(FileSystem& files,
+StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
                                                             const std::string& spool,
                                                             backend::Backend& to,
                                                             ImportOptions options);

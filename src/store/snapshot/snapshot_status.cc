@@ -46,7 +46,7 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
 
 // The newest row of each user key up to a revision, and the watermark.
 struct Newest {
-  std::map<std::string, RevisionKey, std::less<>> rows;
+  std::map<std::string, RevisionKey, std::less<>> entries;
   int64_t revision = 0;
   int64_t compacted = -1;
 };
@@ -57,14 +57,14 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
       [](std::string_view) { return absl::OkStatus(); },
       [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
         if (bucket == "meta" && (key == "finishedCompactRev" || key == "scheduledCompactRev")) {
-          MS_ASSIGN_OR_RETURN(const RevisionKey mark, ParseRevisionKey(value));
-          out.compacted = std::max(out.compacted, mark.main);
+          MS_ASSIGN_OR_RETURN(const RevisionKey compaction, ParseRevisionKey(value));
+          out.compacted = std::max(out.compacted, compaction.main);
         } else if (bucket == "key") {
           MS_ASSIGN_OR_RETURN(const RevisionKey id, ParseRevisionKey(key));
           MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
           out.revision = std::max(out.revision, id.main);
           if (at == 0 || id.main <= at) {
-            out.rows.insert_or_assign(std::string(user_key), id);
+            out.entries.insert_or_assign(std::string(user_key), id);
           }
         }
         return absl::OkStatus();
@@ -104,11 +104,11 @@ StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std
         return absl::OkStatus();
       }));
   out.total_keys = static_cast<int64_t>(alive.size());
-  out.total_bytes = static_cast<int64_t>(reader.image_bytes());
+  out.total_bytes = static_cast<int64_t>(reader.database_bytes());
   return out;
 }
 
-StatusOr<ImageHash> ReadImageHash(FileSystem& files, const std::string& path, int64_t revision) {
+StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::string& path, int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   MS_ASSIGN_OR_RETURN(const Newest newest, FindNewest(reader, revision));
@@ -118,11 +118,11 @@ StatusOr<ImageHash> ReadImageHash(FileSystem& files, const std::string& path, in
   if (revision > newest.revision) {
     return InvalidArgument("mvcc: required revision is a future revision");
   }
-  ImageHash out;
+  SnapshotFileHash out;
   out.hash_revision = revision > 0 ? revision : newest.revision;
   out.compact_revision = newest.compacted;
-  const bool any_alive = std::any_of(newest.rows.begin(), newest.rows.end(),
-                                     [](const auto& row) { return !row.second.tombstone; });
+  const bool any_alive = std::any_of(newest.entries.begin(), newest.entries.end(),
+                                     [](const auto& entry) { return !entry.second.tombstone; });
   out.hash = Crc32c("key");
   MS_RETURN_IF_ERROR(reader.Walk(
       [](std::string_view) { return absl::OkStatus(); },
@@ -137,9 +137,9 @@ StatusOr<ImageHash> ReadImageHash(FileSystem& files, const std::string& path, in
         }
         if (id.main <= newest.compacted && any_alive) {
           // Superseded since, up to the revision that is asked for.
-          const auto row = newest.rows.find(user_key);
-          if (row == newest.rows.end() || row->second.tombstone || row->second.main != id.main ||
-              row->second.sub != id.sub) {
+          const auto entry = newest.entries.find(user_key);
+          if (entry == newest.entries.end() || entry->second.tombstone || entry->second.main != id.main ||
+              entry->second.sub != id.sub) {
             return absl::OkStatus();
           }
         }

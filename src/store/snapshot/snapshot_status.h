@@ -25,13 +25,13 @@ struct SnapshotFileStatus {
 // Checks every page, and the digest behind the image if there is one.
 StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std::string& path);
 
-struct ImageHash {
+struct SnapshotFileHash {
   uint32_t hash = 0;
   int64_t hash_revision = 0;
   int64_t compact_revision = -1;
 };
 // etcd's HashKV at `revision` (0: the newest). InvalidArgument if it is compacted or in the future,
 // in etcd's words.
-StatusOr<ImageHash> ReadImageHash(FileSystem& files, const std::string& path, int64_t revision);
+StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::string& path, int64_t revision);
 
 }  // namespace mainstay::snapshot

@@ -113,7 +113,7 @@ Task& Hub::shard_task(int shard) {
   return *impl_->shards.at(static_cast<size_t>(shard));
 }
 
-bool Hub::listens() const {
+bool Hub::has_open_streams() const {
   return impl_->AnyStreamOpen();
 }
 

@@ -147,11 +147,11 @@ class Hub {
   // ---- apply
   // Publishes the events of the next revisions, in order and without a gap. Call it before any
   // client can see `revision`, so that a later watch starts after it. `batches` is empty if
-  // listens() was false; newer watchers then read history. REQUIRES: the last batch's revision ==
+  // has_open_streams() was false; newer watchers then read history. REQUIRES: the last batch's revision ==
   // `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
   // True if a stream is open that may need the next events.
-  bool listens() const;
+  bool has_open_streams() const;
   // For a store that had diverged, whose events may be wrong. Every watcher is cancelled as
   // compacted, so that its client lists again at `revision` or later.
   void CancelAllAsCompacted(int64_t revision);

@@ -122,27 +122,27 @@ BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
 }
 
 const BufferChain& EventEncoder::Encode(const std::vector<EventRef>& events, bool with_prev_kv) {
-  for (const Run& run : runs_) {
-    if (run.with_prev_kv == with_prev_kv && run.events == events) {
-      return run.bytes;
+  for (const CachedEncoding& cached : cache_) {
+    if (cached.with_prev_kv == with_prev_kv && cached.events == events) {
+      return cached.bytes;
     }
   }
-  Run& run = runs_[next_];
-  next_ = (next_ + 1) % runs_.size();
-  run.events = events;
-  run.with_prev_kv = with_prev_kv;
-  run.bytes = EncodeEvents(events, with_prev_kv);
-  return run.bytes;
+  CachedEncoding& cached = cache_[next_];
+  next_ = (next_ + 1) % cache_.size();
+  cached.events = events;
+  cached.with_prev_kv = with_prev_kv;
+  cached.bytes = EncodeEvents(events, with_prev_kv);
+  return cached.bytes;
 }
 
-void EventEncoder::Forget() {
-  for (Run& run : runs_) {
-    run.events.clear();
-    run.bytes.clear();
+void EventEncoder::Clear() {
+  for (CachedEncoding& cached : cache_) {
+    cached.events.clear();
+    cached.bytes.clear();
   }
 }
 
-size_t EventMessages::PieceLength(std::span<const EventRef> rest) const {
+size_t EventMessages::FragmentLength(std::span<const EventRef> rest) const {
   ResponseHead head = head_;
   head.fragment = true;
   size_t size = HeadSize(head);

@@ -55,15 +55,15 @@ class EventEncoder {
   // Valid until the next call.
   const BufferChain& Encode(const std::vector<EventRef>& events, bool with_prev_kv);
   // To be called before a batch goes that was encoded here.
-  void Forget();
+  void Clear();
 
  private:
-  struct Run {
+  struct CachedEncoding {
     std::vector<EventRef> events;
     bool with_prev_kv = false;
     BufferChain bytes;
   };
-  std::array<Run, 4> runs_;  // the latest
+  std::array<CachedEncoding, 4> cache_;  // the latest
   size_t next_ = 0;
 };
 
@@ -93,7 +93,7 @@ class EventMessages {
     }
     std::span<const EventRef> rest(events);
     while (!rest.empty()) {
-      const size_t count = PieceLength(rest);
+      const size_t count = FragmentLength(rest);
       head_.fragment = count < rest.size();
       send(WithHead(EncodeEvents(rest.first(count), with_prev_kv_)), count);
       rest = rest.subspan(count);
@@ -102,7 +102,7 @@ class EventMessages {
 
  private:
   BufferChain WithHead(BufferChain events) const;
-  size_t PieceLength(std::span<const EventRef> rest) const;
+  size_t FragmentLength(std::span<const EventRef> rest) const;
 
   ResponseHead head_;
   const bool with_prev_kv_;

@@ -16,8 +16,8 @@ constexpr size_t kDrainBytesMax = 4 << 20;
 // A watcher's message is cut at the next revision once it has so many bytes.
 constexpr size_t kMessageBytesMax = 1 << 20;
 constexpr size_t kStreamBytesMin = 64 << 10;
-constexpr auto kStalledLook = std::chrono::seconds(1);
-constexpr auto kQuiet = std::chrono::milliseconds(100);
+constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
+constexpr auto kIdleDelay = std::chrono::milliseconds(100);
 constexpr std::chrono::nanoseconds kProgressDefault = std::chrono::minutes(10);
 constexpr std::chrono::nanoseconds kProgressMin = std::chrono::milliseconds(100);
 
@@ -124,7 +124,7 @@ bool Shard::RunOnce() {
   did |= RunTimers();
   did |= EndStalled();
   did |= CatchUp();
-  did |= AnswerProgress();
+  did |= RespondToProgressRequests();
   return did || WantsDrained() != drained_wakes_;
 }
 
@@ -134,9 +134,9 @@ MonoTime Shard::NextWake() const {
     out = std::min(out, retry_at_);
   }
   if (!drained_wakes_) {
-    out = std::min(out, quiet_at_);
+    out = std::min(out, idle_at_);
   }
-  return std::min(out, stalled_look_at_);
+  return std::min(out, stalled_check_at_);
 }
 
 void Shard::CheckInvariants() const {
@@ -148,7 +148,7 @@ void Shard::CheckInvariants() const {
     for (const auto& [id, watcher] : stream->watchers) {
       const bool unsynced = watcher->state == Watcher::State::kUnsynced;
       MS_CHECK(watcher->stream == stream.get() && watcher->id == id);
-      MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->held == 0);
+      MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->resume_at == 0);
       MS_CHECK(stream->unsynced.contains(id) == unsynced);
       MS_CHECK(!unsynced || watcher->cursor <= seen_);
       MS_CHECK(watcher->queued == (unsynced && !stream->credit.blocked()));
@@ -200,9 +200,9 @@ void Shard::HandleOpen(message::Open message) {
   stream->number = message.stream;
   stream->sink = std::move(message.sink);
   stream->options = message.options;
-  const auto asked = p_.options.progress_interval;
+  const auto configured = p_.options.progress_interval;
   const std::chrono::nanoseconds interval =
-      asked.count() == 0 ? kProgressDefault : std::max(asked, kProgressMin);
+      configured.count() == 0 ? kProgressDefault : std::max(configured, kProgressMin);
   const auto tenth = static_cast<uint64_t>(interval.count() / 10);
   stream->tick_interval = interval + std::chrono::nanoseconds(random_.Below(tenth + 1));
   stream->next_tick = p_.clock.Now() + stream->tick_interval;
@@ -308,11 +308,11 @@ void Shard::StartWatcher(Watcher& watcher) {
   }
   const int64_t compacted = p_.history.compacted_revision();
   watcher.starts_at_compaction = start != 0 && start == compacted;
-  const bool gone = start != 0 && start <= seen_ && start < compacted;
-  if (gone || watcher.cursor <= seen_) {
+  const bool start_compacted = start != 0 && start <= seen_ && start < compacted;
+  if (start_compacted || watcher.cursor <= seen_) {
     MarkUnsynced(watcher, std::min(watcher.cursor, seen_));
   }
-  if (gone) {
+  if (start_compacted) {
     MarkCompacted(watcher, compacted);
   }
 }
@@ -342,7 +342,7 @@ void Shard::HandleClose(uint64_t number) {
 }
 
 bool Shard::WantsDrained() const {
-  return blocked_streams_ > 0 || now_ >= quiet_at_ || OverByteLimit();
+  return blocked_streams_ > 0 || now_ >= idle_at_ || OverByteLimit();
 }
 
 bool Shard::CollectDrained() {
@@ -468,13 +468,13 @@ bool Shard::OverByteLimit() const {
 
 bool Shard::EndStalled() {
   if (!OverByteLimit()) {
-    stalled_look_at_ = kNever;
+    stalled_check_at_ = kNever;
     return false;
   }
-  if (stalled_look_at_ != kNever && now_ < stalled_look_at_) {
+  if (stalled_check_at_ != kNever && now_ < stalled_check_at_) {
     return false;
   }
-  stalled_look_at_ = now_ + kStalledLook;
+  stalled_check_at_ = now_ + kStalledCheckInterval;
   auto over =
       p_.stats->unwritten_bytes.load() -
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
@@ -512,13 +512,13 @@ void Shard::Post(Stream& stream, BufferChain body, size_t events) {
   MS_CHECK(!stream.stopped);  // I5
   stream.credit.OnPosted(body.size(), events, now_);
   p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
-  quiet_at_ = now_ + kQuiet;
+  idle_at_ = now_ + kIdleDelay;
   p_.stats->pending_events += static_cast<int64_t>(events);
   p_.stats->events += static_cast<int64_t>(events);
   stream.sink->Send(std::move(body));
   UpdateBlocked(stream);
-  if (stalled_look_at_ == kNever && OverByteLimit()) {
-    stalled_look_at_ = now_ + kStalledLook;
+  if (stalled_check_at_ == kNever && OverByteLimit()) {
+    stalled_check_at_ = now_ + kStalledCheckInterval;
   }
 }
 
@@ -602,7 +602,7 @@ void Shard::Touch(Watcher& watcher) {
 void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   const mvcc::Event& e = batch.events()[event];
   const bool is_put = e.type == mvcc::Event::Type::kPut;
-  if (watcher.held != 0 || batch.revision() < watcher.cursor ||
+  if (watcher.resume_at != 0 || batch.revision() < watcher.cursor ||
       (is_put ? watcher.no_put : watcher.no_delete)) {
     return;
   }
@@ -614,7 +614,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
     }
-    watcher.held = batch.revision();
+    watcher.resume_at = batch.revision();
     watcher.lacks_prev = true;
     return;
   }
@@ -623,7 +623,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   }
   if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {
     FlushWatcher(watcher);
-    if (watcher.held != 0) {
+    if (watcher.resume_at != 0) {
       return;
     }
   }
@@ -643,7 +643,7 @@ void Shard::FlushTouched() {
   for (Watcher* watcher : touched_) {
     FlushWatcher(*watcher);
   }
-  encoder_.Forget();
+  encoder_.Clear();
 }
 
 void Shard::FlushWatcher(Watcher& watcher) {
@@ -652,7 +652,7 @@ void Shard::FlushWatcher(Watcher& watcher) {
   }
   Stream& stream = *watcher.stream;
   if (stream.credit.blocked()) {
-    watcher.held = watcher.pending.front().batch->revision();
+    watcher.resume_at = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {
     const int64_t last = watcher.pending.back().batch->revision();
@@ -674,9 +674,9 @@ void Shard::SettleLive() {
   FlushTouched();
   for (Watcher* watcher : touched_) {
     watcher->touched = false;
-    if (watcher->held != 0) {
-      watcher->log_lacks_prev_at = watcher->lacks_prev ? watcher->held : 0;
-      MarkUnsynced(*watcher, std::exchange(watcher->held, 0));
+    if (watcher->resume_at != 0) {
+      watcher->log_lacks_prev_at = watcher->lacks_prev ? watcher->resume_at : 0;
+      MarkUnsynced(*watcher, std::exchange(watcher->resume_at, 0));
       watcher->lacks_prev = false;
     }
   }

@@ -215,8 +215,8 @@ class Shard : public Task {
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
   void Advance(Watcher& watcher, int64_t cursor);
   bool CatchUp();
-  bool ReadLog(const Watcher& leader);
-  void ReadHistory(const Watcher& leader);
+  bool ReadLog(const Watcher& chosen);
+  void ReadHistory(const Watcher& chosen);
   void HandleHistory(message::History message);
   void HandleHistoryError(const message::History& message);
   bool DeliverChunk();
@@ -225,9 +225,9 @@ class Shard : public Task {
 
   // ---- progress (shard_catch_up.cc)
   // The bookmark that a stream may be given now: every event up to it was posted. Nullopt: wait.
-  std::optional<int64_t> Bookmark(const Stream& stream) const;
+  std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
-  bool AnswerProgress();
+  bool RespondToProgressRequests();
   bool RunTimers();
 
   const Params p_;
@@ -240,7 +240,7 @@ class Shard : public Task {
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
   bool drained_wakes_ = true;             // the value last passed to the inbox
-  MonoTime quiet_at_ = MonoTime::zero();  // unless more is sent until then
+  MonoTime idle_at_ = MonoTime::zero();  // unless more is sent until then
   size_t blocked_streams_ = 0;
   absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;  // in order: a run repeats
   KeyIndex<Watcher> index_;                                     // all but dead watchers
@@ -256,7 +256,7 @@ class Shard : public Task {
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
   HistoryRead history_read_ = HistoryRead::kNone;  // in the pool
   MonoTime retry_at_ = MonoTime::zero();
-  MonoTime stalled_look_at_ = kNever;  // under pressure: when to look for stalled streams
+  MonoTime stalled_check_at_ = kNever;  // under pressure: when to look for stalled streams
   struct Chunk {
     int64_t from = 0;
     int64_t last = 0;

@@ -15,10 +15,10 @@ constexpr size_t kGroupMax = 1024;
 // Up to so many are matched one by one; beyond, an index is cheaper.
 constexpr size_t kPlainMatchMax = 8;
 // Streams with more unsynced watchers get their bookmark when all are synced.
-constexpr size_t kBookmarkScanMax = 64;
+constexpr size_t kProgressScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
-constexpr auto kRetryPressed = std::chrono::milliseconds(100);
+constexpr auto kRetryOverByteLimit = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -83,28 +83,28 @@ bool Shard::CatchUp() {
   }
   if (OverByteLimit()) {
     // What is read for one stream is mostly that stream's alone: it waits until others have read.
-    retry_at_ = p_.clock.Now() + kRetryPressed;
+    retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
   // One watcher picks the chunk, and others with a cursor inside it share it.
-  Watcher& leader = catch_up_.TakeTurn();
-  if (!ReadLog(leader)) {
-    if (leader.cursor < p_.history.compacted_revision()) {
-      MarkCompacted(leader, p_.history.compacted_revision());
+  Watcher& chosen = catch_up_.TakeTurn();
+  if (!ReadLog(chosen)) {
+    if (chosen.cursor < p_.history.compacted_revision()) {
+      MarkCompacted(chosen, p_.history.compacted_revision());
       return true;
     }
-    ReadHistory(leader);
+    ReadHistory(chosen);
   }
   return true;
 }
 
-bool Shard::ReadLog(const Watcher& leader) {
-  if (leader.log_lacks_prev_at == leader.cursor) {
+bool Shard::ReadLog(const Watcher& chosen) {
+  if (chosen.log_lacks_prev_at == chosen.cursor) {
     return false;
   }
   Chunk chunk;
   int64_t base = 0;
-  if (!p_.log.ReadAfter(leader.cursor - 1, static_cast<size_t>(p_.options.chunk_revisions_max),
+  if (!p_.log.ReadAfter(chosen.cursor - 1, static_cast<size_t>(p_.options.chunk_revisions_max),
                         p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
@@ -116,19 +116,19 @@ bool Shard::ReadLog(const Watcher& leader) {
     retry_at_ = p_.clock.Now() + kRetry;  // the log went back, and CancelAllAsCompacted() follows
     return true;
   }
-  chunk.from = leader.cursor;
+  chunk.from = chosen.cursor;
   chunk.last = chunk.batches.back()->revision();
   chunk_ = std::move(chunk);
   DeliverChunk();
   return true;
 }
 
-void Shard::ReadHistory(const Watcher& leader) {
+void Shard::ReadHistory(const Watcher& chosen) {
   message::History job;
-  job.request = {.from = leader.cursor,
-                 .to = std::min(leader.cursor + p_.options.chunk_revisions_max - 1, seen_),
+  job.request = {.from = chosen.cursor,
+                 .to = std::min(chosen.cursor + p_.options.chunk_revisions_max - 1, seen_),
                  .bytes_max = p_.options.chunk_bytes_max,
-                 .prev_kv = leader.prev_kv};
+                 .prev_kv = chosen.prev_kv};
   auto work = [&source = p_.history](message::History* out) {
     ErrorOr<HistoryChunk> read = source.Read(out->request);
     if (read.ok()) {
@@ -258,21 +258,21 @@ void Shard::DeliverTo(const std::vector<Watcher*>& group) {
 
 void Shard::SettleCaughtUp(Watcher& watcher) {
   watcher.touched = false;
-  const int64_t held = std::exchange(watcher.held, 0);
+  const int64_t resume_at = std::exchange(watcher.resume_at, 0);
   const bool lacks_prev = std::exchange(watcher.lacks_prev, false);
-  watcher.log_lacks_prev_at = lacks_prev ? held : 0;
-  Advance(watcher, held != 0 ? held : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
+  watcher.log_lacks_prev_at = lacks_prev ? resume_at : 0;
+  Advance(watcher, resume_at != 0 ? resume_at : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
     // A compaction at `held` removed the previous value after this watcher was created. A client
     // that resumes at the compacted revision gets the event, without prev_kv.
-    MarkCompacted(watcher, std::max(held, p_.history.compacted_revision()));
+    MarkCompacted(watcher, std::max(resume_at, p_.history.compacted_revision()));
   }
 }
 
 // ---- progress
 
-std::optional<int64_t> Shard::Bookmark(const Stream& stream) const {
-  if (stream.credit.blocked() || stream.unsynced.size() > kBookmarkScanMax) {
+std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
+  if (stream.credit.blocked() || stream.unsynced.size() > kProgressScanMax) {
     return std::nullopt;
   }
   int64_t covered = seen_;
@@ -297,20 +297,20 @@ void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});
 }
 
-bool Shard::AnswerProgress() {
+bool Shard::RespondToProgressRequests() {
   bool did = false;
   for (auto at = progress_wanted_.begin(); at != progress_wanted_.end();) {
     Stream& stream = *Find(*at);
     const bool unwatched = stream.stopped || stream.live_watchers == 0;
-    const std::optional<int64_t> bookmark = Bookmark(stream);
-    if (!unwatched && !bookmark.has_value()) {
+    const std::optional<int64_t> revision = ProgressRevision(stream);
+    if (!unwatched && !revision.has_value()) {
       ++at;
       continue;
     }
     at = progress_wanted_.erase(at);
     did = true;
     if (!unwatched) {
-      PostProgress(stream, -1, *bookmark);
+      PostProgress(stream, -1, *revision);
     }
   }
   return did;

@@ -50,7 +50,7 @@ struct Watcher {
   size_t pending_bytes = 0;
   bool touched = false;
   bool lacks_prev = false;  // `held` because a predecessor is not at hand
-  int64_t held = 0;         // 0, or the first revision that could not be sent
+  int64_t resume_at = 0;         // 0, or the first revision that could not be sent
   // The log's copy of this revision has no predecessor: read it from history.
   int64_t log_lacks_prev_at = 0;
 };
@@ -88,8 +88,8 @@ class CatchUpQueue {
   // far behind cannot hold up those that are nearly synced. In between it is the one furthest
   // behind, which so runs into the others and shares their chunks from then on.
   Watcher& TakeTurn() {
-    rear_is_next_ = !rear_is_next_;
-    return rear_is_next_ ? *by_turn_.begin()->second : furthest_behind();
+    furthest_behind_is_next_ = !furthest_behind_is_next_;
+    return furthest_behind_is_next_ ? *by_turn_.begin()->second : furthest_behind();
   }
 
   // Visits the watchers with a cursor in [from, to], lowest first, while `visit` returns true.
@@ -105,7 +105,7 @@ class CatchUpQueue {
   absl::btree_map<std::pair<int64_t, uint64_t>, Watcher*> by_cursor_;
   absl::btree_map<uint64_t, Watcher*> by_turn_;
   uint64_t last_turn_ = 0;
-  bool rear_is_next_ = false;
+  bool furthest_behind_is_next_ = false;
 };
 
 }  // namespace mainstay::watch

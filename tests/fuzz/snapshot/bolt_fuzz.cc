@@ -48,7 +48,7 @@ void Fuzz(std::string bytes, bool make_meta) {
   disk.SetContent(kPath, std::move(bytes));
   const auto status = ReadSnapshotFileStatus(disk, kPath);
   MS_CHECK(status.ok() || !status.status().message().empty());
-  const auto hash = ReadImageHash(disk, kPath, 0);
+  const auto hash = ReadSnapshotFileHash(disk, kPath, 0);
   MS_CHECK(hash.ok() || !hash.status().message().empty());
 }
 

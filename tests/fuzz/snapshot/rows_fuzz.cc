@@ -11,7 +11,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
-#include "store/snapshot/row_stream.h"
+#include "store/snapshot/entry_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -26,7 +26,7 @@ struct Outcome {
 
 Outcome Read(std::string_view stream, size_t piece_bytes) {
   Outcome out;
-  RowStreamReader reader(
+  EntryStreamReader reader(
       [&](std::string_view bucket, std::string_view key, std::string_view value) {
         MS_CHECK(!bucket.empty() && !key.empty() && key.size() + value.size() <= kPairBytesMax);
         MS_CHECK(out.rows.empty() ||

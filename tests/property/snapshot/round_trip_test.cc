@@ -36,8 +36,8 @@ class AnyLease : public mvcc::LeaseLookup {
 };
 
 // The rows beside the history, as a member keeps them.
-BucketRows SideRows() {
-  BucketRows out;
+BucketEntries SideRows() {
+  BucketEntries out;
   out["lease"][std::string("\0\0\0\0\0\0\0\7", 8)] = "\x08\x07\x10\x3c";
   out["lease"][std::string("\0\0\0\0\0\0\0\x08", 8)] = "\x08\x08\x10\x3c\x18\x05";
   out["members"]["8e9e05c52164694d"] =
@@ -76,10 +76,10 @@ class RoundTrip {
   // Out into an image, and into a new store that takes the old one's place.
   void ThroughImage() {
     disk_ = std::make_unique<sim::Disk>();
-    BucketRows rows = SideRows();
+    BucketEntries rows = SideRows();
     rows["meta"]["consistent_index"] = std::string("\0\0\0\0\0\0\1\0", 8);
     rows["meta"]["term"] = std::string("\0\0\0\0\0\0\0\5", 8);
-    ASSERT_TRUE(ExportImage(store_->View(), rows, *disk_, kPath).ok());
+    ASSERT_TRUE(ExportSnapshotFile(store_->View(), rows, *disk_, kPath).ok());
     const int64_t revision = store_->revision();
     Import();
     EXPECT_EQ(imported_.mark, (backend::AppliedPosition{Index(256), Term(5)}));
@@ -92,9 +92,9 @@ class RoundTrip {
   // An image that is read while the store lives on is that of the moment when it was opened.
   void ReadSlowly() {
     disk_ = std::make_unique<sim::Disk>();
-    ASSERT_TRUE(ExportImage(store_->View(), SideRows(), *disk_, kPath).ok());
+    ASSERT_TRUE(ExportSnapshotFile(store_->View(), SideRows(), *disk_, kPath).ok());
     const std::string whole = disk_->Content(kPath);
-    const auto image = OpenImage(store_->View(), SideRows());
+    const auto image = OpenSnapshot(store_->View(), SideRows());
     ASSERT_TRUE(image.ok()) << image.status();
     EXPECT_EQ((*image)->size(), whole.size());
     std::string read;
@@ -134,7 +134,7 @@ class RoundTrip {
                  mvcc::EncodeTwin(row.kv, row.tombstone));
     }
     writer.EndBucket();
-    BucketRows side = SideRows();
+    BucketEntries side = SideRows();
     if (before >= 0) {
       side["meta"]["finishedCompactRev"] = mvcc::RevisionBytes(before, 0, false);
     }
@@ -147,7 +147,7 @@ class RoundTrip {
       }
       writer.EndBucket();
     }
-    const std::string first = BoltWriter::FirstPages(writer.Finish());
+    const std::string first = BoltWriter::MetaPages(writer.Finish());
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
     Import();
     EXPECT_EQ(imported_.compact_revision, at);
@@ -232,7 +232,7 @@ class RoundTrip {
 
   void Import() {
     auto to = backend::NewMemoryBackend();
-    const auto imported = ImportImage(*disk_, kPath, *to, {.batch_bytes = 1 + random_.Below(500)});
+    const auto imported = ImportSnapshotFile(*disk_, kPath, *to, {.batch_bytes = 1 + random_.Below(500)});
     ASSERT_TRUE(imported.ok()) << imported.status().ToString();
     imported_ = *imported;
     ASSERT_EQ(to->applied(), imported_.mark);

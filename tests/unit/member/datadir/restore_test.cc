@@ -63,7 +63,7 @@ class RestoreTest : public ::testing::Test {
     writer.BeginBucket("meta");
     writer.Add("confState", R"({"voters":[1]})");
     writer.EndBucket();
-    const std::string first = snapshot::BoltWriter::FirstPages(writer.Finish());
+    const std::string first = snapshot::BoltWriter::MetaPages(writer.Finish());
     ASSERT_TRUE((*file)->WriteAt(0, first + pages).ok());
   }
   Status Restore() { return RestoreMember(files_, OpenStore, options_); }

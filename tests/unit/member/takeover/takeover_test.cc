@@ -118,8 +118,8 @@ class TakeoverTest : public ::testing::Test {
     Reset();
   }
 
-  void EditDatabase(const std::function<void(snapshot::BucketRows&)>& edit) {
-    snapshot::BucketRows rows;
+  void EditDatabase(const std::function<void(snapshot::BucketEntries&)>& edit) {
+    snapshot::BucketEntries rows;
     const auto file = disk_->Open(kDatabase, OpenMode::kRead).value();
     const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
       rows[std::string(bucket)].emplace(key, value);
@@ -137,11 +137,11 @@ class TakeoverTest : public ::testing::Test {
       }
       writer.EndBucket();
     }
-    const std::string first = snapshot::BoltWriter::FirstPages(writer.Finish());
+    const std::string first = snapshot::BoltWriter::MetaPages(writer.Finish());
     disk_->SetContent(kDatabase, first + pages);
   }
   void SetApplied(raft::EntryId id) {
-    EditDatabase([&](snapshot::BucketRows& rows) {
+    EditDatabase([&](snapshot::BucketEntries& rows) {
       AppendBE64(&rows["meta"]["consistent_index"].erase(), id.index.value());
       AppendBE64(&rows["meta"]["term"].erase(), id.term.value());
     });
@@ -336,7 +336,7 @@ TEST_F(TakeoverTest, DeletedV2KeysAndRolesDoNotCount) {
 }
 
 TEST_F(TakeoverTest, MembersThatOnlyTheDatabaseKnowsGetNoVote) {
-  const auto add_stale = [](snapshot::BucketRows& rows) {
+  const auto add_stale = [](snapshot::BucketEntries& rows) {
     rows["members"]["7"] = R"({"id":7,"peerURLs":["http://gone:1"]})";
     rows["meta"]["confState"] = R"({"voters":[7]})";
   };

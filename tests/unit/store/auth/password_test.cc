@@ -10,11 +10,11 @@ namespace {
 const std::string kAllMine = "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
 
 TEST(PasswordTest, KnowsEtcdsHashes) {
-  EXPECT_TRUE(IsPassword("allmine", kAllMine));
-  EXPECT_FALSE(IsPassword("allmin", kAllMine));
-  EXPECT_FALSE(IsPassword("allmine", kAllMine.substr(0, 59) + "b"));
-  EXPECT_FALSE(IsPassword("", ""));
-  EXPECT_FALSE(IsPassword("x", std::string(60, 'x')));
+  EXPECT_TRUE(VerifyPassword("allmine", kAllMine));
+  EXPECT_FALSE(VerifyPassword("allmin", kAllMine));
+  EXPECT_FALSE(VerifyPassword("allmine", kAllMine.substr(0, 59) + "b"));
+  EXPECT_FALSE(VerifyPassword("", ""));
+  EXPECT_FALSE(VerifyPassword("x", std::string(60, 'x')));
 }
 
 TEST(PasswordTest, HashesHaveEtcdsFormAndAreTheirPasswords) {
@@ -27,8 +27,8 @@ TEST(PasswordTest, HashesHaveEtcdsFormAndAreTheirPasswords) {
     ASSERT_TRUE(hash.ok());
     EXPECT_EQ(hash->size(), 60u);
     EXPECT_EQ(hash->substr(0, 7), "$2a$04$");
-    EXPECT_TRUE(IsPassword(password, *hash));
-    EXPECT_FALSE(IsPassword(password + "x", *hash));
+    EXPECT_TRUE(VerifyPassword(password, *hash));
+    EXPECT_FALSE(VerifyPassword(password + "x", *hash));
   }
 }
 
@@ -37,7 +37,7 @@ TEST(PasswordTest, RefusesWhatWouldCountOnlyInPart) {
   EXPECT_EQ(HashPassword(std::string(73, 'x'), kCostMin, {}).error(), Error::kPasswordTooLong);
   EXPECT_EQ(HashPassword(std::string_view("a\0b", 3), kCostMin, {}).error(), Error::kAuthFailed);
   const ErrorOr<std::string> a = HashPassword("a", kCostMin, {});
-  EXPECT_FALSE(IsPassword(std::string_view("a\0b", 3), *a));
+  EXPECT_FALSE(VerifyPassword(std::string_view("a\0b", 3), *a));
 }
 
 }  // namespace

@@ -46,7 +46,7 @@ class StoreTest : public ::testing::Test {
     for (const std::string_view bucket : kBuckets) {
       EXPECT_TRUE(backend::ForEachBucketEntry(*backend_, nullptr, bucket,
                                       [&](std::string_view key, std::string_view value) {
-                                        return LoadRow(bucket, key, value, &out);
+                                        return LoadEntry(bucket, key, value, &out);
                                       })
                       .ok());
     }

@@ -51,7 +51,7 @@ class LessorFixture : public testing::Test {
     registry_ = std::make_unique<MetricRegistry>();
     lessor_ = std::make_unique<Lessor>(options, *registry_);
     rows_.ForEach("lease", [&](std::string_view key, std::string_view value) {
-      ASSERT_TRUE(lessor_->LoadRow(key, value).ok());
+      ASSERT_TRUE(lessor_->LoadEntry(key, value).ok());
     });
   }
 

@@ -59,7 +59,7 @@ TEST_F(LessorTest, AdoptGoesOnWithTheLeasesOfASnapshot) {
   lessor_->Promote(Term(3), seconds(0), now_);
   Lessor loaded({}, *registry_);
   rows_.ForEach("lease", [&](std::string_view key, std::string_view value) {
-    ASSERT_TRUE(loaded.LoadRow(key, value).ok());
+    ASSERT_TRUE(loaded.LoadEntry(key, value).ok());
   });
   loaded.LoadAttachment("new", LeaseId(1));
   MustGrant(2, 60);  // not in the snapshot
@@ -126,11 +126,11 @@ TEST_F(LessorTest, LoadRaisesShortTtlsAndIgnoresStrayAttachments) {
 }
 
 TEST_F(LessorTest, MalformedRowsAreDataLoss) {
-  EXPECT_FALSE(lessor_->LoadRow(RowKey(1), "\x08").ok());
-  EXPECT_FALSE(lessor_->LoadRow(RowKey(1), "\x08\x02\x10\x3C").ok())
+  EXPECT_FALSE(lessor_->LoadEntry(RowKey(1), "\x08").ok());
+  EXPECT_FALSE(lessor_->LoadEntry(RowKey(1), "\x08\x02\x10\x3C").ok())
       << "the key names another lease";
-  EXPECT_FALSE(lessor_->LoadRow("short", "\x08\x01\x10\x3C").ok());
-  EXPECT_FALSE(lessor_->LoadRow(RowKey(0), "\x10\x3C").ok());
+  EXPECT_FALSE(lessor_->LoadEntry("short", "\x08\x01\x10\x3C").ok());
+  EXPECT_FALSE(lessor_->LoadEntry(RowKey(0), "\x10\x3C").ok());
 }
 
 TEST_F(LessorTest, TimeToLiveOfUnknownLease) {

@@ -25,7 +25,7 @@ class ClusterTest : public testing::Test {
     again.SetClusterId(ClusterId(77));
     for (const char* bucket : {"members", "members_removed", "cluster"}) {
       rows_.ForEach(bucket, [&](std::string_view key, std::string_view value) {
-        ASSERT_TRUE(again.LoadRow(bucket, key, value).ok()) << bucket << " " << key;
+        ASSERT_TRUE(again.LoadEntry(bucket, key, value).ok()) << bucket << " " << key;
       });
     }
     const auto a = cluster_.view();
@@ -69,11 +69,11 @@ class ClusterTest : public testing::Test {
 TEST_F(ClusterTest, AdoptTakesAllButTheClusterId) {
   Cluster other({});
   other.SetClusterId(ClusterId(1));
-  ASSERT_TRUE(other.LoadRow("members_removed", "b2", "removed").ok());
-  ASSERT_TRUE(other.LoadRow("cluster", "clusterVersion", "3.7.0").ok());
+  ASSERT_TRUE(other.LoadEntry("members_removed", "b2", "removed").ok());
+  ASSERT_TRUE(other.LoadEntry("cluster", "clusterVersion", "3.7.0").ok());
   Cluster cluster({});
   cluster.SetClusterId(ClusterId(77));
-  ASSERT_TRUE(cluster.LoadRow("members_removed", "a1", "removed").ok());
+  ASSERT_TRUE(cluster.LoadEntry("members_removed", "a1", "removed").ok());
   cluster.Adopt(*other.view());
   EXPECT_EQ(cluster.view()->cluster_id, ClusterId(77));
   EXPECT_THAT(cluster.view()->removed, ElementsAre(kB));
@@ -172,10 +172,10 @@ TEST_F(ClusterTest, ViewsDoNotChangeUnderTheReader) {
 }
 
 TEST_F(ClusterTest, MalformedRowsAreDataLoss) {
-  EXPECT_FALSE(cluster_.LoadRow("members", "zz", R"({"id":1})").ok());
-  EXPECT_FALSE(cluster_.LoadRow("members", "1", R"({"id":2})").ok());
-  EXPECT_FALSE(cluster_.LoadRow("members_removed", "0", "removed").ok());
-  EXPECT_FALSE(cluster_.LoadRow("cluster", "downgrade", "{").ok());
+  EXPECT_FALSE(cluster_.LoadEntry("members", "zz", R"({"id":1})").ok());
+  EXPECT_FALSE(cluster_.LoadEntry("members", "1", R"({"id":2})").ok());
+  EXPECT_FALSE(cluster_.LoadEntry("members_removed", "0", "removed").ok());
+  EXPECT_FALSE(cluster_.LoadEntry("cluster", "downgrade", "{").ok());
 }
 
 TEST_F(ClusterTest, StrictChecksCountStartedMembers) {

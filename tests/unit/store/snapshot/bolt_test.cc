@@ -35,7 +35,7 @@ std::string Write(const Tree& tree) {
   std::string pages;
   BoltWriter writer(&pages);
   const BoltWriter::Layout layout = Add(writer, tree);
-  std::string image = BoltWriter::FirstPages(layout) + pages;
+  std::string image = BoltWriter::MetaPages(layout) + pages;
   EXPECT_EQ(image.size(), layout.bytes());
   return image;
 }
@@ -103,7 +103,7 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
     for (const auto& [name, pairs] : tree) {
       measuring.BeginBucket(name);
       for (const auto& [key, value] : pairs) {
-        measuring.AddUnread(key, value.size());
+        measuring.AddSizeOnly(key, value.size());
       }
       measuring.EndBucket();
     }

@@ -1,7 +1,7 @@
 // Goal: what an import takes, what it refuses by name, and that an import that was cut off is never
 // taken for a store.
 // Method: small images written with BoltWriter, loaded into the in-memory backend; hashes are those
-//         of etcdutl 3.7.1 or of ReadImageHash(), which is held against it elsewhere.
+//         of etcdutl 3.7.1 or of ReadSnapshotFileHash(), which is held against it elsewhere.
 #include "store/snapshot/import.h"
 
 #include <gtest/gtest.h>
@@ -13,7 +13,7 @@
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"
-#include "store/snapshot/row_stream.h"
+#include "store/snapshot/entry_stream.h"
 #include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
 
@@ -60,17 +60,17 @@ class ImportTest : public testing::Test {
       }
       writer.EndBucket();
     }
-    const std::string first = BoltWriter::FirstPages(writer.Finish());
+    const std::string first = BoltWriter::MetaPages(writer.Finish());
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
   }
   StatusOr<Imported> Import(const ImportOptions& options = {}) {
     WriteImage();
     to_ = backend::NewMemoryBackend();
-    return ImportImage(*disk_, kImportPath, *to_, options);
+    return ImportSnapshotFile(*disk_, kImportPath, *to_, options);
   }
   std::string AsRows() {
     std::string out;
-    RowStreamWriter writer(&out);
+    EntryStreamWriter writer(&out);
     for (const auto& [name, pairs] : buckets_) {
       writer.BeginBucket(name);
       for (const auto& [key, value] : pairs) {
@@ -83,7 +83,7 @@ class ImportTest : public testing::Test {
   }
   Status ImportRows(std::string_view rows, size_t piece_bytes = 100) {
     to_ = backend::NewMemoryBackend();
-    const auto gradual = BeginRowImport(*to_, {.batch_bytes = 1}).value();
+    const auto gradual = BeginEntryStreamImport(*to_, {.batch_bytes = 1}).value();
     for (size_t at = 0; at < rows.size(); at += piece_bytes) {
       MS_RETURN_IF_ERROR(gradual->Feed(rows.substr(at, piece_bytes)));
     }
@@ -149,7 +149,7 @@ TEST_F(ImportTest, DamagedRowsAreNoStore) {
 TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
   const auto refusal = [&](std::initializer_list<const char*> keys) {
     std::string rows;
-    RowStreamWriter writer(&rows);
+    EntryStreamWriter writer(&rows);
     for (const char* key : keys) {
       writer.Add(key, "lease");  // without a key it begins that bucket
     }
@@ -232,7 +232,7 @@ TEST_F(ImportTest, AnImportThatWasCutOffIsNoStore) {
   buckets_["meta"].erase("scheduledCompactRev");
   WriteImage();
   EXPECT_TRUE(
-      absl::IsFailedPrecondition(ImportImage(*disk_, kImportPath, *to_, ImportOptions{}).status()));
+      absl::IsFailedPrecondition(ImportSnapshotFile(*disk_, kImportPath, *to_, ImportOptions{}).status()));
 }
 
 TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
@@ -241,7 +241,7 @@ TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
   const std::string image = disk_->Content(kImportPath);
   disk_->SetContent(kImportPath, image + std::string(32, 'x'));
   const auto load = [&](DigestCheck check) {
-    return ImportImage(*disk_, kImportPath, *backend::NewMemoryBackend(), {.digest = check})
+    return ImportSnapshotFile(*disk_, kImportPath, *backend::NewMemoryBackend(), {.digest = check})
         .status();
   };
   EXPECT_TRUE(absl::IsDataLoss(load(DigestCheck::kRequired)));
@@ -253,7 +253,7 @@ TEST_F(ImportTest, TheDigestIsAskedForAndChecked) {
 TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   const auto imported = Import({.bump_revision = 1000});
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
-  EXPECT_EQ(imported->image_revision, 4);
+  EXPECT_EQ(imported->snapshot_revision, 4);
   EXPECT_EQ(imported->revision, 1004);
   EXPECT_EQ(imported->compact_revision, 1004);
   StatusOr<std::unique_ptr<mvcc::Store>> opened = mvcc::Store::Open(*to_, {});
@@ -277,13 +277,13 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
   EXPECT_EQ(rows, 2u);
   // Out again, and the same hash by the other road; once more in, with a second bump.
   disk_ = std::make_unique<sim::Disk>();
-  BucketRows out;
+  BucketEntries out;
   out["meta"]["consistent_index"] = Be64(1);
   ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-  ASSERT_TRUE(ExportImage(store.View(), out, *disk_, kImportPath).ok());
-  EXPECT_EQ(ReadImageHash(*disk_, kImportPath, 0)->hash, hash);
+  ASSERT_TRUE(ExportSnapshotFile(store.View(), out, *disk_, kImportPath).ok());
+  EXPECT_EQ(ReadSnapshotFileHash(*disk_, kImportPath, 0)->hash, hash);
   const auto again = backend::NewMemoryBackend();
-  const auto second = ImportImage(*disk_, kImportPath, *again, {.bump_revision = 6});
+  const auto second = ImportSnapshotFile(*disk_, kImportPath, *again, {.bump_revision = 6});
   ASSERT_TRUE(second.ok()) << second.status().ToString();
   EXPECT_EQ(second->revision, 1010);
   EXPECT_TRUE(mvcc::Store::Open(*again, {}).ok());

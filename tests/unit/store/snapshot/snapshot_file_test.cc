@@ -65,7 +65,7 @@ class ImageTest : public testing::Test {
       }
       writer.EndBucket();
     }
-    const std::string first = BoltWriter::FirstPages(writer.Finish());
+    const std::string first = BoltWriter::MetaPages(writer.Finish());
     ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
     if (digest) {
       const std::string image = disk_->Content(kImagePath);
@@ -77,7 +77,7 @@ class ImageTest : public testing::Test {
     }
   }
   uint32_t HashAt(int64_t revision) {
-    const auto hash = ReadImageHash(*disk_, kImagePath, revision);
+    const auto hash = ReadSnapshotFileHash(*disk_, kImagePath, revision);
     EXPECT_TRUE(hash.ok()) << hash.status().ToString();
     return hash.ok() ? hash->hash : 0;
   }
@@ -103,7 +103,7 @@ TEST_F(ImageTest, TheWorkedExampleIsEtcds) {
   EXPECT_EQ(HashAt(3), 1497393236u);
   EXPECT_EQ(HashAt(4), 718558968u);
   EXPECT_EQ(HashAt(0), 718558968u);
-  EXPECT_EQ(Message(ReadImageHash(*disk_, kImagePath, 5).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kImagePath, 5).status()),
             "mvcc: required revision is a future revision");
 }
 
@@ -111,7 +111,7 @@ TEST_F(ImageTest, ACompactionIsSeen) {
   buckets_["meta"]["scheduledCompactRev"] = Revision(3, 0);
   Write(false);  // not finished: foo at 2 is still there
   EXPECT_EQ(HashAt(0), 1078105330u);
-  EXPECT_EQ(Message(ReadImageHash(*disk_, kImagePath, 2).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kImagePath, 2).status()),
             "mvcc: required revision has been compacted");
   buckets_["key"].erase(Revision(2, 0));
   buckets_["meta"]["scheduledCompactRev"] = Revision(4, 0);

@@ -32,7 +32,7 @@ class StoreHistoryTest : public testing::Test {
     backend::WriteBatch batch;
     std::vector<mvcc::LeaseChange> changes;
     mvcc::WriteContext context{batch, leases_, changes};
-    store_->KeepEvents(hub_->listens());
+    store_->KeepEvents(hub_->has_open_streams());
     write(context);
     store_->CheckInvariants();
     ASSERT_TRUE(backend_->Write(batch, {Index(++index_), Term(1)}).ok());

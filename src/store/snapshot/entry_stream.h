@@ -20,16 +20,16 @@
 namespace mainstay::snapshot {
 
 // Is used as a BoltWriter is.
-class RowStreamWriter {
+class EntryStreamWriter {
  public:
   // Appends to `out`, which the caller may empty at any time.
-  explicit RowStreamWriter(std::string* out) : out_(out) {}
+  explicit EntryStreamWriter(std::string* out) : out_(out) {}
   // Only measures.
-  RowStreamWriter() = default;
+  EntryStreamWriter() = default;
 
   void BeginBucket(std::string_view name) { Add({}, name); }
   void Add(std::string_view key, std::string_view value);
-  void AddUnread(std::string_view key, size_t value_bytes);
+  void AddSizeOnly(std::string_view key, size_t value_bytes);
   void EndBucket() {}
   // Returns the size of the whole stream.
   uint64_t Finish();
@@ -40,12 +40,12 @@ class RowStreamWriter {
   uint32_t crc_ = 0;
 };
 
-class RowStreamReader {
+class EntryStreamReader {
  public:
   using Visitor =
       std::function<Status(std::string_view bucket, std::string_view key, std::string_view value)>;
   // A longer pair is refused as soon as its head has arrived.
-  RowStreamReader(Visitor visit, uint64_t pair_bytes_max)
+  EntryStreamReader(Visitor visit, uint64_t pair_bytes_max)
       : visit_(std::move(visit)), pair_bytes_max_(pair_bytes_max) {}
 
   // The next bytes, cut anywhere. What was visited counts only once Finish() has said OK.

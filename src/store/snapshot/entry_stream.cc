@@ -1,4 +1,4 @@
-#include "store/snapshot/row_stream.h"
+#include "store/snapshot/entry_stream.h"
 
 #include "fmt/format.h"
 
@@ -10,7 +10,7 @@ namespace {
 
 constexpr size_t kBucketNameBytesMax = 255;
 constexpr size_t kWordBytes = sizeof(uint32_t);
-constexpr size_t kRowHeadBytes = 2 * kWordBytes;  // the lengths of key and value
+constexpr size_t kEntryHeaderBytes = 2 * kWordBytes;  // the lengths of key and value
 
 void AppendWord(std::string* out, size_t word) {
   char bytes[kWordBytes];
@@ -20,8 +20,8 @@ void AppendWord(std::string* out, size_t word) {
 
 }  // namespace
 
-void RowStreamWriter::Add(std::string_view key, std::string_view value) {
-  AddUnread(key, value.size());
+void EntryStreamWriter::Add(std::string_view key, std::string_view value) {
+  AddSizeOnly(key, value.size());
   if (out_ != nullptr) {
     const size_t begin = out_->size();
     AppendWord(out_, key.size());
@@ -31,11 +31,11 @@ void RowStreamWriter::Add(std::string_view key, std::string_view value) {
   }
 }
 
-void RowStreamWriter::AddUnread(std::string_view key, size_t value_bytes) {
-  bytes_ += kRowHeadBytes + key.size() + value_bytes;
+void EntryStreamWriter::AddSizeOnly(std::string_view key, size_t value_bytes) {
+  bytes_ += kEntryHeaderBytes + key.size() + value_bytes;
 }
 
-uint64_t RowStreamWriter::Finish() {
+uint64_t EntryStreamWriter::Finish() {
   Add({}, {});
   if (out_ != nullptr) {
     AppendWord(out_, crc_);
@@ -43,10 +43,10 @@ uint64_t RowStreamWriter::Finish() {
   return bytes_ + kWordBytes;
 }
 
-Status RowStreamReader::Feed(std::string_view bytes) {
+Status EntryStreamReader::Feed(std::string_view bytes) {
   unread_ += bytes;
   std::string_view rest = unread_;
-  while (!ended_ && rest.size() >= kRowHeadBytes) {
+  while (!ended_ && rest.size() >= kEntryHeaderBytes) {
     const uint64_t key_bytes = LoadLE<uint32_t>(rest.data());
     const uint64_t value_bytes = LoadLE<uint32_t>(rest.data() + kWordBytes);
     if (key_bytes + value_bytes > pair_bytes_max_) {
@@ -57,10 +57,10 @@ Status RowStreamReader::Feed(std::string_view bytes) {
     if (key_bytes == 0 && value_bytes > kBucketNameBytesMax) {
       return DataLoss("snapshot: a bucket's name is longer than 255 bytes");
     }
-    if (rest.size() < kRowHeadBytes + key_bytes + value_bytes) {
+    if (rest.size() < kEntryHeaderBytes + key_bytes + value_bytes) {
       break;
     }
-    rest.remove_prefix(kRowHeadBytes);
+    rest.remove_prefix(kEntryHeaderBytes);
     MS_RETURN_IF_ERROR(Take(rest.substr(0, key_bytes), rest.substr(key_bytes, value_bytes)));
     rest.remove_prefix(key_bytes + value_bytes);
   }
@@ -72,7 +72,7 @@ Status RowStreamReader::Feed(std::string_view bytes) {
              : absl::OkStatus();
 }
 
-Status RowStreamReader::Take(std::string_view key, std::string_view value) {
+Status EntryStreamReader::Take(std::string_view key, std::string_view value) {
   if (!key.empty()) {
     if (bucket_.empty() || key <= last_key_) {
       return DataLoss("snapshot: a row is out of order");
@@ -89,7 +89,7 @@ Status RowStreamReader::Take(std::string_view key, std::string_view value) {
   return absl::OkStatus();
 }
 
-Status RowStreamReader::Finish() const {
+Status EntryStreamReader::Finish() const {
   if (!ended_ || unread_.size() != kWordBytes) {
     return DataLoss("snapshot: the rows are cut short");
   }
