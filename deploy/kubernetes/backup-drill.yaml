@@ -1,4 +1,5 @@
-# Restores the newest backup every night and checks it (docs/backups.md). A failed drill is a failed Job.
+# Runs a restore drill every night: it restores the newest backup into a scratch directory and
+# verifies it. If the drill fails, the Job fails. See docs/backups/verify.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,4 +1,5 @@
-# Alerts on what Mainstay adds to etcd's metrics. Keep etcd's own rules beside them. docs/operations.md says what to do.
+# Prometheus alerts on the metrics that Mainstay exports in addition to etcd's. Use them together
+# with etcd's own rules. docs/operations/monitoring.md links each alert to its runbook.
 groups:
 - name: mainstay
   rules:
@@ -7,89 +8,127 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: The member refuses clients while its store is being replaced.
+      summary: >-
+        The member's store is faulty. The member rejects clients until it has fetched a new store.
+        See docs/operations/damaged-store.md.
   - alert: MainstayLogIncomplete
     expr: mainstay_log_incomplete == 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: The member does not vote, because its log lacks entries that it acknowledged.
+      summary: >-
+        The member's WAL lacks entries that it acknowledged. The member does not vote until it has
+        caught up.
+        See docs/operations/damaged-wal.md.
   - alert: MainstayMemberOfAnotherHistory
     expr: mainstay_history_refused_peers > 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: A peer is refused because it belongs to another history. See docs/histories.md.
+      summary: >-
+        The member refuses a peer from another history, such as a peer that was left out of a
+        restore.
+        See docs/backups/histories.md.
   - alert: MainstayStatesDiffer
     expr: increase(mainstay_state_hash_differences_total[1h]) > 0
     labels: {severity: critical}
     annotations:
-      summary: Members held different states at the same index.
+      summary: >-
+        Members held different data at the same Raft index.
+        See docs/operations/damaged-store.md.
   - alert: MainstayStoreReplaced
     expr: increase(mainstay_store_replaced_total[1h]) > 0
     labels: {severity: warning}
     annotations:
-      summary: A faulty store was replaced by another member's. Check the disk.
+      summary: >-
+        The member replaced its faulty store with a copy from the leader. Check its disk and memory.
+        See docs/operations/damaged-store.md.
   - alert: MainstayMemoryBudgetNearlyUsed
     expr: mainstay_network_memory_bytes / mainstay_network_memory_limit_bytes > 0.8
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: Requests and unsent answers hold more than 80 % of their memory budget.
+      summary: >-
+        Requests and unsent responses use more than 80% of the port's memory budget.
+        See docs/operations/client-limits.md.
   - alert: MainstayRequestsRefusedForMemory
     expr: increase(mainstay_network_memory_refusals_total[10m]) > 0
     labels: {severity: warning}
     annotations:
-      summary: The memory budget refused requests. See --max-client-memory-bytes.
+      summary: >-
+        The member refused requests because a memory budget (--max-client-memory-bytes for clients)
+        was exhausted.
+        See docs/operations/client-limits.md.
   - alert: MainstayConnectionsRefused
     expr: increase(mainstay_network_connections_refused_total[10m]) > 0
     labels: {severity: warning}
     annotations:
-      summary: Connections were refused at the limit on open files.
+      summary: >-
+        The member refused connections because it reached its connection limit. Raise the limit on
+        open files.
+        See docs/operations/client-limits.md.
   - alert: MainstayWatchersNotReading
     expr: increase(mainstay_watch_streams_ended_unread_total[10m]) > 0
     labels: {severity: warning}
     annotations:
-      summary: Watch streams were ended because their clients did not read.
+      summary: >-
+        The member ended watch streams because their clients stopped reading.
+        See docs/operations/client-limits.md.
   - alert: MainstayTlsReloadFailed
     expr: mainstay_tls_reload_failed == 1
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: A TLS file is unusable, and the member could not restart. Its log names the file.
+      summary: >-
+        A TLS file is unusable. The member still uses the last good version, but would fail to
+        restart. The server log names the file.
+        See docs/operations/renew-certificates.md.
   - alert: MainstayCertificateInvalid
     expr: mainstay_tls_certificate_invalid == 1
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: The member's certificate is expired, revoked or no longer trusted. Renew it.
+      summary: >-
+        The member's certificate is expired, revoked or no longer trusted. Renew it.
+        See docs/operations/renew-certificates.md.
   - alert: MainstayCertificateExpiresSoon
     expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The member's certificate or one of its issuers expires within 14 days. Renew it.
+      summary: >-
+        The member's certificate or one of its issuers expires within 14 days. Renew it.
+        See docs/operations/renew-certificates.md.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
     for: 1h
     labels: {severity: info}
     annotations:
-      summary: The members have run different builds for an hour.
-  # Only the member on duty has fresh ages, so these two look at the whole cluster. docs/backups.md says what to do.
+      summary: >-
+        The members have run different builds for more than an hour. Finish the upgrade.
+        See docs/operations/rolling-restart.md.
+  # Only the holder of the backup lease reports current ages, so the next two rules take the minimum
+  # over the cluster. They assume one Prometheus job per cluster.
   - alert: MainstayBackupTooOld
     expr: min by (job) (mainstay_backup_age_seconds) > 2 * max by (job) (mainstay_backup_interval_seconds > 0)
     for: 30m
     labels: {severity: critical}
     annotations:
-      summary: The cluster has no verified backup of the last two intervals.
+      summary: >-
+        The newest verified backup is older than two backup intervals.
+        See docs/backups/verify.md.
   - alert: MainstayBackupLogBehind
     expr: min by (job) (mainstay_backup_log_age_seconds) > 60 + 2 * max by (job) (mainstay_backup_log_interval_seconds > 0)
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: Recent writes are not on the backup target.
+      summary: >-
+        WAL archiving is behind, so recent writes are not on the backup target.
+        See docs/backups/verify.md.
   - alert: MainstayBackupFailing
     expr: increase(mainstay_backup_failures_total[3h]) > 2
     labels: {severity: warning}
     annotations:
-      summary: A step of the backups fails repeatedly. The member's log says what to do.
+      summary: >-
+        A backup step has failed repeatedly. The server log has the cause and advice.
+        See docs/backups/verify.md.

@@ -1,12 +1,18 @@
-"""Tables in docs/performance.md between two marker comments, and pictures beside it."""
+"""Formats benchmark results as Markdown tables and SVG charts.
+
+The benchmark scripts use this module to keep their tables in a results file, each between two marker comments.
+Run as a script, it redraws docs/images/benchmarks.svg from the first table of docs/benchmarks.md.
+"""
 import html
 import math
 import pathlib
 import re
 
+DOCS = pathlib.Path(__file__).resolve().parents[2] / 'docs'
+
 
 def number(value):
-    """Three digits that matter, with thousands apart."""
+    """Formats a value with at least three significant digits and with thousands separators."""
     if value is None:
         return '–'
     if value == 0 or abs(value) >= 100:
@@ -15,7 +21,7 @@ def number(value):
 
 
 def table(header, rows):
-    """A Markdown table of rows of texts, its columns padded so that a terminal shows it well."""
+    """Returns a Markdown table of rows of strings. The columns are padded to line up in a terminal."""
     widths = [max(len(row[i]) for row in [header, *rows]) for i in range(len(header))]
     lines = ['| ' + ' | '.join(cell.ljust(width) for cell, width in zip(row, widths)) + ' |' for row in [header, *rows]]
     lines.insert(1, '|' + '|'.join('-' * (width + 2) for width in widths) + '|')
@@ -23,11 +29,16 @@ def table(header, rows):
 
 
 def find_table(path, marker):
-    """The text up to the table at `marker`, its header and lines, and the text from its end on."""
-    text = pathlib.Path(path).read_text()
+    """Returns (text before, header, rows, text after) for the table at `marker` in the file `path`.
+
+    If the file or the table does not exist, an empty table is appended to the returned text.
+    """
+    path = pathlib.Path(path)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    text = path.read_text() if path.exists() else '# Benchmark results\n'
     begin, end = f'<!-- {marker} -->\n', f'<!-- end of {marker} -->'
-    if begin not in text or end not in text:
-        raise RuntimeError(f'{path} has no lines "{begin.strip()}" and "{end}"')
+    if begin not in text:
+        text += f'\n## {marker}\n\n{begin}{end}\n'
     before, rest = text.split(begin, 1)
     old, after = rest.split(end, 1)
     lines = [[cell.strip() for cell in line.strip('|').split('|')] for line in old.strip().splitlines()]
@@ -35,8 +46,10 @@ def find_table(path, marker):
 
 
 def update_table(path, marker, header, rows, order):
-    """Replaces the lines of the table at `marker` whose first cell is among `rows`, and keeps the others that `order`
-    still names. Returns the lines of the whole table."""
+    """Merges `rows` into the table at `marker`, and returns all rows of the new table.
+
+    A row's first cell is its name. An old row is kept if `rows` does not replace it and `order` still lists its name.
+    """
     before, _, kept, after = find_table(path, marker)
     new = {row[0] for row in rows}
     kept = [row for row in kept if row[0] not in new and row[0] in order and len(row) == len(header)]
@@ -47,15 +60,10 @@ def update_table(path, marker, header, rows, order):
 
 STYLE = '''<style>
 text { font: 12px sans-serif; fill: #1f2328 } .quiet { fill: #59636e } .small { font-size: 10px }
-.page { fill: #ffffff } .grid { stroke: #d1d9e0; stroke-width: 1 } .axis { stroke: #59636e; stroke-width: 1 }
-.met { fill: #1a7f64 } .missed { fill: #c4622d } .plain { fill: #7d8590 } .want { stroke: #1f2328; stroke-width: 2 }
+.large { font-size: 14px } .bold { font-weight: bold }
+.page { fill: #ffffff } .grid { stroke: #d1d9e0; stroke-width: 1 } .track { fill: #e4e8ec }
 .line { fill: none; stroke-width: 2 } .s0 { stroke: #0969da } .s1 { stroke: #c4622d } .s2 { stroke: #1a7f64 } .s3 { stroke: #8250df }
 .f0 { fill: #0969da } .f1 { fill: #c4622d } .f2 { fill: #1a7f64 } .f3 { fill: #8250df }
-@media (prefers-color-scheme: dark) {
-text { fill: #e6edf3 } .quiet { fill: #9198a1 } .page { fill: #0d1117 } .grid { stroke: #30363d } .axis { stroke: #9198a1 }
-.met { fill: #3fb68b } .missed { fill: #e08a57 } .want { stroke: #e6edf3 }
-.s0 { stroke: #58a6ff } .s1 { stroke: #e08a57 } .s2 { stroke: #3fb68b } .s3 { stroke: #bc8cff }
-.f0 { fill: #58a6ff } .f1 { fill: #e08a57 } .f2 { fill: #3fb68b } .f3 { fill: #bc8cff } }
 </style>'''
 
 
@@ -63,6 +71,7 @@ def svg(path, width, height, title, parts):
     head = (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}" '
             f'role="img"><title>{html.escape(title)}</title>')
     page = f'<rect class="page" width="{width}" height="{height}"/>'
+    pathlib.Path(path).parent.mkdir(parents=True, exist_ok=True)
     pathlib.Path(path).write_text('\n'.join([head, STYLE, page, *parts, '</svg>', '']))
 
 
@@ -74,36 +83,25 @@ def line(x1, y1, x2, y2, style):
     return f'<line x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}" class="{style}"/>'
 
 
-def draw_bars(path, title, bars):
-    """`bars`: (label, ratio, wanted ratio or None, met or None). One scale of powers of ten for all."""
-    left, right, top, step = 420, 80, 50, 22
-    width, height = 900, top + step * len(bars) + 30
-    values = [v for _, ratio, want, _ in bars for v in (ratio, want) if v]
-    low = min(0, math.floor(math.log10(min(values))))
-    high = max(1, math.ceil(math.log10(max(values))))
-
-    def x(value):
-        return left + (math.log10(value) - low) / (high - low) * (width - left - right)
-    parts = [text(12, 22, title), text(width - 12, 22, 'mark: what must be; grey: nothing is asked', 'quiet small', 'end')]
-    for power in range(low, high + 1):
-        style = 'axis' if power == 0 else 'grid'
-        parts += [line(x(10 ** power), top - 6, x(10 ** power), height - 24, style),
-                  text(x(10 ** power), height - 10, f'{10 ** power:,g}', 'quiet small', 'middle')]
-    for i, (label, ratio, want, met) in enumerate(bars):
+def draw_shares(path, title, bars):
+    """Draws one bar for each (load, details, share) in `bars`, where share is Mainstay's cost divided by etcd's."""
+    width, left, top, step, thickness = 720, 270, 62, 44, 24
+    etcd_length = (width - left - 20) / max(1, *(share for _, _, share in bars))
+    parts = [text(16, 28, title, 'large bold'), text(left + etcd_length, top - 8, 'etcd = 100 %', 'quiet', 'end')]
+    for i, (load, details, share) in enumerate(bars):
         y = top + i * step
-        a, b = sorted((x(1), x(ratio)))
-        style = 'plain' if met is None else 'met' if met else 'missed'
-        parts += [text(left - 10, y + 12, label, '', 'end'),
-                  f'<rect x="{a:.1f}" y="{y + 1}" width="{max(b - a, 1):.1f}" height="{step - 8}" class="{style}"/>',
-                  text(width - 12, y + 12, number(ratio), '', 'end')]
-        if want:
-            parts.append(line(x(want), y - 2, x(want), y + step - 4, 'want'))
-    svg(path, width, height, title, parts)
+        parts += [text(16, y + 10, load, 'large'), text(16, y + 25, details, 'quiet'),
+                  f'<rect class="track" x="{left}" y="{y}" width="{etcd_length:.0f}" height="{thickness}"/>',
+                  f'<rect class="f0" x="{left}" y="{y}" width="{share * etcd_length:.0f}" height="{thickness}"/>',
+                  text(left + share * etcd_length + 8, y + 17, f'{100 * share:.0f} %', 'large bold')]
+    svg(path, width, top + step * len(bars), title, parts)
 
 
 def draw_curves(path, title, panels):
-    """`panels`: (heading, [sizes], [(name, [value or None for each size])]), four lines at most; both axes in
-    powers of ten: a flat line is a cost that does not grow."""
+    """Draws a log-log line chart for each panel, so a cost that does not grow is a flat line.
+
+    A panel is (heading, sizes, lines). It has up to four lines, each (name, [a value or None for each size]).
+    """
     width, height, wide, tall = 900, 40 + 330 * math.ceil(len(panels) / 2), 440, 330
     parts = [text(12, 22, title)]
     for i, (heading, sizes, lines) in enumerate(panels):
@@ -137,6 +135,16 @@ def _panel(left, top, wide, tall, heading, sizes, lines):
 
 
 def leading_number(cell):
-    """Of a cell like '1,234 (…)'; None if there is none."""
+    """Returns the number at the start of a table cell such as '1,234 (…)', or None if there is none."""
     found = re.match(r'[≥≤ ]*([0-9][0-9,.]*)', cell)
     return float(found[1].replace(',', '')) if found else None
+
+
+def main():
+    _, _, rows, _ = find_table(DOCS / 'benchmarks.md', 'chart')
+    bars = [(load, details, leading_number(ours) / leading_number(etcd)) for load, details, ours, etcd in rows]
+    draw_shares(DOCS / 'images/benchmarks.svg', "Mainstay's CPU time as a share of etcd's (shorter is better)", bars)
+
+
+if __name__ == '__main__':
+    main()
