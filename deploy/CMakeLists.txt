@@ -1,4 +1,5 @@
-# What `cmake --install` installs, and the one program of the archive and the image (docs/install.md).
+# Defines the files that `cmake --install` installs, and the single binary that goes into the archive
+# and the image. See docs/operations/install.md.
 include(GNUInstallDirs)
 set(programs mainstay mainstayctl mainstayutl mainstay-proxy)
 add_custom_target(programs DEPENDS ${programs})
@@ -8,7 +9,7 @@ foreach(program ${programs})
   install(CODE "execute_process(COMMAND_ERROR_IS_FATAL ANY COMMAND \"${CMAKE_SOURCE_DIR}/tools/cmake/write_manual\"
     \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}/share\" ${CMAKE_CROSSCOMPILING_EMULATOR} \"$<TARGET_FILE:${program}>\")")
 endforeach()
-# The prefix is known only when the installation runs.
+# The unit contains the installation prefix, which is not known until install time.
 install(CODE "file(READ \"${CMAKE_CURRENT_SOURCE_DIR}/systemd/mainstay.service\" unit)
   string(REPLACE /usr/ \"\${CMAKE_INSTALL_PREFIX}/\" unit \"\${unit}\")
   file(WRITE \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}/lib/systemd/system/mainstay.service\" \"\${unit}\")")
@@ -16,7 +17,8 @@ install(FILES systemd/mainstay.sysusers DESTINATION lib/sysusers.d RENAME mainst
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/ TYPE DOC)
 install(DIRECTORY compose kubernetes monitoring systemd DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS)
 
-# All programs in one file, from the objects that are already built. Each main() gets the name of its program.
+# Links all four commands into one binary, reusing their object files. Each main() is renamed to
+# <command>_main, and portable/main.cc chooses which of them to call.
 add_executable(mainstay-portable EXCLUDE_FROM_ALL portable/main.cc portable/header_libraries.cc)
 foreach(program ${programs})
   string(MAKE_C_IDENTIFIER ${program}_main entry)

@@ -1,4 +1,5 @@
-# Three members with mutual TLS, for clients and among themselves. Run ./make_certificates first (docs/install.md).
+# A cluster of three members with mutual TLS for both client and peer traffic.
+# Run ./make_certificates first. See docs/operations/install.md.
 x-member: &member
   image: localhost/mainstay:0.2.0
   user: ${MAINSTAY_USER:?run make_certificates first}

@@ -1,4 +1,5 @@
-# The static pod that kubeadm writes for the node "node1" at 10.0.0.1. Only the image differs (docs/install.md).
+# The static pod manifest that kubeadm writes for a node named "node1" at 10.0.0.1, with only the
+# image changed. See docs/operations/install.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-// Debian has no static fmt or spdlog, but their headers hold all their code. This file compiles the
-// part that our objects otherwise take from the shared libraries.
+// Debian has no static libraries for fmt and spdlog, but their headers contain all their code. This
+// file compiles the parts that Mainstay would otherwise take from the shared libraries.
 #include <fmt/format-inl.h>
 #include <spdlog/async.h>
 #include <spdlog/spdlog.h>
@@ -7,7 +7,7 @@
 #include <locale>
 #include <mutex>
 
-// These need the declarations above.
+// These headers must come after the ones above, whose declarations they need.
 // clang-format off
 #include <spdlog/async_logger-inl.h>
 #include <spdlog/common-inl.h>

@@ -1,4 +1,5 @@
-// The one program of the archive and the image. The name by which it is called selects what it is.
+// Entry point of the single binary in the archive and the image. It runs the server, mainstayctl,
+// mainstayutl or the proxy, depending on the name under which it was invoked.
 #include <string_view>
 
 extern "C" {
