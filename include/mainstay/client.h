@@ -1,20 +1,24 @@
-// mainstay::client::Client: a client of a Mainstay or etcd cluster.
+// Client is a blocking C++ client for a Mainstay or etcd cluster. It speaks the etcd v3 gRPC API.
+// docs/getting-started/client-library.md has examples.
 //
-// Role        Used by applications, mainstayctl and the integration tests. Requests and responses
-//             are the API's protobuf messages (package etcdserverpb), except in the short forms.
-// Threads     Any, concurrently. A call blocks until it is answered, fails or times out. A Watch and
-//             a LeaseKeeper run one thread each.
-// Ownership   A Client owns its connections. Watches and LeaseKeepers share them, so they may
+// Role        Applications, mainstayctl and the integration tests use this library. Most methods
+//             take and return the protobuf messages of the etcd API (package etcdserverpb).
+// Threads     All methods are thread-safe. A call blocks until it gets a response, fails or times
+//             out. Each Watch and each LeaseKeeper runs one background thread.
+// Ownership   Watches and LeaseKeepers share ownership of the Client's connections, so they may
 //             outlive the Client.
-// Errors      absl::Status with the gRPC code and the server's text, for example OutOfRange
-//             "etcdserver: mvcc: required revision has been compacted". Throws nothing.
-//             A Mainstay server may explain the error in the payload "mainstay-error-detail-bin".
-//             A call is tried up to 100 times, as by etcd's Go client. Any call is retried if it was
-//             refused for an old token or auth revision, by a learner, or by a member that
-//             is not ready. Reads, lease grants and revokes,
-//             Alarm and MoveLeader are also retried after Unavailable. Other writes then
-//             return the error, and may have been applied.
-// Limits      One connection an endpoint. Queues of undelivered events are bounded (WatchOptions).
+// Errors      A failed call returns an absl::Status with the server's gRPC code and message, for
+//             example OutOfRange "etcdserver: mvcc: required revision has been compacted". A
+//             Mainstay server may add an explanation in the status payload
+//             "mainstay-error-detail-bin". The library does not throw exceptions.
+//             Like etcd's Go client, the library makes up to 100 attempts for a call. It retries
+//             any call that the server rejected without executing it: because the token or the auth
+//             revision was outdated, the member is a learner, or the member is not ready.
+//             Reads, lease calls, Alarm() and MoveLeader() are also retried after Unavailable.
+//             Other writes, including every Txn(), return that error, and the caller must assume
+//             that they may have been applied.
+// Limits      The client opens one connection per endpoint. WatchOptions::pending_max limits the
+//             watch responses that wait for delivery.
 #pragma once
 
 #include <chrono>
@@ -37,149 +41,225 @@ namespace mainstay::client {
 
 namespace pb = ::etcdserverpb;
 
-// How to secure connections. Endpoints with http:// are always plaintext, https:// always TLS, and
-// those without a scheme are TLS when `enabled`.
+// TLS settings for the client's connections. An "http://" endpoint never uses TLS, and an
+// "https://" or "unixs://" endpoint always does.
 struct TlsOptions {
-  bool enabled = false;
-  std::string ca_file;    // empty: the system's roots
-  std::string cert_file;  // with key_file: our own identity
+  bool enabled = false;  // Whether endpoints without a scheme, and "unix://" endpoints, use TLS.
+  // PEM file with the CAs that may sign the server's certificate. If this is empty, the system's
+  // root CAs are used.
+  std::string ca_file;
+  // PEM files with the client certificate and its private key, for mutual TLS. Set both or neither.
+  std::string cert_file;
   std::string key_file;
-  std::string server_name;   // empty: the endpoint's host
-  bool skip_verify = false;  // for tests only
+  // The name that the server's certificate must contain. If this is empty, the endpoint's host is
+  // used.
+  std::string server_name;
+  // Accepts any server certificate. This is insecure, so use it only in tests.
+  bool skip_verify = false;
 };
 
+// Settings for Client::Create().
 struct Options {
-  // "host:port", "http://…", "https://…", "unix://…" or "unixs://…". Calls start at the next one in
-  // turn. An empty host means localhost. HTTPS_PROXY and NO_PROXY apply as in Go.
+  // The client URLs of the members, each in the form "host:port", "http://...", "https://...",
+  // "unix://..." or "unixs://...". Calls are distributed round-robin over the connected endpoints.
+  // An empty host means localhost. The environment variables HTTPS_PROXY and NO_PROXY have the same
+  // effect as in etcd's Go client.
   std::vector<std::string> endpoints{"127.0.0.1:2379"};
   TlsOptions tls;
+  // Credentials for etcd's authentication. If `user` is set, the client logs in, and logs in again
+  // whenever its token expires.
   std::string user;
   std::string password;
-  std::string token;  // a ready token (JWT); user and password are then not used
-  // Bounds a call that sets no timeout of its own; zero: no bound.
+  // An existing auth token, such as a JWT. If it is set, `user` and `password` are ignored.
+  std::string token;
+  // The timeout of calls that do not set CallOptions::timeout. Zero means no timeout.
   std::chrono::nanoseconds command_timeout{};
-  // Pings of an idle connection with calls open; below 10 s counts as 10 s, since servers cut
-  // connections that ping oftener.
+  // How long a connection with open calls may be idle before the client pings the server. Values
+  // below 10 s are raised to 10 s, because servers close connections that ping too often.
   std::chrono::nanoseconds keepalive_time{std::chrono::seconds(30)};
+  // How long the client waits for the response to a ping before it closes the connection.
   std::chrono::nanoseconds keepalive_timeout{std::chrono::seconds(10)};
+  // Maximum size of a request message in bytes.
   int send_bytes_max = 2 << 20;
+  // Maximum size of a response message in bytes.
   int receive_bytes_max = INT32_MAX;
-  // Called for each endpoint when none can be reached: at the call's deadline, or after two seconds
-  // if it has none. Runs on the thread that waits.
+  // Optional diagnostic callback. If a call cannot connect to any endpoint, this is called once for
+  // each endpoint with the reason for the failure. That happens at the call's deadline, or after
+  // two seconds if the call has no deadline. The callback runs on the thread that waits for the
+  // connection.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
-  // Called for each endpoint when a call fails in a way that does not name the cause: it timed out,
-  // or the service was unavailable or unknown. `still_waits` is true if instead a call or stream
-  // without a deadline finds no member that serves, and keeps trying. Runs on the thread that waits.
+  // Optional diagnostic callback. It is called once for each endpoint when a call fails with an
+  // error that does not reveal the cause, such as a timeout or Unavailable. It is also called, with
+  // `still_waits` set to true, while a call or stream without a deadline keeps retrying because no
+  // member serves it. The callback runs on the thread that makes the call.
   std::function<void(const Options& options, const std::string& endpoint, bool still_waits)>
       on_no_response{};
 };
 
+// Settings for a single call.
 struct CallOptions {
-  std::optional<std::chrono::nanoseconds>
-      timeout;  // of the whole call, retries included; zero: none
+  // The timeout of the whole call, including retries. Zero means no timeout. If this is unset,
+  // Options::command_timeout applies.
+  std::optional<std::chrono::nanoseconds> timeout;
 };
 
-// The first key after all keys that start with `prefix`; "\0" (= no end) if there is none.
+// Returns the `range_end` that selects all keys with `prefix`. If `prefix` is empty or has only
+// 0xff bytes, the result is "\0", which etcd reads as "to the end of the key space".
 std::string PrefixEnd(std::string_view prefix);
 
-// What a Snapshot call reports beside the bytes.
+// Describes a snapshot that Client::Snapshot() has downloaded.
 struct SnapshotInfo {
-  std::string version;  // the server's storage version; may be empty
-  uint64_t bytes = 0;   // received, trailer included
+  std::string version;  // The server's storage version. Empty if the server did not send it.
+  uint64_t bytes = 0;  // Number of bytes received, including the checksum at the end.
 };
 
+// A client of one cluster. The top of this file describes errors, retries and threading.
 class Client {
  public:
-  // Reads certificate files and, if a user is given, logs in (waiting up to `dial_timeout`). Does
-  // not wait for a connection otherwise.
+  // Creates a client. If Options::user is set, this logs in and waits up to `dial_timeout` for the
+  // login. Otherwise it returns without waiting for a connection. Fails if there are no endpoints,
+  // a certificate file cannot be loaded, or the login fails.
   static absl::StatusOr<std::unique_ptr<Client>> Create(
       Options options, std::chrono::nanoseconds dial_timeout = std::chrono::seconds(5));
   ~Client();
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
 
+  // Returns the endpoints that were passed to Create().
   const std::vector<std::string>& endpoints() const;
 
-  // Short forms. Get: the value, or nullopt if there is no such key. Delete: how many keys went.
+  // Returns the current value of `key`, or nullopt if the key does not exist. The read is
+  // linearizable.
   absl::StatusOr<std::optional<std::string>> Get(std::string_view key);
+  // Sets `key` to `value`. If `lease` is not 0, the key is attached to the lease with that ID.
   absl::Status Put(std::string_view key, std::string_view value, int64_t lease = 0);
+  // Deletes `key`, or the range [key, range_end) if `range_end` is not empty. Returns the number of
+  // deleted keys.
   absl::StatusOr<int64_t> Delete(std::string_view key, std::string_view range_end = {});
 
-  // KV.
+  // Reads a key or a range of keys. Fails with OutOfRange if the requested revision has been
+  // compacted or is in the future.
   absl::StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions = {});
-  // The same answer, received in chunks; servers before 3.7 answer Unimplemented.
+  // Returns the same result as Range(), but receives it in chunks, so the result may be larger than
+  // one gRPC message. Servers older than etcd 3.7 fail the call with Unimplemented.
   absl::StatusOr<pb::RangeResponse> RangeStream(const pb::RangeRequest& request, CallOptions = {});
+  // Writes one key at a new revision. Fails with NotFound if the request names an unknown lease.
   absl::StatusOr<pb::PutResponse> Put(const pb::PutRequest& request, CallOptions = {});
+  // Deletes a key or a range of keys. The response has the number of deleted keys.
   absl::StatusOr<pb::DeleteRangeResponse> DeleteRange(const pb::DeleteRangeRequest& request,
                                                       CallOptions = {});
+  // Atomically evaluates the request's comparisons and runs either its `success` or its `failure`
+  // operations. The response's `succeeded` field says which list ran.
   absl::StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request, CallOptions = {});
+  // Discards the history before the request's revision. Older revisions can then no longer be read
+  // or watched.
   absl::StatusOr<pb::CompactionResponse> Compact(const pb::CompactionRequest& request,
                                                  CallOptions = {});
 
-  // Starts a watch; see watch.h. Never fails: what goes wrong is the watch's first answer.
+  // Starts a watch in the background (see watch.h). This method never fails. If the watch cannot be
+  // created, its first response has `canceled` set and contains the error.
   std::unique_ptr<Watch> StartWatch(WatchOptions options);
 
-  // Leases.
+  // Creates a lease that expires after `ttl_s` seconds unless it is renewed. If `id` is 0, the
+  // server chooses the lease ID.
   absl::StatusOr<pb::LeaseGrantResponse> LeaseGrant(int64_t ttl_s,
                                                     int64_t id = 0,
                                                     CallOptions = {});
+  // Revokes a lease and deletes all keys that are attached to it.
   absl::StatusOr<pb::LeaseRevokeResponse> LeaseRevoke(int64_t id, CallOptions = {});
+  // Returns the remaining TTL of a lease in seconds, which is -1 if the lease does not exist. If
+  // `keys` is true, the response also lists the attached keys.
   absl::StatusOr<pb::LeaseTimeToLiveResponse> LeaseTimeToLive(int64_t id,
                                                               bool keys,
                                                               CallOptions = {});
+  // Returns the IDs of all leases.
   absl::StatusOr<pb::LeaseLeasesResponse> LeaseList(CallOptions = {});
-  // One renewal. NotFound "etcdserver: requested lease not found" if it is gone.
+  // Renews a lease once. Fails with NotFound "etcdserver: requested lease not found" if the lease
+  // has expired or was revoked.
   absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseKeepAliveOnce(int64_t id, CallOptions = {});
-  // Renews until the lease is gone or the keeper is destroyed; see lease_keeper.h.
+  // Starts renewing a lease in the background, until the lease is gone or the returned keeper is
+  // destroyed. See lease_keeper.h.
   std::unique_ptr<LeaseKeeper> KeepAlive(int64_t id);
 
-  // Cluster.
+  // Lists the members of the cluster. If `linearizable` is false, the member responds from its
+  // local state, which may be stale.
   absl::StatusOr<pb::MemberListResponse> MemberList(bool linearizable = true, CallOptions = {});
+  // Adds a member with the given peer URLs. If `learner` is true, the new member does not vote
+  // until it is promoted. The response contains the new member's ID.
   absl::StatusOr<pb::MemberAddResponse> MemberAdd(const std::vector<std::string>& peer_urls,
                                                   bool learner,
                                                   CallOptions = {});
+  // Removes the member `id` from the cluster.
   absl::StatusOr<pb::MemberRemoveResponse> MemberRemove(uint64_t id, CallOptions = {});
+  // Replaces the peer URLs of the member `id`.
   absl::StatusOr<pb::MemberUpdateResponse> MemberUpdate(uint64_t id,
                                                         const std::vector<std::string>& peer_urls,
                                                         CallOptions = {});
+  // Promotes the learner `id` to a voting member. Fails if the learner has not caught up with the
+  // leader.
   absl::StatusOr<pb::MemberPromoteResponse> MemberPromote(uint64_t id, CallOptions = {});
 
-  // Maintenance. These answer for the one member that is asked: give the Client one endpoint.
+  // Status(), Defragment(), HashKv(), MoveLeader() and Snapshot() act on the member that receives
+  // the call. To choose that member, create a Client with a single endpoint.
+
+  // Returns the member's version, database size, leader and Raft position.
   absl::StatusOr<pb::StatusResponse> Status(CallOptions = {});
+  // Lists, raises or clears the cluster's alarms (NOSPACE and CORRUPT).
   absl::StatusOr<pb::AlarmResponse> Alarm(const pb::AlarmRequest& request, CallOptions = {});
+  // Makes the member release the disk space that compacted revisions still occupy.
   absl::StatusOr<pb::DefragmentResponse> Defragment(CallOptions = {});
+  // Returns a hash of the member's key-value history up to `revision`, for comparison with other
+  // members. Revision 0 means the current revision.
   absl::StatusOr<pb::HashKVResponse> HashKv(int64_t revision, CallOptions = {});
+  // Transfers leadership to the member with the ID `target`. Only the leader accepts this call.
   absl::StatusOr<pb::MoveLeaderResponse> MoveLeader(uint64_t target, CallOptions = {});
+  // Validates, starts or cancels a downgrade of the cluster version.
   absl::StatusOr<pb::DowngradeResponse> Downgrade(const pb::DowngradeRequest& request,
                                                   CallOptions = {});
-  // Hands each chunk, in order, to `sink`; a status that is not ok from it ends the call with that
-  // status.
+  // Downloads a snapshot of the member's store in etcd's format, and passes the chunks to `sink` in
+  // order. If `sink` returns an error, the download stops and this method returns that error. The
+  // call is not retried once `sink` has received data.
   absl::StatusOr<SnapshotInfo> Snapshot(const std::function<absl::Status(std::string_view)>& sink,
                                         CallOptions = {});
 
-  // Auth.
+  // Turns authentication on. The user "root" must exist and have the role "root".
   absl::StatusOr<pb::AuthEnableResponse> AuthEnable(CallOptions = {});
+  // Turns authentication off.
   absl::StatusOr<pb::AuthDisableResponse> AuthDisable(CallOptions = {});
+  // Returns whether authentication is on, and the current auth revision.
   absl::StatusOr<pb::AuthStatusResponse> AuthStatus(CallOptions = {});
+  // Creates a user.
   absl::StatusOr<pb::AuthUserAddResponse> UserAdd(const pb::AuthUserAddRequest&, CallOptions = {});
+  // Returns the roles of the user `name`.
   absl::StatusOr<pb::AuthUserGetResponse> UserGet(std::string_view name, CallOptions = {});
+  // Returns the names of all users.
   absl::StatusOr<pb::AuthUserListResponse> UserList(CallOptions = {});
+  // Deletes the user `name`.
   absl::StatusOr<pb::AuthUserDeleteResponse> UserDelete(std::string_view name, CallOptions = {});
+  // Sets a new password for the user `name`.
   absl::StatusOr<pb::AuthUserChangePasswordResponse> UserChangePassword(std::string_view name,
                                                                         std::string_view password,
                                                                         CallOptions = {});
+  // Grants `role` to `user`.
   absl::StatusOr<pb::AuthUserGrantRoleResponse> UserGrantRole(std::string_view user,
                                                               std::string_view role,
                                                               CallOptions = {});
+  // Revokes `role` from `user`.
   absl::StatusOr<pb::AuthUserRevokeRoleResponse> UserRevokeRole(std::string_view user,
                                                                 std::string_view role,
                                                                 CallOptions = {});
+  // Creates a role without any permissions.
   absl::StatusOr<pb::AuthRoleAddResponse> RoleAdd(std::string_view role, CallOptions = {});
+  // Returns the permissions of `role`.
   absl::StatusOr<pb::AuthRoleGetResponse> RoleGet(std::string_view role, CallOptions = {});
+  // Returns the names of all roles.
   absl::StatusOr<pb::AuthRoleListResponse> RoleList(CallOptions = {});
+  // Deletes `role` and revokes it from all users.
   absl::StatusOr<pb::AuthRoleDeleteResponse> RoleDelete(std::string_view role, CallOptions = {});
+  // Allows a role to read, write, or read and write a key or a range of keys.
   absl::StatusOr<pb::AuthRoleGrantPermissionResponse> RoleGrantPermission(
       const pb::AuthRoleGrantPermissionRequest& request, CallOptions = {});
+  // Removes a role's permission for a key or a range of keys.
   absl::StatusOr<pb::AuthRoleRevokePermissionResponse> RoleRevokePermission(
       const pb::AuthRoleRevokePermissionRequest& request, CallOptions = {});
 

@@ -1,11 +1,12 @@
-// mainstay::client::LeaseKeeper: keeps one lease alive.
+// LeaseKeeper keeps one lease alive from a background thread. Create it with Client::KeepAlive().
 //
-// Role        Made by Client::KeepAlive(). Sends a renewal at once and then every third of the TTL,
-//             over one stream that it reopens when it breaks.
-// Threads     Next() from one thread at a time; Stop() from any.
-// Errors      Ends when the lease is gone, when no renewal has succeeded for a whole TTL, or with
-//             the server's error (status()).
-// Limits      16 undelivered answers; older ones are dropped, since only the newest counts.
+// Role        The keeper renews the lease immediately, and then each time a third of the TTL has
+//             passed. It uses one LeaseKeepAlive stream, which it reopens if the stream breaks.
+// Threads     Only one thread at a time may call Next(). The other methods are thread-safe.
+// Errors      The keeper stops when the lease is gone, when it cannot reconnect before the lease's
+//             TTL runs out, or when the server returns a permanent error (see status()).
+// Limits      The keeper buffers the 16 newest responses and drops older ones, so the application
+//             does not have to call Next().
 #pragma once
 
 #include <chrono>
@@ -23,17 +24,22 @@ class Transport;
 
 class LeaseKeeper {
  public:
+  // For internal use. Applications call Client::KeepAlive().
   LeaseKeeper(std::shared_ptr<Transport> transport, int64_t lease);
+  // Stops the renewals and waits for the background thread. The lease is not revoked.
   ~LeaseKeeper();
   LeaseKeeper(const LeaseKeeper&) = delete;
   LeaseKeeper& operator=(const LeaseKeeper&) = delete;
 
-  // The next renewal's answer; nullopt once the lease is gone or the keeper stopped, or when
-  // `timeout` passes (zero: no timeout).
+  // Waits for the response to the next renewal and returns it. Returns nullopt if the keeper has
+  // stopped and no responses remain, or if `timeout` expires. A zero `timeout` waits forever.
   std::optional<etcdserverpb::LeaseKeepAliveResponse> Next(std::chrono::nanoseconds timeout = {});
+  // Returns true if the keeper has stopped and Next() has returned all buffered responses.
   bool done() const;
-  // Why it ended: ok when the lease expired, was revoked or Stop() was called.
+  // Returns the server error that stopped the keeper, such as a failed login. Returns OK in all
+  // other cases, including an expired or revoked lease and an unreachable cluster.
   absl::Status status() const;
+  // Stops the renewals and wakes up Next(). The lease then expires when its TTL runs out.
   void Stop();
 
  private:

@@ -1,12 +1,14 @@
-// mainstay::client::Watch: one watch that survives lost connections.
+// Watch delivers the changes to a key or a range of keys, and reconnects automatically when its
+// connection is lost. Create it with Client::StartWatch().
 //
-// Role        Made by Client::StartWatch(). Delivers each event of a key range once, in order.
-// Invariants  I1 after a lost stream the watch resumes after the last revision delivered.
-//             I2 fragments of one revision are joined before delivery.
-// Threads     Next() from one thread at a time; RequestProgress() and Cancel() from any.
-// Errors      The last answer is `canceled` and has the reason: compact_revision or the status.
-// Limits      At most `pending_max` answers wait; beyond that the stream is not read. A large answer
-//             counts once more for each 256 KiB.
+// Role        A background thread reads the gRPC stream and queues the responses for Next(). Each
+//             event is delivered exactly once, in revision order.
+// Invariants  I1 After a stream is lost, the watch resumes after the last revision that it queued.
+//             I2 The fragments of a response are reassembled before the response is delivered.
+// Threads     Only one thread at a time may call Next(). The other methods are thread-safe.
+// Errors      If the watch fails, its last response has `canceled` set, and `status` has the
+//             reason.
+// Limits      WatchOptions::pending_max limits the number of queued responses.
 #pragma once
 
 #include <chrono>
@@ -25,43 +27,61 @@ namespace mainstay::client {
 
 class Transport;
 
+// Settings for Client::StartWatch(). Most fields mirror etcd's WatchCreateRequest.
 struct WatchOptions {
-  std::string key;
-  std::string range_end = {};  // as in RangeRequest
-  int64_t start_revision = 0;  // 0: from the next change on
-  bool prev_kv = false;
+  std::string key;  // The key to watch, or the first key of the range.
+  // The exclusive end of the range. If this is empty, only `key` is watched. Use PrefixEnd() to
+  // watch a prefix.
+  std::string range_end = {};
+  // The first revision to report. 0 reports only the changes after the watch is created.
+  int64_t start_revision = 0;
+  bool prev_kv = false;  // Includes the previous key-value in each event.
+  // Makes the server send periodic progress notifications while there are no events.
   bool progress_notify = false;
-  bool no_put = false;
-  bool no_delete = false;
-  bool fragment = false;
-  bool require_leader = false;  // end with Unavailable when the member has no leader
+  bool no_put = false;  // Filters out PUT events.
+  bool no_delete = false;  // Filters out DELETE events.
+  bool fragment = false;  // Allows the server to split a large response into several gRPC messages.
+  // Makes the server close the stream while its member has no leader. The watch then reopens the
+  // stream at the next endpoint.
+  bool require_leader = false;
+  // Maximum number of responses that wait for Next(). A response counts as one more for each 256
+  // KiB of events. At the limit the watch stops reading its stream, so no events are lost.
   size_t pending_max = 1024;
 };
 
+// One result of Watch::Next(): a batch of events, a progress notification, or the final error.
 struct WatchAnswer {
   etcdserverpb::ResponseHeader header;
-  std::vector<mvccpb::Event> events;
-  int64_t compact_revision = 0;  // with canceled: what was asked for is compacted up to here
-  bool canceled = false;         // the last answer
-  std::string cancel_reason;     // the server's text
-  absl::Status status;           // with canceled: why, as an error
-  // "Nothing up to header.revision() is missing."
+  std::vector<mvccpb::Event> events;  // The events, in revision order.
+  // If the watch was canceled because a revision that it needs has been compacted, this is the
+  // revision of that compaction. Otherwise it is 0.
+  int64_t compact_revision = 0;
+  bool canceled = false;  // True if the watch has failed. No further responses follow.
+  std::string cancel_reason;  // The server's reason for canceling the watch, if it gave one.
+  absl::Status status;  // The error that ended the watch. OK unless `canceled` is true.
+  // Returns true for a progress notification, which promises that all events up to
+  // header.revision() have been delivered.
   bool IsProgress() const { return !canceled && events.empty(); }
 };
 
 class Watch {
  public:
+  // For internal use. Applications call Client::StartWatch().
   Watch(std::shared_ptr<Transport> transport, WatchOptions options);
+  // Cancels the watch and waits for the background thread.
   ~Watch();
   Watch(const Watch&) = delete;
   Watch& operator=(const Watch&) = delete;
 
-  // The next answer; nullopt after the last one, after Cancel(), or when `timeout` passes (zero: no
-  // timeout; done() tells which).
+  // Waits for the next response and returns it. Returns nullopt if the watch has ended and no
+  // responses remain, or if `timeout` expires. done() distinguishes the two cases. A zero `timeout`
+  // waits forever.
   std::optional<WatchAnswer> Next(std::chrono::nanoseconds timeout = {});
+  // Returns true if the watch has ended and Next() has returned all queued responses.
   bool done() const;
-  // Asks the server for a progress answer.
+  // Requests a progress notification from the server. The notification arrives through Next().
   void RequestProgress();
+  // Ends the watch. Next() still returns the responses that are already queued.
   void Cancel();
 
  private:

@@ -1,4 +1,5 @@
-# The client library; its public headers are in include/mainstay. Only this, src/cli and the tests use gRPC C++.
+# The C++ client library. Its public headers are in include/mainstay. The library is built on gRPC
+# C++, which the server does not link.
 find_package(OpenSSL REQUIRED)
 mainstay_library(client
   SRCS client.cc http_proxy.cc lease_keeper.cc transport.cc watch.cc

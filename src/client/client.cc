@@ -10,9 +10,10 @@
 namespace mainstay::client {
 namespace {
 
+// Whether a call is safe to retry when the server may already have executed it.
 enum class Kind { kRepeatable, kOnce };
 
-// Runs `method` of a stub with `request`.
+// Calls the unary stub method `method` with `request`, with retries, and returns the response.
 template <class Request, class Response, class Stub>
 absl::StatusOr<Response> Run(Transport& transport,
                              Kind kind,
@@ -191,7 +192,8 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id
         const bool answered = stream->Write(KeepAliveRequest(id)) && stream->Read(&response);
         stream->WritesDone();
         if (answered) {
-          context.TryCancel();  // one answer is all we want; its status says nothing more
+          // One response is enough, so the stream's final status is not needed.
+          context.TryCancel();
           return grpc::Status::OK;
         }
         return stream->Finish();
@@ -300,8 +302,9 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
         if (info.bytes == 0 && sink_status.ok()) {
           return ended;
         }
-        sink_status.Update(
-            FromGrpc(ended));  // Once the sink has bytes, there is no second attempt.
+        // The sink has already received data, so return OK to prevent a retry. The real error is
+        // reported through sink_status.
+        sink_status.Update(FromGrpc(ended));
         return grpc::Status();
       });
   if (!sink_status.ok()) {

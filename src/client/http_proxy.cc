@@ -14,7 +14,7 @@
 namespace mainstay::client {
 namespace {
 
-// An IPv4 address is held in its IPv4-mapped form.
+// An IPv6 address. IPv4 addresses are stored in IPv4-mapped form (::ffff:a.b.c.d).
 using IpAddress = std::array<uint8_t, 16>;
 constexpr size_t kMappedPrefixBits = 96;
 
@@ -54,7 +54,8 @@ bool InNetwork(const IpAddress& address, std::string_view cidr) {
   return bits <= 8 * address.size() && SharePrefix(address, *network, bits);
 }
 
-// Returns true if one entry of NO_PROXY covers the target. Both are in lower case.
+// Returns true if the NO_PROXY entry `entry` matches the target. `entry` and `host` must be in
+// lower case.
 bool Excludes(std::string_view entry, std::string_view host, std::string_view port) {
   const std::optional<IpAddress> address = ParseIp(host);
   if (entry == "*") {
@@ -70,7 +71,8 @@ bool Excludes(std::string_view entry, std::string_view host, std::string_view po
   if (address) {
     return address == ParseIp(pattern);
   }
-  // "example.com" covers that name and its subdomains. With "." or "*." it covers only subdomains.
+  // "example.com" matches that name and its subdomains. ".example.com" and "*.example.com" match
+  // only the subdomains.
   pattern.remove_prefix(pattern.starts_with("*.") ? 1 : 0);
   return pattern.starts_with('.') ? host.ends_with(pattern)
                                   : host == pattern || host.ends_with("." + std::string(pattern));
@@ -88,7 +90,7 @@ std::string PercentDecoded(std::string_view text) {
   return out;
 }
 
-// As grpc-go, this ignores the scheme and uses port 443 if the URL has none.
+// Parses a proxy URL. Like grpc-go, this ignores the scheme and defaults to port 443.
 std::optional<HttpProxy> ParseProxyUrl(std::string_view url) {
   if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) {
     url.remove_prefix(scheme + 3);
@@ -106,7 +108,8 @@ std::optional<HttpProxy> ParseProxyUrl(std::string_view url) {
 
 std::string FirstVariable(const char* upper, const char* lower) {
   for (const char* name : {upper, lower}) {
-    const char* const value = std::getenv(name);  // NOLINT(concurrency-mt-unsafe): nobody sets it
+    // NOLINTNEXTLINE(concurrency-mt-unsafe): Mainstay never modifies the environment.
+    const char* const value = std::getenv(name);
     if (value != nullptr && *value != '\0') {
       return value;
     }

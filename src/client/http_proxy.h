@@ -1,8 +1,10 @@
-// Chooses the HTTP proxy for a connection by the rules of Go, which etcd's clients follow. gRPC C++
-// has other rules: it reads http_proxy, ignores upper-case names, and also proxies loopback.
+// Chooses the HTTP proxy for a connection by Go's rules, so that this client behaves like etcd's
+// clients. gRPC C++ has different rules: it reads http_proxy, ignores the upper-case variables, and
+// also proxies loopback addresses.
 //
-// Threads  Any.
-// Sources  Go: golang.org/x/net/http/httpproxy. grpc-go treats every target as https.
+// Threads     All functions are thread-safe.
+// Sources     The rules are those of golang.org/x/net/http/httpproxy. grpc-go treats every target
+//             as an https URL, so HTTP_PROXY is never used.
 #pragma once
 
 #include <optional>
@@ -19,8 +21,8 @@ struct ProxySettings {
 };
 
 struct HttpProxy {
-  std::string address;      // host:port
-  std::string credentials;  // user:password, without percent-encoding; empty if there are none
+  std::string address;  // The proxy's host:port.
+  std::string credentials;  // "user:password", percent-decoded. Empty if the URL has none.
 };
 
 // Returns the proxy for `host` and `port`, or nullopt for a direct connection. An IPv6 address may
@@ -30,8 +32,8 @@ std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
                                      std::string_view port);
 
 struct HostPort {
-  std::string_view host;  // an IPv6 address keeps its brackets
-  std::string_view port;  // empty if there is none
+  std::string_view host;  // An IPv6 address keeps its brackets.
+  std::string_view port;  // Empty if the address has no port.
 };
 // Splits "host:port", "[::1]:port", or either without the port.
 HostPort SplitHostPort(std::string_view address);

@@ -12,7 +12,7 @@ namespace {
 
 constexpr size_t kAnswersMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
-// Until the first answer tells the TTL, as long as a client waits for one.
+// How long the keeper tries to connect before the first response has told it the lease's TTL.
 constexpr std::chrono::seconds kFirstAnswerTimeout{5};
 
 }  // namespace
@@ -84,7 +84,8 @@ class LeaseKeeper::Impl {
         break;
       }
     }
-    if (finished_) {  // Cancelling a broken stream could hide why it broke.
+    // Cancel only a healthy stream. Canceling a broken stream could hide the error that broke it.
+    if (finished_) {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
@@ -95,7 +96,7 @@ class LeaseKeeper::Impl {
   const std::shared_ptr<Transport> transport_;
   const int64_t lease_;
 
-  // Owned by thread_.
+  // Only thread_ accesses the next three fields.
   bool finished_ = false;
   int refusals_ = 0;
   Transport::TimePoint alive_until_;
@@ -104,7 +105,7 @@ class LeaseKeeper::Impl {
   Mutex mu_;
   absl::Status status_ ABSL_GUARDED_BY(mu_);
 
-  std::thread thread_;  // last: it uses all of the above
+  std::thread thread_;  // Declared last, because the thread uses all other fields.
 };
 
 LeaseKeeper::LeaseKeeper(std::shared_ptr<Transport> transport, int64_t lease)

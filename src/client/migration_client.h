@@ -1,7 +1,9 @@
-// MigrationClient: the calls that a member serves on --listen-migration-urls. Internal.
+// MigrationClient calls the API that a member serves on --listen-migration-urls during a live
+// migration. `mainstayctl migrate` uses it. It is not part of the public client API.
 //
-// Threads  Any.
-// Errors   As Client's. No call is repeated after Unavailable.
+// Threads     All methods are thread-safe.
+// Errors      Errors are reported as in Client. Step(), Range() and HashKv() are not retried after
+//             Unavailable.
 #pragma once
 
 #include <memory>
@@ -15,11 +17,16 @@ namespace mainstay::client {
 
 class MigrationClient {
  public:
+  // Creates a client and calls Login() with the timeout in `login`.
   static StatusOr<MigrationClient> Create(Options options, CallOptions login);
 
+  // Logs in and stores the token for later calls. Does nothing if Options::user is empty.
   Status Login(CallOptions call);
+  // Sends one migration step to the member and returns the resulting state of the migration.
   StatusOr<migrationpb::State> Step(const migrationpb::StepRequest& request, CallOptions call);
+  // Reads keys from the cluster that is being filled by the migration.
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request, CallOptions call);
+  // Returns the hash of that cluster's key-value history.
   StatusOr<pb::HashKVResponse> HashKv(const pb::HashKVRequest& request, CallOptions call);
 
  private:

@@ -1,6 +1,7 @@
-// What mainstayctl needs from the client library to explain a failed call. Internal.
+// Diagnostic functions that mainstayctl uses to explain why a call failed. They are not part of the
+// public client API.
 //
-// Threads  Any.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <chrono>
@@ -12,16 +13,17 @@
 
 namespace mainstay::client {
 
+// Describes how the client reaches an endpoint.
 struct EndpointRoute {
-  std::string url;                   // with the scheme that is in effect, and a host
-  std::optional<std::string> proxy;  // host:port of the HTTP proxy, if one is used
+  std::string url;  // The endpoint's URL, with the default scheme and host filled in.
+  std::optional<std::string> proxy;  // The host:port of the HTTP proxy, if a proxy is used.
 };
 // Returns how a client with `options` connects to `endpoint`.
 EndpointRoute RouteTo(const Options& options, const std::string& endpoint);
 
 // Sends one Status request over a new connection, without a token and without retries. The request
-// requires a leader, so a member without one fails it with "etcdserver: no leader" even if
-// authentication is on. A connection that fails gives Unavailable with gRPC's reason.
+// requires a leader, so a leaderless member fails it with "etcdserver: no leader" even if
+// authentication is on. If the connection fails, returns Unavailable with gRPC's reason.
 StatusOr<pb::StatusResponse> ProbeEndpoint(const Options& options,
                                            const std::string& endpoint,
                                            std::chrono::nanoseconds timeout);

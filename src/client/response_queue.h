@@ -1,8 +1,10 @@
-// ResponseQueue: passes the answers of a stream from its reader thread to the caller, and lets the
-// caller stop that thread at any point where it waits.
+// ResponseQueue passes the responses of a gRPC stream from a background reader thread to the
+// application. It also lets the application interrupt that thread wherever the thread blocks. Watch
+// and LeaseKeeper use it.
 //
-// Threads  Next(), done() and Stop(): any. All else: the reader thread.
-// Limits   `count_max` answers. The reader then waits, or drops the oldest.
+// Threads     Any thread may call Next(), done() and Stop(). Only the reader thread calls the other
+//             methods.
+// Limits      The queue holds `count_max` responses.
 #pragma once
 
 #include <grpcpp/client_context.h>
@@ -16,6 +18,7 @@
 
 namespace mainstay::client {
 
+// Selects what Push() does when the queue is full.
 enum class WhenFull { kWait, kDropOldest };
 
 template <class Answer>
@@ -24,7 +27,8 @@ class ResponseQueue {
   ResponseQueue(size_t count_max, WhenFull when_full)
       : count_max_(count_max), when_full_(when_full) {}
 
-  // Nullopt at the end, or after `timeout` unless that is zero.
+  // Waits for the next response and returns it. Returns nullopt if the queue is stopped and empty,
+  // or if `timeout` expires. A zero `timeout` waits forever.
   std::optional<Answer> Next(std::chrono::nanoseconds timeout) {
     MutexLock lock(mu_);
     const auto ready = [this]()
@@ -46,7 +50,8 @@ class ResponseQueue {
     MutexLock lock(mu_);
     return stopped_ && answers_.empty();
   }
-  // Cancels the call and ends all waits. The reader also calls it when it ends.
+  // Cancels the current gRPC call and wakes up all waiting threads. The reader thread also calls
+  // this when it exits.
   void Stop() {
     MutexLock lock(mu_);
     stopped_ = true;
@@ -60,6 +65,7 @@ class ResponseQueue {
     MutexLock lock(mu_);
     return stopped_;
   }
+  // Appends a response, which counts `counts_as` times toward the queue's limit.
   void Push(Answer answer, size_t counts_as = 1) {
     MutexLock lock(mu_);
     while (count_ >= count_max_ && !stopped_) {
@@ -69,13 +75,15 @@ class ResponseQueue {
     count_ += counts_as;
     changed_.notify_all();
   }
-  // Sets the call that Stop() cancels, or null. Returns false if stopped.
+  // Registers the gRPC call that Stop() must cancel, or clears it if `call` is null. Returns false
+  // if the queue is already stopped.
   bool SetCall(grpc::ClientContext* call) {
     MutexLock lock(mu_);
     call_ = stopped_ ? nullptr : call;
     return !stopped_;
   }
-  // Returns false if stopped.
+  // Sleeps for `pause`. Returns false immediately if the queue is stopped before or during the
+  // sleep.
   bool Pause(std::chrono::nanoseconds pause) {
     MutexLock lock(mu_);
     return !changed_.wait_for(mu_, pause,

@@ -30,16 +30,16 @@
 namespace mainstay::client {
 namespace {
 
-// How long one look at an endpoint lasts while none is connected.
+// How often Connected() checks all channels again while none is connected.
 constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
-// A member that is not ready refuses a request with this text before it has any effect.
+// The error text of a member that is not ready. The rejected request has had no effect.
 constexpr std::string_view kMemberNotReady = "there is no connection available";
 
 struct Target {
-  std::string address;  // host:port, or the path of a socket
+  std::string address;  // Either host:port or the path of a Unix socket.
   std::string host;
   bool is_unix = false;
   std::optional<HttpProxy> proxy;
@@ -72,7 +72,7 @@ Target ParseEndpoint(std::string_view endpoint) {
   }
   strip("https://", Target::Security::kAlways) || strip("http://", Target::Security::kNever);
   endpoint = endpoint.substr(0, endpoint.find('/'));
-  // The defaults are those of grpc-go.
+  // As in grpc-go, the port defaults to 443 and the host to localhost.
   const auto [host, given_port] = SplitHostPort(endpoint);
   const std::string port(given_port.empty() ? "443" : given_port);
   target.host = host.empty() && !endpoint.empty() ? "localhost" : host;
@@ -81,9 +81,11 @@ Target ParseEndpoint(std::string_view endpoint) {
   return target;
 }
 
-// Returns the name that gRPC is to dial, and sets the arguments for an HTTP CONNECT if it is a proxy.
+// Returns the target name for gRPC to dial. If the connection goes through a proxy, also adds the
+// settings for HTTP CONNECT to `args`.
 std::string DialledName(const Target& target, grpc::ChannelArguments& args) {
-  args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);  // gRPC must not read the environment itself.
+  // Stops gRPC from reading the proxy environment variables itself.
+  args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   if (!target.proxy) {
     return (target.is_unix ? "unix:" : "dns:///") + target.address;
   }
@@ -102,24 +104,28 @@ bool IsInGrpcLibrary(const void* code) {
          found.dli_fbase == grpc.dli_fbase;
 }
 
-// gRPC offers only the curve P-256 and AES-GCM, and has no setting for the curves. With TLS 1.2 that
-// rules out servers with a P-384 or P-521 key, as --auto-tls makes it, and some --cipher-suites.
-// OpenSSL calls this for each new connection of the process. It gives those of gRPC, which are
-// known by their verify callback, what Go's client offers.
+// Makes gRPC connections offer the same curves and cipher suites as Go's TLS client.
+//
+// By default gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
+// With TLS 1.2, that excludes servers with a P-384 or P-521 key (which --auto-tls generates) and
+// some --cipher-suites settings. OpenSSL calls this hook for every new connection in the process.
+// The hook recognizes gRPC's connections by their verify callback and ignores all others.
 void OfferWhatGoOffers(void* connection, void*, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT
   SSL* const ssl = static_cast<SSL*>(connection);
   if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
     return;
   }
-  // If OpenSSL's configuration forbids one of these, gRPC's own list stays.
+  // If the OpenSSL configuration rejects one of these lists, discard the error and keep gRPC's
+  // list.
   ERR_set_mark();
   SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
   ERR_pop_to_mark();
 }
 
-// Replaces gRPC's own check of the server, which takes only self-signed anchors, falls back to the
-// common name and does not say why it refuses.
+// Verifies the server's certificate by Go's rules. It replaces gRPC's built-in check, which accepts
+// only self-signed trust anchors, falls back to the common name, and does not report why it rejects
+// a certificate.
 class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
  public:
   using Request = grpc::experimental::TlsCustomVerificationCheckRequest;
@@ -134,7 +140,7 @@ class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
                    : std::string(Message(chain.status()));
     *status = refusal.empty() ? grpc::Status::OK
                               : grpc::Status(grpc::StatusCode::UNAUTHENTICATED, refusal);
-    return true;  // The verdict is in `status`; the callback is not used.
+    return true;  // Tells gRPC that the result is already in `status`.
   }
   void Cancel(Request*) override {}
 
@@ -171,7 +177,8 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
         std::make_shared<e::StaticDataCertificateProvider>(ca.bytes, identity));
   }
   if (!ca.bytes.empty()) {
-    options.watch_root_certs();  // Otherwise gRPC would load the system's, which may be missing.
+    // Without this, gRPC would load the system's root CAs, which may be missing.
+    options.watch_root_certs();
   }
   if (!identity.empty()) {
     options.watch_identity_key_cert_pairs();
@@ -179,8 +186,8 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   return e::TlsCredentials(options);
 }
 
-// Implements ProbeEndpoint(). gRPC reveals why a channel is down only as the status of a call that
-// does not wait for it.
+// Implements ProbeEndpoint(). The only way to learn from gRPC why a channel is down is to make a
+// call without wait-for-ready and read its error.
 StatusOr<pb::StatusResponse> Probe(const std::shared_ptr<grpc::Channel>& channel,
                                    std::chrono::nanoseconds timeout) {
   grpc::ClientContext context;
@@ -205,7 +212,7 @@ StatusOr<pb::StatusResponse> Probe(const std::shared_ptr<grpc::Channel>& channel
 std::string WhyUnreachable(const std::shared_ptr<grpc::Channel>& channel) {
   const Status status = Probe(channel, std::chrono::milliseconds(100)).status();
   return absl::IsUnavailable(status) ? std::string(Message(status))
-                                     : "no answer in time from the name service or the server";
+                                     : "timed out waiting for the name service or the server";
 }
 
 int Milliseconds(std::chrono::nanoseconds duration) {
@@ -223,8 +230,10 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 3000);
-  args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);  // ours know which calls are writes
-  // Channels of one process must not share a connection: check perf opens many on purpose.
+  // Transport does its own retries, because it knows which calls are safe to repeat.
+  args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  // Give each channel its own connection. `mainstayctl check perf` relies on opening many
+  // connections to the same endpoint.
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetMaxReceiveMessageSize(options.receive_bytes_max);
   args.SetMaxSendMessageSize(options.send_bytes_max);
@@ -397,7 +406,8 @@ absl::Status Transport::Login(TimePoint deadline) {
 }
 
 bool Transport::NeedsLogin(std::string_view text) const {
-  // A client that is known by its certificate has no login to repeat, but retries all the same.
+  // A client that authenticates with a certificate has no login to repeat. This still returns true
+  // for such a client, so that its request is retried.
   return options_.token.empty() &&
          (text.ends_with("etcdserver: invalid auth token") ||
           text.ends_with("etcdserver: revision of auth store is old") ||
@@ -421,7 +431,8 @@ absl::Status Transport::PrepareReopen(const absl::Status& ended, int& refusals) 
     return ended;
   }
   const absl::Status status = login ? Login(Clock::now() + kStreamLoginMax) : absl::OkStatus();
-  // If the cluster did not answer, the next stream is refused and leads to another login.
+  // If the login timed out or the cluster was unavailable, reopen the stream anyway. The server
+  // will reject the old token, which triggers another login.
   return absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ? absl::OkStatus()
                                                                          : status;
 }
@@ -432,7 +443,8 @@ absl::Status Transport::Unary(bool repeatable, const CallOptions& call, const Se
 
 absl::Status Transport::Retry(const Attempts& how, const Send& send) {
   absl::Status status = RetryWithoutReport(how, send);
-  // A server that is not an etcd may answer with an HTTP error, which gRPC maps to the last two.
+  // A server that is not etcd may respond with an HTTP error, which gRPC maps to Unimplemented or
+  // Unknown.
   if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
       absl::IsUnimplemented(status) ||
       (absl::IsUnknown(status) && !Message(status).starts_with("etcdserver: "))) {
@@ -456,16 +468,18 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
-    // After a fresh login, "user name is empty" is about the request, as in UserAdd("").
+    // If "user name is empty" persists after a new login, the error refers to the request itself,
+    // as in UserAdd(""), and another login would not help.
     const bool login =
         how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
-    // Our deadline has not passed, so a timeout or a cancellation was the server's own.
+    // The client's deadline has not passed, so a timeout or cancellation came from the server.
     const bool transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
                            absl::IsCancelled(status);
     if (!login && !NeedsOtherEndpoint(text) && !(how.repeatable && transient)) {
       return status;
     }
-    if (static_cast<size_t>(attempt) % channels_.size() == 0) {  // Each endpoint has had its turn.
+    // Pause after each full round over the endpoints.
+    if (static_cast<size_t>(attempt) % channels_.size() == 0) {
       if (transient && how.deadline == TimePoint::max()) {
         ReportNoResponse(/*still_waits=*/true);
       }

@@ -1,10 +1,11 @@
-// mainstay::client::Transport: channels, credentials, tokens and the retry rules behind a Client.
-// Internal.
+// Transport holds the gRPC channels, TLS credentials and auth token of a Client, and implements its
+// retry policy. It is not part of the public client API.
 //
-// Role        Picks a connected endpoint for each call and repeats what may be repeated.
-// Invariants  I1 a call that is not repeatable is sent again only after an answer that proves that
-//             it was not applied.
-// Threads     Any.
+// Role        Transport picks a connected endpoint for each call, and retries the call if that is
+//             safe.
+// Invariants  I1 A call that is not marked as repeatable is sent again only after an error that
+//                proves that the server did not apply it.
+// Threads     All methods are thread-safe.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -24,49 +25,61 @@
 
 namespace mainstay::client {
 
+// Converts a gRPC status to an absl::Status with the same code and message.
 absl::Status FromGrpc(const grpc::Status& status);
 
 struct ChannelOptions {
+  // Sends keepalive pings even while the connection has no open calls.
   bool ping_without_calls = false;
-  // What each stream may receive before it is read. 0: gRPC widens that to megabytes by itself.
+  // The HTTP/2 flow-control window of each stream. With 0, gRPC sizes the window automatically and
+  // may grow it to several megabytes.
   int stream_window_bytes = 0;
 };
-// A channel to one endpoint, with the credentials and limits of `options`. It connects on first use.
+// Returns a channel to `endpoint` with the credentials and limits in `options`. The channel
+// connects on first use. Fails if a certificate file cannot be loaded.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
                                                            const std::string& endpoint,
                                                            ChannelOptions channel = {});
 
 class Transport {
  public:
-  using Clock = std::chrono::system_clock;  // gRPC's deadlines
+  using Clock = std::chrono::system_clock;  // gRPC deadlines use the system clock.
   using TimePoint = Clock::time_point;
   static constexpr int kAttemptsMax = 100;
 
+  // Opens one channel per endpoint without waiting for a connection.
   static absl::StatusOr<std::shared_ptr<Transport>> Create(Options options);
 
-  // Logs in if a user is set. A server without auth is no error.
+  // Logs in and stores the token if Options::user is set. Also succeeds if the server has
+  // authentication turned off.
   absl::Status Login(TimePoint deadline);
 
-  // A channel that is connected now, starting at the next endpoint in turn. Null: none until the
-  // deadline. `stopped`, if set, ends the wait.
+  // Waits for a connected channel and returns it, choosing among the endpoints round-robin. Returns
+  // null if `deadline` passes or the optional `stopped` callback returns true.
   std::shared_ptr<grpc::Channel> Connected(TimePoint deadline,
                                            const std::function<bool()>& stopped = nullptr);
 
+  // Returns the deadline of a call that starts now, or TimePoint::max() if it has no timeout.
   TimePoint Deadline(const CallOptions& call) const;
-  // Metadata of every call: the client API's version and the token.
+  // Sets the deadline of `context`, and adds the client API version and the auth token as metadata.
   void Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader = false);
 
-  // Ok if a stream that has ended with `ended` should be opened again; logs in first if that is
-  // needed. `refusals` counts the refusals since the stream last worked.
+  // Decides whether to reopen a stream that ended with the status `ended`. Returns OK if the caller
+  // should reopen it, and logs in again first if necessary. Otherwise returns the final error.
+  // `refusals` counts the rejected attempts since the stream last worked.
   absl::Status PrepareReopen(const absl::Status& ended, int& refusals);
-  // True if the server's error `text` says that it did nothing and that another attempt may succeed:
-  // after a new login, or at another endpoint.
+  // Returns true if the server's error `text` means that the request had no effect and may succeed
+  // after a new login.
   bool NeedsLogin(std::string_view text) const;
+  // Returns true if the server's error `text` means that the request had no effect and may succeed
+  // at another endpoint.
   bool NeedsOtherEndpoint(std::string_view text) const;
 
-  // One unary call with the rules above. `send` makes it on a channel.
+  // Makes one attempt of a call on the given channel.
   using Send =
       std::function<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext&)>;
+  // Runs a unary call by invoking `send` until it succeeds, fails permanently or times out. Set
+  // `repeatable` if it is safe for the server to execute the request twice.
   absl::Status Unary(bool repeatable, const CallOptions& call, const Send& send);
 
   const Options& options() const { return options_; }
@@ -85,9 +98,10 @@ class Transport {
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;
-  // The last response came from a member that is not ready. Such a member ends each connection.
+  // True if the last response came from a member that is not ready. Such a member closes every
+  // connection, which must not be reported as an unreachable endpoint.
   std::atomic<bool> refused_as_not_ready_{false};
-  std::atomic<size_t> next_{0};  // spreads calls; no order needed
+  std::atomic<size_t> next_{0};  // Round-robin counter. Relaxed memory ordering is sufficient.
   Mutex mu_;
   std::string token_ ABSL_GUARDED_BY(mu_);
 };

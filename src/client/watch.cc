@@ -31,8 +31,8 @@ class Watch::Impl {
   ResponseQueue<WatchAnswer>& answers() { return answers_; }
 
   void RequestProgress() {
-    // write_mu_ guards the stream's write side. The reader thread writes only the create request,
-    // before it publishes the stream.
+    // write_mu_ serializes writes to the stream. The reader thread writes the create request
+    // without the lock, which is safe because stream_ is still null at that point.
     MutexLock lock(write_mu_);
     if (stream_ == nullptr) {
       progress_wanted_ = true;
@@ -107,6 +107,8 @@ class Watch::Impl {
     return refusal.empty() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, refusal);
   }
 
+  // Makes `stream` available to RequestProgress(), and sends a progress request that was made while
+  // there was no stream.
   void Show(Stream* stream) {
     MutexLock lock(write_mu_);
     stream_ = stream;
@@ -194,18 +196,19 @@ class Watch::Impl {
   const std::shared_ptr<Transport> transport_;
   const WatchOptions options_;
 
-  // Owned by thread_.
+  // Only thread_ accesses the next four fields.
   int64_t next_revision_;
   bool finished_ = false;
   int refusals_ = 0;
-  WatchAnswer partial_;  // fragments so far
+  WatchAnswer partial_;  // The events from the fragments received so far.
 
   Mutex write_mu_;
-  Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;  // null until created
+  // Null until the server has confirmed the watch.
+  Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;
   bool progress_wanted_ ABSL_GUARDED_BY(write_mu_) = false;
 
   ResponseQueue<WatchAnswer> answers_{options_.pending_max, WhenFull::kWait};
-  std::thread thread_;  // last: it uses all of the above
+  std::thread thread_;  // Declared last, because the thread uses all other fields.
 };
 
 Watch::Watch(std::shared_ptr<Transport> transport, WatchOptions options)

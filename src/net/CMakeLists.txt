@@ -8,5 +8,6 @@ mainstay_library(net
        io/resolver.cc server/server.cc io/socket_io.cc tls/tls.cc tls/tls_common.cc tls/tls_dialer.cc tls/tls_monitor.cc http/url.cc
   DEPS common env x509
   LIBS Boost::headers absl::flat_hash_map absl::strings PkgConfig::LIBNGHTTP2 OpenSSL::SSL ZLIB::ZLIB)
-# Beast's headers and macros stay out of the other files.
+# Compile the parser separately, so that Boost.Beast's headers and macros do not leak into the other
+# files of the unity build.
 set_source_files_properties(http/http1_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -23,7 +23,7 @@
 namespace mainstay::net {
 namespace {
 
-// Fairness: one connection reads at most this much per wake-up.
+// Limits how much one connection reads per loop iteration, so that it cannot starve the others.
 constexpr size_t kResponseBytesPerWakeup = 1 << 20;
 
 std::string ErrorText(int error) {
@@ -34,7 +34,7 @@ std::string ErrorText(int error) {
 
 }  // namespace
 
-// An outgoing socket. Owned by the loop; serves one exchange at a time.
+// An outgoing connection, which serves one exchange at a time. The event loop owns it.
 class Exchange::Connection : public Pollable {
  public:
   Connection(Client& client, int fd, std::string target, std::string peer)
@@ -47,7 +47,7 @@ class Exchange::Connection : public Pollable {
   }
   ~Connection() override = default;
 
-  // ---- life
+  // ---- Connection lifecycle
   void Dial(Exchange& user) {
     user_ = &user;
     user.connection_ = this;
@@ -106,15 +106,15 @@ class Exchange::Connection : public Pollable {
   void Read();
   void Feed(std::string_view input);
   void Complete();
-  // Before it was open: the next address is tried.
+  // Handles a failure while connecting. The exchange then tries the next address.
   void Fail(int error, std::string reason);
-  // Afterwards.
+  // Handles a failure of an established connection.
   void Lose(Ended::Kind kind, const std::string& reason);
 
   Client& client_;
   SocketIo io_;
   const std::string target_;
-  const std::string peer_;  // for messages
+  const std::string peer_;  // The server's address, for error messages.
   Exchange* user_ = nullptr;
   Phase phase_ = Phase::kConnecting;
   Http1Parser parser_;
@@ -124,8 +124,8 @@ class Exchange::Connection : public Pollable {
   bool dirty_ = false;
   bool readable_ = false;
   bool hung_up_ = false;
-  bool reused_ = false;  // the present exchange is not its first
-  bool heard_ = false;   // some of the present response has come
+  bool reused_ = false;  // True if an earlier exchange has used this connection.
+  bool heard_ = false;  // True once any byte of the current response has arrived.
   bool drained_ = true;
 };
 
@@ -162,7 +162,8 @@ void Exchange::Connection::Fail(int error, std::string reason) {
 
 void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   Exchange* const user = user_;
-  // A kept connection may end under the request. What changes nothing is asked again.
+  // The server may close an idle connection just as it is reused. A GET has no side effects, so it
+  // is retried on a new connection.
   const bool again = reused_ && !heard_ && kind == Ended::Kind::kLost && user != nullptr &&
                      user->request_.method == "GET";
   if (user != nullptr && !reused_ && (!heard_ || kind == Ended::Kind::kBadResponse)) {
@@ -182,7 +183,7 @@ void Exchange::Connection::Advance() {
     Connected();
   }
   if (phase_ == Phase::kHandshake && Handshake()) {
-    readable_ = true;  // records may lie in OpenSSL's buffer already
+    readable_ = true;  // OpenSSL may already have buffered application data.
     Opened();
   }
   if (phase_ == Phase::kOpen && readable_) {
@@ -245,7 +246,7 @@ void Exchange::Connection::Serve(Exchange& user) {
   drained_ = false;
   const ClientRequest& request = user.request_;
   std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
-  // A caller that signs its request gives the host itself.
+  // A caller that signs its request (for S3) supplies the Host header itself.
   if (std::none_of(request.headers.begin(), request.headers.end(),
                    [](const auto& field) { return field.first == "host"; })) {
     head += fmt::format("Host: {}\r\n", user.url_.authority());
@@ -277,7 +278,8 @@ void Exchange::Connection::OnFlush() {
   }
   switch (io_.Write(out_)) {
     case IoResult::kClosed:
-      // The server may have answered and closed before it read everything: its words count.
+      // The server may have responded and closed before reading the whole request. Read that
+      // response before reporting the write error.
       Read();
       if (phase_ == Phase::kOpen) {
         Lose(Ended::Kind::kLost, "write: " + ErrorText(io_.error()));
@@ -300,7 +302,7 @@ void Exchange::Connection::Read() {
   static thread_local ScratchBytes<kReadChunk> buffer;
   for (size_t total = 0; phase_ == Phase::kOpen;) {
     if (total >= kResponseBytesPerWakeup) {
-      return WantFlush();  // the others first; OnFlush() goes on
+      return WantFlush();  // Yield to other connections. OnFlush() resumes reading.
     }
     size_t got = 0;
     switch (io_.Receive(buffer.data(), buffer.size(), &got)) {
@@ -312,7 +314,8 @@ void Exchange::Connection::Read() {
           return Complete();
         }
         if (io_.ssl() != nullptr && io_.error() == EPROTO) {
-          // In TLS 1.3 the refusal of our certificate arrives after the handshake.
+          // In TLS 1.3, the server's rejection of the client certificate arrives after the
+          // handshake.
           return Lose(Ended::Kind::kLost, TlsFailure(io_.ssl()));
         }
         return Lose(Ended::Kind::kLost,
@@ -323,7 +326,7 @@ void Exchange::Connection::Read() {
     total += got;
     Feed({buffer.data(), got});
     if (io_.ssl() == nullptr && got < buffer.size() && !hung_up_) {
-      readable_ = false;  // the kernel has no more, and tells when it has
+      readable_ = false;  // A short read has emptied the socket. Wait for the next epoll event.
       return;
     }
   }
@@ -331,10 +334,10 @@ void Exchange::Connection::Read() {
 
 void Exchange::Connection::Feed(std::string_view input) {
   heard_ = true;
-  // Each call into the sink may end the exchange, and with it this connection.
+  // Any call into the sink may destroy the exchange, which closes this connection.
   while (phase_ == Phase::kOpen) {
     if (user_ == nullptr) {
-      return input.empty() ? void() : Close();  // No request is open.
+      return input.empty() ? void() : Close();  // An idle connection must not receive data.
     }
     switch (parser_.Next(&input)) {
       case Http1Parser::Event::kNeedMore:
@@ -480,7 +483,7 @@ void Exchange::DialNext() {
   Connection* const raw = connection.get();
   raw->Dial(*this);
   if (!client_.loop_.Add(std::move(connection))) {
-    // Destroyed already, by the loop.
+    // Loop::Add() has already destroyed the connection.
     connection_ = nullptr;
     std::erase(client_.all_, raw);
     DialFailed(ENOMEM, fmt::format("dial {}: cannot watch the socket", peer));

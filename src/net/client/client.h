@@ -1,13 +1,17 @@
-// net::Client: HTTP/1.1 requests to other servers, on a loop.
+// net::Client is an asynchronous HTTP/1.1 client that runs on an event loop. A member uses it to
+// reach its peers and the backup target.
 //
-// Role        Dials (names resolved off the loop, every address in turn), speaks TLS, sends a
-//             request, and streams the response, which may be endless.
-// Threads     The loop's, construction and destruction included.
-// Ownership   An Exchange belongs to its caller. Destroying it ends all calls to the sink.
-//             Exchanges must be destroyed before their Client.
-// Errors      Ended gives the reason: a peer that refuses is gone, a silent one may be alive.
-// Limits      ClientOptions. Output that waits for a slow server is the caller's to bound:
-//             unsent_bytes().
+// Role        The client resolves the host name in the background, tries each address in turn,
+//             performs the TLS handshake, and sends the request. It streams the response to a
+//             ResponseSink, so a response may be of unlimited length.
+// Threads     Create, use and destroy all objects on the loop's thread.
+// Ownership   The caller owns each Exchange (one request and its response), and must destroy it
+//             before the Client. Destroying an Exchange cancels it, and its sink gets no further
+//             calls.
+// Errors      ResponseSink::OnEnd() reports why an exchange ended. It distinguishes a refused
+//             connection (the server is down) from a timeout (the server may be alive).
+// Limits      ClientOptions has the timeouts. The client does not limit the request bytes that wait
+//             for a slow server, so the caller must watch Exchange::unsent_bytes().
 #pragma once
 
 #include <chrono>
@@ -32,63 +36,74 @@
 namespace mainstay::net {
 
 struct ClientOptions {
-  TlsDialer* tls = nullptr;  // for https; outlives the client
-  std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);       // of each address
-  std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);  // TLS
-  // An unused connection is closed after so long.
+  TlsDialer* tls = nullptr;  // Required for https URLs. Must outlive the client.
+  std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);  // Applies to each address.
+  std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);  // For the TLS handshake.
+  // How long an idle connection is kept for reuse.
   std::chrono::nanoseconds idle_timeout = std::chrono::milliseconds(4500);
-  size_t idle_max = 4;  // unused connections kept for one target
-  // What we sent must be acknowledged by the other kernel within this time; 0: the system's rule.
+  size_t idle_max = 4;  // Maximum number of idle connections kept for each server.
+  // Closes a connection if sent data stays unacknowledged for this long (TCP_USER_TIMEOUT). 0 keeps
+  // the system default.
   std::chrono::nanoseconds unacked_timeout{0};
 };
 
 struct ClientRequest {
   std::string method = "GET";
   std::string path = "/";
-  std::vector<std::pair<std::string, std::string>> headers{};  // host and content-length are added
+  // The request's header fields. The client adds Host and Content-Length.
+  std::vector<std::pair<std::string, std::string>> headers{};
   BufferChain body{};
-  uint64_t body_bytes = 0;  // of the whole body where Exchange::Write() brings more of it; else 0
-  std::chrono::nanoseconds timeout = std::chrono::nanoseconds::max();  // until the response's end
-  bool reuse = false;  // may use a kept connection, and leaves its own
+  // The total size of the body, if Exchange::Write() will supply the rest of it. Otherwise 0.
+  uint64_t body_bytes = 0;
+  // The time limit for the whole exchange, up to the last byte of the response.
+  std::chrono::nanoseconds timeout = std::chrono::nanoseconds::max();
+  // Allows the request to use an idle connection, and keeps its connection open afterward.
+  bool reuse = false;
 };
 
-// How an exchange ended.
+// Describes how an exchange ended.
 struct Ended {
   enum class Kind : uint8_t {
-    kComplete,     // the response is there whole
-    kRefused,      // every address refused the connection
-    kNotReached,   // no connection, for another reason
-    kLost,         // the connection broke
-    kTimeout,      // ClientRequest::timeout
-    kBadResponse,  // no HTTP
+    kComplete,  // The whole response has arrived.
+    kRefused,  // Every address refused the connection.
+    kNotReached,  // No connection could be made, for another reason.
+    kLost,  // The connection broke after it was established.
+    kTimeout,  // ClientRequest::timeout expired.
+    kBadResponse,  // The response was not valid HTTP.
   };
   Kind kind = Kind::kComplete;
   std::string reason{};
   bool ok() const { return kind == Kind::kComplete; }
-  // Nothing of the request can have been carried out.
+  // Returns true if the request was never sent, so the server cannot have executed it.
   bool never_sent() const { return kind == Kind::kRefused || kind == Kind::kNotReached; }
 };
 
+// Receives the response of an Exchange. Any of these callbacks may destroy the exchange.
 class ResponseSink {
  public:
   virtual ~ResponseSink() = default;
+  // Called when the status line and the header fields have arrived.
   virtual void OnHead(int status, const Headers& headers) = 0;
+  // Called with each part of the body. `bytes` is valid only during the call.
   virtual void OnBody(std::string_view bytes) = 0;
-  // All that was written is with the kernel: there is room for more of the body.
+  // Called when the kernel has accepted all request bytes so far, so more of the body can be
+  // written.
   virtual void OnDrained() {}
-  // Last call. The exchange may be destroyed in it, as in all others.
+  // Called once when the exchange has succeeded or failed. No other call follows.
   virtual void OnEnd(const Ended& ended) = 0;
 };
 
 class Client;
 
+// One request and its response. Client::Start() creates it.
 class Exchange {
  public:
   Exchange(const Exchange&) = delete;
   Exchange& operator=(const Exchange&) = delete;
   ~Exchange();
-  // More of the body. REQUIRES: ClientRequest::body_bytes announced it.
+  // Appends `bytes` to the request body. REQUIRES: ClientRequest::body_bytes includes these bytes.
   void Write(const Buffer& bytes);
+  // Returns the number of request bytes that the kernel has not accepted yet.
   size_t unsent_bytes() const;
 
  private:
@@ -120,9 +135,11 @@ class Client {
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
   ~Client();
-  // The sink outlives the exchange, and hears nothing before this returns.
+  // Starts a request. `sink` must outlive the returned exchange, and is never called before Start()
+  // returns.
   std::unique_ptr<Exchange> Start(Url url, ClientRequest request, ResponseSink& sink);
-  // Exchanges with a target in back-off end as kNotReached without a dial. This ends the back-off.
+  // Ends the backoff for `url`. While a server is in backoff, its exchanges fail with kNotReached
+  // without a connection attempt.
   void ResetBackoff(const Url& url) { backoff_.Reset(url.target()); }
 
  private:
@@ -131,7 +148,8 @@ class Client {
   const ClientOptions options_;
   Resolver resolver_;
   DialBackoff backoff_;
-  std::map<std::string, std::vector<Exchange::Connection*>> idle_;  // by Url::target()
+  // Idle connections, keyed by Url::target().
+  std::map<std::string, std::vector<Exchange::Connection*>> idle_;
   std::vector<Exchange::Connection*> all_;
 };
 

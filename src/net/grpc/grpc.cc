@@ -35,7 +35,7 @@ std::string PercentEncode(std::string_view text) {
 }
 
 std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text) {
-  // At most 8 digits and a unit.
+  // The gRPC protocol allows one to eight digits, followed by a unit letter.
   if (text.size() < 2 || text.size() > 9) {
     return std::nullopt;
   }
@@ -76,7 +76,7 @@ namespace {
 
 struct Inflated {
   Buffer message;
-  GrpcCode code = GrpcCode::kOk;  // or why not, in grpc-go's words
+  GrpcCode code = GrpcCode::kOk;  // On failure, `code` and `error` are those of grpc-go.
   std::string error;
 };
 
@@ -84,7 +84,8 @@ Inflated NotInflated(std::string_view step, std::string_view why) {
   return {{}, GrpcCode::kInternal, fmt::format("grpc: failed to {}: {}", step, why)};
 }
 
-// What zlib's refusal is called; only a member's head is "decompress" to grpc-go, its rest "read".
+// Converts a zlib failure to grpc-go's error, whose text depends on whether the failure was in the
+// gzip header (`in_head`) or after it.
 Inflated GzipError(const z_stream& z, bool in_head) {
   const std::string_view step = in_head ? "decompress the message" : "read decompressed data";
   if (z.avail_in == 0) {
@@ -97,7 +98,7 @@ Inflated GzipError(const z_stream& z, bool in_head) {
                                : "flate: corrupt input");
 }
 
-// Inflates one message: one gzip member or several, one after the other, as Go's reader takes them.
+// Decompresses one message. Like Go's gzip reader, it accepts several concatenated gzip members.
 Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
   z_stream z{};
   if (bytes.empty()) {
@@ -118,7 +119,7 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
     z.avail_out = kStep;
     const int rc = inflate(&z, Z_NO_FLUSH);
     out.append(block.data(), kStep - z.avail_out);
-    // Ten bytes at least are a member's head.
+    // A gzip header is at least ten bytes long.
     in_head = in_head && z.total_in < 10;
     if (out.size() > bytes_max) {
       result = {
@@ -142,7 +143,7 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
   return result;
 }
 
-// Before each message: not compressed, and its length.
+// Each gRPC message has a prefix: a one-byte compression flag and a four-byte big-endian length.
 constexpr size_t kPrefixBytes = 5;
 char* PutPrefix(uint64_t length, char* to) {
   to[0] = 0;
@@ -150,8 +151,9 @@ char* PutPrefix(uint64_t length, char* to) {
   return to + kPrefixBytes;
 }
 
-// A connection yields by the bytes that it receives, and gzip multiplies them by a thousand. So a
-// loop inflates only this much, and one message more, each time that it wakes up.
+// Limits how many bytes an event loop decompresses per iteration (kBytesMax plus one message). The
+// usual fairness limit counts received bytes, which is not enough because gzip can expand them a
+// thousandfold.
 class InflateBudget {
  public:
   static InflateBudget& Of(const Loop& loop) {
@@ -170,6 +172,8 @@ class InflateBudget {
   size_t bytes_ = 0;
 };
 
+// Implements one call. It splits the HTTP/2 request body into gRPC messages for the service, and
+// frames the service's responses.
 class ServerCall final : public StreamSink, public GrpcCall, public InCachedBlock {
  public:
   ServerCall(Stream& stream, GrpcRouter& router, GrpcOptions options)
@@ -193,7 +197,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     const std::string_view encoding = head.headers.Get("grpc-encoding");
     gzip_ = encoding == "gzip";
     if (!encoding.empty() && encoding != "identity" && !gzip_) {
-      // grpc-go does not say what would do; the protocol wants it said.
+      // The gRPC protocol requires the list of supported encodings here, although grpc-go omits it.
       AddTrailer("grpc-accept-encoding", "identity,gzip");
       return Finish(
           GrpcCode::kUnimplemented,
@@ -205,7 +209,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         return RefuseHttp(kHttpBadRequest, GrpcCode::kInternal,
                           fmt::format("malformed grpc-timeout: {}", text));
       }
-      // The longest timeout a peer may write does not fit behind the present moment.
+      // Saturate the deadline, because adding the longest valid timeout to `now` would overflow.
       const MonoTime now = stream_->loop().now();
       deadline_ = *timeout > kNever - now ? kNever : now + *timeout;
       timer_ = stream_->loop().After(*timeout, [this] {
@@ -225,7 +229,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     if (finished_) {
       return;
     }
-    // The usual case: one whole message in one piece, nothing before it.
+    // Fast path: if nothing is buffered, deliver complete messages from `data` without copying.
     if (input_.empty() && !gzip_) {
       while (!finished_ && !paused_ && data.size() >= 5) {
         const uint32_t length = LoadBE32(data.data() + 1);
@@ -304,7 +308,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       SendBegin(message.size());
       return SendPart(std::move(message));
     }
-    // It goes out soon and is copied then anyway: one piece is less work than several.
+    // A small message is copied into the socket's queue soon anyway, and one contiguous buffer is
+    // cheaper to handle than several.
     NeedHead();
     MutableBuffer whole(kPrefixBytes + message.size());
     char* to = PutPrefix(message.size(), whole.data());
@@ -357,7 +362,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       return;
     }
     if (message_left_ > 0 && pending_prefix_.empty()) {
-      return ResetStream(code);  // A client reports trailers here as a corrupt message.
+      // Trailers in the middle of a message would look like corruption to the client.
+      return ResetStream(code);
     }
     finished_ = true;
     CancelTimer();
@@ -409,7 +415,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
                    : code == GrpcCode::kInternal        ? kHttp2InternalError
                                                         : kHttp2Cancel);
   }
-  // Input goes on once neither the sink nor the output has a reason against it.
+  // Pauses or resumes input. Input is paused while the sink wants that, the output is full, or
+  // decompression waits for a later loop iteration.
   void Throttle() {
     const bool pause = sink_full_ || output_full_ || (next_turn_ && next_turn_->armed());
     if (pause == paused_) {
@@ -417,7 +424,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
     paused_ = pause;
     if (!paused_) {
-      Deframe();  // it may pause, or end, this call again
+      Deframe();  // This may pause the call again, or finish it.
     }
     if (finished_ || stream_ == nullptr) {
       return;
@@ -498,7 +505,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
                      options_.receive_bytes_max));
     return false;
   }
-  // Ends the call from this side; the sink hears that it is gone.
+  // Fails the call because of a bad request, and notifies the sink.
   void Fail(GrpcCode code, const std::string& message) {
     if (sink_ != nullptr) {
       sink_->OnGone(GrpcCode::kCancelled);
@@ -529,7 +536,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       sink_->OnMessage(std::move(bytes));
     }
   }
-  // A call that has just had its turn goes behind those that have not.
+  // Postpones decompression to a later loop iteration. A call that has just delivered a message
+  // waits longer, so that other calls go first.
   void WaitForNextTurn(bool had_turn) {
     if (!next_turn_) {
       next_turn_ = std::make_unique<LoopTimer>(loop());
@@ -537,7 +545,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     next_turn_->Set(std::chrono::milliseconds(had_turn ? 2 : 1), [this] { Throttle(); });
     Throttle();
   }
-  // Delivers the complete messages. A nested call returns at once, and the outer one goes on.
+  // Delivers all complete messages in input_. If the sink reenters this function, the inner call
+  // returns immediately and the outer call continues.
   void Deframe() {
     if (std::exchange(deframing_, true)) {
       return;
@@ -550,7 +559,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         break;
       }
       if (input.size() - kPrefixBytes < length) {
-        // A length that is only claimed takes no memory.
+        // Reserve the full size only after an eighth of the message has arrived, so that a client
+        // cannot consume memory just by announcing a large length.
         if (input.size() >= length / 8) {
           input_.Reserve(kPrefixBytes + length);
         }
@@ -576,12 +586,13 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   const GrpcOptions options_;
   std::optional<Loop::Timer> timer_;
   Loop* timer_loop_ = nullptr;
-  std::unique_ptr<LoopTimer> next_turn_;  // armed while a compressed message waits
+  std::unique_ptr<LoopTimer> next_turn_;  // Armed while a compressed message waits.
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;
-  size_t unanswered_bytes_ = 0;  // delivered since the last send; the service may still hold them
+  // Request bytes delivered since the last response was sent. The service may still hold them.
+  size_t unanswered_bytes_ = 0;
   bool delivered_any_ = false;
-  uint64_t message_left_ = 0;  // of the message that is being sent
+  uint64_t message_left_ = 0;  // Bytes of the current response message that are still to come.
   Buffer pending_prefix_;
   std::optional<MonoTime> deadline_;
   std::vector<std::pair<std::string, std::string>> initial_, trailers_;
@@ -589,9 +600,9 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   bool head_sent_ = false;
   bool half_closed_ = false;
   bool half_close_told_ = false;
-  bool sink_full_ = false;    // SetInputPaused()
-  bool output_full_ = false;  // the peer does not read
-  bool paused_ = false;       // either, or next_turn_
+  bool sink_full_ = false;  // The sink has paused the input with SetInputPaused().
+  bool output_full_ = false;  // Unsent output has exceeded kUnsentPauseBytes.
+  bool paused_ = false;  // Input is paused, for any of the reasons in Throttle().
   bool deframing_ = false;
   bool finished_ = false;
 };

@@ -1,12 +1,17 @@
-// The server side of gRPC on a Stream: messages, metadata, deadlines and status.
+// Implements the server side of the gRPC protocol on top of an HTTP/2 Stream: message framing,
+// metadata, deadlines and status. The server uses this instead of the gRPC library. See
+// docs/internals/grpc.md.
 //
-// Role        GrpcHandler serves requests whose content type is application/grpc. It asks its
-//             GrpcRouter for one GrpcSink per call.
-// Invariants  I1 trailers never follow an incomplete message.
-// Threads     The stream's loop.
-// Ownership   A GrpcCall must not be used after OnGone() or Finish().
-// Errors      grpc-go's codes and texts for unknown methods, oversized messages and bad encodings.
-// Limits      A call keeps one incomplete message, or one stream window while its input is paused.
+// Role        The handler from NewGrpcHandler() serves requests with the content type
+//             application/grpc. For each call it gets a GrpcSink from its GrpcRouter. The sink
+//             receives the request messages and responds through the GrpcCall.
+// Invariants  I1 Trailers are never sent after an incomplete message.
+// Threads     All methods and callbacks run on the event loop of the call's connection.
+// Ownership   A GrpcCall must not be used after GrpcSink::OnGone() or GrpcCall::Finish().
+// Errors      Unknown methods, oversized messages and bad encodings get the same status codes and
+//             texts as in grpc-go.
+// Limits      A call buffers one incomplete message, or up to one HTTP/2 stream window while its
+//             input is paused.
 #pragma once
 
 #include <cstdint>
@@ -26,74 +31,94 @@ namespace mainstay::net {
 // Abseil's status codes are those of gRPC, with the same numbers.
 using GrpcCode = absl::StatusCode;
 
+// The server's end of one gRPC call. A service uses it to read metadata and to respond.
 class GrpcCall {
  public:
   virtual ~GrpcCall() = default;
-  // "/package.Service/Method".
+  // Returns the method name in the form "/package.Service/Method".
   virtual std::string_view path() const = 0;
-  // First value; null data if absent. Binary ("-bin") values come as they were sent, in base64.
+  // Returns the first value of the request metadata `key`, or a view with null data if the key is
+  // absent. Binary ("-bin") values are still base64-encoded.
   virtual std::string_view Metadata(std::string_view key) const = 0;
   virtual const Headers& metadata() const = 0;
   virtual const Peer& peer() const = 0;
   virtual Loop& loop() const = 0;
+  // Returns the interface that keeps large responses within the connection's memory budget.
   virtual ResponseMemory& memory() const = 0;
+  // Returns the deadline from the client's grpc-timeout header, if it sent one.
   virtual std::optional<MonoTime> deadline() const = 0;
-  // Adds to the response's head. Before the first message.
+  // Adds a field to the response headers. Call it before sending the first message.
   virtual void AddInitialMetadata(std::string_view key, std::string_view value) = 0;
-  // Sends the head now, before any message.
+  // Sends the response headers now instead of with the first message.
   virtual void SendHeadNow() = 0;
-  // Adds to the trailers. Before Finish().
+  // Adds a field to the trailers. Call it before Finish().
   virtual void AddTrailer(std::string_view key, std::string_view value) = 0;
+  // Queues one complete response message.
   virtual void Send(BufferChain message) = 0;
-  // A message in parts: its length, then parts that sum up to it.
+  // Starts a message of `length` bytes, which the caller then supplies with SendPart().
   virtual void SendBegin(uint64_t length) = 0;
+  // Queues the next part of the message that SendBegin() started. The parts must add up to its
+  // length.
   virtual void SendPart(BufferChain part) = 0;
-  // Ends the call. In the middle of a message it resets the stream, as FinishUnread() does.
+  // Ends the call with the given status. If a message is only partly sent, this resets the stream
+  // instead, as FinishUnread() does.
   virtual void Finish(GrpcCode code, std::string_view message) = 0;
   // Ends the call without waiting for the peer to read. If anything is unsent, it is dropped and
   // the stream is reset with the HTTP/2 error that is closest to `code`.
   virtual void FinishUnread(GrpcCode code, std::string_view message) = 0;
-  // Ends the call with HTTP/2's REFUSED_STREAM. gRPC libraries then repeat it once by themselves,
-  // even if it is a write. REQUIRES: the request has had no effect, and nothing was sent.
+  // Ends the call with HTTP/2's REFUSED_STREAM, which makes gRPC clients retry it once, even if it
+  // is a write. REQUIRES: The request has had no effect, and nothing was sent.
   virtual void Refuse() = 0;
+  // Returns the number of response bytes that are still queued on this stream.
   virtual size_t unsent_bytes() const = 0;
-  // While input is paused, the sink gets no message and no half-close, and the peer's window does
-  // not grow. Unpausing may call OnMessage() and OnHalfClose() before it returns.
+  // Pauses or resumes the call's input. While it is paused, the sink gets no messages and no
+  // half-close, and the client's flow-control window is not replenished. Resuming may call
+  // OnMessage() and OnHalfClose() before this method returns.
   virtual void SetInputPaused(bool paused) = 0;
 };
 
+// Receives the events of one gRPC call. Services implement it.
 class GrpcSink {
  public:
   virtual ~GrpcSink() = default;
+  // Called with each complete, decompressed request message.
   virtual void OnMessage(Buffer message) = 0;
+  // Called when the client has sent its last message.
   virtual void OnHalfClose() = 0;
+  // Called when `bytes` of queued responses have moved to the socket's output queue.
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // Over for a reason that is not Finish(): kCancelled (reset, connection lost) or
-  // kDeadlineExceeded. Last call.
+  // Called if the call ends without Finish(). `code` is kCancelled for a reset, a lost connection
+  // or a malformed request, or kDeadlineExceeded. No other callback follows.
   virtual void OnGone(GrpcCode code) = 0;
 };
 
+// Maps incoming calls to services.
 class GrpcRouter {
  public:
   virtual ~GrpcRouter() = default;
-  // Null: no such method; the call is answered Unimplemented.
+  // Returns the sink for a new call. Returns null for an unknown method, which fails the call with
+  // Unimplemented.
   virtual std::unique_ptr<GrpcSink> OnCall(GrpcCall& call) = 0;
+  // Returns true if `service` exists. This selects the error text for an unknown method.
   virtual bool HasService(std::string_view service) const = 0;
 };
 
-// With so much output unsent, a call's input is paused until half of it is sent.
+// When a call has more unsent output than this, its input is paused until the output has shrunk to
+// half of this size.
 inline constexpr size_t kUnsentPauseBytes = 1 << 20;
 
 struct GrpcOptions {
+  // Maximum size of a request message, before and after decompression.
   size_t receive_bytes_max = 4 << 20;
 };
 
-// `router` outlives it.
+// Returns an HTTP handler that serves gRPC calls. `router` must outlive the handler.
 std::unique_ptr<Handler> NewGrpcHandler(GrpcRouter& router, GrpcOptions options);
 
-// "a%20b" as grpc-message wants it.
+// Percent-encodes '%' and all bytes outside printable ASCII, as the grpc-message header requires.
 std::string PercentEncode(std::string_view text);
-// grpc-timeout, e.g. "100m"; nullopt if malformed.
+// Parses a grpc-timeout header, such as "100m" for 100 milliseconds. Returns nullopt if it is
+// malformed.
 std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text);
 
 }  // namespace mainstay::net

@@ -4,7 +4,7 @@ namespace mainstay::net {
 
 void Headers::Add(std::string_view name, std::string_view value) {
   if (spans_.empty()) {
-    // What a gRPC call brings, in one go.
+    // Reserve enough for the headers of a typical gRPC call, to avoid reallocation.
     spans_.reserve(10);
     text_.reserve(240);
   }

@@ -1,10 +1,12 @@
-// One HTTP exchange, over HTTP/1.1 or HTTP/2, as its handler sees it. The engine knows no service.
+// The interfaces between the HTTP server and request handlers. They are the same for HTTP/1.1 and
+// HTTP/2, and know nothing about the etcd API.
 //
-// Role        A connection makes a Stream per request and asks the Handler for a StreamSink. The
-//             sink receives the request's body and answers through the Stream.
-// Threads     The connection's loop.
-// Ownership   The connection owns both. A Stream must not be used after OnClosed().
-// Limits      ServerOptions (net/server/server.h).
+// Role        For each request, the connection creates a Stream and gets a StreamSink from the
+//             Handler. The sink receives the request body and responds through the Stream.
+// Threads     A Stream and its sink run on the event loop of their connection.
+// Ownership   The connection owns the Stream and the sink. A Stream must not be used after
+//             StreamSink::OnClosed().
+// Limits      See ServerOptions in net/server/server.h.
 #pragma once
 
 #include <cstdint>
@@ -23,30 +25,34 @@ namespace mainstay::net {
 
 class Loop;
 
-// What a peer may send on a stream before it must wait for a grant, over HTTP/2.
+// The HTTP/2 flow-control window of each stream: how many bytes a client may send before it must
+// wait for a WINDOW_UPDATE.
 inline constexpr int32_t kStreamWindow = 1 << 20;
 
-// Error codes for Stream::Reset() (RFC 9113 7).
+// HTTP/2 error codes for Stream::Reset() (RFC 9113, section 7).
 inline constexpr uint32_t kHttp2InternalError = 0x2;
 inline constexpr uint32_t kHttp2RefusedStream = 0x7;
 inline constexpr uint32_t kHttp2Cancel = 0x8;
 inline constexpr uint32_t kHttp2EnhanceYourCalm = 0xb;
 
-// Who is at the other end; constant for a connection.
+// Identifies the remote end of a connection. It does not change while the connection is open.
 struct Peer {
-  std::string address;  // "ip:port", or the socket's path
+  std::string address;  // "ip:port", or the path of a Unix socket.
   bool tls = false;
-  std::string common_name;  // subject CN of the verified leaf certificate; empty without one
+  std::string common_name;  // Subject CN of the verified client certificate, or empty.
 };
 
-// Header fields in the order in which they came; names in lower case. Repeated names stay apart.
+// A list of header fields in the order of arrival. Names are in lower case. Fields with the same
+// name are not merged.
 class Headers {
  public:
   void Add(std::string_view name, std::string_view value);
-  // The first value; an empty view with null data if absent.
+  // Returns the first value of the field `name`, or a view with null data if there is no such
+  // field.
   std::string_view Get(std::string_view name) const;
   bool Has(std::string_view name) const { return Get(name).data() != nullptr; }
   size_t size() const { return spans_.size(); }
+  // Returns the name and value of the field at index `i`.
   std::pair<std::string_view, std::string_view> at(size_t i) const;
   size_t bytes() const { return text_.size(); }
   void clear() {
@@ -62,39 +68,48 @@ class Headers {
   std::vector<Span, CachedBlockAllocator<Span>> spans_;
 };
 
+// The request line and header fields of a request.
 struct RequestHead {
-  std::string method, path, query, authority;  // query without '?'
-  Headers headers;                             // without pseudo-headers
+  std::string method, path, query, authority;  // `query` does not include the '?'.
+  Headers headers;  // Excludes HTTP/2 pseudo-headers.
   bool http2 = false;
 };
 
 using FieldList = std::vector<std::pair<std::string_view, std::string_view>>;
 
+// The server's end of one request. To respond, either call Respond() or RespondHeadOnly() once, or
+// call SendHead(), SendBody() any number of times, and End().
 class Stream : public ResponseMemory {
  public:
   const RequestHead& head() const { return head_; }
   const Peer& peer() const { return *peer_; }
   Loop& loop() const { return *loop_; }
 
-  // The response, in this order: Respond() alone; or SendHead(), any SendBody(), End(). For
-  // HTTP/1.1 a response without content-length goes out in chunks. Status 101, from OnRequest() for
-  // HTTP/1.1 and a request without a body, turns the connection into a tunnel: bytes go both ways
-  // as they are, until End() or the connection's end; OnEnd() is not called.
+  // Sends the status and header fields. Over HTTP/1.1, a response without content-length uses
+  // chunked encoding.
+  //
+  // Status 101 turns an HTTP/1.1 connection into a tunnel, which is how WebSocket works. It must be
+  // sent from Handler::OnRequest(), for a request without a body. Bytes then pass unchanged in both
+  // directions until End() is called or the connection closes, and StreamSink::OnEnd() is not
+  // called.
   virtual void SendHead(int status, const FieldList& fields) = 0;
+  // Queues the next part of the response body.
   virtual void SendBody(BufferChain body) = 0;
-  // `trailers` are sent over HTTP/2 only.
+  // Completes the response. `trailers` are ignored over HTTP/1.1.
   virtual void End(const FieldList& trailers = {}) = 0;
-  // Head and end in one, without a body: gRPC's "trailers only".
+  // Sends a complete response without a body. gRPC uses this for "Trailers-Only" responses.
   virtual void RespondHeadOnly(int status, const FieldList& fields) = 0;
+  // Sends a complete response, and adds its content-length field.
   void Respond(int status, const FieldList& fields, Buffer body);
-  // Ends the exchange with an error of the protocol: RST_STREAM over HTTP/2, a closed connection
-  // over HTTP/1.1. What is unsent is dropped at once, whether or not the socket takes anything.
+  // Aborts the response: sends RST_STREAM over HTTP/2, or closes the connection over HTTP/1.1.
+  // Unsent output is discarded immediately, even if the socket is blocked.
   virtual void Reset(uint32_t http2_error) = 0;
-  // Bytes given to SendBody() that have not gone to the socket's queue.
+  // Returns the number of bytes from SendBody() that have not yet moved to the socket's output
+  // queue.
   virtual size_t unsent_bytes() const = 0;
-  // While paused the peer is granted no more input on this stream: what was granted already (over
-  // HTTP/2 at most kStreamWindow bytes) still reaches OnBody() and is the sink's to keep. Other
-  // streams of the connection go on.
+  // Pauses or resumes the request body. While it is paused, the stream's flow-control window is not
+  // replenished. Data that the client was already allowed to send (at most kStreamWindow bytes over
+  // HTTP/2) still reaches OnBody(), and the sink must buffer it. Other streams are not affected.
   virtual void SetInputPaused(bool paused) = 0;
 
  protected:
@@ -103,30 +118,35 @@ class Stream : public ResponseMemory {
   Loop* loop_ = nullptr;
 };
 
+// Receives the body and the events of one request.
 class StreamSink {
  public:
   virtual ~StreamSink() = default;
+  // Called with each part of the request body.
   virtual void OnBody(Buffer data) = 0;
-  // The memory that the sink holds for its input. It counts in the connection's budget.
+  // Returns the bytes of input that the sink holds. They count toward the connection's memory
+  // budget.
   virtual size_t held_bytes() const { return 0; }
-  // True while the sink needs more of the body before it can act. Only then does silence time out.
+  // Returns true while the sink needs more of the body before it can act. A silent client times out
+  // only in this state.
   virtual bool mid_message() const { return true; }
-  // True if the answer may wait without limit, as a watch or a lock does. Such a request ends as
-  // soon as the peer closes its side of the connection; any other gets a moment to be answered.
+  // Returns true if the response may take unlimited time, as for a watch or a lock. Such a request
+  // is canceled as soon as the client closes its side of the connection. Other requests get a short
+  // grace period to respond.
   virtual bool open_ended() const { return false; }
-  // The request is complete.
+  // Called when the whole request has arrived.
   virtual void OnEnd() = 0;
-  // `bytes` of SendBody() have left for the socket.
+  // Called when `bytes` from SendBody() have moved to the socket's output queue.
   virtual void OnWritten(size_t bytes) { (void)bytes; }
-  // The last call, however the exchange ended. Nothing can be sent any more.
+  // Called last, whether the request succeeded or not. The stream can no longer be used.
   virtual void OnClosed() {}
 };
 
 class Handler {
  public:
   virtual ~Handler() = default;
-  // Called when the head is there. Must return a sink; may answer at once. Any loop, at the same
-  // time.
+  // Called when the request headers have arrived. It must return a sink, and may respond
+  // immediately. Several event loops may call it concurrently.
   virtual std::unique_ptr<StreamSink> OnRequest(Stream& stream) = 0;
 };
 

@@ -22,19 +22,19 @@ constexpr size_t kFieldsMax = 200;
 constexpr int kInterimMax = 10;
 constexpr std::string_view kCrLf = "\r\n";
 
-// What Beast has found in one message.
+// The results that Beast's callbacks have collected for the current message.
 struct Parsed {
   RequestHead head;
   int status = 0;
   bool http10 = false;
   int hosts = 0;
-  int framings = 0;  // Content-Length and Transfer-Encoding fields
+  int framings = 0;  // Number of Content-Length and Transfer-Encoding fields.
   bool unknown_encoding = false;
   bool head_done = false;
   bool keep_alive = false;
   bool chunked = false;
   bool ends_at_close = false;
-  uint64_t left = 0;  // of the body, or of the current chunk
+  uint64_t left = 0;  // Bytes remaining in the body, or in the current chunk.
   std::string_view body;
   bool done = false;
 };
@@ -58,7 +58,7 @@ template <bool kIsRequest>
 class BeastParser final : public beast::http::basic_parser<kIsRequest> {
  public:
   BeastParser(Parsed& out, uint64_t body_bytes_max) : out_(out) {
-    this->header_limit(UINT32_MAX);  // Http1Parser counts the head while it collects it.
+    this->header_limit(UINT32_MAX);  // Http1Parser enforces the header size limit itself.
     this->body_limit(body_bytes_max);
   }
 
@@ -78,7 +78,7 @@ class BeastParser final : public beast::http::basic_parser<kIsRequest> {
   }
   void on_field_impl(Name known, Text name, Text value, Code& error) override {
     if (out_.head_done) {
-      return;  // Nothing uses trailers.
+      return;  // Trailer fields are ignored.
     }
     if (out_.head.headers.size() == kFieldsMax) {
       error = beast::http::error::header_limit;
@@ -130,7 +130,7 @@ class Http1Parser::Impl {
   Event Next(std::string_view* input) {
     while (error_status_ == 0) {
       if (parsed_.done) {
-        error_status_ = kHttpBadRequest;  // for input that comes before the next Start()
+        error_status_ = kHttpBadRequest;  // Reject any further input until Start() is called.
         return Event::kEnd;
       }
       if (input->empty()) {
@@ -187,7 +187,8 @@ class Http1Parser::Impl {
     }
   }
 
-  // Appends input to `lines_`. True if a line is complete; it then ends in CRLF.
+  // Moves input into lines_, up to the end of a line. Returns true if the line is complete, in
+  // which case it has been normalized to end in CRLF.
   bool CollectLine(std::string_view* input) {
     size_t room = limits_.head_bytes_max - collected_;
     if (part_ != Part::kFields && part_ != Part::kTrailer) {
@@ -218,15 +219,15 @@ class Http1Parser::Impl {
     }
     line_at_ = lines_.size();
     if (part_ == Part::kStartLine) {
-      if (!empty) {  // RFC 9112 2.2 allows empty lines before a request.
+      if (!empty) {  // RFC 9112, section 2.2, allows empty lines before a request.
         OnStartLine();
       }
       lines_.clear();
       line_at_ = 0;
     } else if (part_ == Part::kChunkEnd) {
-      part_ = Part::kChunkSize;  // Beast wants this line and the next one together.
+      part_ = Part::kChunkSize;  // Beast needs this CRLF and the next size line together.
     } else if (part_ == Part::kChunkSize) {
-      part_ = Part::kTrailer;  // Beast consumes the last chunk only with its trailer.
+      part_ = Part::kTrailer;  // Beast consumes the last chunk only together with the trailer.
       if (Put(lines_) > 0) {
         Expect(Part::kData);
       }
@@ -240,7 +241,7 @@ class Http1Parser::Impl {
 
   void OnStartLine() {
     part_ = Part::kFields;
-    // Beast insists on a space behind the status, which some servers leave out.
+    // Beast requires a space after the status code, which some servers omit.
     if (!is_request() && lines_.size() == std::string_view("HTTP/1.1 200\r\n").size()) {
       lines_.insert(lines_.size() - kCrLf.size(), 1, ' ');
     }
@@ -265,7 +266,8 @@ class Http1Parser::Impl {
         parsed_.head.authority = parsed_.head.headers.Get("host");
       }
     } else if (parsed_.status < kHttpOk) {
-      // 101 answers an upgrade, which our client never asks for.
+      // Skip an interim response. Status 101 is an error, because this client never requests a
+      // protocol upgrade.
       Require(parsed_.status >= 100 && parsed_.status != kHttpSwitchingProtocols &&
               ++interim_ <= kInterimMax);
       if (error_status_ == 0) {
@@ -280,9 +282,9 @@ class Http1Parser::Impl {
   Parsed parsed_;
   std::variant<BeastParser<true>, BeastParser<false>> beast_{std::in_place_index<0>, parsed_, 0U};
   Part part_ = Part::kStartLine;
-  std::string lines_;     // collected, and not consumed by Beast
-  size_t line_at_ = 0;    // where the incomplete line begins in `lines_`
-  size_t collected_ = 0;  // bytes of this head, or since the last chunk
+  std::string lines_;  // Buffered lines that Beast has not consumed yet.
+  size_t line_at_ = 0;  // Offset of the incomplete last line in lines_.
+  size_t collected_ = 0;  // Bytes buffered for this head, or since the last chunk.
   int error_status_ = kHttpBadRequest;
 };
 
@@ -344,7 +346,7 @@ std::string_view Http1Parser::body() const {
 
 std::string_view ReasonPhrase(int status) {
   if (status == kHttpTooLarge) {
-    return "Request Entity Too Large";  // Go keeps the text of RFC 2616.
+    return "Request Entity Too Large";  // Go still uses this older phrase from RFC 2616.
   }
   const auto known = beast::http::int_to_status(static_cast<unsigned>(status));
   return known == beast::http::status::unknown ? "Status" : beast::http::obsolete_reason(known);

@@ -1,13 +1,19 @@
-// Http1Parser: turns bytes into HTTP/1.1 requests or responses, with Boost.Beast's basic_parser.
+// Http1Parser is an incremental parser for HTTP/1.1 requests and responses, built on Boost.Beast's
+// basic_parser. The HTTP server and client both use it. "Head" means the start line and the header
+// fields.
 //
-// Role        The server's sessions and the client pull events from it. It has no socket.
-// Invariants  I1 the events do not depend on how the input is split.
-//             I2 Beast sees only complete lines, each at most twice, so the time is linear.
-// Errors      kBad. Stricter than Beast where a proxy could disagree about a message's end: no
-//             folded lines, one length or one encoding at most. As in Go, the lines of a head may
-//             end in a bare LF and those of a chunked body may not.
-// Limits      Http1Limits; 8 KiB for a start line or a chunk's size line; 200 fields; 10 interim
-//             (1xx) responses, which are skipped. A body is passed on and never kept.
+// Role        The caller passes input to Next() and gets one event at a time. The parser does no
+//             I/O.
+// Invariants  I1 The parsed message does not depend on how the input is split into reads.
+//             I2 Beast is given only complete lines, each at most twice, so parsing takes linear
+//                time.
+// Errors      Malformed input yields Event::kBad. To prevent request smuggling, the parser is
+//             stricter than Beast: it rejects folded lines, and allows at most one Content-Length
+//             or Transfer-Encoding field. As in Go, a header line may end in a bare LF, but the
+//             lines of a chunked body may not.
+// Limits      Besides Http1Limits, the parser allows 8 KiB for a start line or chunk size line, 200
+//             header fields, and 10 interim (1xx) responses, which it skips. It never buffers the
+//             body.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +26,8 @@
 namespace mainstay::net {
 
 struct Http1Limits {
-  size_t head_bytes_max = 64 << 10;  // with the empty lines before it; also for a trailer
+  // Maximum size of the head, including any empty lines before it. It also limits the trailer.
+  size_t head_bytes_max = 64 << 10;
   uint64_t body_bytes_max = UINT64_MAX;
 };
 
@@ -30,39 +37,44 @@ class Http1Parser {
     kNeedMore,  // All input is consumed.
     kHead,      // The head is complete.
     kBody,      // body() holds the next part.
-    kEnd,       // The message is complete. Start the next one before more input.
+    kEnd,  // The message is complete. Call StartRequest() or StartResponse() next.
     kBad,       // See error_status(). The connection must be closed.
   };
-  // The error_status() of input that does not claim to be HTTP.
+  // The value of error_status() if the input does not look like HTTP at all.
   static constexpr int kNotHttp = -1;
 
   Http1Parser();
   ~Http1Parser();
 
+  // Resets the parser to expect a request.
   void StartRequest(Http1Limits limits);
-  // Expects the response to a request with this method.
+  // Resets the parser to expect the response to a request with the given method.
   void StartResponse(std::string_view method);
-  // Consumes the front of `input` up to the next event.
+  // Consumes bytes from the front of `input` until an event occurs, and returns that event.
   Event Next(std::string_view* input);
 
-  // True once a byte of the start line has arrived.
+  // Returns true once any byte of the start line has arrived.
   bool started() const;
-  // True if the end of the connection completes the response.
+  // Returns true if the response has no declared length, so its body ends when the connection
+  // closes.
   bool EndsAtClose() const;
-  // The HTTP status that refuses the message, after kBad.
+  // After Event::kBad, returns the HTTP status with which to reject the message.
   int error_status() const;
+  // Returns the size of the parser's line buffer, for memory accounting.
   size_t held_bytes() const;
 
-  // ---- Valid from kHead on.
-  // Moves the request's head out.
+  // The following methods are valid once Next() has returned Event::kHead.
+  //
+  // Moves the request's head out of the parser.
   RequestHead ReleaseHead();
   int status() const;
   const Headers& headers() const;
   bool http10() const;
   bool keep_alive() const;
-  // The body's bytes that have not arrived; nullopt if the head does not give the length.
+  // Returns the number of body bytes that are still to come, or nullopt if the head does not
+  // declare a length.
   std::optional<uint64_t> body_bytes_left() const;
-  // Points into the input of the last Next().
+  // After Event::kBody, returns that part of the body. It points into the input of the last Next().
   std::string_view body() const;
 
  private:
@@ -70,7 +82,7 @@ class Http1Parser {
   const std::unique_ptr<Impl> impl_;
 };
 
-// The text that follows `status` in a status line.
+// Returns the reason phrase for `status`, such as "Not Found" for 404.
 std::string_view ReasonPhrase(int status);
 
 }  // namespace mainstay::net

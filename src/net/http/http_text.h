@@ -1,6 +1,6 @@
-// Texts and encodings of HTTP responses.
+// Helpers for building HTTP responses: date formatting and gzip compression.
 //
-// Threads  Any.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <string>
@@ -10,11 +10,11 @@
 
 namespace mainstay::net {
 
-// The value of a Date field: "Sun, 06 Nov 1994 08:49:37 GMT".
+// Formats `time` for the Date header, as in "Sun, 06 Nov 1994 08:49:37 GMT".
 std::string HttpDate(WallTime time);
-// True if the value of an Accept-Encoding field allows gzip.
+// Returns true if the given value of an Accept-Encoding header allows gzip.
 bool AcceptsGzip(std::string_view accept_encoding);
-// REQUIRES: `text` is shorter than 2 GiB.
+// Returns `text` compressed in gzip format. REQUIRES: `text` is shorter than 2 GiB.
 std::string GzipCompress(std::string_view text);
 
 }  // namespace mainstay::net

@@ -20,17 +20,19 @@
 namespace mainstay::net {
 namespace {
 
-// The IP address of "ip:port". An IPv4 client of a dual-stack listener counts as IPv4.
+// Returns the IP address in "ip:port". An IPv4-mapped address from a dual-stack listener is
+// converted to plain IPv4.
 std::string HostOf(const std::string& address) {
   return x509::CanonicalAddress(address.substr(0, address.rfind(':'))).value_or(address);
 }
 
-// Addresses of a name, or the one that the text is.
+// Resolves `name`, which may also be a literal IP address. Returns an empty list on failure.
 std::vector<SocketAddress> AddressesOf(const std::string& name, int flags) {
   return LookUpHost(name, "0", flags).value_or(std::vector<SocketAddress>());
 }
 
-// Blocks as long as the system's resolver does.
+// Returns true if a reverse or forward DNS lookup links the IP address `host` to one of
+// `dns_names`. Blocks until the system's resolver responds.
 bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names) {
   const std::vector<SocketAddress> self = AddressesOf(host, AI_NUMERICHOST);
   std::array<char, NI_MAXHOST> name{};
@@ -59,11 +61,11 @@ bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names)
 
 }  // namespace
 
-// Shared with the lookups, which may outlive the check.
+// State that is shared with the lookup threads, which may outlive the AddressCheck.
 struct AddressCheck::State {
   Mutex mu;
   size_t lookups ABSL_GUARDED_BY(mu) = 0;
-  // The key is the address and the DNS names.
+  // The expiry time of each cached success, keyed by IP address and the certificate's DNS names.
   std::map<std::pair<std::string, std::vector<std::string>>, MonoTime> good_until
       ABSL_GUARDED_BY(mu);
 };
@@ -94,7 +96,7 @@ std::optional<std::string> AddressCheck::Check(X509* leaf, const std::string& ad
       return "";
     }
     if (state_->lookups >= kLookupsMax) {
-      return "tls: too many lookups of client names are under way";
+      return "tls: too many DNS lookups for client certificates are in progress";
     }
     ++state_->lookups;
   }

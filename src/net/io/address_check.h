@@ -1,14 +1,14 @@
-// AddressCheck: does a client's certificate name the address that the client comes from? The rule
-// of etcd's peer port.
+// AddressCheck verifies that a client's certificate matches the IP address that the client connects
+// from. etcd applies the same check on its peer port. A client is accepted if any of these holds:
 //
-//   no IP and no DNS names in it    any address will do
-//   one of its IPs matches          good
-//   a DNS name of it                good if the address's own name (PTR) is it, or if it resolves to
-//                                   the address
+// - The certificate has no IP addresses and no DNS names.
+// - The certificate lists the client's IP address.
+// - A reverse (PTR) lookup of the address returns one of the certificate's DNS names.
+// - One of the certificate's DNS names resolves to the address.
 //
-// Threads  Any. Names are looked up on detached threads.
-// Limits   kLookupsMax certificates under way, then clients are refused. An answer found by lookup
-//          holds for kFresh.
+// Threads     Check() is thread-safe. DNS lookups run on detached threads.
+// Limits      At most kLookupsMax lookups run at once, and further clients that need one are
+//             rejected. A successful lookup is cached for kFresh.
 #pragma once
 
 #include <openssl/x509.h>
@@ -30,10 +30,11 @@ class AddressCheck {
   static constexpr std::chrono::nanoseconds kFresh = std::chrono::seconds(30);
 
   explicit AddressCheck(Clock& clock);
-  // Empty: the client may stay. Else why not.
+  // Receives the reason for rejecting the client, or an empty string if the client is accepted.
   using Done = absl::AnyInvocable<void(std::string refusal)>;
-  // The answer where no lookup is needed; else nullopt, and `done` is called on another thread.
-  // `address`: "ip:port".
+  // Checks the certificate `leaf` against `address`, which has the form "ip:port". If no DNS lookup
+  // is needed, returns the result in the same form as for Done. Otherwise returns nullopt and calls
+  // `done` later on another thread.
   std::optional<std::string> Check(X509* leaf, const std::string& address, Done done);
 
  private:

@@ -1,7 +1,9 @@
-// Backoff: growing pauses between attempts that fail until an operator steps in.
+// Exponential backoff for failures that usually persist until an operator fixes them, such as a
+// rejected certificate.
 //
-// Threads     One.
-// Limits      Pauses double from kPauseMin to kPauseMax. DialBackoff keeps kTargetsMax targets.
+// Threads     These classes are not thread-safe.
+// Limits      The pause doubles from kPauseMin up to kPauseMax. DialBackoff tracks at most
+//             kTargetsMax targets.
 #pragma once
 
 #include <algorithm>
@@ -19,7 +21,8 @@ class Backoff {
   static constexpr std::chrono::nanoseconds kPauseMin = std::chrono::milliseconds(4);
   static constexpr std::chrono::nanoseconds kPauseMax = std::chrono::seconds(4);
 
-  // Begins the next pause. Attempts that fail together, within one pause, count once.
+  // Records a failure and starts a pause twice as long as the previous one. Failures during a pause
+  // are ignored, so concurrent attempts count only once.
   void Failed(MonoTime now) {
     if (!Paused(now)) {
       pause_ = std::clamp(2 * pause_, kPauseMin, kPauseMax);
@@ -35,16 +38,19 @@ class Backoff {
   MonoTime until_{};
 };
 
-// A Backoff for each Url::target() whose connections fail before the first response: a refused
-// certificate, or TLS on one side only. Each such attempt costs both ends a handshake.
+// Keeps a Backoff for each Url::target() whose connections fail before the first response, for
+// example because a certificate is rejected or only one side uses TLS. Without backoff, every retry
+// would cost both sides a handshake.
 class DialBackoff {
  public:
   static constexpr size_t kTargetsMax = 1024;
 
-  // Logs the reason when the failures have gone on for a moment, and then once a minute.
+  // Records a failed connection. Logs `reason` after the fourth failure in a row, and then at most
+  // once a minute.
   void Failed(const std::string& target, const std::string& reason, MonoTime now);
   void Reset(const std::string& target) { targets_.erase(target); }
-  // The last failure while `target` must not be dialled, and nullopt otherwise.
+  // Returns the reason for the last failure if `target` is in backoff, or nullopt if it may be
+  // dialed.
   std::optional<std::string> Paused(const std::string& target, MonoTime now) const;
 
  private:

@@ -8,7 +8,8 @@
 
 namespace mainstay::net {
 
-// Abseil's own macro for AddressSanitizer is never set (tools/cmake/abseil_as_installed.h).
+// Detect AddressSanitizer directly, because this build never sets Abseil's macro for it (see
+// tools/cmake/abseil_as_installed.h).
 #if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
     defined(ABSL_HAVE_THREAD_SANITIZER)
 constexpr size_t kCachedBlocksMax = 0;
@@ -28,10 +29,11 @@ struct SpareList {
   SpareBlock* first = nullptr;
   size_t room = 0;
 };
-// The lists have no destructor, so they can still be used while the thread ends.
+// The free lists have no destructor, so they remain safe to use while the thread exits.
 constinit thread_local std::array<SpareList, kBlockSizeCount> spare_lists;
 
-// A thread's lists have room only while its SpareListsOwner lives.
+// Enables a thread's free lists when it is constructed, and empties and disables them when the
+// thread exits.
 struct SpareListsOwner {
   SpareListsOwner() { spare_lists.fill({.room = kCachedBlocksMax}); }
   ~SpareListsOwner() {
@@ -48,7 +50,7 @@ bool IsCachedSize(size_t bytes) {
   return kCachedBlocksMax > 0 && bytes > 0 && bytes <= kBlockSizeCount * kBlockStepBytes;
 }
 
-// Out of line, so that the rest of TakeBlock() is small enough to be inlined.
+// The slow path of TakeBlock(). It is kept out of line so that the fast path can be inlined.
 [[gnu::noinline]] void* NewCachedBlock(size_t index) {
   static thread_local const SpareListsOwner owner;
   return ::operator new((index + 1) * kBlockStepBytes);

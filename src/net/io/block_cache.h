@@ -1,10 +1,11 @@
-// Small blocks of memory that each thread keeps for its next calls. Hundreds of calls begin and end
-// together, which is more than the allocator's own cache for a thread holds.
+// A per-thread cache of small memory blocks for the objects that each request allocates. Hundreds
+// of requests start and finish in one batch, which would overflow malloc's own thread cache.
 //
-// Threads     Any. A block may be returned on another thread than the one that took it.
-// Ownership   A thread frees what it keeps when it ends.
-// Limits      A thread keeps kCachedBlocksMax blocks of each of 16 sizes up to 1 KiB, which is
-//             4.25 MiB at most. Under a sanitizer it keeps none, so that no bug is hidden.
+// Threads     All functions are thread-safe. One thread may allocate a block and another return it.
+// Ownership   A thread frees its cached blocks when it exits.
+// Limits      A thread caches up to kCachedBlocksMax blocks in each of 16 size classes up to 1 KiB,
+//             or 4.25 MiB in total. Sanitizer builds disable the cache so that it cannot hide
+//             memory errors.
 #pragma once
 
 #include <cstddef>
@@ -13,20 +14,20 @@ namespace mainstay::net {
 
 extern const size_t kCachedBlocksMax;
 
-// Never returns null. The block is aligned like one from operator new.
+// Allocates `bytes` with the same alignment as operator new. Never returns null.
 void* TakeBlock(size_t bytes);
-// REQUIRES: `block` came from TakeBlock(bytes).
+// Puts `block` into this thread's cache, or frees it. REQUIRES: `block` came from TakeBlock(bytes).
 void ReturnBlock(void* block, size_t bytes);
-// The number of blocks that this thread keeps.
+// Returns the number of blocks in this thread's cache.
 size_t CachedBlockCount();
 
-// The base of a class whose objects live in such blocks.
+// Derive a class from this to allocate its objects from the block cache.
 struct InCachedBlock {
   static void* operator new(size_t bytes) { return TakeBlock(bytes); }
   static void operator delete(void* block, size_t bytes) { ReturnBlock(block, bytes); }
 };
 
-// The same for containers and std::allocate_shared().
+// An allocator that uses the block cache, for containers and std::allocate_shared().
 template <class T>
 struct CachedBlockAllocator {
   using value_type = T;

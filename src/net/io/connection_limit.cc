@@ -4,7 +4,8 @@
 
 namespace mainstay::net {
 
-// Each other member keeps two streams and two probes open, and at times a few POSTs.
+// The reservations are listed in the order of ConnectionKind. The one for peers allows for two
+// streams, two probes and a few POST requests from each other member.
 ConnectionLimit::ConnectionLimit(size_t connections_max)
     : connections_max_(connections_max),
       reserved_{connections_max / 2,

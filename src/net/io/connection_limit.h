@@ -1,12 +1,13 @@
-// ConnectionLimit: the one limit on the connections of a process, all ports together.
+// ConnectionLimit caps the number of connections of the process, across all ports.
 //
-// Role        main derives it from the limit on open files, so that connections never take the
-//             descriptors that the store and the log need.
-// Invariants  I1 the slots in use never exceed the limit.
-//             I2 each kind has slots that the other kinds cannot take: a flood on one port does
-//             not close the others.
-// Threads     Any.
-// Ownership   It outlives its slots.
+// Role        The limit is derived from the process's limit on open files, so that connections can
+//             never use up the file descriptors that the store and the WAL need. Each connection
+//             holds one slot.
+// Invariants  I1 The number of slots in use never exceeds the limit.
+//             I2 Each kind of connection has reserved slots, so a flood on one port cannot lock out
+//                the other ports.
+// Threads     All methods are thread-safe.
+// Ownership   The ConnectionLimit must outlive its slots.
 #pragma once
 
 #include <array>
@@ -18,7 +19,7 @@
 
 namespace mainstay::net {
 
-// kOutgoing is a call to another member on behalf of a client.
+// What a connection is used for. kOutgoing is a call to another member on behalf of a client.
 enum class ConnectionKind : uint8_t { kClient, kPeer, kMetrics, kOutgoing };
 
 class ConnectionLimit {
@@ -27,13 +28,13 @@ class ConnectionLimit {
     void operator()(ConnectionLimit* limit) const;
     ConnectionKind kind;
   };
-  // The right to one descriptor, until it is destroyed.
+  // Permission to keep one connection open. Destroying the slot releases it.
   using Slot = std::unique_ptr<ConnectionLimit, Release>;
 
   explicit ConnectionLimit(size_t connections_max);
-  // Returns null if this kind has no slot left.
+  // Returns a slot for a connection of this kind, or null if none is available.
   Slot Acquire(ConnectionKind kind);
-  // The slots that this kind can still acquire.
+  // Returns the number of slots that this kind of connection can still acquire.
   size_t Available(ConnectionKind kind) const;
 
  private:

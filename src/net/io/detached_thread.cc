@@ -15,7 +15,7 @@ Status RunDetached(const char* name, absl::AnyInvocable<void()> work) {
     absl::AnyInvocable<void()> work;
   };
   auto job = std::make_unique<Job>(Job{name, std::move(work)});
-  // Not std::thread, which throws where the system has no thread left.
+  // Use pthreads directly, because std::thread throws if the thread cannot be created.
   pthread_attr_t attributes;
   pthread_attr_init(&attributes);
   pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);

@@ -1,4 +1,4 @@
-// A detached thread for one piece of work that may hang, such as a name lookup.
+// Runs a job that may hang, such as a DNS lookup, on a thread that nobody has to join.
 #pragma once
 
 #include "absl/functional/any_invocable.h"
@@ -7,8 +7,8 @@
 
 namespace mainstay::net {
 
-// `work` owns, or shares, all that it touches. An error: the system has no thread left; the work is
-// dropped.
+// Runs `work` on a new detached thread called `name`. `work` must own or share everything that it
+// accesses. If the thread cannot be created, returns an error and discards `work`.
 Status RunDetached(const char* name, absl::AnyInvocable<void()> work);
 
 }  // namespace mainstay::net

@@ -1,8 +1,9 @@
-// InQueue: contiguous input that a decoder has not consumed yet.
+// InQueue is a contiguous buffer for input that a decoder has not consumed yet.
 //
-// Invariants  I1 it moves no more bytes than were consumed, so a decoder on it takes linear time.
-//             I2 an empty queue holds no memory.
-// Threads     The owner's.
+// Invariants  I1 Consume() never copies more bytes than have been consumed, so decoding takes
+//                linear time.
+//             I2 An empty queue holds no heap memory.
+// Threads     InQueue is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -14,9 +15,9 @@ namespace mainstay::net {
 class InQueue {
  public:
   void Append(std::string_view bytes) { bytes_.append(bytes); }
-  // Makes room for `total` unconsumed bytes.
+  // Reserves capacity for `total` unconsumed bytes.
   void Reserve(size_t total) { bytes_.reserve(at_ + total); }
-  // Invalidates view(). REQUIRES: n <= size().
+  // Removes the first `n` bytes and invalidates view(). REQUIRES: n <= size().
   void Consume(size_t n) {
     at_ += n;
     if (n > 0 && at_ >= size()) {
@@ -31,7 +32,7 @@ class InQueue {
   size_t size() const { return bytes_.size() - at_; }
   bool empty() const { return size() == 0; }
   size_t held_bytes() const { return empty() ? 0 : bytes_.capacity(); }
-  // The bytes that all queues of this thread have moved. Tests check I1 with it.
+  // Returns the total bytes that Consume() has copied on this thread. Tests use it to check I1.
   static uint64_t moved_bytes() { return moved_bytes_; }
 
  private:

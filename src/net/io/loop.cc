@@ -15,13 +15,13 @@ namespace mainstay::net {
 namespace {
 constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 
-// A thread that runs the loop inline has often just answered a client, which then preempts it for
-// about so long.
+// How long LockLoop() spins before it blocks. A thread that runs the loop inline has often just
+// sent a response, and the woken client then preempts that thread for about this long.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
-// Epoll's name for an item: its address, and in the bits that addresses leave free how many were
-// added before. An event that was fetched before its item was removed thus never meets another
-// item.
+// An epoll tag has the item's address in the low 48 bits and a sequence number in the high bits.
+// The sequence number prevents a stale event for a removed item from reaching a new item at the
+// same address.
 constexpr int kAddressBits = 48;
 
 uint64_t TagOf(const Pollable* item, uint64_t number) {
@@ -50,7 +50,7 @@ Status Loop::Start() {
     return ErrnoStatus("event loop", errno);
   }
   epoll_event event{};
-  event.events = EPOLLIN | EPOLLET;  // never read: each write is an event
+  event.events = EPOLLIN | EPOLLET;  // Edge-triggered, so the eventfd never has to be read.
   event.data.u64 = 0;
   if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, turn_->event, &event) != 0) {
     return ErrnoStatus("event loop", errno);
@@ -99,14 +99,14 @@ Loop::Turn::~Turn() {
 
 void Loop::Turn::RunOnOwnThread() {
   const uint64_t one = 1;
-  // The counter is never read, and would overflow after 2^64 wake-ups.
+  // The eventfd counter is never reset, but it would take 2^64 wake-ups to overflow.
   [[maybe_unused]] const ssize_t n = ::write(event, &one, sizeof one);
 }
 
 void Loop::Turn::RunInline() {
   const std::unique_lock lock(running, std::try_to_lock);
   if (!lock.owns_lock()) {
-    RunOnOwnThread();  // it may be past its posted work
+    RunOnOwnThread();  // The thread that holds the lock may already have checked for posted work.
   } else if (loop != nullptr) {
     loop->RunInline();
   }
@@ -114,7 +114,8 @@ void Loop::Turn::RunInline() {
 
 void Loop::RunInline() {
   if (!dirty_.empty()) {
-    return turn_->RunOnOwnThread();  // Only the loop's own thread sends long answers.
+    // Leave pending output to the loop's own thread, because it may take long.
+    return turn_->RunOnOwnThread();
   }
   now_ = clock_.Now();
   RunPosted(&short_);
@@ -134,7 +135,8 @@ bool Loop::Add(std::unique_ptr<Pollable> item) {
   event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
   event.data.u64 = TagOf(item.get(), ++items_added_);
   if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, item->fd(), &event) != 0) {
-    MS_LOG(kWarn, "cannot watch a descriptor").Error(ErrnoStatus("epoll_ctl", errno).ToString());
+    MS_LOG(kWarn, "failed to add a file descriptor to epoll")
+        .Error(ErrnoStatus("epoll_ctl", errno).ToString());
     return false;
   }
   Pollable* key = item.get();
@@ -156,11 +158,11 @@ void Loop::MarkDirty(Pollable* item) {
   dirty_.push_back(item);
 }
 
-// Milliseconds until the next time at which there is something to do, whatever comes.
+// Returns how many milliseconds the loop may sleep before the next timer or tick is due.
 int Loop::PlanSleep() {
   sleeps_until_ = timers_.empty() ? next_tick_ : std::min(next_tick_, timers_.begin()->first);
   if (!dirty_.empty()) {
-    return 0;  // two flush passes were not enough: pipelined requests, or a long response
+    return 0;  // Output remains after both flush passes (pipelining or a long response).
   }
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(sleeps_until_ - clock_.Now());
   return static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1000));
@@ -215,13 +217,13 @@ void Loop::Handle(const epoll_event& event) {
   }
 }
 
-// Runs after all input of a wake-up.
+// Finishes a loop iteration: runs the batch-end hook, flushes output, and destroys removed items.
 void Loop::FinishTurn() {
   if (batch_end_) {
     batch_end_();
   }
-  // Handlers may post to their own loop while they answer; that is the next wake-up's. Flushing
-  // may make items dirty again (a stream that was waiting for room): a second pass takes those.
+  // A flush can make items dirty again, for example by unblocking a stream, so flush twice.
+  // Anything that is still dirty, and any newly posted work, waits for the next iteration.
   for (int pass = 0; pass < 2 && !dirty_.empty(); ++pass) {
     std::vector<Pollable*> dirty;
     dirty.swap(dirty_);
@@ -232,7 +234,8 @@ void Loop::FinishTurn() {
     }
   }
   removed_.clear();
-  // A flush may go on to read requests, and a connection that ends may have to undo one.
+  // Run the hook again, because a flush may have read more requests, and a closed connection may
+  // have queued work to undo one of its requests.
   if (batch_end_) {
     batch_end_();
   }
@@ -269,7 +272,8 @@ std::unique_lock<std::mutex> Loop::LockLoop() {
   return running;
 }
 
-// This runs on the loop's own thread, which the destructors of its items may expect.
+// Destroys everything on the loop. This runs on the loop's own thread, because the destructors of
+// the items may depend on that.
 void Loop::Finish() {
   std::lock_guard running(turn_->running);
   turn_->loop = nullptr;

@@ -1,13 +1,18 @@
-// Loop: one epoll instance and all the connections on it.
+// Loop is an event loop: one edge-triggered epoll instance with its connections, timers and posted
+// work. All network I/O of the server runs on Loops. See docs/internals/threads.md.
 //
-// Invariants  I1 a wake-up handles ready input, then posted work and timers, then the batch-end
-//             hook, then the output of each connection.
-//             I2 one thread at a time runs the loop, and is called "the loop's thread": its first
-//             thread; its standby thread, while the first one waits for the disk; or, for short
-//             posted work, the thread that posted it (base/env/inline_runner.h).
-//             I3 a timer is late by at most a tick (1 s), and only while the disk blocks a thread.
-// Threads     Post() and PostShort(): any. All else: the loop's thread.
-// Limits      Callers bound what they post. Most of it answers requests that were admitted.
+// Invariants  I1 Each iteration handles ready input, then posted work and timers, then the
+//                batch-end hook, and finally flushes the output of each connection.
+//             I2 Only one thread at a time runs the loop, and comments call it "the loop's thread".
+//                Normally this is the loop's own thread. A standby thread takes over while that
+//                thread waits for the disk, and short posted work may run on the thread that posted
+//                it (see base/env/inline_runner.h).
+//             I3 A timer can be delayed only while a thread is blocked on the disk, and by at most
+//                one tick (1 s).
+// Threads     Post() and PostShort() are thread-safe. The owner calls Start() and Stop(). All other
+//             methods must run on the loop's thread.
+// Limits      The queue of posted work is unbounded, so callers must limit what they post. Most
+//             posted work completes requests that have already passed admission control.
 #pragma once
 
 #include <sys/epoll.h>
@@ -34,19 +39,19 @@
 
 namespace mainstay::net {
 
-// Something with a file descriptor in the loop.
+// An object with a file descriptor that a Loop monitors, such as a connection or a listener.
 class Pollable {
  public:
   virtual ~Pollable() = default;
   virtual int fd() const = 0;
   virtual void OnReadable() = 0;
   virtual void OnWritable() = 0;
-  // The other side has ended its half, or the connection broke: no event will follow, so that the
-  // OnReadable() after this must read until the end.
+  // Called when the peer has closed its side or the connection has broken. OnReadable() is called
+  // next and must read to the end of the input, because no further event will arrive.
   virtual void OnHangup() {}
-  // End of a wake-up, if MarkDirty() was called in it.
+  // Called at the end of a loop iteration in which Loop::MarkDirty() was called for this object.
   virtual void OnFlush() {}
-  // Once a second.
+  // Called once a second.
   virtual void OnTick(MonoTime now) { (void)now; }
 };
 
@@ -57,32 +62,41 @@ class Loop : LoopThreads::Body {
   Loop& operator=(const Loop&) = delete;
   ~Loop() override;
 
+  // Creates the epoll instance and starts the loop's threads.
   Status Start();
-  // Stops the thread and destroys what lives on the loop. Not from the loop itself.
+  // Stops the threads and destroys all Pollables, timers and posted work. Must not be called from
+  // the loop's thread.
   void Stop();
 
+  // Queues `work` to run on the loop's thread.
   void Post(absl::AnyInvocable<void()> work);
-  // Posts work of microseconds that does not call PostShort() itself. It runs on the caller's
-  // thread if that has an InlineRunner.
+  // Like Post(), for work that takes only microseconds. If the calling thread has an InlineRunner,
+  // the work may run on that thread, which saves waking the loop. `work` must not call PostShort().
   void PostShort(absl::AnyInvocable<void()> work);
   using Timers = std::multimap<MonoTime, absl::AnyInvocable<void()>>;
   using Timer = Timers::iterator;
+  // Schedules `work` to run after `delay`, and returns a handle for Cancel().
   Timer After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work);
-  // REQUIRES: the timer has not run.
+  // Cancels a timer. REQUIRES: The timer has not fired yet.
   void Cancel(Timer timer) { timers_.erase(timer); }
+  // Returns the time at which the current loop iteration started.
   MonoTime now() const { return now_; }
   Clock& clock() const { return clock_; }
-  // The hook runs after the input of a wake-up was handled, and again after its output.
+  // Sets a hook that runs twice per iteration: after input has been handled, and after output has
+  // been flushed.
   void set_batch_end(absl::AnyInvocable<void()> hook) { batch_end_ = std::move(hook); }
-  // Whatever a user of the loop wants to find again from a Stream.
+  // Stores an opaque pointer, so that request handlers can find their per-loop state from a Stream.
   void set_context(void* context) { context_ = context; }
   void* context() const { return context_; }
 
-  // False, and `item` is destroyed, if the kernel does not take it (out of memory or of watches).
+  // Starts monitoring `item`. If epoll rejects it (out of memory or watches), destroys `item` and
+  // returns false.
   bool Add(std::unique_ptr<Pollable> item);
-  // Destroyed at the end of the wake-up.
+  // Stops monitoring `item`, and destroys it at the end of the current iteration.
   void Remove(Pollable* item);
+  // Schedules a call to item->OnFlush() at the end of the current iteration.
   void MarkDirty(Pollable* item);
+  // Calls `visit` for each Pollable. `visit` must not add or remove any.
   void ForEach(const std::function<void(Pollable&)>& visit) {
     for (const auto& [item, held] : items_) {
       visit(*item);
@@ -91,20 +105,21 @@ class Loop : LoopThreads::Body {
   size_t timer_count() const { return timers_.size(); }
 
  private:
-  // The right to run the loop. Outlives it, for threads that were offered to it.
+  // Holds the lock that a thread needs to run the loop. It is shared, because an InlineRunner may
+  // still refer to it after the Loop has been destroyed.
   struct Turn : InlineTask {
     ~Turn() override;
     void RunInline() override;
-    void RunOnOwnThread() override;  // wakes the loop's thread
+    void RunOnOwnThread() override;  // Wakes up the loop's own thread.
 
     int event = -1;
-    std::mutex running;    // held by the thread that runs the loop
-    Loop* loop = nullptr;  // under it; null once the loop has stopped
+    std::mutex running;  // Held by the thread that is running the loop.
+    Loop* loop = nullptr;  // Guarded by `running`. Null once the loop has stopped.
   };
   using Work = std::vector<absl::AnyInvocable<void()>>;
   struct Item {
     std::unique_ptr<Pollable> owned;
-    uint64_t tag;  // what epoll calls it
+    uint64_t tag;  // The value that identifies this item in epoll events.
   };
 
   int RunTurn(std::span<const epoll_event> events) override;

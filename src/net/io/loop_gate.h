@@ -1,7 +1,8 @@
-// LoopGate: posts the result of background work to a loop, when the receiver or the loop itself may
-// be gone by then.
+// LoopGate lets a background thread post its result to an event loop safely, even if the receiver
+// or the loop may have been destroyed by then. The receiver closes the gate in its destructor.
 //
-// Threads  Post(): any. Close(): the loop's, or any once the loop has stopped.
+// Threads     Post() is thread-safe. Call Close() on the loop's thread, or on any thread after the
+//             loop has stopped.
 #pragma once
 
 #include <memory>
@@ -30,7 +31,7 @@ class LoopGate : public std::enable_shared_from_this<LoopGate> {
       });
     }
   }
-  // No posted work runs from here on.
+  // Closes the gate. No work runs after this call, even if it has already been posted.
   void Close() {
     MutexLock lock(mu_);
     loop_ = nullptr;

@@ -1,6 +1,6 @@
-// LoopTimer: one deadline on a loop that is cancelled when the timer is destroyed.
+// LoopTimer is a one-shot timer on an event loop. Destroying it cancels the pending callback.
 //
-// Threads  The loop's, construction and destruction included.
+// Threads     Create, use and destroy it on the loop's thread.
 #pragma once
 
 #include <optional>
@@ -16,7 +16,8 @@ class LoopTimer {
   LoopTimer& operator=(const LoopTimer&) = delete;
   ~LoopTimer() { Cancel(); }
 
-  // Replaces what was set before. `work` may destroy this timer.
+  // Schedules `work` to run after `delay`, and cancels any earlier callback. `work` may destroy
+  // this timer.
   void Set(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work) {
     Cancel();
     timer_ = loop_.After(delay, [this, work = std::move(work)]() mutable {

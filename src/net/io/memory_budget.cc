@@ -7,7 +7,7 @@
 
 namespace mainstay::net {
 namespace {
-// A burst of ordinary requests is over before this.
+// Seconds of overuse before requests are canceled. An ordinary burst of requests ends sooner.
 constexpr int kTicksBeforeShedding = 3;
 }  // namespace
 
@@ -23,7 +23,8 @@ MemoryAccount::~MemoryAccount() {
 
 void MemoryAccount::Publish() {
   if (used_ != published_) {
-    budget_.used_.fetch_add(used_ - published_, std::memory_order_relaxed);  // wraps to subtract
+    // If the usage has shrunk, unsigned wraparound turns this into a subtraction.
+    budget_.used_.fetch_add(used_ - published_, std::memory_order_relaxed);
     published_ = used_;
   }
 }
@@ -44,7 +45,7 @@ bool MemoryAccount::MustShed() const {
 }
 
 std::string_view MemoryAccount::RecordRefusal(std::string_view address, MonoTime now) {
-  // It names the limit that is closer.
+  // Report whichever of the two limits is closer to being exhausted.
   const std::string_view text = 2 * used_ >= budget_.used()
                                     ? "mainstay: the memory budget of this connection is used up"
                                     : "mainstay: the memory budget of all connections is used up";

@@ -1,15 +1,20 @@
-// The memory that the other ends of connections can make a server hold.
+// Limits the memory that clients can make a server hold for their requests and unsent responses
+// (--max-client-memory-bytes on the client port).
 //
-// Role        A Server has one MemoryBudget, each connection a MemoryAccount in it, and each holder
-//             of memory a MemoryCharge on that account. Sessions ask the account what to refuse.
-// Invariants  I1 the budget's total is within 16 KiB per account of the true sum, so that small
-//             calls never write to memory that the loops share.
-// Threads     MemoryBudget: any. An account and its charges: the connection's loop.
-// Ownership   The budget outlives its accounts, and an account its charges.
-// Limits      One account may use half of the budget. With the total above
-//               1/2   answers are produced only as fast as they are read;
-//               3/4   for three ticks, accounts above the average give memory back;
-//               1     no account grows beyond kSmallAccountBytes.
+// Role        Each Server has one MemoryBudget, and each connection has a MemoryAccount in that
+//             budget. Every buffer of the connection reports its size through a MemoryCharge. The
+//             HTTP sessions consult the account to decide when to reject requests.
+// Invariants  I1 The budget's total lags behind each account by at most 16 KiB. This way small
+//                requests never write to the counter that all event loops share.
+// Threads     MemoryBudget is thread-safe. An account and its charges are used only on their
+//             connection's event loop.
+// Ownership   The budget must outlive its accounts, and an account must outlive its charges.
+// Limits      One account may use half of the budget. As the total grows, the server reacts in
+//             steps:
+//             - Above 1/2, responses are produced only as fast as clients read them.
+//             - Above 3/4 for three seconds, connections that use more than an equal share must
+//               cancel requests.
+//             - Above the full budget, no account may grow beyond kSmallAccountBytes.
 #pragma once
 
 #include <atomic>
@@ -21,11 +26,12 @@
 
 namespace mainstay::net {
 
-// A connection that holds no more than this is always served.
+// A connection that holds at most this much memory is served even if the budget is exhausted.
 inline constexpr size_t kSmallAccountBytes = 32 << 10;
-// What a queued Buffer costs beside its bytes.
+// The memory that a queued Buffer uses in addition to its contents.
 inline constexpr size_t kPieceOverheadBytes = 48;
 
+// The memory limit and the current total of all connections of one Server.
 class MemoryBudget {
  public:
   explicit MemoryBudget(size_t bytes_max) : bytes_max_(bytes_max) {}
@@ -42,6 +48,7 @@ class MemoryBudget {
   std::atomic<MonoTime> next_log_{MonoTime::min()};
 };
 
+// The memory usage of one connection.
 class MemoryAccount {
  public:
   explicit MemoryAccount(MemoryBudget& budget);
@@ -51,17 +58,19 @@ class MemoryAccount {
 
   size_t used() const { return used_; }
   size_t bytes_max() const { return budget_.bytes_max() / 2; }
-  // True if the account is within both limits, with `headroom` bytes to spare.
+  // Returns true if the account could grow by `headroom` bytes and stay within both its own limit
+  // and the server's budget.
   bool Fits(size_t headroom = 0) const {
     return used_ <= kSmallAccountBytes ||
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
-  // Call once a second.
+  // Updates the state behind MustShed(). Call it once a second.
   void Tick();
-  // True while the connection must end requests to make room for other connections.
+  // Returns true while this connection must cancel requests to free memory for other connections.
   bool MustShed() const;
-  // Counts a refusal and logs at most one a second. Returns the text for the client.
+  // Counts a request that was rejected for lack of memory, and logs a warning at most once a
+  // second. Returns the error text for the client.
   std::string_view RecordRefusal(std::string_view address, MonoTime now);
 
  private:
@@ -78,11 +87,11 @@ class MemoryAccount {
 
   MemoryBudget& budget_;
   size_t used_ = 0;
-  size_t published_ = 0;  // this account's part of the budget's total
+  size_t published_ = 0;  // The amount last reported to the budget's total.
   int ticks_above_share_ = 0;
 };
 
-// Bytes that count in an account until the charge is destroyed.
+// Charges a number of bytes to an account until Set() changes it or the charge is destroyed.
 class MemoryCharge {
  public:
   explicit MemoryCharge(MemoryAccount& account) : account_(account) {}

@@ -1,5 +1,6 @@
-// OutQueue: bytes on their way to one socket. Small pieces are copied together, big ones
-// referenced.
+// Output buffers of the network layer. OutQueue holds the bytes that wait to be written to one
+// socket. BodyQueue holds the response body of one HTTP/2 stream until flow control lets it into
+// the OutQueue. Neither class is thread-safe.
 #pragma once
 
 #include <sys/uio.h>
@@ -16,8 +17,11 @@
 
 namespace mainstay::net {
 
+// A queue of bytes for one socket. Small writes are copied into contiguous blocks, and large
+// buffers are referenced without copying.
 class OutQueue {
  public:
+  // Appends a copy of `bytes`.
   void Copy(std::string_view bytes) {
     while (!bytes.empty()) {
       if (tail_ == nullptr || tail_used_ == tail_->size()) {
@@ -29,6 +33,7 @@ class OutQueue {
       bytes.remove_prefix(n);
     }
   }
+  // Appends `bytes`, by reference if the buffer is large and by copying otherwise.
   void Add(const Buffer& bytes) {
     if (bytes.size() < kReferenceBytesMin) {
       Copy(bytes.view());
@@ -39,7 +44,7 @@ class OutQueue {
   }
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
-  // The front, as up to `max` pieces for writev().
+  // Fills up to `max` iovecs with the front of the queue, and returns how many it filled.
   int Gather(iovec* to, int max) const {
     int n = 0;
     for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it, ++n) {
@@ -49,7 +54,7 @@ class OutQueue {
     return n;
   }
   std::string_view front() const { return pieces_.front().bytes; }
-  // Copies up to `max` bytes from the front, without taking them away.
+  // Copies up to `max` bytes from the front without consuming them, and returns how many it copied.
   size_t Peek(char* to, size_t max) const {
     size_t n = 0;
     for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it) {
@@ -59,6 +64,7 @@ class OutQueue {
     }
     return n;
   }
+  // Removes the first `n` bytes. REQUIRES: n <= size().
   void Consume(size_t n) {
     size_ -= n;
     while (n > 0) {
@@ -71,7 +77,7 @@ class OutQueue {
       pieces_.pop_front();
     }
     if (pieces_.empty()) {
-      // The block is ours alone again: start over in it.
+      // Nothing refers to the tail block any more, so reuse it from the start.
       tail_used_ = 0;
     }
   }
@@ -87,9 +93,9 @@ class OutQueue {
  private:
   static constexpr size_t kBlock = 32 << 10;
   struct Piece {
-    Buffer owner;  // keeps `bytes` alive
+    Buffer owner;  // Keeps `bytes` alive.
     std::string_view bytes;
-    bool in_tail;  // ends where the tail block's used part ends: it may grow
+    bool in_tail;  // True if the bytes were copied into a tail block, where Extend() can grow them.
   };
   void NewTail() {
     if (tail_ != nullptr) {
@@ -116,8 +122,8 @@ class OutQueue {
   size_t size_ = 0;
 };
 
-// What an HTTP/2 stream has yet to send. Most responses are one or two pieces, which need no
-// allocation.
+// The unsent response body of one HTTP/2 stream. Most responses consist of one or two buffers,
+// which are stored without a heap allocation.
 class BodyQueue {
  public:
   size_t count() const { return pieces_.size() - first_; }
@@ -126,7 +132,7 @@ class BodyQueue {
     bytes_ += piece.size();
     pieces_.push_back(piece);
   }
-  // REQUIRES: length <= bytes().
+  // Moves the first `length` bytes to `out`. REQUIRES: length <= bytes().
   void MoveTo(OutQueue* out, size_t length) {
     MS_CHECK(length <= bytes_);
     bytes_ -= length;
@@ -151,8 +157,9 @@ class BodyQueue {
     pieces_.clear();
     first_ = bytes_ = copied_ = seen_ = 0;
   }
-  // Copies the small pieces that were already queued at the previous call. A small piece is often a
-  // slice of a shared 64 KiB block and keeps the whole block alive, which no budget counts.
+  // Replaces small buffers that have been queued since the previous call with copies. A small
+  // buffer is often a slice of a shared 64 KiB block, and would keep that whole block alive without
+  // being charged for it.
   void CopyWaitingSlices() {
     for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
       if (pieces_[i].size() < kSliceBytesMax) {
@@ -166,7 +173,7 @@ class BodyQueue {
   static constexpr size_t kSliceBytesMax = 32 << 10;
   absl::InlinedVector<Buffer, 2> pieces_;
   size_t first_ = 0;
-  size_t copied_ = 0, seen_ = 0;  // positions in `pieces_`, for CopyWaitingSlices()
+  size_t copied_ = 0, seen_ = 0;  // Indexes into pieces_ that track CopyWaitingSlices().
   size_t bytes_ = 0;
 };
 

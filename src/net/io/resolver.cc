@@ -54,7 +54,7 @@ void Resolver::Look(const std::string& host) {
   name.looking = true;
   if (++looking_ > kLookupsMax) {
     return gate_->Post([this, host] {
-      Found(host, Unavailable(fmt::format("lookup {}: too many lookups are under way", host)));
+      Found(host, Unavailable(fmt::format("lookup {}: too many lookups are in progress", host)));
     });
   }
   const Status started = RunDetached("lookup", [this, gate = gate_, host] {

@@ -1,10 +1,11 @@
-// Resolver: host names to addresses without blocking the loop.
+// Resolver resolves host names for an event loop without blocking it, and caches the results.
 //
-// Threads  The loop's. Lookups run on detached threads, because the system's
-//          resolver may hang for a minute when its servers are gone.
-// Errors   Those of LookUpHost(). When a name was found before, the old addresses
-//          stand in for a lookup that fails or takes longer than kFallbackDelay.
-// Limits   kLookupsMax at a time, one for each name; kNamesMax remembered.
+// Threads     Use it only on the loop's thread. Lookups run on detached threads, because the
+//             system's resolver can hang for a minute if its DNS servers are unreachable.
+// Errors      Errors come from LookUpHost(). If a lookup fails or takes longer than kFallbackDelay,
+//             and the name was resolved before, the old addresses are returned instead.
+// Limits      At most kLookupsMax lookups run at once, and at most one per name. The cache holds
+//             kNamesMax names, and an entry is used without a new lookup for kFresh.
 #pragma once
 
 #include <chrono>
@@ -37,22 +38,23 @@ class Resolver {
   ~Resolver();
 
   using Done = absl::AnyInvocable<void(StatusOr<std::vector<SocketAddress>>)>;
-  // Calls `done` once, never from inside this call. Ports are 0. The number is for Cancel().
+  // Resolves `host` and calls `done` exactly once, always after this method has returned. The
+  // addresses have port 0. Returns a ticket for Cancel().
   uint64_t Resolve(const std::string& host, Done done);
-  // `done` will not be called. Harmless when it was.
+  // Cancels a request so that its callback is not called. Does nothing if it has already completed.
   void Cancel(uint64_t ticket);
 
  private:
   using Addresses = std::vector<SocketAddress>;
   struct Name {
-    Addresses addresses;  // of the last lookup that found any
+    Addresses addresses;  // The result of the last successful lookup.
     MonoTime found_at{};
     bool looking = false;
   };
   struct Waiter {
     std::string host;
     Done done;
-    std::unique_ptr<LoopTimer> fallback{};  // with old addresses at hand
+    std::unique_ptr<LoopTimer> fallback{};  // Returns the cached addresses if the lookup is slow.
   };
   void Look(const std::string& host);
   void Found(const std::string& host, StatusOr<Addresses> result);

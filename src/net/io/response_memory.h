@@ -1,8 +1,11 @@
-// ResponseMemory: how the producer of an answer keeps within its connection's memory budget.
+// ResponseMemory lets the code that produces a large response stay within its connection's memory
+// budget (see net/io/memory_budget.h).
 //
-// Role     Each Stream is one. What is sent counts by itself, and a stream that exceeds the budget
-//          is reset; a producer that asks first waits instead. This base class has no limit.
-// Threads  The connection's loop.
+// Role        Every Stream implements this interface. Sent data is charged automatically, and a
+//             stream that exceeds the budget is reset. A producer avoids the reset by checking
+//             HasCapacity() first and waiting if necessary. The default implementations impose no
+//             limit.
+// Threads     All methods run on the connection's event loop.
 #pragma once
 
 #include <cstddef>
@@ -14,19 +17,25 @@ namespace mainstay::net {
 
 class ResponseMemory {
  public:
-  // An answer from memory is usually small, so it may overtake those that wait to be read.
+  // Where the response's data comes from. A response from memory is usually small, so it may
+  // overtake responses that are waiting to read from disk.
   enum class Source : uint8_t { kMemory, kDisk };
 
   virtual ~ResponseMemory() = default;
-  // False while the connection has enough answers unsent or being read.
+  // Returns false while the connection has too many response bytes unsent or being read from the
+  // store.
   virtual bool HasRoom(Source) const { return true; }
-  // Runs `resume` when there is room, or never if the stream ends first. One waiter per stream.
+  // Runs `resume` when the connection has capacity again. If the stream ends first, `resume` never
+  // runs. A stream may have only one such callback at a time.
   virtual void WhenRoom(absl::AnyInvocable<void()> resume) { resume(); }
-  // A read of about so many bytes begins. It takes up room until the stream next sends or waits.
+  // Announces a read of about the given number of bytes. They count against the connection's
+  // capacity until the stream next sends data or waits.
   virtual void Expect(size_t) {}
-  // Counts an answer that is built in memory, until the stream next sends. False if it does not fit.
+  // Charges the given number of bytes for a response that is being built in memory, until the
+  // stream next sends data. Returns false if they do not fit in the budget.
   [[nodiscard]] virtual bool Reserve(size_t) { return true; }
-  // What the stream sends is not counted: it is shared among streams and has a limit of its own.
+  // Excludes this stream's output from the budget. Use it for data that streams share and that has
+  // its own limit, such as watch events.
   virtual void Exempt() {}
 };
 

@@ -28,7 +28,8 @@ IoResult SocketIo::TlsResult(int n) {
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
     return IoResult::kAgain;
   }
-  // Ends without close_notify are common, and no error: HTTP knows where its messages end.
+  // Many peers close without sending close_notify. That is not an error here, because HTTP detects
+  // truncated messages itself.
   error_ = error == SSL_ERROR_SYSCALL ? saved : error == SSL_ERROR_SSL ? EPROTO : 0;
   if (error == SSL_ERROR_SSL &&
       ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
@@ -78,7 +79,8 @@ IoResult SocketIo::Write(OutQueue& out) {
     } else {
       ERR_clear_error();
       errno = 0;
-      // One record for many small pieces. A retry sees the same bytes, and perhaps more.
+      // Combine small buffers into one TLS record. A retry after kAgain starts with the same bytes,
+      // as OpenSSL requires.
       static thread_local ScratchBytes<kTlsRecord> record;
       std::string_view front = out.front();
       if (front.size() < record.size() && front.size() < out.size()) {

@@ -1,7 +1,8 @@
-// SocketIo: a non-blocking socket, with TLS on it or without, for both ends of a connection.
+// SocketIo reads and writes a non-blocking socket, with or without TLS. Both the HTTP server and
+// the HTTP client use it.
 //
-// Threads    The loop's.
-// Ownership  Owns the descriptor and the SSL.
+// Threads     Use it only on the thread of the connection's event loop.
+// Ownership   It owns the file descriptor and the SSL object.
 #pragma once
 
 #include <openssl/ssl.h>
@@ -15,19 +16,22 @@
 
 namespace mainstay::net {
 
-// A thread's scratch memory. Aligned, since mold 1.10 links programs whose thread-local data is all
-// bytes in such a way that, depending on their size, they do not start.
+// A byte array for thread-local scratch buffers. The alignment works around the mold 1.10 linker:
+// if all thread-local data of a binary is byte-aligned, the binary may fail to start.
 template <size_t kBytes>
 struct alignas(64) ScratchBytes : std::array<char, kBytes> {};
 
-// The most that one call reads from a socket.
+// Maximum number of bytes that one read takes from a socket.
 inline constexpr size_t kReadChunk = 64 << 10;
 
-// For options that only tune a socket: it works without them.
+// Sets a socket option and ignores errors. Use it only for options that the socket can work
+// without.
 inline void SetOption(int fd, int level, int name, int value) {
   setsockopt(fd, level, name, &value, sizeof value);
 }
 
+// The result of a read or write. kAgain means that the operation would block, and kClosed that the
+// connection has ended or failed.
 enum class IoResult : uint8_t { kOk, kAgain, kClosed };
 
 class SocketIo {
@@ -39,14 +43,16 @@ class SocketIo {
 
   int fd() const { return fd_; }
   SSL* ssl() const { return ssl_; }
-  // From here on bytes go through `ssl`, which is taken over. The caller sets its role.
+  // Sends all further I/O through `ssl`, and takes ownership of it. The caller must put `ssl` into
+  // client or server mode.
   void StartTls(SSL* ssl);
 
-  // kOk: `*got` > 0 bytes came.
+  // Reads up to `size` bytes into `to`. On kOk, `*got` is the number of bytes read, at least 1.
   IoResult Receive(char* to, size_t size, size_t* got);
   // Writes until the queue is empty (kOk) or the socket is full (kAgain).
   IoResult Write(OutQueue& out);
-  // After kClosed: the errno that ended it; 0 where the peer closed in order.
+  // After kClosed, returns the errno that ended the connection, or 0 if the peer closed it
+  // normally.
   int error() const { return error_; }
 
  private:

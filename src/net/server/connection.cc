@@ -16,22 +16,26 @@ namespace mainstay::net {
 namespace {
 
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-// Fairness: one connection reads at most this much per wake-up.
+// Limits how much one connection reads per loop iteration, so that it cannot starve the others.
 constexpr size_t kReadPerWakeup = 512 << 10;
-// After our last byte the peer's are read and dropped for so long: closing on unread input would
-// send a reset, which may overtake what we said.
+// After sending its last byte, a connection reads and discards input for up to this long. Closing a
+// socket with unread input sends a TCP reset, which could destroy the response before the peer
+// reads it.
 constexpr std::chrono::nanoseconds kLingerMax = std::chrono::seconds(2);
-// A peer that takes nothing for so long is gone.
+// A connection is closed if the peer accepts no output for this long.
 constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
-// A peer that has closed its side waits at most so long for the next byte of a response.
+// After the peer has closed its side, the connection is closed if it produces no output for this
+// long.
 constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
-// A connection whose input has taken so long waits for the next wake-up.
+// After spending this long on input, a connection yields until the next loop iteration.
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
 constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 256 << 10;
-// With fewer free slots than this, unused connections are closed.
+// When fewer connection slots than this are free, idle connections are closed.
 constexpr size_t kFewSlots = 4;
 
+// A session that reads no request. It only sends GOAWAY or status 503, so that the client
+// reconnects.
 class TurnAwaySession : public Session {
  public:
   explicit TurnAwaySession(bool http2) : words_(http2 ? kHttp2 : kHttp1) {}
@@ -48,9 +52,9 @@ class TurnAwaySession : public Session {
   void OnClosed() override {}
 
  private:
-  static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // SETTINGS, empty
-                                     0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY
-                                     0, 0, 0, 0, 0, 0, 0, 0};  // no stream was processed; NO_ERROR
+  static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // Empty SETTINGS frame
+                                     0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY frame header
+                                     0, 0, 0, 0, 0, 0, 0, 0};  // Last stream ID 0, NO_ERROR
   static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
   static constexpr std::string_view kHttp1 =
       "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -118,13 +122,14 @@ void Connection::Shutdown() {
   WantFlush();
 }
 
-void Connection::SendAway() {
+void Connection::ShutdownIfServing() {
   if (session_ != nullptr) {
     Shutdown();
   }
 }
 
-// The first byte of a TLS record is 0x16; of any HTTP request a letter.
+// Peeks at the first byte to tell TLS from plaintext: a TLS handshake starts with 0x16, and an HTTP
+// request with a letter. Returns true if the connection can proceed to the next phase.
 bool Connection::Sniff() {
   char first = 0;
   const ssize_t n = ::recv(io_.fd(), &first, 1, MSG_PEEK);
@@ -190,7 +195,7 @@ void Connection::HandshakeDone() {
         leaf, peer_.address, [this, gate = vetting_](const std::string& found) {
           gate->Post([this, found] {
             Vetted(found);
-            readable_ = true;  // the client did not wait for us
+            readable_ = true;  // The client may have sent data during the lookup.
             WantFlush();
           });
         });
@@ -218,7 +223,7 @@ void Connection::Vetted(const std::string& refusal) {
 void Connection::Begin(bool http2) {
   phase_ = Phase::kServing;
   if (io_.ssl() != nullptr) {
-    // After a FIN without close_notify the peer can still read its response.
+    // Treat a FIN without close_notify as a half-close, so that the response can still be sent.
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
   session_ = turned_away_ ? std::make_unique<TurnAwaySession>(http2)
@@ -232,12 +237,12 @@ void Connection::Feed(std::string_view bytes) {
     preface_.append(bytes);
     const size_t n = std::min(preface_.size(), kHttp2Preface.size());
     const bool may_be_http2 = std::string_view(preface_).substr(0, n) == kHttp2Preface.substr(0, n);
-    // "PRI" is no method of HTTP/1.1; three bytes decide.
+    // Three bytes identify HTTP/2, because no HTTP/1.1 method starts with "PRI".
     if (may_be_http2 && n < 3) {
       return;
     }
     if (may_be_http2 && listener_.protocols == Protocols::kHttpOnly) {
-      return Close();  // As with etcd, a gRPC client fails to connect and uses its other addresses.
+      return Close();  // As with etcd, a gRPC client then fails over to its other addresses.
     }
     Begin(may_be_http2);
     return FeedSession(std::exchange(preface_, {}));
@@ -288,10 +293,10 @@ void Connection::Read() {
   std::chrono::nanoseconds spent{0};
   while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kVetting) {
     if (InputWaits()) {
-      return;  // OnFlush() reads on.
+      return;  // OnFlush() resumes reading.
     }
     if (total >= kReadPerWakeup || yielded_at_ == loop_.now()) {
-      return WantFlush();  // The other connections go first, then OnFlush() reads on.
+      return WantFlush();  // Yield to other connections. OnFlush() resumes reading.
     }
     const size_t wanted = read_bytes_;
     size_t got = 0;
@@ -308,7 +313,8 @@ void Connection::Read() {
       case IoResult::kOk:
         break;
     }
-    total += std::max(got, kSmallReadBytes);  // A TLS record of one byte has its cost too.
+    // Count a minimum per read, because even a tiny TLS record takes time.
+    total += std::max(got, kSmallReadBytes);
     spent += TimedFeed({buffer.data(), got});
     if (spent >= kReadTimePerWakeup) {
       yielded_at_ = loop_.now();
@@ -316,7 +322,8 @@ void Connection::Read() {
     if (got >= kSmallReadBytes) {
       CollectOutput();
     }
-    // A short read has emptied the socket. After a hang-up no further event reports the end.
+    // A short read means that the socket is empty. After a hangup, keep reading until EOF, because
+    // epoll will not report another event.
     if (io_.ssl() == nullptr && got < wanted && !hung_up_) {
       readable_ = false;
     }
@@ -335,7 +342,8 @@ void Connection::OnHangup() {
 
 void Connection::StartHangupTimer() {
   hangup_timer_.Set(kHangupGrace, [this] {
-    // A peer that is gone answers output with a reset, so one whose output waits is alive.
+    // If output is still queued, the peer is alive and merely slow. A peer that had closed
+    // completely would have responded to the output with a TCP reset.
     if (out_.empty()) {
       Close();
     }
@@ -371,7 +379,7 @@ void Connection::Drain() {
     }
     total += static_cast<size_t>(n);
   }
-  WantFlush();  // OnFlush() drains on.
+  WantFlush();  // OnFlush() continues draining.
 }
 
 void Connection::OnReadable() {
@@ -391,7 +399,7 @@ void Connection::OnReadable() {
 void Connection::OnWritable() {
   if (phase_ == Phase::kHandshake) {
     if (Handshake()) {
-      readable_ = true;  // records may lie in OpenSSL's buffer already
+      readable_ = true;  // OpenSSL may already have buffered application data.
       Read();
     }
     return;
@@ -422,7 +430,7 @@ bool Connection::Write() {
     }
     if (result == IoResult::kAgain) {
       stalled_since_ = std::min(stalled_since_, loop_.now());
-      break;  // OnWritable() writes on.
+      break;  // OnWritable() resumes writing.
     }
     if (before < kBytesPerWrite) {
       break;
@@ -468,7 +476,9 @@ void Connection::OnFlush() {
   }
 }
 
-// Members and scrapers dial again by themselves. A client keeps its slot once it has spoken.
+// Returns true if this connection is idle and should be closed because connection slots are scarce.
+// Peers and metrics scrapers reconnect automatically, so their idle connections qualify. A client
+// connection qualifies only if it has never started an HTTP session.
 bool Connection::ShouldYieldSlot() {
   const bool client = options_.kind == ConnectionKind::kClient;
   const bool unused = session_ == nullptr || (!client && session_->idle() && out_.empty());
@@ -498,7 +508,7 @@ void Connection::OnTick(MonoTime now) {
     }
   }
   if (phase_ != Phase::kServing) {
-    // A half-open handshake, or a connection that never says what it wants.
+    // Time out a client that has not finished the TLS handshake or has sent no HTTP data.
     if (now - opened_ > options_.handshake_timeout) {
       Close();
     }
@@ -508,7 +518,8 @@ void Connection::OnTick(MonoTime now) {
   if (stalled > kStallMax || !session_->OnTick(now)) {
     return Close();
   }
-  // The session has given back what it could. Output in the socket's queue goes only with the socket.
+  // The session has already freed what it could. The memory in out_ can be freed only by closing
+  // the connection.
   if (memory_.MustShed() && stalled > std::chrono::seconds(1)) {
     RecordRefusal();
     Close();

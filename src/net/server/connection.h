@@ -1,10 +1,13 @@
-// Connection: an accepted socket, its TLS state and its session.
+// Connection handles one accepted socket. It performs the TLS handshake, detects the HTTP version,
+// and then moves bytes between the socket and a Session.
 //
-// Invariants  I1 it ends within a second of the peer's FIN or reset, in every state, unless the
-//             peer is still reading a response that has an end.
-//             I2 it uses about a millisecond of a wake-up for input, then the others have a turn.
-// Threads     Made on any thread; used and destroyed on its loop.
-// Limits      ServerOptions. Output that does not move for two minutes ends the connection.
+// Invariants  I1 In every state, the connection closes within a second of the peer's FIN or reset,
+//                unless the peer is still reading a response of finite length.
+//             I2 A connection spends about 1 ms per loop iteration on input, and then yields to the
+//                other connections.
+// Threads     Any thread may construct a Connection. It is used and destroyed on its event loop.
+// Limits      See ServerOptions. The connection is closed if its output makes no progress for two
+//             minutes.
 #pragma once
 
 #include <memory>
@@ -22,7 +25,7 @@ namespace mainstay::net {
 
 class Connection : public Pollable, public SessionHost {
  public:
-  // Takes over the descriptor. `on_gone` runs when this one goes.
+  // Takes ownership of `fd`. The destructor calls `on_gone`.
   Connection(int fd,
              Loop& loop,
              const ServerOptions& options,
@@ -46,25 +49,29 @@ class Connection : public Pollable, public SessionHost {
   const Peer& peer() override { return peer_; }
   MemoryAccount& memory() override { return memory_; }
 
-  // Ends politely; at once if nothing was said yet.
+  // Closes the connection gracefully, after the requests in progress. If the client has not started
+  // an HTTP session yet, closes it immediately.
   void Shutdown();
-  // The same, but lets one in that is still saying hello.
-  void SendAway();
-  // The client will be told to come again, and none of its requests is read. Call it first.
+  // Like Shutdown(), but does nothing if the client has not started an HTTP session yet.
+  void ShutdownIfServing();
+  // Makes the connection respond with GOAWAY or status 503 without reading any request. Call it
+  // before adding the connection to its loop.
   void TurnAway() { turned_away_ = true; }
-  // The first request is served, and the client is told to connect again for the next. Call it first.
+  // Makes the connection serve its first request and then shut down gracefully. Call it before
+  // adding the connection to its loop.
   void SendAwayAtFirstRequest() { sends_away_at_request_ = true; }
 
  private:
   enum class Phase { kSniff, kHandshake, kVetting, kPreface, kServing, kLinger };
   bool InputWaits() const;
   void Read();
-  // Passes input on and returns the time that it took, or zero if it was too little to measure.
+  // Passes input to Feed() and returns how long that took. Small inputs are not timed and return
+  // zero.
   std::chrono::nanoseconds TimedFeed(std::string_view bytes);
-  // Queues the answers that are ready, for the flush that is due. Their calls end while they are
-  // still in the processor's cache, and the next connection's calls use the same memory.
+  // Moves finished responses into out_ ahead of the pending flush. This frees their calls while
+  // they are still in the CPU cache, and lets the next connection's calls reuse that memory.
   void CollectOutput();
-  // Writes what the session has. False if the connection has ended.
+  // Writes the session's output to the socket. Returns false if the connection has been closed.
   bool Write();
   void StartHangupTimer();
   bool ShouldYieldSlot();
@@ -87,24 +94,26 @@ class Connection : public Pollable, public SessionHost {
   absl::AnyInvocable<void()> on_gone_;
   Peer peer_;
   Phase phase_ = Phase::kSniff;
-  std::shared_ptr<LoopGate> vetting_;  // for the answer of ListenerOptions::address_check
-  std::string preface_;                // first bytes, until they say which protocol
+  std::shared_ptr<LoopGate> vetting_;  // Delivers the result of ListenerOptions::address_check.
+  std::string preface_;  // The first bytes, buffered until they reveal the HTTP version.
   MemoryAccount memory_;
   MemoryCharge out_charge_{memory_};
   std::unique_ptr<Session> session_;
   OutQueue out_;
   MonoTime opened_;
   MonoTime linger_since_{};
-  MonoTime stalled_since_ = kNever;  // output waits for the peer
-  MonoTime yielded_at_ = kNever;     // the wake-up whose time for input is used up
-  size_t read_bytes_ = kReadChunk;   // smaller while the input is expensive
+  MonoTime stalled_since_ = kNever;  // When the socket stopped accepting output.
+  // The loop iteration in which the time limit for input was reached.
+  MonoTime yielded_at_ = kNever;
+  // Size of the next read. It shrinks while input is slow to process.
+  size_t read_bytes_ = kReadChunk;
   LoopTimer hangup_timer_{loop_};
-  int unused_ticks_ = 0;      // in a row without a request or any output
+  int unused_ticks_ = 0;  // Consecutive seconds without a request or any output.
   bool hung_up_ = false;      // The peer sends no more, but input may still be unread.
   bool input_ended_ = false;  // All input was read.
   bool dirty_ = false;
-  bool readable_ = false;  // the kernel may hold more input
-  bool closing_ = false;   // close once output is out
+  bool readable_ = false;  // The socket may have unread input.
+  bool closing_ = false;  // Close the connection once all output is written.
   bool closed_ = false;
   bool turned_away_ = false;
   bool sends_away_at_request_ = false;

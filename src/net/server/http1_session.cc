@@ -1,5 +1,5 @@
-// HTTP/1.1: one exchange at a time on a connection; the next request waits in the input until the
-// response is out.
+// The server side of HTTP/1.1. A connection handles one request at a time. A pipelined request
+// stays in the input buffer until the previous response has been sent.
 #include <algorithm>
 #include <deque>
 #include <optional>
@@ -19,11 +19,13 @@
 namespace mainstay::net {
 namespace {
 
-// Input kept behind an open-ended request. More is dropped, and the connection ends with the answer.
+// Maximum pipelined input to buffer behind an open-ended request, such as a watch. Beyond this, the
+// input is discarded and the connection closes after the response.
 constexpr size_t kPipelinedBytesMax = 64 << 10;
-// After an early answer, so much of the body is read and dropped to keep the connection.
+// If an error response is sent before the request body has arrived, up to this much of the body is
+// read and discarded so that the connection can be reused.
 constexpr uint64_t kDiscardBytesMax = 4 << 20;
-// Chunks below this size reach the sink joined together.
+// Body chunks smaller than this are concatenated before they are passed to the sink.
 constexpr size_t kSmallChunkBytes = 1024;
 
 class Http1Session;
@@ -68,7 +70,7 @@ class Http1Session : public Session {
   Http1Session(SessionHost& host, SessionConfig config)
       : host_(host), config_(config), charge_(host.memory()) {
     ExpectRequest();
-    state_ = State::kHead;  // The connection's first bytes are here.
+    state_ = State::kHead;  // A session is created only when the first bytes have arrived.
   }
 
   bool OnBytes(std::string_view bytes) override {
@@ -91,7 +93,8 @@ class Http1Session : public Session {
   }
 
   bool FillOutput(OutQueue* out, size_t bytes_max) override {
-    // SetInputPaused() cannot parse, because the sink calls it in the middle of its own work.
+    // Parse the input that waited during a pause. SetInputPaused() cannot do this, because it would
+    // reenter the sink.
     if (std::exchange(resume_, false)) {
       ParseQueued();
     }
@@ -110,7 +113,8 @@ class Http1Session : public Session {
     return !(close_ && output_.empty() && stream_ == nullptr) && !aborted_;
   }
 
-  // Behind an open-ended request reading goes on: a FIN cannot arrive while the socket is full.
+  // Keep reading during an open-ended request. Otherwise the socket buffer could fill up, and the
+  // client's FIN would never arrive.
   bool input_paused() const override {
     return BodyPaused() || (state_ == State::kResponding && !input_.empty() && !open_ended());
   }
@@ -138,7 +142,8 @@ class Http1Session : public Session {
 
  private:
   friend class Http1Stream;
-  // In kBody without a stream, the rest of an answered request is read and dropped.
+  // In state kBody with a null stream_, the response has already been sent, and the rest of the
+  // request body is read and discarded.
   enum class State { kIdle, kHead, kBody, kResponding, kTunnel, kClosed };
 
   StreamSink* sink() const { return stream_ != nullptr ? stream_->sink_.get() : nullptr; }
@@ -153,6 +158,7 @@ class Http1Session : public Session {
     return stream_ != nullptr && stream_->input_paused_ && state_ != State::kResponding;
   }
 
+  // Recomputes the memory that this session charges to the connection's account.
   void Recount() {
     size_t bytes = input_.held_bytes() + parser_.held_bytes();
     if (stream_ != nullptr) {
@@ -165,7 +171,7 @@ class Http1Session : public Session {
   void RefuseForMemory() {
     const std::string_view text = host_.RecordRefusal();
     if (!mid_message()) {
-      Abort();  // The request may have been carried out, so it must not be told otherwise.
+      Abort();  // The request may have been executed, so a 429 response would be wrong.
     }
     Fail(kHttpTooManyRequests, text);
   }
@@ -185,7 +191,8 @@ class Http1Session : public Session {
     host_.WantFlush();
   }
 
-  // Ends the connection, with this status unless the request has an answer already.
+  // Closes the connection. First sends an error response with `status`, unless a response has
+  // already been started.
   void Fail(int status, std::string_view detail = {}) {
     const bool answered = stream_ != nullptr ? stream_->head_sent_ : state_ == State::kBody;
     if (status == Http1Parser::kNotHttp || (answered && stream_ != nullptr && !stream_->ended_)) {
@@ -221,7 +228,7 @@ class Http1Session : public Session {
            !(close_ && stream_ == nullptr);
   }
 
-  // Consumes `input` until it is empty or the exchange must wait.
+  // Parses `input` until it is empty or the session cannot accept more.
   void Parse(std::string_view* input) {
     using Event = Http1Parser::Event;
     std::string small_chunks;
@@ -320,14 +327,14 @@ class Http1Session : public Session {
   const SessionConfig config_;
   MemoryCharge charge_;
   Http1Parser parser_;
-  InQueue input_;  // arrived while the exchange had to wait
+  InQueue input_;  // Input that arrived while the session could not parse it.
   std::deque<Buffer> output_;
   size_t output_bytes_ = 0;
   size_t written_ = 0;
   State state_ = State::kIdle;
-  MonoTime since_{};     // when kIdle or kHead began, or the last byte of a body came
+  MonoTime since_{};  // Start of state kIdle or kHead, or the time of the last body byte.
   bool resume_ = false;  // The sink has unpaused the input.
-  bool close_ = false;   // No request follows the current one.
+  bool close_ = false;  // Close the connection after the current request.
   bool aborted_ = false;
   std::unique_ptr<Http1Stream> stream_;
 };
@@ -339,7 +346,7 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
   bool has_length = false;
   for (const auto& [name, value] : fields) {
     has_length = has_length || name == "content-length";
-    // Canonical capitals, as Go's server writes them.
+    // Capitalize the field name as Go's server does, for example "Content-Type".
     bool up = true;
     for (const char c : name) {
       out.push_back(up && c >= 'a' && c <= 'z' ? static_cast<char>(c - 32) : c);
@@ -347,12 +354,13 @@ void Http1Stream::SendHead(int status, const FieldList& fields) {
     }
     out += ": ";
     for (const char c : value) {
-      out.push_back(c == '\r' || c == '\n' ? ' ' : c);  // a value cannot start a new field
+      out.push_back(c == '\r' || c == '\n' ? ' ' : c);  // Prevents header injection.
     }
     out += "\r\n";
   }
   out += fmt::format("Date: {}\r\n", HttpDate(loop_->clock().WallNow()));
-  // An error that comes before the end of a long body closes the connection, and says so.
+  // If an error is sent while much of the request body is still to come, close the connection
+  // instead of reading the rest.
   if (status >= kHttpBadRequest &&
       session_.parser_.body_bytes_left().value_or(UINT64_MAX) > kDiscardBytesMax) {
     keep_alive_ = false;

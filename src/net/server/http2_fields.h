@@ -1,6 +1,6 @@
-// Header fields between nghttp2's form and ours.
+// Converts header fields between nghttp2's representation and that of net/http/http.h.
 //
-// Ownership  An nghttp2_nv borrows the bytes of its name and value.
+// Ownership   An nghttp2_nv only points to its name and value, which must outlive it.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -18,19 +18,19 @@ inline nghttp2_nv Field(std::string_view name, std::string_view value) {
           NGHTTP2_NV_FLAG_NONE};
 }
 
-// Nearly every answer has just these fields.
+// The header and trailer fields of a successful gRPC response.
 inline constexpr FieldList::value_type kStatusOkField = {":status", "200"};
 inline constexpr FieldList::value_type kGrpcTypeField = {"content-type", "application/grpc"};
 inline constexpr FieldList::value_type kGrpcOkField = {"grpc-status", "0"};
 
-// One of the fields above, which nghttp2 need not copy.
+// Converts one of the constant fields above, and tells nghttp2 not to copy it.
 inline nghttp2_nv ConstantField(const FieldList::value_type& constant) {
   nghttp2_nv field = Field(constant.first, constant.second);
   field.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE;
   return field;
 }
 
-// Copies one field of a request. Pseudo-fields that nothing uses are dropped.
+// Copies a request header field into `head`. Unused pseudo-headers, such as :scheme, are dropped.
 inline void AddField(std::string_view name, std::string_view value, RequestHead* head) {
   if (name == ":method") {
     head->method = value;

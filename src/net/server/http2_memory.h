@@ -1,7 +1,7 @@
-// Lets nghttp2 allocate from net/io/block_cache.h. It does not give the size of what it frees, so each
-// block begins with its size.
+// An allocator that makes nghttp2 use the block cache in net/io/block_cache.h. nghttp2 does not
+// pass the size when it frees memory, so each block stores its size in a prefix.
 //
-// Threads  Any.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -18,7 +18,8 @@ namespace mainstay::net {
 
 class Http2Memory {
  public:
-  // Returns the allocator for a new session. Null selects malloc(), where nothing is cached.
+  // Returns the allocator for a new nghttp2 session. If the block cache is disabled, returns null,
+  // which makes nghttp2 use malloc().
   static nghttp2_mem* Functions() {
     static nghttp2_mem functions = {nullptr, Malloc, Free, Calloc, Realloc};
     return kCachedBlocksMax > 0 ? &functions : nullptr;

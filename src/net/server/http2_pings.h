@@ -1,7 +1,9 @@
-// Http2Pings: when to send a keep-alive ping, and whether the peer pings too often.
+// Http2Pings implements gRPC's keepalive rules for one connection. It decides when the server sends
+// a ping, and whether the client pings too often.
 //
-// Threads  The connection's loop.
-// Sources  grpc-go: internal/transport/http2_server.go, keepalive and handlePing.
+// Threads     Use it only on the connection's event loop.
+// Sources     The rules follow keepalive() and handlePing() in grpc-go's
+//             internal/transport/http2_server.go.
 #pragma once
 
 #include <chrono>
@@ -20,7 +22,8 @@ class Http2Pings {
     last_input_ = now;
     ping_sent_.reset();
   }
-  // Returns true once for each silence that calls for a ping.
+  // Returns true if a ping must be sent now, because the client has been silent for the keepalive
+  // interval. Returns true only once until more input arrives.
   bool ShouldPing(MonoTime now) {
     const bool enabled =
         options_.keepalive_interval.count() > 0 && options_.keepalive_timeout.count() > 0;
@@ -34,9 +37,11 @@ class Http2Pings {
     return ping_sent_ && now - *ping_sent_ > options_.keepalive_timeout;
   }
 
-  // Clients measure bandwidth with a ping after our headers or data, so that one is always allowed.
+  // Records that headers or data were sent. The client's next ping is then always allowed, because
+  // gRPC clients ping after receiving data to estimate the bandwidth.
   void OnResponseSent() { responded_ = true; }
-  // Counts a ping of the peer. Returns false if too many have come early.
+  // Records a ping from the client. Returns false if too many pings have arrived too early, in
+  // which case the connection must be closed.
   bool AcceptPing(MonoTime now, bool has_streams) {
     const auto gap = now - std::exchange(last_peer_ping_, now);
     if (std::exchange(responded_, false) || options_.ping_min_interval.count() <= 0) {

@@ -20,26 +20,34 @@
 #include "net/server/http2_stream_ids.h"
 #include "net/server/session.h"
 
+// The server side of HTTP/2, built on nghttp2. Besides mapping nghttp2's callbacks to the Stream
+// interface, this file enforces the memory budget and the limits that protect against abusive
+// clients.
 namespace mainstay::net {
 namespace {
 
 constexpr int32_t kConnectionWindow = 8 << 20;
-// nghttp2's own 1,000 and 33 would cut a client whose calls all time out at once; these still end a
-// rapid reset (CVE-2023-44487) before it costs much.
+// The rate limit for stream resets. nghttp2's defaults (a burst of 1,000, then 33 per second) would
+// disconnect a client whose calls all time out at once. These values still stop a rapid reset
+// attack (CVE-2023-44487) early.
 constexpr uint64_t kResetBurst = 20000;
 constexpr uint64_t kResetsPerSecond = 1000;
 
-// What an open stream costs beside its head: our objects, nghttp2's and the service's.
+// The memory that an open stream uses apart from its headers, in this file, nghttp2 and the
+// service.
 constexpr size_t kStreamOverheadBytes = 2560;
-// An estimate of what a producer keeps while it waits in the middle of its answer.
+// An estimate of the memory that a service holds while it waits in the middle of a response.
 constexpr size_t kProducerOverheadBytes = 64 << 10;
-// An ordinary head or request is below this. A larger one is refused first.
+// Ordinary headers and requests are smaller than this. When memory is short, larger ones are
+// rejected first.
 constexpr size_t kSmallRequestBytes = 4 << 10;
-// With so many frames waiting for a peer that does not read, its input waits too.
+// Input is paused while more frames than this are queued for a client that does not read.
 constexpr size_t kQueuedFramesMax = 16384;
-// A SETTINGS frame can make nghttp2 visit every stream. This limits the visits per second.
+// A SETTINGS frame can make nghttp2 iterate over all streams. This limits the number of streams
+// visited per second.
 constexpr size_t kSettingsWorkMax = 1'000'000;
-// If answers wait for room and the peer reads none for so long, the unread ones are reset.
+// If responses are waiting for memory and the client reads nothing for this long, the streams with
+// unread output are reset.
 constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
 
 class Http2Session;
@@ -69,13 +77,15 @@ class Http2Stream final : public Stream, public InCachedBlock {
   friend class Http2Session;
   void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
-  // Brings the connection's account and its sum of answers up to date.
+  // Recomputes this stream's memory charge and its share of the session's response_bytes_.
   void Recount();
   void ResetIfOverBudget();
-  // Ends the stream for lack of memory and frees what it holds. REQUIRES: the sink is not running.
+  // Ends the stream because memory is short, and frees its buffers. REQUIRES: No method of the sink
+  // is running.
   void Refuse();
   void FreeHead();
-  // The head's strings may have twice the capacity that they need.
+  // Header bytes count twice, because the strings that hold them may have twice the needed
+  // capacity.
   size_t fixed_bytes() const { return kStreamOverheadBytes + 2 * header_bytes_; }
   size_t buffered_bytes() const {
     return charge_.bytes() - std::min(charge_.bytes(), fixed_bytes());
@@ -87,18 +97,18 @@ class Http2Stream final : public Stream, public InCachedBlock {
   std::unique_ptr<StreamSink> sink_;
   size_t header_bytes_ = 0;
   bool head_heard_ = false;
-  bool peer_done_ = false;  // it ended or reset the stream
+  bool peer_done_ = false;  // The client has ended or reset the stream.
   bool head_sent_ = false;
   bool ended_ = false;
   bool reset_ = false;
   bool deferred_ = false;
   bool input_paused_ = false;
-  size_t owed_ = 0;  // window that was used during a pause and is granted after it
+  size_t owed_ = 0;  // Bytes received but not yet returned to the client's flow-control window.
   bool grpc_ = false;
   bool exempt_ = false;
   size_t expected_ = 0;
   size_t reserved_ = 0;
-  size_t answer_bytes_ = 0;  // this stream's part of the session's sum
+  size_t answer_bytes_ = 0;  // This stream's share of the session's response_bytes_.
   absl::AnyInvocable<void()> when_room_;
   BodyQueue body_;
   bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
@@ -123,10 +133,10 @@ class Http2Session : public Session {
     MS_CHECK(nghttp2_option_new(&option) == 0);
     nghttp2_option_set_max_outbound_ack(option, 256);
     nghttp2_option_set_stream_reset_rate_limit(option, kResetBurst, kResetsPerSecond);
-    // By default nghttp2 keeps closed streams for priorities, which we do not use, and it would
-    // keep them without limit.
+    // By default nghttp2 retains an unlimited number of closed streams for stream priorities, which
+    // this server does not use.
     nghttp2_option_set_no_closed_streams(option, 1);
-    // OnData() says what may be granted again.
+    // OnData() replenishes the flow-control windows explicitly, so that a stream can be paused.
     nghttp2_option_set_no_auto_window_update(option, 1);
     MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
                                          Http2Memory::Functions()) == 0);
@@ -137,7 +147,7 @@ class Http2Session : public Session {
          {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
           static_cast<uint32_t>(config.options->header_bytes_max)},
          {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, config.options->max_concurrent_streams}}};
-    // Without the setting, a peer assumes that there is no limit.
+    // If there is no stream limit, omit the last setting. A client then assumes that there is none.
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
@@ -150,8 +160,9 @@ class Http2Session : public Session {
   bool OnBytes(std::string_view bytes) override {
     pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // nghttp2 does not report DATA on a closed stream, so this loop looks for it.
-    bool reset = false;  // A reset that nghttp2 has not seen yet may close a stream.
+    // nghttp2 silently ignores DATA frames on closed streams, so this loop scans the frame headers
+    // for them.
+    bool reset = false;  // True if a RST_STREAM was scanned that nghttp2 has not processed yet.
     std::string_view rest = bytes;
     while (const auto head = heads_.Next(&rest)) {
       reset |= head->type == NGHTTP2_RST_STREAM;
@@ -183,7 +194,8 @@ class Http2Session : public Session {
       out->Copy({reinterpret_cast<const char*>(data), static_cast<size_t>(n)});
     }
     out_ = nullptr;
-    // OnWritten() runs outside nghttp2, because it may send more or end the stream.
+    // Call OnWritten() only after nghttp2 has returned, because the sink may send more data or end
+    // the stream.
     for (size_t i = 0; i < written_.size(); ++i) {
       if (const auto found = streams_.find(written_[i].first);
           found != streams_.end() && found->second->sink_ != nullptr) {
@@ -220,7 +232,7 @@ class Http2Session : public Session {
     if (!heard_settings_ && now - opened_ > o.header_timeout) {
       return false;
     }
-    // A head that was begun must be finished in time, like any request line.
+    // Time out a client that has started a header block and not finished it.
     if (open_heads_ > 0 && now - head_began_ > o.header_timeout) {
       return false;
     }
@@ -248,7 +260,8 @@ class Http2Session : public Session {
 
   static Http2Session& Self(void* user) { return *static_cast<Http2Session*>(user); }
 
-  // Refuses HEADERS on a stream that the peer has skipped or ended.
+  // Closes the connection if HEADERS arrive on a stream that the client has skipped or already
+  // ended.
   static int OnBeginFrame(nghttp2_session* session, const nghttp2_frame_hd* head, void* user) {
     Http2Session& me = Self(user);
     const int32_t id = head->stream_id;
@@ -263,8 +276,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // Ends the connection when the peer had ended the stream itself. One that this side reset may
-  // still have frames on their way.
+  // Closes the connection if the client itself had ended stream `id`. Frames on a stream that the
+  // server reset are tolerated, because they may already have been in flight.
   void RefuseFinished(int32_t id) {
     if (ids_.WasEndedByPeer(id)) {
       nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
@@ -277,7 +290,8 @@ class Http2Session : public Session {
       return 0;
     }
     const int32_t id = frame->hd.stream_id;
-    // Heads do not overlap, so the one before was refused. Its stream stays until the reset is sent.
+    // Header blocks never overlap, so an unfinished previous block must have been rejected. Free
+    // its headers now, because its stream remains until the reset has been sent.
     const int32_t before = std::exchange(me.last_head_id_, id);
     if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
         refused != nullptr && !refused->head_heard_) {
@@ -302,7 +316,7 @@ class Http2Session : public Session {
                       void* user) {
     Http2Stream* const stream = Self(user).Find(frame->hd.stream_id);
     if (stream == nullptr || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
-      return 0;  // trailers of a request: nothing uses them
+      return 0;  // Request trailers are ignored.
     }
     const std::string_view key(reinterpret_cast<const char*>(name), name_length);
     const std::string_view text(reinterpret_cast<const char*>(value), value_length);
@@ -368,13 +382,14 @@ class Http2Session : public Session {
     const ListenerOptions& listener = *config_.listener;
     stream.grpc_ = stream.head_.headers.Get("content-type").starts_with("application/grpc");
     if (stream.grpc_ && listener.protocols == Protocols::kHttpOnly) {
-      // A gRPC client repeats a refused stream, and after a GOAWAY it picks another address.
+      // A gRPC client retries a refused stream, and after a GOAWAY it picks another address.
       Shutdown();
       stream.FreeHead();
       return stream.Reset(NGHTTP2_REFUSED_STREAM);
     }
     stream.Recount();
-    // New streams leave room for the open ones. Large heads get only a quarter of the account.
+    // Admit a new stream only if some memory remains for the open streams. A stream with large
+    // headers is admitted only while less than a quarter of the account is in use.
     const MemoryAccount& memory = host_.memory();
     const bool large = stream.header_bytes_ > kSmallRequestBytes;
     if (!memory.Fits(large ? memory.bytes_max() / 4 * 3 : memory.bytes_max() / 64)) {
@@ -395,7 +410,7 @@ class Http2Session : public Session {
     }
     return last_found_;
   }
-
+// Returns the limit on unsent and expected response bytes, above which no new disk read starts.
   // Reads from disk begin while the answers that are unsent or expected stay below this.
   size_t AnswerBytesMax() const {
     const MemoryAccount& memory = host_.memory();
@@ -403,7 +418,7 @@ class Http2Session : public Session {
   }
 
   void ResumeProducers() {
-    // A producer may queue again, so each gets one turn.
+    // Resume each waiting producer at most once, because it may add itself to the queue again.
     for (size_t n = waiting_.size(); n > 0 && answer_bytes_ < AnswerBytesMax(); --n) {
       Http2Stream* const stream = Find(waiting_.front());
       waiting_.pop_front();
@@ -416,15 +431,15 @@ class Http2Session : public Session {
     }
   }
 
-  // Ends streams whose memory is needed: by this connection's waiting answers, or by other
-  // connections. The largest go first.
+  // Cancels streams to free memory, largest first. This happens if the client has stopped reading
+  // while other responses wait, or if other connections need the memory.
   void ShedStreams(MonoTime now) {
     if (std::exchange(answer_moved_, false) || waiting_.empty()) {
       answers_moved_at_ = now;
     }
     if (!waiting_.empty()) {
       std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
-      host_.WantFlush();  // Other connections may have made room.
+      host_.WantFlush();  // Other connections may have freed memory.
     }
     const bool stuck = now - answers_moved_at_ > kUnreadAnswersMax;
     const MemoryAccount& memory = host_.memory();
@@ -441,7 +456,8 @@ class Http2Session : public Session {
     std::sort(by_size.begin(), by_size.end(), std::greater<>());
     for (const auto& [bytes, id] : by_size) {
       Http2Stream& stream = *Find(id);
-      // A quiet stream, such as a watch, goes only if the connection has very many.
+      // Cancel a stream that uses little memory, such as an idle watch, only if the connection as a
+      // whole uses a lot.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
       if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
         stream.Refuse();
@@ -462,8 +478,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // The connection's window is granted again at once, so that a paused stream does not block the
-  // others.
+  // Passes request data to the sink. The connection's flow-control window is replenished
+  // immediately, so that a paused stream does not block the other streams.
   static int OnData(nghttp2_session* session,
                     uint8_t flags,
                     int32_t id,
@@ -487,7 +503,7 @@ class Http2Session : public Session {
       return 0;
     }
     if ((flags & NGHTTP2_FLAG_END_STREAM) != 0) {
-      return 0;  // The stream needs no more window.
+      return 0;  // No more data follows, so the stream's window need not be replenished.
     }
     stream->owed_ += length;
     return me.Grant(*stream) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
@@ -513,7 +529,7 @@ class Http2Session : public Session {
     if (stream->peer_done_) {
       me.ids_.OnEndedByPeer(id);
     }
-    // A head that was refused half-way (too big, malformed) is not waited for.
+    // Stop the header timeout for a header block that was rejected as too large or malformed.
     if (!stream->head_heard_) {
       --me.open_heads_;
     }
@@ -524,7 +540,8 @@ class Http2Session : public Session {
     return 0;
   }
 
-  // If an answer ends before its request, a reset asks the peer to stop sending.
+  // If the response ends before the request does, this sends RST_STREAM to stop the client from
+  // sending more.
   static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
     if (frame->hd.type == NGHTTP2_HEADERS) {
       Self(user).pings_.OnResponseSent();
@@ -592,7 +609,8 @@ class Http2Session : public Session {
       me.answer_moved_ |= !stream.exempt_;
       stream.Recount();
     }
-    // Without the pause nghttp2 goes on for as long as the peer's window allows.
+    // Pause when the output queue is full. Otherwise nghttp2 would continue until the client's
+    // window is used up.
     return me.out_->size() >= me.out_bytes_max_ ? NGHTTP2_ERR_PAUSE : 0;
   }
 
@@ -600,13 +618,13 @@ class Http2Session : public Session {
   const SessionConfig config_;
   nghttp2_session* session_ = nullptr;
   Streams streams_;
-  Http2Stream* last_found_ = nullptr;     // null, or one of `streams_`
-  size_t answer_bytes_ = 0;               // unsent or expected, of all streams that are not exempt
-  std::deque<int32_t> waiting_;           // streams in WhenRoom(), oldest first
-  const Http2Stream* resumed_ = nullptr;  // the one whose turn it is
-  bool answer_moved_ = false;             // since the last tick
+  Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
+  size_t answer_bytes_ = 0;  // Unsent and expected response bytes of all non-exempt streams.
+  std::deque<int32_t> waiting_;  // Streams that wait for capacity, oldest first.
+  const Http2Stream* resumed_ = nullptr;  // The stream that ResumeProducers() is running.
+  bool answer_moved_ = false;  // True if response data was sent since the last tick.
   MonoTime answers_moved_at_{};
-  size_t settings_work_ = 0;  // since the last tick
+  size_t settings_work_ = 0;  // Streams visited for SETTINGS frames since the last tick.
   int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;
   size_t out_bytes_max_ = 0;
@@ -675,7 +693,9 @@ void Http2Stream::ResetIfOverBudget() {
 void Http2Stream::FreeHead() {
   const RequestHead freed = std::exchange(head_, {});
   header_bytes_ = 0;
-  charge_.Set(0);  // kQueuedFramesMax limits the streams that only wait for their last frame.
+  // Streams that only wait to send their last frame are not charged. kQueuedFramesMax limits their
+  // number.
+  charge_.Set(0);
 }
 
 void Http2Stream::Refuse() {
@@ -690,7 +710,7 @@ void Http2Stream::Refuse() {
   } else if (!not_begun) {
     Reset(kHttp2Cancel);  // The request may have run, so it must not be reported as refused.
   } else {
-    // There is no body, because the peer's window could hold it back. 8 is ResourceExhausted.
+    // Send no body, because flow control could delay it. gRPC status 8 is ResourceExhausted.
     RespondHeadOnly(grpc_ ? kHttpOk : kHttpTooManyRequests,
                     {{"content-type", grpc_ ? "application/grpc" : "text/plain"},
                      {"grpc-status", "8"},

@@ -1,8 +1,10 @@
-// Finds frames on streams that the peer has skipped or ended. nghttp2 ignores such frames, but
-// RFC 9113, 5.1 and 5.1.1, require a connection error (docs/decisions.md, D9).
+// Helpers that detect frames on streams that the client has skipped or already ended. nghttp2
+// ignores such frames, but RFC 9113 (sections 5.1 and 5.1.1) requires a connection error. See
+// decision D9.
 //
-// Threads  The connection's loop.
-// Limits   The last 16 skipped ranges and 64 ended streams. Frames on older ones are ignored.
+// Threads     Use these classes only on the connection's event loop.
+// Limits      Only the last 16 skipped ranges and the last 64 ended streams are remembered. Frames
+//             on older streams are ignored.
 #pragma once
 
 #include <algorithm>
@@ -17,14 +19,16 @@
 
 namespace mainstay::net {
 
-// Finds the heads of frames in what a peer sends, however it is cut.
+// Finds the HTTP/2 frame headers in a client's byte stream, regardless of how it is split into
+// reads.
 class FrameHeads {
  public:
   struct Head {
     uint8_t type;
     int32_t id;
   };
-  // Consumes from the front of `bytes` up to the end of the next head, or all of them.
+  // Consumes `bytes` up to the end of the next frame header and returns that header. Returns
+  // nullopt if the input runs out first.
   std::optional<Head> Next(std::string_view* bytes) {
     while (!bytes->empty()) {
       if (skip_ > 0) {
@@ -48,15 +52,16 @@ class FrameHeads {
   }
 
  private:
-  size_t skip_ = 24;  // the rest of the client preface or of a payload
+  size_t skip_ = 24;  // Bytes left to skip in the client preface or in a frame's payload.
   size_t have_ = 0;
   char head_[9];
 };
 
-// What has become of the client's stream ids, which are odd.
+// Tracks which stream IDs the client has opened, skipped or ended. Client stream IDs are odd.
 class StreamIds {
  public:
-  // Returns true if `id` opens a new stream, that is, it is higher than all before it.
+  // Records `id` and returns true if it opens a new stream, that is, if it is higher than all
+  // earlier IDs.
   bool Open(int32_t id) {
     if (id <= highest_) {
       return false;

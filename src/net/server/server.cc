@@ -36,7 +36,7 @@ constexpr int kBacklog = 4096;
 constexpr int kAcceptsPerWakeup = 256;
 constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
 
-// Shared with the metric registry, which outlives the server.
+// Usage counters. They are shared with the metric registry, which outlives the server.
 struct ServerUsage {
   explicit ServerUsage(size_t memory_bytes_max) : memory(memory_bytes_max) {}
   MemoryBudget memory;
@@ -67,7 +67,8 @@ struct Server::Impl {
     holding.store(true);
     StartAcceptors();
   }
-  // Counts one more connection of this address, unless it has all that it may have.
+  // Counts a new connection from the IP address `client`. Returns false if that address has reached
+  // connections_per_client_max.
   bool Admit(const std::string& client) {
     if (options.connections_per_client_max == 0 || client.empty()) {
       return true;
@@ -102,12 +103,13 @@ struct Server::Impl {
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
   std::atomic<bool> holding{false};
-  std::atomic<bool> trickling{false};  // counts only while `holding` is set
+  std::atomic<bool> trickling{false};  // Has an effect only while `holding` is true.
   std::atomic<std::chrono::nanoseconds> hold_period{};
-  std::vector<std::unique_ptr<Loop>> loops;  // last: what they drop still counts in the above
+  // Declared last, because destroying a loop's connections updates the fields above.
+  std::vector<std::unique_ptr<Loop>> loops;
 };
 
-// A listening socket on a loop.
+// Accepts connections from one listening socket and distributes them over the event loops.
 class Server::Impl::Acceptor : public Pollable {
  public:
   Acceptor(Impl& server, int fd, const ListenerOptions& listener, Loop& loop)
@@ -161,7 +163,7 @@ class Server::Impl::Acceptor : public Pollable {
       if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
         return Exhausted();
       }
-      return;  // EAGAIN: all are in
+      return;  // EAGAIN: the backlog is empty.
     }
   }
   void OnAccepted(int fd, const SocketAddress& from) {
@@ -198,8 +200,8 @@ class Server::Impl::Acceptor : public Pollable {
           .Error("too many connections for the limit on open files");
     }
   }
-  // No descriptor for the next connection: take it with the spare one and close it, so that the
-  // peer learns at once, then wait a little. The listener never dies of it.
+  // Handles running out of file descriptors. It frees the spare descriptor to accept and close one
+  // connection, so that the client fails fast, and then pauses the listener briefly.
   void Exhausted() {
     MS_LOG(kWarn, "out of file descriptors; refusing connections for a moment")
         .Error(std::generic_category().message(errno));
@@ -229,8 +231,8 @@ void Server::Impl::Hand(int fd,
                         ConnectionLimit::Slot slot) {
   Loop& loop = *loops[next.fetch_add(1) % loops.size()];
   usage->connections.fetch_add(1);
-  // Made here: work that a stopping loop drops takes its descriptor and its place in the count
-  // along.
+  // Construct the Connection before posting. If the loop stops and discards the posted work, the
+  // destructor still closes the socket and releases the slot.
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
@@ -270,7 +272,8 @@ Server::~Server() {
 
 namespace {
 
-// "listen tcp 127.0.0.1:2379: bind: address already in use", as Go's net package says it.
+// Returns an error in the format of Go's net package, such as "listen tcp 127.0.0.1:2379: bind:
+// address already in use".
 Status ListenError(const ListenerOptions& listener, std::string_view call, int errno_value) {
   const Status status = ErrnoStatus("", errno_value);
   std::string text = std::generic_category().message(errno_value);
@@ -297,7 +300,7 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
     return ListenError(listener, "bind", EINVAL);
   }
   std::memcpy(address.sun_path, listener.address.data(), listener.address.size());
-  // The file of a dead process is replaced. That of a running one is left alone.
+  // Replace a stale socket file, but not one on which a process is still listening.
   if (IsListening(address)) {
     return ListenError(listener, "bind", EADDRINUSE);
   }
@@ -331,7 +334,7 @@ int OpenListeningSocket(SocketAddress& address) {
 
 Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* port) {
   const size_t colon = listener.address.rfind(':');
-  // getaddrinfo() keeps the lower 16 bits of whatever number it is given.
+  // Check the port's range here, because getaddrinfo() silently truncates it to 16 bits.
   const std::string port_text = listener.address.substr(colon + 1);
   if (port_text.find_first_not_of("0123456789") == std::string::npos &&
       (port_text.size() > 5 || std::strtol(port_text.c_str(), nullptr, 10) > UINT16_MAX)) {
@@ -341,7 +344,7 @@ Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* p
   if (!found.ok()) {
     return InvalidArgument(fmt::format("listen tcp: {}", Message(found.status())));
   }
-  // "localhost" may name both families; etcd takes the first, IPv4 before IPv6.
+  // A name such as "localhost" may resolve to both IPv4 and IPv6. Like etcd, prefer IPv4.
   const auto ipv4 = std::find_if(found->begin(), found->end(), [](const SocketAddress& address) {
     return address.storage.ss_family == AF_INET;
   });
@@ -375,13 +378,15 @@ void Server::AddMetrics(MetricRegistry& registry) {
       "Connections refused at the limit on open files.",
       [usage] { return static_cast<double>(usage->refused_connections.load()); }, port);
   registry.AddGaugeFn(
-      "mainstay_network_memory_bytes", "Memory held for requests and unsent answers.",
+      "mainstay_network_memory_bytes", "Memory held for requests and unsent responses.",
       [usage] { return static_cast<double>(usage->memory.used()); }, port);
   registry.AddGaugeFn(
-      "mainstay_network_memory_limit_bytes", "Memory budget of all connections. One may use half.",
+      "mainstay_network_memory_limit_bytes",
+      "Memory budget of all connections together. One connection may use half of it.",
       [usage] { return static_cast<double>(usage->memory.bytes_max()); }, port);
   registry.AddCounterFn(
-      "mainstay_network_memory_refusals_total", "Requests refused or ended by the memory budget.",
+      "mainstay_network_memory_refusals_total",
+      "Requests that were rejected or canceled because the memory budget was exhausted.",
       [usage] { return static_cast<double>(usage->memory.refusals()); }, port);
 }
 
@@ -420,8 +425,8 @@ std::vector<int> Server::ports() const {
 }
 
 Status Server::Start() {
-  // OpenSSL writes with write(): a peer that went away would end the process instead of the
-  // connection.
+  // OpenSSL uses write(), which cannot suppress SIGPIPE. Without this, writing to a closed
+  // connection would kill the process.
   std::signal(SIGPIPE, SIG_IGN);
   for (const auto& loop : impl_->loops) {
     MS_RETURN_IF_ERROR(loop->Start());
@@ -437,7 +442,8 @@ void Server::Impl::StartAcceptors() {
     }
     Loop& loop = *loops[i++ % loops.size()];
     const int fd = std::exchange(listener.fd, -1);
-    // Made here, so that a loop that stops before it runs this closes the socket all the same.
+    // Construct the Acceptor before posting, so that its destructor closes the socket even if the
+    // loop stops first.
     loop.Post([&loop, acceptor = std::make_unique<Acceptor>(*this, fd, *listener.options,
                                                             loop)]() mutable {
       loop.Add(std::move(acceptor));
@@ -474,7 +480,7 @@ void Server::SendAway() {
     at->Post([at] {
       at->ForEach([](Pollable& item) {
         if (auto* connection = dynamic_cast<Connection*>(&item)) {
-          connection->SendAway();
+          connection->ShutdownIfServing();
         }
       });
     });

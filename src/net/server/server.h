@@ -1,9 +1,14 @@
-// net::Server: listeners, and the loops that serve their connections.
+// net::Server is the HTTP/1.1 and HTTP/2 server. It owns a set of listening sockets and the event
+// loops that serve their connections. A member has separate Servers for its client, peer and
+// metrics ports.
 //
-// Role        main binds the listeners, starts the loops, and accepts once the member is ready.
-// Threads     The owner's, except for SendAway(). Connections live on the loops.
-// Errors      A bind error names the address. After EMFILE a listener pauses and resumes by itself.
-// Limits      ServerOptions.
+// Role        The owner calls Listen() for each address, then Start(), and finally Accept() when
+//             the member is ready for requests.
+// Threads     DrainConnections() is thread-safe. The owner's thread calls all other methods.
+//             Connections run on the event loops.
+// Errors      A bind error includes the address. A listener that runs out of file descriptors
+//             pauses briefly and then resumes.
+// Limits      See ServerOptions.
 #pragma once
 
 #include <cstdint>
@@ -24,77 +29,91 @@
 namespace mainstay::net {
 
 struct ServerOptions {
-  int loops = 2;
+  int loops = 2;  // Number of event loops.
   uint32_t max_concurrent_streams = UINT32_MAX;
-  // Shared by all servers of the process, and outlives them. Null means no limit.
+  // The connection limit that all servers of the process share. It must outlive them. Null means no
+  // limit.
   ConnectionLimit* connections = nullptr;
   ConnectionKind kind = ConnectionKind::kClient;
-  size_t connections_per_client_max = 0;  // from one IP address; 0: no such limit
-  size_t header_bytes_max = 64 << 10;     // of one request
-  size_t body_bytes_max = 512 << 20;      // of one HTTP request outside gRPC
-  // With so much queued for a socket, its input waits.
+  size_t connections_per_client_max = 0;  // Limit per client IP address. 0 means no limit.
+  size_t header_bytes_max = 64 << 10;  // Maximum size of a request's headers.
+  size_t body_bytes_max = 512 << 20;  // Maximum size of an HTTP/1.1 request body.
+  // A connection stops reading while this much output is queued for its socket.
   size_t output_bytes_max = 4 << 20;
-  // For all connections together; one may use half (net/io/memory_budget.h).
+  // The memory budget of all connections together. One connection may use half of it. See
+  // net/io/memory_budget.h.
   size_t memory_bytes_max = 512 << 20;
-  // From accepting a connection to its first byte of HTTP.
+  // The time limit from accepting a connection to receiving its first HTTP bytes.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(10);
-  // For a whole head, and for silence in the middle of an HTTP/1.1 message.
+  // The time limit for receiving a request's headers, and for a pause in the middle of an HTTP/1.1
+  // request body.
   std::chrono::nanoseconds header_timeout = std::chrono::seconds(30);
-  // Between HTTP/1.1 requests. With 0, only TCP keep-alive ends an idle connection.
+  // How long an HTTP/1.1 connection may be idle between requests. With 0, only TCP keepalive closes
+  // an idle connection.
   std::chrono::nanoseconds idle_timeout{0};
-  std::chrono::nanoseconds ping_min_interval = std::chrono::seconds(5);  // 0: any
-  std::chrono::nanoseconds keepalive_interval = std::chrono::hours(2);   // 0: none
+  // The minimum interval between a client's HTTP/2 pings. 0 allows any rate.
+  std::chrono::nanoseconds ping_min_interval = std::chrono::seconds(5);
+  // How long an HTTP/2 connection may be silent before the server pings it. 0 disables these pings.
+  std::chrono::nanoseconds keepalive_interval = std::chrono::hours(2);
   std::chrono::nanoseconds keepalive_timeout = std::chrono::seconds(20);
   bool reuse_port = false;
-  // What we sent must be acknowledged by the other kernel within this time; 0: the system's rule.
+  // Closes a connection if sent data stays unacknowledged for this long (TCP_USER_TIMEOUT). 0 keeps
+  // the system default.
   std::chrono::nanoseconds unacked_timeout{0};
-  std::string name = "client";  // of the endpoint, in logs
-  std::string loop_name{};      // of the only loop's thread; empty: "loop-N"
+  std::string name = "client";  // Names this server in log lines and metric labels.
+  std::string loop_name{};  // Thread name for a server with one loop. The default is "loop-N".
 };
 
 enum class Protocols : uint8_t { kAll, kGrpcOnly, kHttpOnly };
 
 struct ListenerOptions {
-  std::string address;  // "127.0.0.1:2379", "[::1]:0"; for unix sockets the path
+  std::string address;  // For example "127.0.0.1:2379" or "[::1]:0", or a Unix socket's path.
   bool unix_socket = false;
-  bool plaintext = true;                  // both: the first byte decides
-  TlsContext* tls = nullptr;              // outlives the server; null: plaintext only
-  AddressCheck* address_check = nullptr;  // of client certificates; outlives the server; null: none
+  // Whether to accept plaintext connections. If `tls` is also set, the first byte of each
+  // connection selects TLS or plaintext.
+  bool plaintext = true;
+  TlsContext* tls = nullptr;  // Null disables TLS. Must outlive the server.
+  // Optional check that client certificates match the client's address. Must outlive the server.
+  AddressCheck* address_check = nullptr;
   Protocols protocols = Protocols::kAll;
-  Handler* grpc = nullptr;  // for application/grpc over HTTP/2
-  Handler* http = nullptr;  // for everything else
+  Handler* grpc = nullptr;  // Handles HTTP/2 requests with the content type application/grpc.
+  Handler* http = nullptr;  // Handles all other requests.
 };
 
 class Server {
  public:
   Server(ServerOptions options, Clock& clock);
   ~Server();
-  // Registers the mainstay_network_* metrics, labelled with ServerOptions::name.
+  // Registers the mainstay_network_* metrics, labeled with ServerOptions::name.
   void AddMetrics(MetricRegistry& registry);
-  // Binds and listens; connections queue in the kernel until Accept().
+  // Binds a listening socket. New connections wait in the kernel's backlog until Accept() is
+  // called.
   Status Listen(ListenerOptions listener);
-  // Gives all listeners their handlers, for an owner that binds before its handlers exist. An
-  // HTTP-only listener does not get `grpc`. REQUIRES: neither Hold() nor Accept() was called.
+  // Sets the handlers of all listeners, for an owner that must bind before its handlers exist.
+  // HTTP-only listeners do not get `grpc`. REQUIRES: Hold(), Trickle() and Accept() have not been
+  // called.
   void SetHandlers(Handler* grpc, Handler* http);
-  // Ports of the listeners, in the order of Listen(); 0 for unix sockets.
+  // Returns the bound ports in the order of the Listen() calls. A Unix socket has port 0.
   std::vector<int> ports() const;
-  // Starts the loops. Makes the process ignore SIGPIPE.
+  // Starts the event loops, and makes the process ignore SIGPIPE.
   Status Start();
-  // Until Accept(), no request is read: connections queue in the kernel, and once in each `period`
-  // they are turned away with GOAWAY or status 503. To gRPC that is no failure, so its clients queue
-  // again at once instead of backing off for up to two minutes, and Accept() finds them waiting.
+  // Keeps clients waiting until Accept() is called, without reading any request. Connections wait
+  // in the kernel's backlog, and every `period` they are accepted and closed with GOAWAY or status
+  // 503. gRPC does not treat that as a failure, so clients reconnect immediately instead of backing
+  // off for up to two minutes. They are therefore already waiting when Accept() is called.
   void Hold(std::chrono::nanoseconds period);
-  // As Hold(), but each connection is served after it has queued, and is sent away with its first
-  // request. A client that balances over several servers is thus rarely connected to this one, and
-  // a client that wants this one gets a response.
+  // Like Hold(), but after waiting, each connection may make one request before it is shut down. A
+  // client that balances over several members then rarely uses this one, while a client that
+  // targets only this member still gets a response.
   void Trickle(std::chrono::nanoseconds period);
-  // Lets connections in on all listeners.
+  // Starts accepting connections normally on all listeners, and ends Hold() or Trickle().
   void Accept();
-  // Tells the present clients to take another server: GOAWAY, or "connection: close". What they
-  // have begun goes on, and who comes back is served. Any thread.
+  // Gracefully closes all current connections with GOAWAY or "Connection: close", so that clients
+  // move to another member. Requests in progress continue, and clients that reconnect are served.
+  // This method is thread-safe.
   void SendAway();
-  // No new connections; GOAWAY to the present ones; returns when all are gone or `timeout` is
-  // over, then cuts them.
+  // Stops accepting connections and gracefully closes the open ones. Waits up to `timeout` for them
+  // to finish, then drops the rest and stops the event loops.
   void Shutdown(std::chrono::nanoseconds timeout);
   const std::vector<std::unique_ptr<Loop>>& loops() const;
   size_t connection_count() const;

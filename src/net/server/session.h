@@ -1,5 +1,6 @@
-// Session: the protocol on a connection: HTTP/1.1 or HTTP/2. Bytes in, bytes out, no socket: a
-// fuzzer or a simulator can drive it as the connection does.
+// A Session implements HTTP/1.1 or HTTP/2 for one server connection. It consumes and produces bytes
+// but never touches a socket, so tests and fuzzers can drive it in the same way as Connection does.
+// All methods run on the connection's event loop.
 #pragma once
 
 #include <memory>
@@ -12,39 +13,45 @@
 
 namespace mainstay::net {
 
-// What a session may ask of the connection under it.
+// The services that a Session needs from its connection.
 class SessionHost {
  public:
   virtual ~SessionHost() = default;
-  // There is output to be fetched with FillOutput().
+  // Tells the connection that the session has output, which it should fetch with FillOutput().
   virtual void WantFlush() = 0;
   virtual Loop& loop() = 0;
   virtual const Peer& peer() = 0;
   virtual MemoryAccount& memory() = 0;
-  // Counts and logs a refusal for lack of memory. Returns the text for the client.
+  // Counts and logs a request that was rejected for lack of memory. Returns the error text for the
+  // client.
   std::string_view RecordRefusal() { return memory().RecordRefusal(peer().address, loop().now()); }
 };
 
 class Session {
  public:
   virtual ~Session() = default;
-  // False: the connection is to be closed once the output is out.
+  // Processes input from the client. Returns false if the connection must be closed after the
+  // remaining output is written.
   virtual bool OnBytes(std::string_view bytes) = 0;
-  // Moves output into the queue until it holds `bytes_max`. False: close once it is written.
+  // Moves output into `out` until that holds `bytes_max` bytes. Returns false if the connection
+  // must be closed after the output is written.
   virtual bool FillOutput(OutQueue* out, size_t bytes_max) = 0;
-  // True while more input is of no use (a response is under way, output is full).
+  // Returns true while the connection should stop reading, for example because too much output is
+  // queued.
   virtual bool input_paused() const { return false; }
-  // Ends politely: GOAWAY, or "connection: close" after the present response.
+  // Starts a graceful shutdown with GOAWAY, or with "Connection: close" on the current response.
   virtual void Shutdown() = 0;
-  // Nothing is in progress.
+  // Returns true if no request is in progress.
   virtual bool idle() const = 0;
-  // True if a response is under way that a peer may still read after closing its own side.
+  // Returns true if a response is in progress that the client may still read after closing its
+  // sending side.
   virtual bool owes_response() const { return false; }
-  // True if the output that is still queued is of no use to the peer.
+  // Returns true if the response was aborted, so the queued output can be discarded.
   virtual bool aborted() const { return false; }
-  // False: the peer took too long; close.
+  // Called once a second. Returns false if the client has timed out and the connection must be
+  // closed.
   virtual bool OnTick(MonoTime now) = 0;
-  // The connection is gone. Calls OnClosed() of every sink.
+  // Called when the connection has closed. Calls OnClosed() on every StreamSink.
   virtual void OnClosed() = 0;
 };
 

@@ -47,7 +47,7 @@ std::string ClientCommonName(const SSL* ssl) {
     return {};
   }
   const StatusOr<x509::Names> names = x509::ReadNames(*leaf);
-  MS_CHECK(names.ok());  // The handshake has refused all others.
+  MS_CHECK(names.ok());  // The handshake has already rejected certificates with unreadable names.
   return names->common_name;
 }
 

@@ -18,9 +18,10 @@ namespace mainstay::net {
 
 namespace {
 
-// Half a millisecond each at most, for common keys.
+// With common key types, verifying one chain takes at most half a millisecond.
 constexpr int kRechecksPerTickMax = 500;
-// OpenSSL fails a handshake whose ticket would exceed 64 KiB.
+// Limits the intermediate certificates stored in a session ticket. OpenSSL fails the handshake if a
+// ticket would exceed 64 KiB.
 constexpr size_t kTicketChainBytesMax = 16 << 10;
 
 struct CipherSuite {
@@ -28,8 +29,8 @@ struct CipherSuite {
   std::string_view go, openssl;
   Use use;
 };
-// The suites that Go knows, in Go's order of preference. --cipher-suites selects from them but does
-// not reorder them. Those of TLS 1.3 are always on; broken ones are never on.
+// The cipher suites that Go knows, in Go's order of preference. --cipher-suites selects from them
+// but does not reorder them. TLS 1.3 suites are always enabled, and kBroken suites never are.
 constexpr CipherSuite kCipherSuites[] = {
     {"TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256",
      CipherSuite::kDefault},
@@ -66,7 +67,7 @@ constexpr CipherSuite kCipherSuites[] = {
     {"TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA", "", CipherSuite::kBroken},
 };
 
-// OpenSSL's list for TLS 1.2. It is empty if `names` has no usable suite of that version.
+// Returns the OpenSSL cipher list for TLS 1.2. It is empty if `names` has no usable TLS 1.2 suite.
 std::string CipherList(const std::vector<std::string>& names) {
   std::string out;
   for (const CipherSuite& suite : kCipherSuites) {
@@ -99,7 +100,8 @@ Status SetProtocol(SSL_CTX* ctx, const TlsOptions& options) {
   return absl::OkStatus();
 }
 
-// OpenSSL's "sslv3 alert bad certificate" is Go's "bad certificate".
+// Translates OpenSSL's text for a TLS alert to Go's, for example "sslv3 alert bad certificate" to
+// "bad certificate".
 std::string AlertInGoWords(int alert, const std::string& text) {
   switch (alert) {
     case SSL_AD_UNKNOWN_CA:
@@ -138,13 +140,15 @@ Status UsePair(SSL_CTX* ctx, const x509::KeyPair& pair, const std::string& cert_
             : InvalidArgument(fmt::format("tls: {} ({})", LastTlsError(), cert_file));
 }
 
-// What the handshake and later checks of one connection need. The SSL object owns it.
+// Per-connection state for the handshake and for later rechecks. The SSL object owns it.
 struct HandshakeState {
   std::shared_ptr<TlsFactory> factory;
-  std::shared_ptr<const TlsFactory::Loaded> loaded;  // what the other end was last checked against
+  // The configuration against which the remote certificate was last verified.
+  std::shared_ptr<const TlsFactory::Loaded> loaded;
   std::optional<std::string> server_name;
   std::string refusal = {};
-  std::string intermediates = {};  // what the other end sent after its leaf, as concatenated DER
+  // The remote end's intermediate certificates, as concatenated DER.
+  std::string intermediates = {};
 
   std::time_t Now() const { return UnixSeconds(*factory->options().clock); }
 
@@ -172,7 +176,8 @@ std::string EncodeDer(std::span<const x509::Certificate> certificates) {
   return out;
 }
 
-// Returns the chain that the other end of an established connection has presented, leaf first.
+// Returns the certificate chain that the remote end of an established connection presented, leaf
+// first.
 std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
   std::vector<x509::Certificate> out;
   out.emplace_back(SSL_get1_peer_certificate(ssl), X509_free);
@@ -184,13 +189,14 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
   return out;
 }
 
-// Replaces OpenSSL's verification. The session ticket records how long the verdict holds, and the
-// intermediate certificates, because OpenSSL keeps only the leaf of a resumed session.
+// Verifies the remote certificate in place of OpenSSL's own verification. It also stores the
+// chain's validity period and the intermediate certificates in the session ticket, because OpenSSL
+// keeps only the leaf certificate of a resumed session.
 int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   auto* const ssl =
       static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
   HandshakeState& state = HandshakeState::Of(ssl);
-  const STACK_OF(X509)* const sent = X509_STORE_CTX_get0_untrusted(store);  // leaf first
+  const STACK_OF(X509)* const sent = X509_STORE_CTX_get0_untrusted(store);  // The leaf comes first.
   std::vector<x509::Certificate> presented;
   for (int i = 0; i < sk_X509_num(sent); ++i) {
     X509_up_ref(presented.emplace_back(sk_X509_value(sent, i), X509_free).get());
@@ -204,7 +210,7 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   }
   state.intermediates = EncodeDer(std::span(presented).subspan(1));
   if (state.intermediates.size() > kTicketChainBytesMax) {
-    return 1;  // CheckTicket() ignores a ticket without data.
+    return 1;  // Store nothing. CheckTicket() then forces a full handshake next time.
   }
   const std::string data =
       std::string(reinterpret_cast<const char*>(&verdict.valid), sizeof verdict.valid) +
@@ -212,7 +218,8 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), data.data(), data.size());
 }
 
-// A ticket whose chain has expired leads to a full handshake, where the client may show a new one.
+// Decides whether a session may be resumed. If the ticket's certificate chain has expired, this
+// forces a full handshake, in which the client can present a new certificate.
 SSL_TICKET_RETURN CheckTicket(
     SSL* ssl, SSL_SESSION* session, const unsigned char*, size_t, SSL_TICKET_STATUS status, void*) {
   void* data = nullptr;
@@ -231,8 +238,8 @@ SSL_TICKET_RETURN CheckTicket(
   return SSL_TICKET_RETURN_USE_RENEW;
 }
 
-// h2 if the client offers it. A client that offers only http/1.1 is served without a result, as
-// Go's server does.
+// The ALPN callback. It selects h2 if the client offers it. Otherwise the handshake continues
+// without a negotiated protocol, as with Go's server.
 int SelectAlpn(SSL*,
                const unsigned char** out,
                unsigned char* out_length,
@@ -265,7 +272,8 @@ Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory
   SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
   SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                             SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-  // One recv() takes all records that have arrived, instead of two calls for each.
+  // With read-ahead, one recv() fetches all available TLS records. Without it, each record takes
+  // two calls.
   SSL_CTX_set_read_ahead(ctx, 1);
   // Sessions are resumed by ticket only, as in Go. A cached session would bypass CheckTicket().
   SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
@@ -363,7 +371,7 @@ void TlsFactory::ReportReload(const Status& status) {
 
 StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
   MutexLock lock(load_mu_);
-  // Contents are compared, because size and time stamp can stay the same when a file is replaced.
+  // Compare the contents, because a replaced file can have the same size and timestamp.
   Contents contents{x509::ReadFile(options_.cert_file), x509::ReadFile(options_.key_file),
                     x509::ReadFile(options_.ca_file), x509::ReadFile(options_.crl_file)};
   if (loaded_ != nullptr && contents == last_read_) {
@@ -381,7 +389,7 @@ StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
         next->trust_version != loaded_->trust_version) {
       if (const Status built = BuildContext(side_, options_, *next); !built.ok()) {
         ReportReload(built);
-        return loaded_;  // The files are not at fault, so the next call tries them again.
+        return loaded_;  // last_read_ stays unchanged, so the next call tries these files again.
       }
       loaded_ = next;
     }

@@ -1,8 +1,10 @@
-// TlsFactory: the part of net/tls/tls.h that listeners and the dialler share.
+// TlsFactory loads one set of TLS files and creates SSL objects from it. It is the shared
+// implementation of TlsContext and TlsDialer (net/tls/tls.h).
 //
-// Invariants  Each version of the files gets its own SSL_CTX and so its own ticket keys: a session
-//             does not outlive the authorities and the revocation list that admitted it.
-// Threads     Any.
+// Invariants  Each version of the files gets its own SSL_CTX, and therefore its own session ticket
+//             keys. A session thus cannot be resumed after the CA file or the revocation list has
+//             changed.
+// Threads     All methods are thread-safe.
 #pragma once
 
 #include <openssl/ssl.h>
@@ -20,24 +22,26 @@
 
 namespace mainstay::net {
 
-// The reason of the oldest error on this thread's OpenSSL stack, which is empty afterwards.
+// Returns the reason of the oldest error in this thread's OpenSSL error queue, and clears the
+// queue.
 std::string LastTlsError();
 
 // Returns the wall time in seconds since the Unix epoch.
 std::time_t UnixSeconds(const Clock& clock);
 
-// Must be owned by a shared_ptr, because its connections keep it alive.
+// A TlsFactory must be owned by a shared_ptr, because its connections keep it alive.
 class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
  public:
   enum class Side : uint8_t { kServer, kClient };
 
-  // The last good version of each file, and what was made of them. Immutable once published.
+  // The last good version of each file, and the objects built from them. It is immutable once
+  // published.
   struct Loaded {
     x509::File cert, key, authorities, revoked;
-    x509::KeyPair pair;  // empty for a dialler without a certificate
+    x509::KeyPair pair;  // Empty for a dialer without a client certificate.
     x509::Policy policy;
     std::shared_ptr<SSL_CTX> ctx;
-    uint64_t trust_version = 0;  // grows when `policy` changes
+    uint64_t trust_version = 0;  // Increases whenever `policy` changes.
   };
 
   // On either side, `options.client_auth` says whether the other end's certificate is verified.
@@ -45,21 +49,23 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
 
   // Loads the files for the first time, and registers with the monitor of the options, if any.
   Status Open();
-  // Reads the files, parses those that have changed, and returns the configuration to use. It fails
-  // only as long as no call has succeeded.
+  // Reads the files, parses those that have changed, and returns the configuration to use. After
+  // the first success it never fails, because it falls back to the last good configuration.
   StatusOr<std::shared_ptr<const Loaded>> Load();
-  // `server_name` is the host that the server must prove; it is nullopt on the server's side.
+  // Returns an SSL object for a new connection. On the client side, `server_name` is the host that
+  // the server's certificate must match. On the server side it must be nullopt.
   StatusOr<SSL*> NewSsl(std::optional<std::string> server_name);
 
-  // From now on, RecheckTls() holds connections that are older than `loaded` to its policy.
+  // Makes RecheckTls() verify connections against `loaded` if they were verified against an older
+  // version.
   void Enforce(std::shared_ptr<const Loaded> loaded);
-  // Returns what Enforce() has set, or null. Never waits for the disk.
+  // Returns the configuration from the last Enforce() call, or null. Never blocks on disk I/O.
   std::shared_ptr<const Loaded> enforced() const;
 
   const TlsOptions& options() const { return options_; }
-  // True while a file is unusable and its last good version is in use.
+  // Returns true while a file is unusable and its last good version is in use.
   bool reload_failed() const { return reload_failed_.load(); }
-  // The number of connections that RecheckTls() has refused.
+  // Returns the counter of connections that RecheckTls() has rejected.
   std::atomic<uint64_t>& connections_closed() { return connections_closed_; }
 
  private:
@@ -68,14 +74,14 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
     StatusOr<x509::File> cert, key, authorities, revoked;
     bool operator==(const Contents&) const = default;
   };
-  // These two update `next` with each file that is usable, and return the first error.
+  // Each of these two methods copies its usable files into `next` and returns the first error.
   Status UpdatePair(const Contents& contents, Loaded& next) const;
   Status UpdatePolicy(const Contents& contents, Loaded& next) const;
   void ReportReload(const Status& status);
 
   const Side side_;
   const TlsOptions options_;
-  Mutex load_mu_;  // held while files are read, so that versions are published in order
+  Mutex load_mu_;  // Held while reading the files, so that versions are published in order.
   Contents last_read_ ABSL_GUARDED_BY(load_mu_);
   std::shared_ptr<const Loaded> loaded_ ABSL_GUARDED_BY(load_mu_);
   mutable Mutex mu_;

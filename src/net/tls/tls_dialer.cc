@@ -1,4 +1,4 @@
-// The dialling side of TLS.
+// Implements TlsDialer (net/tls/tls.h), which provides TLS for outgoing connections.
 #include <openssl/ssl.h>
 
 #include "base/x509/names.h"
@@ -32,7 +32,7 @@ class Dialler : public TlsDialer {
     std::string name = server_name_.empty() ? host : server_name_;
     MS_ASSIGN_OR_RETURN(SSL* const ssl, factory_->NewSsl(name));
     if (!x509::CanonicalAddress(name)) {
-      name.erase(name.find_last_not_of('.') + 1);  // Go's server refuses an SNI with a final dot.
+      name.erase(name.find_last_not_of('.') + 1);  // Go's server rejects SNI with a trailing dot.
       SSL_set_tlsext_host_name(ssl, name.c_str());
     }
     return ssl;
@@ -47,8 +47,9 @@ class Dialler : public TlsDialer {
 
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options) {
   auto dialler = std::make_unique<Dialler>(options);
-  // Named files must be usable from the start. The system's authorities are read at the first dial:
-  // most members never need them, and reading them would double a small member's start time.
+  // Load explicitly configured files now, so that errors appear at startup. The system's root CAs
+  // are loaded only at the first dial, because most members never need them and loading them would
+  // double a small member's startup time.
   if (!options.cert_file.empty() || !options.ca_file.empty()) {
     MS_RETURN_IF_ERROR(dialler->Open());
   }

@@ -15,7 +15,7 @@ constexpr std::chrono::milliseconds kTlsPollPeriod(500);
 
 }  // namespace
 
-// One set of TLS files.
+// Watches one set of TLS files and maintains its metrics.
 class TlsMonitor::Watched {
  public:
   Watched(std::shared_ptr<TlsFactory> files, MetricRegistry& metrics)
@@ -112,12 +112,13 @@ class TlsMonitor::Watched {
 
   const std::shared_ptr<TlsFactory> files_;
   LoadedPtr last_read_;
-  // The configuration whose certificate was last found good, and for which time that holds.
+  // The configuration whose certificate last passed the check, and the period for which that result
+  // is valid.
   LoadedPtr checked_;
   x509::Period good_during_;
-  // The last certificate of ours that an authority of the CA file had issued.
+  // The most recent certificate of this process that was issued by a CA in the CA file.
   x509::Certificate trusted_leaf_;
-  Gauge* invalid_ = nullptr;  // null if there is no certificate to check
+  Gauge* invalid_ = nullptr;  // Null if there is no certificate to check.
   Gauge* expiry_ = nullptr;
   mutable Mutex mu_;
   std::string problem_ ABSL_GUARDED_BY(mu_);

@@ -1,11 +1,13 @@
-// TlsMonitor: watches the TLS files of a process, and the certificates that it presents.
+// TlsMonitor is a background task that watches the TLS files of the process for changes, and checks
+// that the process's own certificates are still valid.
 //
-// Role        Reads the files twice a second. A new version is enforced on open connections
-//             (RecheckTls() in net/tls/tls.h) once two reads in a row have returned it. So a CA bundle
-//             that is briefly incomplete, while it is being written, closes no connection.
-// Threads     RunOnce() and NextWake(): the task's thread. Add(): before the task is started.
-//             CertificateProblem(): any.
-// Ownership   Borrows the clock and the metric registry.
+// Role        The monitor reads the files twice a second. It enforces a new version on open
+//             connections (see RecheckTls() in net/tls/tls.h) only after two consecutive reads have
+//             returned that version. A CA bundle that is briefly incomplete while it is being
+//             written therefore closes no connections.
+// Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
+//             CertificateProblem() is thread-safe.
+// Ownership   The clock and the metric registry must outlive the monitor.
 #pragma once
 
 #include <memory>
@@ -26,16 +28,19 @@ class TlsMonitor : public Task {
   TlsMonitor(const Clock& clock, MetricRegistry& metrics);
   ~TlsMonitor() override;
 
-  // Starts to watch `files`, checks their certificate at once, and registers the mainstay_tls_*
-  // metrics of their role. NewTlsContext() and NewTlsDialer() call it for a TlsWatch.
+  // Starts watching `files`, checks their certificate immediately, and registers the mainstay_tls_*
+  // metrics for their role. NewTlsContext() and NewTlsDialer() call this if TlsWatch::monitor is
+  // set.
   void Add(std::shared_ptr<TlsFactory> files);
   bool empty() const { return watched_.empty(); }
 
-  // Returns why the other end will refuse the certificate of `role`, or an empty string if no
-  // reason is known. The reasons are: it has expired or is not yet valid; an authority of the CA
-  // file has issued it, but the chain is invalid or revoked; or its authority has been removed from
-  // the CA file. A certificate from an authority that was never in the CA file is fine, because
-  // servers and clients may have different authorities.
+  // Returns why the remote end is likely to reject this process's certificate for `role`, or an
+  // empty string if no problem is known. The possible problems are:
+  // - The certificate has expired or is not valid yet.
+  // - A CA in the CA file issued it, but its chain is invalid or revoked.
+  // - Its CA has been removed from the CA file.
+  // A certificate whose CA was never in the CA file is not a problem, because servers and clients
+  // may use different CAs.
   std::string CertificateProblem(std::string_view role) const;
 
   bool RunOnce() override;
