@@ -50,7 +50,7 @@ struct WatchOptions {
 };
 
 // One result of Watch::Next(): a batch of events, a progress notification, or the final error.
-struct WatchAnswer {
+struct WatchResult {
   etcdserverpb::ResponseHeader header;
   std::vector<mvccpb::Event> events;  // The events, in revision order.
   // If the watch was canceled because a revision that it needs has been compacted, this is the
@@ -76,7 +76,7 @@ class Watch {
   // Waits for the next response and returns it. Returns nullopt if the watch has ended and no
   // responses remain, or if `timeout` expires. done() distinguishes the two cases. A zero `timeout`
   // waits forever.
-  std::optional<WatchAnswer> Next(std::chrono::nanoseconds timeout = {});
+  std::optional<WatchResult> Next(std::chrono::nanoseconds timeout = {});
   // Returns true if the watch has ended and Next() has returned all queued responses.
   bool done() const;
   // Requests a progress notification from the server. The notification arrives through Next().

@@ -189,9 +189,9 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id
       true, call, [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
         auto stub = pb::Lease::NewStub(channel);
         auto stream = stub->LeaseKeepAlive(&context);
-        const bool answered = stream->Write(KeepAliveRequest(id)) && stream->Read(&response);
+        const bool responded = stream->Write(KeepAliveRequest(id)) && stream->Read(&response);
         stream->WritesDone();
-        if (answered) {
+        if (responded) {
           // One response is enough, so the stream's final status is not needed.
           context.TryCancel();
           return grpc::Status::OK;

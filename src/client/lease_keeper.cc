@@ -10,10 +10,10 @@
 namespace mainstay::client {
 namespace {
 
-constexpr size_t kAnswersMax = 16;
+constexpr size_t kResponsesMax = 16;
 constexpr std::chrono::milliseconds kReopenPause{500};
 // How long the keeper tries to connect before the first response has told it the lease's TTL.
-constexpr std::chrono::seconds kFirstAnswerTimeout{5};
+constexpr std::chrono::seconds kFirstResponseTimeout{5};
 
 }  // namespace
 
@@ -23,11 +23,11 @@ class LeaseKeeper::Impl {
       : transport_(std::move(transport)), lease_(lease), thread_([this] { Run(); }) {}
 
   ~Impl() {
-    answers_.Stop();
+    responses_.Stop();
     thread_.join();
   }
 
-  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse>& answers() { return answers_; }
+  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse>& responses() { return responses_; }
 
   absl::Status status() {
     MutexLock lock(mu_);
@@ -36,15 +36,15 @@ class LeaseKeeper::Impl {
 
  private:
   void Run() {
-    alive_until_ = Transport::Clock::now() + kFirstAnswerTimeout;
-    while (!answers_.stopped() && !finished_) {
+    alive_until_ = Transport::Clock::now() + kFirstResponseTimeout;
+    while (!responses_.stopped() && !finished_) {
       const std::shared_ptr<grpc::Channel> channel =
-          transport_->Connected(alive_until_, [this] { return answers_.stopped(); });
+          transport_->Connected(alive_until_, [this] { return responses_.stopped(); });
       if (channel == nullptr) {
         break;
       }
       const grpc::Status status = RunStream(channel);
-      if (finished_ || answers_.stopped()) {
+      if (finished_ || responses_.stopped()) {
         break;
       }
       if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
@@ -53,17 +53,17 @@ class LeaseKeeper::Impl {
         status_ = std::move(reopen);
         break;
       }
-      if (Transport::Clock::now() >= alive_until_ || !answers_.Pause(kReopenPause)) {
+      if (Transport::Clock::now() >= alive_until_ || !responses_.Pause(kReopenPause)) {
         break;
       }
     }
-    answers_.Stop();
+    responses_.Stop();
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     transport_->Prepare(context, Transport::TimePoint::max(), true);
-    if (!answers_.SetCall(&context)) {
+    if (!responses_.SetCall(&context)) {
       return grpc::Status::CANCELLED;
     }
     auto stub = etcdserverpb::Lease::NewStub(channel);
@@ -79,8 +79,8 @@ class LeaseKeeper::Impl {
       const std::chrono::seconds ttl(response.ttl());
       alive_until_ = Transport::Clock::now() + ttl;
       refusals_ = 0;
-      answers_.Push(response);
-      if (!answers_.Pause(std::chrono::nanoseconds(ttl) / 3)) {
+      responses_.Push(response);
+      if (!responses_.Pause(std::chrono::nanoseconds(ttl) / 3)) {
         break;
       }
     }
@@ -89,7 +89,7 @@ class LeaseKeeper::Impl {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
-    answers_.SetCall(nullptr);
+    responses_.SetCall(nullptr);
     return status;
   }
 
@@ -101,7 +101,7 @@ class LeaseKeeper::Impl {
   int refusals_ = 0;
   Transport::TimePoint alive_until_;
 
-  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> answers_{kAnswersMax, WhenFull::kDropOldest};
+  ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> responses_{kResponsesMax, WhenFull::kDropOldest};
   Mutex mu_;
   absl::Status status_ ABSL_GUARDED_BY(mu_);
 
@@ -114,16 +114,16 @@ LeaseKeeper::~LeaseKeeper() = default;
 
 std::optional<etcdserverpb::LeaseKeepAliveResponse> LeaseKeeper::Next(
     std::chrono::nanoseconds timeout) {
-  return impl_->answers().Next(timeout);
+  return impl_->responses().Next(timeout);
 }
 bool LeaseKeeper::done() const {
-  return impl_->answers().done();
+  return impl_->responses().done();
 }
 absl::Status LeaseKeeper::status() const {
   return impl_->status();
 }
 void LeaseKeeper::Stop() {
-  impl_->answers().Stop();
+  impl_->responses().Stop();
 }
 
 }  // namespace mainstay::client

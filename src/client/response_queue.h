@@ -21,7 +21,7 @@ namespace mainstay::client {
 // Selects what Push() does when the queue is full.
 enum class WhenFull { kWait, kDropOldest };
 
-template <class Answer>
+template <class Response>
 class ResponseQueue {
  public:
   ResponseQueue(size_t count_max, WhenFull when_full)
@@ -29,26 +29,26 @@ class ResponseQueue {
 
   // Waits for the next response and returns it. Returns nullopt if the queue is stopped and empty,
   // or if `timeout` expires. A zero `timeout` waits forever.
-  std::optional<Answer> Next(std::chrono::nanoseconds timeout) {
+  std::optional<Response> Next(std::chrono::nanoseconds timeout) {
     MutexLock lock(mu_);
     const auto ready = [this]()
-                           ABSL_NO_THREAD_SAFETY_ANALYSIS { return !answers_.empty() || stopped_; };
+                           ABSL_NO_THREAD_SAFETY_ANALYSIS { return !responses_.empty() || stopped_; };
     if (timeout.count() == 0) {
       changed_.wait(mu_, ready);
     } else {
       changed_.wait_for(mu_, timeout, ready);
     }
-    if (answers_.empty()) {
+    if (responses_.empty()) {
       return std::nullopt;
     }
-    Answer answer = std::move(answers_.front().first);
+    Response response = std::move(responses_.front().first);
     DropOldest();
     changed_.notify_all();
-    return answer;
+    return response;
   }
   bool done() {
     MutexLock lock(mu_);
-    return stopped_ && answers_.empty();
+    return stopped_ && responses_.empty();
   }
   // Cancels the current gRPC call and wakes up all waiting threads. The reader thread also calls
   // this when it exits.
@@ -66,12 +66,12 @@ class ResponseQueue {
     return stopped_;
   }
   // Appends a response, which counts `counts_as` times toward the queue's limit.
-  void Push(Answer answer, size_t counts_as = 1) {
+  void Push(Response response, size_t counts_as = 1) {
     MutexLock lock(mu_);
     while (count_ >= count_max_ && !stopped_) {
       when_full_ == WhenFull::kWait ? changed_.wait(mu_) : DropOldest();
     }
-    answers_.emplace_back(std::move(answer), counts_as);
+    responses_.emplace_back(std::move(response), counts_as);
     count_ += counts_as;
     changed_.notify_all();
   }
@@ -92,15 +92,15 @@ class ResponseQueue {
 
  private:
   void DropOldest() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
-    count_ -= answers_.front().second;
-    answers_.pop_front();
+    count_ -= responses_.front().second;
+    responses_.pop_front();
   }
 
   const size_t count_max_;
   const WhenFull when_full_;
   Mutex mu_;
   CondVar changed_;
-  std::deque<std::pair<Answer, size_t>> answers_ ABSL_GUARDED_BY(mu_);
+  std::deque<std::pair<Response, size_t>> responses_ ABSL_GUARDED_BY(mu_);
   size_t count_ ABSL_GUARDED_BY(mu_) = 0;
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
   grpc::ClientContext* call_ ABSL_GUARDED_BY(mu_) = nullptr;

@@ -83,7 +83,7 @@ Target ParseEndpoint(std::string_view endpoint) {
 
 // Returns the target name for gRPC to dial. If the connection goes through a proxy, also adds the
 // settings for HTTP CONNECT to `args`.
-std::string DialledName(const Target& target, grpc::ChannelArguments& args) {
+std::string DialTarget(const Target& target, grpc::ChannelArguments& args) {
   // Stops gRPC from reading the proxy environment variables itself.
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   if (!target.proxy) {
@@ -288,7 +288,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& option
   if (target.proxy && !overrides_name) {
     args.SetString(GRPC_ARG_DEFAULT_AUTHORITY, target.address);
   }
-  const std::string name = DialledName(target, args);
+  const std::string name = DialTarget(target, args);
   return grpc::CreateCustomChannel(name, credentials, args);
 }
 

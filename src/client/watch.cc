@@ -11,7 +11,7 @@ namespace mainstay::client {
 namespace {
 
 constexpr std::chrono::milliseconds kResumePause{50};
-constexpr size_t kBytesPerPendingAnswer = 256 << 10;
+constexpr size_t kBytesPerPendingResponse = 256 << 10;
 
 }  // namespace
 
@@ -24,11 +24,11 @@ class Watch::Impl {
         thread_([this] { Run(); }) {}
 
   ~Impl() {
-    answers_.Stop();
+    responses_.Stop();
     thread_.join();
   }
 
-  ResponseQueue<WatchAnswer>& answers() { return answers_; }
+  ResponseQueue<WatchResult>& responses() { return responses_; }
 
   void RequestProgress() {
     // write_mu_ serializes writes to the stream. The reader thread writes the create request
@@ -52,33 +52,33 @@ class Watch::Impl {
   }
 
   void Run() {
-    while (!answers_.stopped()) {
+    while (!responses_.stopped()) {
       const std::shared_ptr<grpc::Channel> channel =
-          transport_->Connected(Transport::TimePoint::max(), [this] { return answers_.stopped(); });
+          transport_->Connected(Transport::TimePoint::max(), [this] { return responses_.stopped(); });
       if (channel == nullptr) {
         break;
       }
       const grpc::Status status = RunStream(channel);
-      if (finished_ || answers_.stopped()) {
+      if (finished_ || responses_.stopped()) {
         break;
       }
       if (absl::Status reopen = transport_->PrepareReopen(FromGrpc(status), refusals_);
           !reopen.ok()) {
-        WatchAnswer last;
+        WatchResult last;
         last.canceled = true;
         last.status = std::move(reopen);
         End(std::move(last));
         break;
       }
-      answers_.Pause(kResumePause);
+      responses_.Pause(kResumePause);
     }
-    answers_.Stop();
+    responses_.Stop();
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     transport_->Prepare(context, Transport::TimePoint::max(), options_.require_leader);
-    if (!answers_.SetCall(&context)) {
+    if (!responses_.SetCall(&context)) {
       return grpc::Status::CANCELLED;
     }
     auto stub = etcdserverpb::Watch::NewStub(channel);
@@ -94,22 +94,22 @@ class Watch::Impl {
       }
       if (response.created() && !response.canceled()) {
         refusals_ = 0;
-        Show(stream.get());
+        PublishStream(stream.get());
       }
       Handle(response);
     }
-    Show(nullptr);
+    PublishStream(nullptr);
     if (finished_ || !refusal.empty()) {
       context.TryCancel();
     }
     const grpc::Status status = stream->Finish();
-    answers_.SetCall(nullptr);
+    responses_.SetCall(nullptr);
     return refusal.empty() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, refusal);
   }
 
   // Makes `stream` available to RequestProgress(), and sends a progress request that was made while
   // there was no stream.
-  void Show(Stream* stream) {
+  void PublishStream(Stream* stream) {
     MutexLock lock(write_mu_);
     stream_ = stream;
     if (stream_ != nullptr && progress_wanted_) {
@@ -154,43 +154,43 @@ class Watch::Impl {
     if (response.fragment()) {
       return;
     }
-    WatchAnswer answer = std::exchange(partial_, {});
-    answer.header = response.header();
-    const bool only_old = answer.events.empty() && response.events_size() > 0;
+    WatchResult result = std::exchange(partial_, {});
+    result.header = response.header();
+    const bool only_old = result.events.empty() && response.events_size() > 0;
     if (only_old) {
       return;
     }
-    next_revision_ = answer.events.empty()
+    next_revision_ = result.events.empty()
                          ? std::max(next_revision_, response.header().revision() + 1)
-                         : answer.events.back().kv().mod_revision() + 1;
+                         : result.events.back().kv().mod_revision() + 1;
     size_t bytes = 0;
-    for (const mvccpb::Event& event : answer.events) {
+    for (const mvccpb::Event& event : result.events) {
       bytes += event.ByteSizeLong();
     }
-    answers_.Push(std::move(answer), 1 + bytes / kBytesPerPendingAnswer);
+    responses_.Push(std::move(result), 1 + bytes / kBytesPerPendingResponse);
   }
 
   void Canceled(const etcdserverpb::WatchResponse& response) {
-    WatchAnswer answer;
-    answer.header = response.header();
-    answer.compact_revision = response.compact_revision();
-    answer.canceled = true;
-    answer.cancel_reason = response.cancel_reason();
-    if (answer.compact_revision != 0) {
-      answer.status =
+    WatchResult result;
+    result.header = response.header();
+    result.compact_revision = response.compact_revision();
+    result.canceled = true;
+    result.cancel_reason = response.cancel_reason();
+    if (result.compact_revision != 0) {
+      result.status =
           absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
-    } else if (!answer.cancel_reason.empty()) {
-      answer.status = absl::UnknownError(answer.cancel_reason);
+    } else if (!result.cancel_reason.empty()) {
+      result.status = absl::UnknownError(result.cancel_reason);
     } else {
-      answer.status =
+      result.status =
           absl::OutOfRangeError("etcdserver: mvcc: required revision is a future revision");
     }
-    End(std::move(answer));
+    End(std::move(result));
   }
 
-  void End(WatchAnswer answer) {
+  void End(WatchResult result) {
     finished_ = true;
-    answers_.Push(std::move(answer));
+    responses_.Push(std::move(result));
   }
 
   const std::shared_ptr<Transport> transport_;
@@ -200,14 +200,14 @@ class Watch::Impl {
   int64_t next_revision_;
   bool finished_ = false;
   int refusals_ = 0;
-  WatchAnswer partial_;  // The events from the fragments received so far.
+  WatchResult partial_;  // The events from the fragments received so far.
 
   Mutex write_mu_;
   // Null until the server has confirmed the watch.
   Stream* stream_ ABSL_GUARDED_BY(write_mu_) = nullptr;
   bool progress_wanted_ ABSL_GUARDED_BY(write_mu_) = false;
 
-  ResponseQueue<WatchAnswer> answers_{options_.pending_max, WhenFull::kWait};
+  ResponseQueue<WatchResult> responses_{options_.pending_max, WhenFull::kWait};
   std::thread thread_;  // Declared last, because the thread uses all other fields.
 };
 
@@ -215,17 +215,17 @@ Watch::Watch(std::shared_ptr<Transport> transport, WatchOptions options)
     : impl_(std::make_unique<Impl>(std::move(transport), std::move(options))) {}
 Watch::~Watch() = default;
 
-std::optional<WatchAnswer> Watch::Next(std::chrono::nanoseconds timeout) {
-  return impl_->answers().Next(timeout);
+std::optional<WatchResult> Watch::Next(std::chrono::nanoseconds timeout) {
+  return impl_->responses().Next(timeout);
 }
 bool Watch::done() const {
-  return impl_->answers().done();
+  return impl_->responses().done();
 }
 void Watch::RequestProgress() {
   impl_->RequestProgress();
 }
 void Watch::Cancel() {
-  impl_->answers().Stop();
+  impl_->responses().Stop();
 }
 
 }  // namespace mainstay::client

@@ -52,10 +52,10 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   txn->answer_bytes_max = call->loop().services().options().response_bytes_max;
   using Source = net::ResponseMemory::Source;
   const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
-  if (!call->memory().HasRoom(source)) {
+  if (!call->memory().HasCapacity(source)) {
     txn->view = {};  // A view that waits would hold up compactions.
     call->trace().waits_for = CallPhase::kSending;
-    call->memory().WhenRoom([call, txn] {
+    call->memory().WhenCapacityAvailable([call, txn] {
       if (!call->ended()) {
         const Call::Work work(*call);
         ServeReadTxn(call, txn);

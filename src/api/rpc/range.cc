@@ -147,15 +147,15 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
     return;
   }
   using Source = net::ResponseMemory::Source;
-  if (call->memory().HasRoom(Source::kMemory)) {
+  if (call->memory().HasCapacity(Source::kMemory)) {
     if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range)) {
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
     }
   }
   const Source source = view.CanServeFromMemory(range) ? Source::kMemory : Source::kDisk;
-  if (!call->memory().HasRoom(source)) {
+  if (!call->memory().HasCapacity(source)) {
     call->trace().waits_for = CallPhase::kSending;
-    return call->memory().WhenRoom([call, bytes, range] {
+    return call->memory().WhenCapacityAvailable([call, bytes, range] {
       if (!call->ended()) {
         const Call::Work work(*call);
         Serve(call, bytes, range);

@@ -97,10 +97,10 @@ void ResponseStreamer::Kick() {
   }
   const Call::Work work(call_);
   net::ResponseMemory& memory = call_.memory();
-  if (!memory.HasRoom(net::ResponseMemory::Source::kDisk)) {
+  if (!memory.HasCapacity(net::ResponseMemory::Source::kDisk)) {
     awaits_room_ = true;
     call_.trace().waits_for = CallPhase::kSending;
-    return memory.WhenRoom([weak = std::weak_ptr<Shared>(shared_)] {
+    return memory.WhenCapacityAvailable([weak = std::weak_ptr<Shared>(shared_)] {
       const std::shared_ptr<Shared> shared = weak.lock();
       if (shared != nullptr && shared->owner != nullptr) {
         shared->owner->awaits_room_ = false;

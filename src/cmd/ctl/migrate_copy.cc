@@ -320,7 +320,7 @@ Status ClusterCopy::DeleteAllBut(const std::set<std::string>& live, int64_t revi
 }
 
 // An answer holds whole revisions, and an event's place in its revision is its sub.
-Status ClusterCopy::AppendEvents(client::WatchAnswer& answer) {
+Status ClusterCopy::AppendEvents(client::WatchResult& answer) {
   if (answer.canceled) {
     return absl::AbortedError(
         fmt::format("the source ended the watch: {}", Message(answer.status)));
@@ -362,7 +362,7 @@ Status ClusterCopy::AppendEvents(client::WatchAnswer& answer) {
 
 Status ClusterCopy::CopyEvents(std::chrono::nanoseconds wait) {
   for (size_t i = 0; i < kWatchAnswersMax; ++i) {
-    std::optional<client::WatchAnswer> answer = watch_->Next(i == 0 ? wait : kNoWait);
+    std::optional<client::WatchResult> answer = watch_->Next(i == 0 ? wait : kNoWait);
     if (!answer) {
       break;
     }

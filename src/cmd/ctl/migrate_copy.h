@@ -92,7 +92,7 @@ class ClusterCopy {
   Status CopySnapshot(const File& file, int64_t head);
   Status CopySnapshotAndVerify(int64_t head, bool verify);
   Status DeleteAllBut(const std::set<std::string>& live, int64_t revision);
-  Status AppendEvents(client::WatchAnswer& answer);
+  Status AppendEvents(client::WatchResult& answer);
   StatusOr<int64_t> ReadLeaseTtl(int64_t id);
   Status SyncLeases();
 

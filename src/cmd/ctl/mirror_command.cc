@@ -37,7 +37,7 @@ class PrefixMirror {
     const std::unique_ptr<client::Watch> watch = source_.StartWatch(
         {.key = first_key(), .range_end = client::PrefixEnd(prefix_), .start_revision = revision});
     while (true) {
-      const std::optional<client::WatchAnswer> answer = watch->Next(std::chrono::seconds(1));
+      const std::optional<client::WatchResult> answer = watch->Next(std::chrono::seconds(1));
       if (answer && answer->canceled && !answer->status.ok()) {
         return answer->status;
       }
@@ -79,7 +79,7 @@ class PrefixMirror {
   }
 
   // Each revision becomes one txn, or several if it has too many changes.
-  Status CopyEvents(const client::WatchAnswer& answer) {
+  Status CopyEvents(const client::WatchResult& answer) {
     pb::TxnRequest txn;
     for (auto event = answer.events.begin(); event != answer.events.end(); ++event) {
       pb::RequestOp& op = *txn.add_success();

@@ -145,7 +145,7 @@ int PrintAnswers(client::Watch& watch,
                  const Printer& printer,
                  const std::vector<std::string>& exec,
                  Mutex& output) {
-  while (std::optional<client::WatchAnswer> answer = watch.Next()) {
+  while (std::optional<client::WatchResult> answer = watch.Next()) {
     MutexLock lock(output);
     if (answer->canceled) {
       const std::string why = !answer->cancel_reason.empty() && answer->compact_revision == 0

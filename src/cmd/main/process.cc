@@ -293,7 +293,7 @@ class Process {
       OnSignal(0);
     });
     server_->OnNotServing([this] {
-      net_->SendAway();
+      net_->DrainConnections();
       cannot_serve_.store(true);
       WakeMainThread();
     });

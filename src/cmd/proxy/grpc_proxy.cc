@@ -255,7 +255,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
     loop.Post([&, trust_changed] { ReconnectUpstream(loop, *upstream, trust_changed); });
   };
   MS_ASSIGN_OR_RETURN(
-      const auto dialler,
+      const auto dialer,
       net::NewTlsDialer(
           {.cert_file = members.tls.cert_file,
            .key_file = members.tls.key_file,
@@ -273,7 +273,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   const auto grpc =
       net::NewGrpcHandler(router, {std::max(net::GrpcOptions().receive_bytes_max,
                                             static_cast<size_t>(members.send_bytes_max))});
-  ProxyPages pages(context, *dialler, members.tls.enabled);
+  ProxyPages pages(context, *dialer, members.tls.enabled);
   MS_RETURN_IF_ERROR(ListenAll(flags,
                                {.address = flags.String("listen-addr"),
                                 .plaintext = tls == nullptr,

@@ -148,7 +148,7 @@ class RelayedCall : public SingleRequestCall {
         CallMember(request);
       }
     };
-    memory.HasRoom(net::ResponseMemory::Source::kDisk) ? read() : memory.WhenRoom(read);
+    memory.HasCapacity(net::ResponseMemory::Source::kDisk) ? read() : memory.WhenCapacityAvailable(read);
   }
 
   void CallMember(Buffer request) {

@@ -239,7 +239,7 @@ Printed Printer::Txn(const pb::TxnResponse& response) const {
   return Render(response, [&] { return TxnText(response); }, [&] { return TxnFields(response); });
 }
 
-Printed Printer::Watch(const client::WatchAnswer& answer) const {
+Printed Printer::Watch(const client::WatchResult& answer) const {
   Printed printed;
   if (format_ == Format::kJson) {
     std::string events;

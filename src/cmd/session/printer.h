@@ -54,7 +54,7 @@ class Printer {
   Printed Put(const pb::PutResponse& response) const;
   Printed Delete(const pb::DeleteRangeResponse& response) const;
   Printed Txn(const pb::TxnResponse& response) const;
-  Printed Watch(const client::WatchAnswer& answer) const;
+  Printed Watch(const client::WatchResult& answer) const;
 
   Printed LeaseGrant(const pb::LeaseGrantResponse& response) const;
   Printed LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response) const;

@@ -46,7 +46,7 @@ class Acceptor::MessageSink : public net::StreamSink {
   }
   // OnEnd() makes a contiguous copy, so each byte counts twice.
   size_t held_bytes() const override {
-    return 2 * (body_.size() + body_.part_count() * net::kPieceOverheadBytes);
+    return 2 * (body_.size() + body_.part_count() * net::kBufferOverheadBytes);
   }
   void OnEnd() override {
     if (answered_) {

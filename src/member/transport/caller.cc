@@ -117,9 +117,9 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
                             const net::ClientTlsOptions& tls,
                             std::chrono::nanoseconds timeout) {
   MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
-  std::unique_ptr<net::TlsDialer> dialler;
+  std::unique_ptr<net::TlsDialer> dialer;
   if (parsed.tls) {
-    MS_ASSIGN_OR_RETURN(dialler, net::NewTlsDialer(tls));
+    MS_ASSIGN_OR_RETURN(dialer, net::NewTlsDialer(tls));
   }
   struct Work {
     std::unique_ptr<net::Client> client;
@@ -142,7 +142,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   };
   loop.Post([&] {
     work.client = std::make_unique<net::Client>(
-        loop, net::ClientOptions{.tls = dialler.get(), .dial_timeout = timeout});
+        loop, net::ClientOptions{.tls = dialer.get(), .dial_timeout = timeout});
     work.call = std::make_unique<OutgoingCall>(loop, *work.client, std::vector{parsed}, call,
                                                RequestHeaders{}, timeout, finish);
   });

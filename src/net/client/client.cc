@@ -58,7 +58,7 @@ class Exchange::Connection : public Pollable {
   // Closes the connection without a further call to the sink.
   void Close();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
-  MonoTime kept_since() const { return kept_since_; }
+  MonoTime idle_since() const { return idle_since_; }
 
   void Send(const Buffer& bytes) {
     drained_ = false;
@@ -82,7 +82,7 @@ class Exchange::Connection : public Pollable {
   void OnHangup() override { hung_up_ = true; }
   void OnFlush() override;
   void OnTick(MonoTime now) override {
-    if (kept() && now - kept_since_ > client_.options_.idle_timeout) {
+    if (kept() && now - idle_since_ > client_.options_.idle_timeout) {
       Close();
     } else if (phase_ == Phase::kOpen && io_.ssl() != nullptr) {
       if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
@@ -120,12 +120,12 @@ class Exchange::Connection : public Pollable {
   Http1Parser parser_;
   OutQueue out_;
   LoopTimer deadline_;
-  MonoTime kept_since_{};
+  MonoTime idle_since_{};
   bool dirty_ = false;
   bool readable_ = false;
   bool hung_up_ = false;
   bool reused_ = false;  // True if an earlier exchange has used this connection.
-  bool heard_ = false;  // True once any byte of the current response has arrived.
+  bool response_started_ = false;  // True once any byte of the current response has arrived.
   bool drained_ = true;
 };
 
@@ -164,9 +164,9 @@ void Exchange::Connection::Lose(Ended::Kind kind, const std::string& reason) {
   Exchange* const user = user_;
   // The server may close an idle connection just as it is reused. A GET has no side effects, so it
   // is retried on a new connection.
-  const bool again = reused_ && !heard_ && kind == Ended::Kind::kLost && user != nullptr &&
+  const bool again = reused_ && !response_started_ && kind == Ended::Kind::kLost && user != nullptr &&
                      user->request_.method == "GET";
-  if (user != nullptr && !reused_ && (!heard_ || kind == Ended::Kind::kBadResponse)) {
+  if (user != nullptr && !reused_ && (!response_started_ || kind == Ended::Kind::kBadResponse)) {
     client_.backoff_.Failed(target_, reason, client_.loop_.clock().Now());
   }
   Close();
@@ -242,7 +242,7 @@ void Exchange::Connection::Serve(Exchange& user) {
   reused_ = user_ != &user;
   user_ = &user;
   user.connection_ = this;
-  heard_ = false;
+  response_started_ = false;
   drained_ = false;
   const ClientRequest& request = user.request_;
   std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
@@ -333,7 +333,7 @@ void Exchange::Connection::Read() {
 }
 
 void Exchange::Connection::Feed(std::string_view input) {
-  heard_ = true;
+  response_started_ = true;
   // Any call into the sink may destroy the exchange, which closes this connection.
   while (phase_ == Phase::kOpen) {
     if (user_ == nullptr) {
@@ -367,7 +367,7 @@ void Exchange::Connection::Complete() {
       out_.empty() && idle.size() < client_.options_.idle_max) {
     user_ = nullptr;
     user->connection_ = nullptr;
-    kept_since_ = client_.loop_.now();
+    idle_since_ = client_.loop_.now();
     idle.push_back(this);
   } else {
     Close();
@@ -417,7 +417,7 @@ void Exchange::Begin() {
       if (idle->second.empty()) {
         client_.idle_.erase(idle);
       }
-      if (client_.loop_.clock().Now() - kept->kept_since() <= client_.options_.idle_timeout) {
+      if (client_.loop_.clock().Now() - kept->idle_since() <= client_.options_.idle_timeout) {
         return kept->Serve(*this);
       }
       kept->Close();

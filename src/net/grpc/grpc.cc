@@ -267,7 +267,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       Throttle();
     }
   }
-  size_t held_bytes() const override { return input_.held_bytes() + unanswered_bytes_; }
+  size_t held_bytes() const override { return input_.held_bytes() + delivered_bytes_; }
   bool mid_message() const override { return !delivered_any_; }
   void OnClosed() override {
     stream_ = nullptr;
@@ -341,7 +341,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
     MS_CHECK(part.size() <= message_left_);
     message_left_ -= part.size();
-    unanswered_bytes_ = 0;
+    delivered_bytes_ = 0;
     if (!pending_prefix_.empty()) {
       part.Prepend(std::exchange(pending_prefix_, Buffer()));
     }
@@ -435,7 +435,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
   }
   void HalfClose() {
-    if (std::exchange(half_close_told_, true)) {
+    if (std::exchange(half_close_delivered_, true)) {
       return;
     }
     if (!input_.empty()) {
@@ -530,7 +530,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       }
       bytes = std::move(plain.message);
     }
-    unanswered_bytes_ += bytes.size();
+    delivered_bytes_ += bytes.size();
     delivered_any_ = true;
     if (sink_ != nullptr) {
       sink_->OnMessage(std::move(bytes));
@@ -590,7 +590,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   std::unique_ptr<GrpcSink> sink_;
   InQueue input_;
   // Request bytes delivered since the last response was sent. The service may still hold them.
-  size_t unanswered_bytes_ = 0;
+  size_t delivered_bytes_ = 0;
   bool delivered_any_ = false;
   uint64_t message_left_ = 0;  // Bytes of the current response message that are still to come.
   Buffer pending_prefix_;
@@ -599,7 +599,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   bool gzip_ = false;
   bool head_sent_ = false;
   bool half_closed_ = false;
-  bool half_close_told_ = false;
+  bool half_close_delivered_ = false;
   bool sink_full_ = false;  // The sink has paused the input with SetInputPaused().
   bool output_full_ = false;  // Unsent output has exceeded kUnsentPauseBytes.
   bool paused_ = false;  // Input is paused, for any of the reasons in Throttle().

@@ -40,9 +40,9 @@ struct Parsed {
 };
 
 void SplitTarget(std::string_view target, RequestHead* head) {
-  if (const size_t mark = target.find('?'); mark != std::string_view::npos) {
-    head->query = target.substr(mark + 1);
-    target = target.substr(0, mark);
+  if (const size_t question_mark = target.find('?'); question_mark != std::string_view::npos) {
+    head->query = target.substr(question_mark + 1);
+    target = target.substr(0, question_mark);
   }
   const size_t scheme = target.find("://");
   if (scheme != std::string_view::npos && !target.starts_with('/')) {
@@ -190,18 +190,18 @@ class Http1Parser::Impl {
   // Moves input into lines_, up to the end of a line. Returns true if the line is complete, in
   // which case it has been normalized to end in CRLF.
   bool CollectLine(std::string_view* input) {
-    size_t room = limits_.head_bytes_max - collected_;
+    size_t capacity_left = limits_.head_bytes_max - collected_;
     if (part_ != Part::kFields && part_ != Part::kTrailer) {
       const size_t line_max = part_ == Part::kChunkEnd ? kCrLf.size() : kLineBytesMax;
-      room = std::min(room, line_max - (lines_.size() - line_at_));
+      capacity_left = std::min(capacity_left, line_max - (lines_.size() - line_at_));
     }
-    const size_t end = input->substr(0, room).find('\n');
-    const size_t size = end == std::string_view::npos ? std::min(room, input->size()) : end + 1;
+    const size_t end = input->substr(0, capacity_left).find('\n');
+    const size_t size = end == std::string_view::npos ? std::min(capacity_left, input->size()) : end + 1;
     lines_.append(input->substr(0, size));
     input->remove_prefix(size);
     collected_ += size;
     if (end == std::string_view::npos) {
-      Require(size < room, parsed_.head_done ? kHttpBadRequest : kHttpHeadersTooLarge);
+      Require(size < capacity_left, parsed_.head_done ? kHttpBadRequest : kHttpHeadersTooLarge);
       return false;
     }
     if (!lines_.ends_with(kCrLf)) {

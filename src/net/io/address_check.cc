@@ -33,7 +33,7 @@ std::vector<SocketAddress> AddressesOf(const std::string& name, int flags) {
 
 // Returns true if a reverse or forward DNS lookup links the IP address `host` to one of
 // `dns_names`. Blocks until the system's resolver responds.
-bool LeadsTo(const std::string& host, const std::vector<std::string>& dns_names) {
+bool MatchesDnsNames(const std::string& host, const std::vector<std::string>& dns_names) {
   const std::vector<SocketAddress> self = AddressesOf(host, AI_NUMERICHOST);
   std::array<char, NI_MAXHOST> name{};
   if (!self.empty() && ::getnameinfo(self[0].get(), self[0].length, name.data(), name.size(),
@@ -103,7 +103,7 @@ std::optional<std::string> AddressCheck::Check(X509* leaf, const std::string& ad
   const Status started =
       RunDetached("lookup", [state = state_, host, dns = names.dns, refusal, key,
                              until = now + kFresh, done = std::move(done)]() mutable {
-        const bool good = LeadsTo(host, dns);
+        const bool good = MatchesDnsNames(host, dns);
         {
           MutexLock lock(state->mu);
           --state->lookups;

@@ -27,7 +27,7 @@ struct SpareBlock {
 };
 struct SpareList {
   SpareBlock* first = nullptr;
-  size_t room = 0;
+  size_t capacity_left = 0;
 };
 // The free lists have no destructor, so they remain safe to use while the thread exits.
 constinit thread_local std::array<SpareList, kBlockSizeCount> spare_lists;
@@ -35,10 +35,10 @@ constinit thread_local std::array<SpareList, kBlockSizeCount> spare_lists;
 // Enables a thread's free lists when it is constructed, and empties and disables them when the
 // thread exits.
 struct SpareListsOwner {
-  SpareListsOwner() { spare_lists.fill({.room = kCachedBlocksMax}); }
+  SpareListsOwner() { spare_lists.fill({.capacity_left = kCachedBlocksMax}); }
   ~SpareListsOwner() {
     for (SpareList& list : spare_lists) {
-      list.room = 0;
+      list.capacity_left = 0;
       while (list.first != nullptr) {
         ::operator delete(std::exchange(list.first, list.first->next));
       }
@@ -67,7 +67,7 @@ void* TakeBlock(size_t bytes) {
   if (list.first == nullptr) {
     return NewCachedBlock(index);
   }
-  ++list.room;
+  ++list.capacity_left;
   SpareBlock* const block = list.first;
   list.first = block->next;
   __builtin_prefetch(list.first);
@@ -76,8 +76,8 @@ void* TakeBlock(size_t bytes) {
 
 void ReturnBlock(void* block, size_t bytes) {
   if (IsCachedSize(bytes)) {
-    if (SpareList& list = spare_lists[(bytes - 1) / kBlockStepBytes]; list.room > 0) {
-      --list.room;
+    if (SpareList& list = spare_lists[(bytes - 1) / kBlockStepBytes]; list.capacity_left > 0) {
+      --list.capacity_left;
       list.first = new (block) SpareBlock{list.first};
       return;
     }

@@ -29,7 +29,7 @@ namespace mainstay::net {
 // A connection that holds at most this much memory is served even if the budget is exhausted.
 inline constexpr size_t kSmallAccountBytes = 32 << 10;
 // The memory that a queued Buffer uses in addition to its contents.
-inline constexpr size_t kPieceOverheadBytes = 48;
+inline constexpr size_t kBufferOverheadBytes = 48;
 
 // The memory limit and the current total of all connections of one Server.
 class MemoryBudget {

@@ -38,7 +38,7 @@ class OutQueue {
     if (bytes.size() < kReferenceBytesMin) {
       Copy(bytes.view());
     } else {
-      pieces_.push_back({bytes, bytes.view(), false});
+      chunks_.push_back({bytes, bytes.view(), false});
       size_ += bytes.size();
     }
   }
@@ -47,17 +47,17 @@ class OutQueue {
   // Fills up to `max` iovecs with the front of the queue, and returns how many it filled.
   int Gather(iovec* to, int max) const {
     int n = 0;
-    for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it, ++n) {
+    for (auto it = chunks_.begin(); it != chunks_.end() && n < max; ++it, ++n) {
       to[n].iov_base = const_cast<char*>(it->bytes.data());
       to[n].iov_len = it->bytes.size();
     }
     return n;
   }
-  std::string_view front() const { return pieces_.front().bytes; }
+  std::string_view front() const { return chunks_.front().bytes; }
   // Copies up to `max` bytes from the front without consuming them, and returns how many it copied.
   size_t Peek(char* to, size_t max) const {
     size_t n = 0;
-    for (auto it = pieces_.begin(); it != pieces_.end() && n < max; ++it) {
+    for (auto it = chunks_.begin(); it != chunks_.end() && n < max; ++it) {
       const size_t part = std::min(max - n, it->bytes.size());
       std::memcpy(to + n, it->bytes.data(), part);
       n += part;
@@ -68,15 +68,15 @@ class OutQueue {
   void Consume(size_t n) {
     size_ -= n;
     while (n > 0) {
-      Piece& front = pieces_.front();
+      Chunk& front = chunks_.front();
       if (n < front.bytes.size()) {
         front.bytes.remove_prefix(n);
         return;
       }
       n -= front.bytes.size();
-      pieces_.pop_front();
+      chunks_.pop_front();
     }
-    if (pieces_.empty()) {
+    if (chunks_.empty()) {
       // Nothing refers to the tail block any more, so reuse it from the start.
       tail_used_ = 0;
     }
@@ -92,7 +92,7 @@ class OutQueue {
 
  private:
   static constexpr size_t kBlock = 32 << 10;
-  struct Piece {
+  struct Chunk {
     Buffer owner;  // Keeps `bytes` alive.
     std::string_view bytes;
     bool in_tail;  // True if the bytes were copied into a tail block, where Extend() can grow them.
@@ -106,17 +106,17 @@ class OutQueue {
   }
   void Extend(size_t n) {
     const char* begin = tail_->data() + tail_used_;
-    if (!pieces_.empty() && pieces_.back().in_tail &&
-        pieces_.back().bytes.data() + pieces_.back().bytes.size() == begin) {
-      std::string_view& last = pieces_.back().bytes;
+    if (!chunks_.empty() && chunks_.back().in_tail &&
+        chunks_.back().bytes.data() + chunks_.back().bytes.size() == begin) {
+      std::string_view& last = chunks_.back().bytes;
       last = {last.data(), last.size() + n};
     } else {
-      pieces_.push_back({Buffer::Share(tail_, {begin, n}), {begin, n}, true});
+      chunks_.push_back({Buffer::Share(tail_, {begin, n}), {begin, n}, true});
     }
     tail_used_ += n;
     size_ += n;
   }
-  std::deque<Piece> pieces_;
+  std::deque<Chunk> chunks_;
   BufferOwner* tail_ = nullptr;
   size_t tail_used_ = 0;
   size_t size_ = 0;
@@ -126,35 +126,35 @@ class OutQueue {
 // which are stored without a heap allocation.
 class BodyQueue {
  public:
-  size_t count() const { return pieces_.size() - first_; }
+  size_t count() const { return chunks_.size() - first_; }
   size_t bytes() const { return bytes_; }
-  void Push(const Buffer& piece) {
-    bytes_ += piece.size();
-    pieces_.push_back(piece);
+  void Push(const Buffer& chunk) {
+    bytes_ += chunk.size();
+    chunks_.push_back(chunk);
   }
   // Moves the first `length` bytes to `out`. REQUIRES: length <= bytes().
   void MoveTo(OutQueue* out, size_t length) {
     MS_CHECK(length <= bytes_);
     bytes_ -= length;
-    while (length > 0 && pieces_[first_].size() <= length) {
-      length -= pieces_[first_].size();
-      out->Add(std::exchange(pieces_[first_++], Buffer()));
+    while (length > 0 && chunks_[first_].size() <= length) {
+      length -= chunks_[first_].size();
+      out->Add(std::exchange(chunks_[first_++], Buffer()));
     }
     if (length > 0) {
-      Buffer& front = pieces_[first_];
+      Buffer& front = chunks_[first_];
       out->Add(front.Slice(0, length));
       front = front.Slice(length, front.size() - length);
     }
     if (count() == 0) {
       Clear();
-    } else if (first_ >= 64 && first_ >= pieces_.size() / 2) {
+    } else if (first_ >= 64 && first_ >= chunks_.size() / 2) {
       copied_ -= std::min(copied_, first_);
       seen_ -= std::min(seen_, first_);
-      pieces_.erase(pieces_.begin(), pieces_.begin() + std::exchange(first_, 0));
+      chunks_.erase(chunks_.begin(), chunks_.begin() + std::exchange(first_, 0));
     }
   }
   void Clear() {
-    pieces_.clear();
+    chunks_.clear();
     first_ = bytes_ = copied_ = seen_ = 0;
   }
   // Replaces small buffers that have been queued since the previous call with copies. A small
@@ -162,18 +162,18 @@ class BodyQueue {
   // being charged for it.
   void CopyWaitingSlices() {
     for (size_t i = std::max(first_, copied_); i < seen_; ++i) {
-      if (pieces_[i].size() < kSliceBytesMax) {
-        pieces_[i] = Buffer::Copy(pieces_[i].view());
+      if (chunks_[i].size() < kSliceBytesMax) {
+        chunks_[i] = Buffer::Copy(chunks_[i].view());
       }
     }
-    copied_ = std::exchange(seen_, pieces_.size());
+    copied_ = std::exchange(seen_, chunks_.size());
   }
 
  private:
   static constexpr size_t kSliceBytesMax = 32 << 10;
-  absl::InlinedVector<Buffer, 2> pieces_;
+  absl::InlinedVector<Buffer, 2> chunks_;
   size_t first_ = 0;
-  size_t copied_ = 0, seen_ = 0;  // Indexes into pieces_ that track CopyWaitingSlices().
+  size_t copied_ = 0, seen_ = 0;  // Indexes into chunks_ that track CopyWaitingSlices().
   size_t bytes_ = 0;
 };
 

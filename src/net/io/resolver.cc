@@ -17,25 +17,25 @@ Resolver::~Resolver() {
 uint64_t Resolver::Resolve(const std::string& host, Done done) {
   const uint64_t ticket = ++last_ticket_;
   waiters_.emplace(ticket, Waiter{host, std::move(done)});
-  const auto answer_soon = [this, ticket](StatusOr<Addresses> result) {
+  const auto complete_later = [this, ticket](StatusOr<Addresses> result) {
     gate_->Post([this, ticket, result = std::move(result)]() mutable {
-      Answer(ticket, std::move(result));
+      Complete(ticket, std::move(result));
     });
     return ticket;
   };
   if (StatusOr<Addresses> numeric = LookUpHost(host, "0", AI_NUMERICHOST); numeric.ok()) {
-    return answer_soon(std::move(numeric));
+    return complete_later(std::move(numeric));
   }
   const auto known = names_.find(host);
   if (known != names_.end() && !known->second.addresses.empty()) {
     if (loop_.clock().Now() - known->second.found_at < kFresh) {
-      return answer_soon(known->second.addresses);
+      return complete_later(known->second.addresses);
     }
     waiters_.at(ticket).fallback = std::make_unique<LoopTimer>(loop_);
     waiters_.at(ticket).fallback->Set(
-        kFallbackDelay, [this, ticket, old = known->second.addresses] { Answer(ticket, old); });
+        kFallbackDelay, [this, ticket, old = known->second.addresses] { Complete(ticket, old); });
   }
-  Look(host);
+  StartLookup(host);
   return ticket;
 }
 
@@ -43,33 +43,33 @@ void Resolver::Cancel(uint64_t ticket) {
   waiters_.erase(ticket);
 }
 
-void Resolver::Look(const std::string& host) {
+void Resolver::StartLookup(const std::string& host) {
   if (names_.size() >= kNamesMax && !names_.contains(host)) {
-    std::erase_if(names_, [](const auto& entry) { return !entry.second.looking; });
+    std::erase_if(names_, [](const auto& entry) { return !entry.second.lookup_running; });
   }
   Name& name = names_[host];
-  if (name.looking) {
+  if (name.lookup_running) {
     return;
   }
-  name.looking = true;
-  if (++looking_ > kLookupsMax) {
+  name.lookup_running = true;
+  if (++running_lookups_ > kLookupsMax) {
     return gate_->Post([this, host] {
-      Found(host, Unavailable(fmt::format("lookup {}: too many lookups are in progress", host)));
+      OnLookupDone(host, Unavailable(fmt::format("lookup {}: too many lookups are in progress", host)));
     });
   }
   const Status started = RunDetached("lookup", [this, gate = gate_, host] {
     gate->Post(
-        [this, host, result = LookUpHost(host, "0")]() mutable { Found(host, std::move(result)); });
+        [this, host, result = LookUpHost(host, "0")]() mutable { OnLookupDone(host, std::move(result)); });
   });
   if (!started.ok()) {
-    gate_->Post([this, host, started] { Found(host, started); });
+    gate_->Post([this, host, started] { OnLookupDone(host, started); });
   }
 }
 
-void Resolver::Found(const std::string& host, StatusOr<Addresses> result) {
-  --looking_;
+void Resolver::OnLookupDone(const std::string& host, StatusOr<Addresses> result) {
+  --running_lookups_;
   Name& name = names_[host];
-  name.looking = false;
+  name.lookup_running = false;
   if (result.ok()) {
     name.addresses = *result;
     name.found_at = loop_.clock().Now();
@@ -85,11 +85,11 @@ void Resolver::Found(const std::string& host, StatusOr<Addresses> result) {
     }
   }
   for (const uint64_t ticket : tickets) {
-    Answer(ticket, result);
+    Complete(ticket, result);
   }
 }
 
-void Resolver::Answer(uint64_t ticket, StatusOr<Addresses> result) {
+void Resolver::Complete(uint64_t ticket, StatusOr<Addresses> result) {
   const auto found = waiters_.find(ticket);
   if (found == waiters_.end()) {
     return;

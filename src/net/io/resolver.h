@@ -49,23 +49,23 @@ class Resolver {
   struct Name {
     Addresses addresses;  // The result of the last successful lookup.
     MonoTime found_at{};
-    bool looking = false;
+    bool lookup_running = false;
   };
   struct Waiter {
     std::string host;
     Done done;
     std::unique_ptr<LoopTimer> fallback{};  // Returns the cached addresses if the lookup is slow.
   };
-  void Look(const std::string& host);
-  void Found(const std::string& host, StatusOr<Addresses> result);
-  void Answer(uint64_t ticket, StatusOr<Addresses> result);
+  void StartLookup(const std::string& host);
+  void OnLookupDone(const std::string& host, StatusOr<Addresses> result);
+  void Complete(uint64_t ticket, StatusOr<Addresses> result);
 
   Loop& loop_;
   const std::shared_ptr<LoopGate> gate_;
   std::map<std::string, Name> names_;
   std::map<uint64_t, Waiter> waiters_;
   uint64_t last_ticket_ = 0;
-  size_t looking_ = 0;
+  size_t running_lookups_ = 0;
 };
 
 }  // namespace mainstay::net

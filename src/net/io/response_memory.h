@@ -24,10 +24,10 @@ class ResponseMemory {
   virtual ~ResponseMemory() = default;
   // Returns false while the connection has too many response bytes unsent or being read from the
   // store.
-  virtual bool HasRoom(Source) const { return true; }
+  virtual bool HasCapacity(Source) const { return true; }
   // Runs `resume` when the connection has capacity again. If the stream ends first, `resume` never
   // runs. A stream may have only one such callback at a time.
-  virtual void WhenRoom(absl::AnyInvocable<void()> resume) { resume(); }
+  virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
   // Announces a read of about the given number of bytes. They count against the connection's
   // capacity until the stream next sends data or waits.
   virtual void Expect(size_t) {}

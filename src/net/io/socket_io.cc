@@ -62,11 +62,11 @@ IoResult SocketIo::Write(OutQueue& out) {
   while (!out.empty()) {
     size_t done = 0;
     if (ssl_ == nullptr) {
-      std::array<iovec, 64> pieces;
+      std::array<iovec, 64> iovecs;
       msghdr message{};
-      message.msg_iov = pieces.data();
+      message.msg_iov = iovecs.data();
       message.msg_iovlen =
-          static_cast<size_t>(out.Gather(pieces.data(), static_cast<int>(pieces.size())));
+          static_cast<size_t>(out.Gather(iovecs.data(), static_cast<int>(iovecs.size())));
       const ssize_t n = ::sendmsg(fd_, &message, MSG_NOSIGNAL);
       if (n < 0) {
         if (errno == EAGAIN || errno == EINTR) {

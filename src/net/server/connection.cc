@@ -36,13 +36,13 @@ constexpr size_t kFewSlots = 4;
 
 // A session that reads no request. It only sends GOAWAY or status 503, so that the client
 // reconnects.
-class TurnAwaySession : public Session {
+class RejectingSession : public Session {
  public:
-  explicit TurnAwaySession(bool http2) : words_(http2 ? kHttp2 : kHttp1) {}
+  explicit RejectingSession(bool http2) : response_(http2 ? kHttp2 : kHttp1) {}
   bool OnBytes(std::string_view) override { return false; }
   bool FillOutput(OutQueue* out, size_t) override {
-    if (!words_.empty()) {
-      out->Copy(std::exchange(words_, {}));
+    if (!response_.empty()) {
+      out->Copy(std::exchange(response_, {}));
     }
     return false;
   }
@@ -58,7 +58,7 @@ class TurnAwaySession : public Session {
   static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
   static constexpr std::string_view kHttp1 =
       "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-  std::string_view words_;
+  std::string_view response_;
 };
 
 }  // namespace
@@ -84,8 +84,8 @@ Connection::Connection(int fd,
 }
 
 Connection::~Connection() {
-  if (vetting_ != nullptr) {
-    vetting_->Close();
+  if (address_check_gate_ != nullptr) {
+    address_check_gate_->Close();
   }
   if (session_ != nullptr) {
     session_->OnClosed();
@@ -189,22 +189,22 @@ bool Connection::Handshake() {
 void Connection::HandshakeDone() {
   X509* const leaf = SSL_get0_peer_certificate(io_.ssl());
   if (leaf != nullptr && listener_.address_check != nullptr) {
-    phase_ = Phase::kVetting;
-    vetting_ = LoopGate::Open(loop_);
+    phase_ = Phase::kAddressCheck;
+    address_check_gate_ = LoopGate::Open(loop_);
     const std::optional<std::string> refusal = listener_.address_check->Check(
-        leaf, peer_.address, [this, gate = vetting_](const std::string& found) {
+        leaf, peer_.address, [this, gate = address_check_gate_](const std::string& found) {
           gate->Post([this, found] {
-            Vetted(found);
+            OnAddressChecked(found);
             readable_ = true;  // The client may have sent data during the lookup.
             WantFlush();
           });
         });
-    return refusal ? Vetted(*refusal) : void();
+    return refusal ? OnAddressChecked(*refusal) : void();
   }
-  Vetted({});
+  OnAddressChecked({});
 }
 
-void Connection::Vetted(const std::string& refusal) {
+void Connection::OnAddressChecked(const std::string& refusal) {
   if (!refusal.empty()) {
     RejectLog(refusal);
     return Close();
@@ -226,7 +226,7 @@ void Connection::Begin(bool http2) {
     // Treat a FIN without close_notify as a half-close, so that the response can still be sent.
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
-  session_ = turned_away_ ? std::make_unique<TurnAwaySession>(http2)
+  session_ = reject_requests_ ? std::make_unique<RejectingSession>(http2)
              : http2      ? NewHttp2Session(*this, {&options_, &listener_})
                           : NewHttp1Session(*this, {&options_, &listener_});
   WantFlush();
@@ -253,8 +253,8 @@ void Connection::Feed(std::string_view bytes) {
 void Connection::FeedSession(std::string_view bytes) {
   if (!session_->OnBytes(bytes)) {
     closing_ = true;
-  } else if (sends_away_at_request_ && !session_->idle()) {
-    sends_away_at_request_ = false;
+  } else if (shutdown_after_first_request_ && !session_->idle()) {
+    shutdown_after_first_request_ = false;
     session_->Shutdown();
   }
 }
@@ -291,7 +291,7 @@ void Connection::Read() {
   static thread_local ScratchBytes<kReadChunk> buffer;
   size_t total = 0;
   std::chrono::nanoseconds spent{0};
-  while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kVetting) {
+  while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kAddressCheck) {
     if (InputWaits()) {
       return;  // OnFlush() resumes reading.
     }

@@ -56,13 +56,13 @@ class Connection : public Pollable, public SessionHost {
   void ShutdownIfServing();
   // Makes the connection respond with GOAWAY or status 503 without reading any request. Call it
   // before adding the connection to its loop.
-  void TurnAway() { turned_away_ = true; }
+  void RejectRequests() { reject_requests_ = true; }
   // Makes the connection serve its first request and then shut down gracefully. Call it before
   // adding the connection to its loop.
-  void SendAwayAtFirstRequest() { sends_away_at_request_ = true; }
+  void ShutdownAfterFirstRequest() { shutdown_after_first_request_ = true; }
 
  private:
-  enum class Phase { kSniff, kHandshake, kVetting, kPreface, kServing, kLinger };
+  enum class Phase { kSniff, kHandshake, kAddressCheck, kPreface, kServing, kLinger };
   bool InputWaits() const;
   void Read();
   // Passes input to Feed() and returns how long that took. Small inputs are not timed and return
@@ -78,7 +78,7 @@ class Connection : public Pollable, public SessionHost {
   bool Sniff();
   bool Handshake();
   void HandshakeDone();
-  void Vetted(const std::string& refusal);
+  void OnAddressChecked(const std::string& refusal);
   void Feed(std::string_view bytes);
   void FeedSession(std::string_view bytes);
   void Begin(bool http2);
@@ -94,7 +94,7 @@ class Connection : public Pollable, public SessionHost {
   absl::AnyInvocable<void()> on_gone_;
   Peer peer_;
   Phase phase_ = Phase::kSniff;
-  std::shared_ptr<LoopGate> vetting_;  // Delivers the result of ListenerOptions::address_check.
+  std::shared_ptr<LoopGate> address_check_gate_;  // Delivers the result of ListenerOptions::address_check.
   std::string preface_;  // The first bytes, buffered until they reveal the HTTP version.
   MemoryAccount memory_;
   MemoryCharge out_charge_{memory_};
@@ -115,8 +115,8 @@ class Connection : public Pollable, public SessionHost {
   bool readable_ = false;  // The socket may have unread input.
   bool closing_ = false;  // Close the connection once all output is written.
   bool closed_ = false;
-  bool turned_away_ = false;
-  bool sends_away_at_request_ = false;
+  bool reject_requests_ = false;
+  bool shutdown_after_first_request_ = false;
 };
 
 }  // namespace mainstay::net

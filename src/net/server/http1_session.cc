@@ -164,7 +164,7 @@ class Http1Session : public Session {
     if (stream_ != nullptr) {
       bytes += stream_->head_.headers.bytes() + stream_->reserved_;
       bytes += sink() != nullptr ? sink()->held_bytes() : 0;
-      bytes += stream_->exempt_ ? 0 : output_bytes_ + output_.size() * kPieceOverheadBytes;
+      bytes += stream_->exempt_ ? 0 : output_bytes_ + output_.size() * kBufferOverheadBytes;
     }
     charge_.Set(bytes);
   }
@@ -194,14 +194,14 @@ class Http1Session : public Session {
   // Closes the connection. First sends an error response with `status`, unless a response has
   // already been started.
   void Fail(int status, std::string_view detail = {}) {
-    const bool answered = stream_ != nullptr ? stream_->head_sent_ : state_ == State::kBody;
-    if (status == Http1Parser::kNotHttp || (answered && stream_ != nullptr && !stream_->ended_)) {
+    const bool responded = stream_ != nullptr ? stream_->head_sent_ : state_ == State::kBody;
+    if (status == Http1Parser::kNotHttp || (responded && stream_ != nullptr && !stream_->ended_)) {
       Abort();
     }
     CloseStream();
     state_ = State::kClosed;
     Shutdown();
-    if (!answered) {
+    if (!responded) {
       Write(Buffer::Copy(
           fmt::format("HTTP/1.1 {0} {1}\r\nContent-Type: text/plain; charset=utf-8\r\n"
                       "Connection: close\r\n\r\n{0} {1}{2}{3}",

@@ -35,10 +35,10 @@ inline void AddField(std::string_view name, std::string_view value, RequestHead*
   if (name == ":method") {
     head->method = value;
   } else if (name == ":path") {
-    const size_t mark = value.find('?');
-    head->path = value.substr(0, mark);
-    if (mark != std::string_view::npos) {
-      head->query = value.substr(mark + 1);
+    const size_t question_mark = value.find('?');
+    head->path = value.substr(0, question_mark);
+    if (question_mark != std::string_view::npos) {
+      head->query = value.substr(question_mark + 1);
     }
   } else if (name == ":authority") {
     head->authority = value;

@@ -48,7 +48,7 @@ constexpr size_t kQueuedFramesMax = 16384;
 constexpr size_t kSettingsWorkMax = 1'000'000;
 // If responses are waiting for memory and the client reads nothing for this long, the streams with
 // unread output are reset.
-constexpr std::chrono::nanoseconds kUnreadAnswersMax = std::chrono::seconds(10);
+constexpr std::chrono::nanoseconds kUnreadResponseTimeout = std::chrono::seconds(10);
 
 class Http2Session;
 
@@ -67,8 +67,8 @@ class Http2Stream final : public Stream, public InCachedBlock {
   void Reset(uint32_t http2_error) override;
   size_t unsent_bytes() const override { return body_.bytes(); }
   void SetInputPaused(bool paused) override;
-  bool HasRoom(Source source) const override;
-  void WhenRoom(absl::AnyInvocable<void()> resume) override;
+  bool HasCapacity(Source source) const override;
+  void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) override;
   void Expect(size_t bytes) override;
   bool Reserve(size_t bytes) override;
   void Exempt() override { exempt_ = true; }
@@ -96,7 +96,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   MemoryCharge charge_;
   std::unique_ptr<StreamSink> sink_;
   size_t header_bytes_ = 0;
-  bool head_heard_ = false;
+  bool head_received_ = false;
   bool peer_done_ = false;  // The client has ended or reset the stream.
   bool head_sent_ = false;
   bool ended_ = false;
@@ -108,8 +108,8 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool exempt_ = false;
   size_t expected_ = 0;
   size_t reserved_ = 0;
-  size_t answer_bytes_ = 0;  // This stream's share of the session's response_bytes_.
-  absl::AnyInvocable<void()> when_room_;
+  size_t response_bytes_ = 0;  // This stream's share of the session's response_bytes_.
+  absl::AnyInvocable<void()> on_capacity_;
   BodyQueue body_;
   bool ok_trailer_ = false;  // The only trailer is kGrpcOkField, and `trailers_` is empty.
   std::vector<std::pair<std::string, std::string>> trailers_;
@@ -151,7 +151,7 @@ class Http2Session : public Session {
     const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
     nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
     nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
-    opened_ = answers_moved_at_ = host.loop().now();
+    opened_ = last_progress_at_ = host.loop().now();
   }
   ~Http2Session() override { nghttp2_session_del(session_); }
   Http2Session(const Http2Session&) = delete;
@@ -229,7 +229,7 @@ class Http2Session : public Session {
     for (const auto& [id, stream] : streams_) {
       stream->body_.CopyWaitingSlices();
     }
-    if (!heard_settings_ && now - opened_ > o.header_timeout) {
+    if (!settings_received_ && now - opened_ > o.header_timeout) {
       return false;
     }
     // Time out a client that has started a header block and not finished it.
@@ -294,7 +294,7 @@ class Http2Session : public Session {
     // its headers now, because its stream remains until the reset has been sent.
     const int32_t before = std::exchange(me.last_head_id_, id);
     if (Http2Stream* refused = me.open_heads_ > 0 ? me.Find(before) : nullptr;
-        refused != nullptr && !refused->head_heard_) {
+        refused != nullptr && !refused->head_received_) {
       refused->FreeHead();
     }
     auto stream = std::make_unique<Http2Stream>(me, id, me.host_);
@@ -335,7 +335,7 @@ class Http2Session : public Session {
     Http2Session& me = Self(user);
     switch (frame->hd.type) {
       case NGHTTP2_SETTINGS:
-        me.heard_settings_ = true;
+        me.settings_received_ = true;
         me.settings_work_ += me.streams_.size();
         return me.settings_work_ > kSettingsWorkMax
                    ? nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM)
@@ -361,7 +361,7 @@ class Http2Session : public Session {
     stream->peer_done_ |= ends || frame->hd.type == NGHTTP2_RST_STREAM;
     if (frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
       --me.open_heads_;
-      stream->head_heard_ = true;
+      stream->head_received_ = true;
       me.Dispatch(*stream);
     }
     if (ends && stream->sink_ != nullptr) {
@@ -412,19 +412,19 @@ class Http2Session : public Session {
   }
 // Returns the limit on unsent and expected response bytes, above which no new disk read starts.
   // Reads from disk begin while the answers that are unsent or expected stay below this.
-  size_t AnswerBytesMax() const {
+  size_t ResponseBytesMax() const {
     const MemoryAccount& memory = host_.memory();
     return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);
   }
 
   void ResumeProducers() {
     // Resume each waiting producer at most once, because it may add itself to the queue again.
-    for (size_t n = waiting_.size(); n > 0 && answer_bytes_ < AnswerBytesMax(); --n) {
+    for (size_t n = waiting_.size(); n > 0 && response_bytes_ < ResponseBytesMax(); --n) {
       Http2Stream* const stream = Find(waiting_.front());
       waiting_.pop_front();
-      if (stream != nullptr && stream->when_room_) {
+      if (stream != nullptr && stream->on_capacity_) {
         resumed_ = stream;
-        std::exchange(stream->when_room_, nullptr)();
+        std::exchange(stream->on_capacity_, nullptr)();
         resumed_ = nullptr;
         host_.WantFlush();
       }
@@ -434,14 +434,14 @@ class Http2Session : public Session {
   // Cancels streams to free memory, largest first. This happens if the client has stopped reading
   // while other responses wait, or if other connections need the memory.
   void ShedStreams(MonoTime now) {
-    if (std::exchange(answer_moved_, false) || waiting_.empty()) {
-      answers_moved_at_ = now;
+    if (std::exchange(output_progressed_, false) || waiting_.empty()) {
+      last_progress_at_ = now;
     }
     if (!waiting_.empty()) {
       std::erase_if(waiting_, [this](int32_t id) { return !streams_.contains(id); });
       host_.WantFlush();  // Other connections may have freed memory.
     }
-    const bool stuck = now - answers_moved_at_ > kUnreadAnswersMax;
+    const bool stuck = now - last_progress_at_ > kUnreadResponseTimeout;
     const MemoryAccount& memory = host_.memory();
     if (!stuck && !memory.MustShed()) {
       return;
@@ -463,7 +463,7 @@ class Http2Session : public Session {
         stream.Refuse();
       }
     }
-    answers_moved_at_ = now;
+    last_progress_at_ = now;
   }
 
   int OnPing() {
@@ -530,13 +530,13 @@ class Http2Session : public Session {
       me.ids_.OnEndedByPeer(id);
     }
     // Stop the header timeout for a header block that was rejected as too large or malformed.
-    if (!stream->head_heard_) {
+    if (!stream->head_received_) {
       --me.open_heads_;
     }
     if (stream->sink_ != nullptr) {
       stream->sink_->OnClosed();
     }
-    me.answer_bytes_ -= stream->answer_bytes_;
+    me.response_bytes_ -= stream->response_bytes_;
     return 0;
   }
 
@@ -606,7 +606,7 @@ class Http2Session : public Session {
     if (length > 0) {
       me.written_.emplace_back(stream.id_, length);
       me.pings_.OnResponseSent();
-      me.answer_moved_ |= !stream.exempt_;
+      me.output_progressed_ |= !stream.exempt_;
       stream.Recount();
     }
     // Pause when the output queue is full. Otherwise nghttp2 would continue until the client's
@@ -619,18 +619,18 @@ class Http2Session : public Session {
   nghttp2_session* session_ = nullptr;
   Streams streams_;
   Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
-  size_t answer_bytes_ = 0;  // Unsent and expected response bytes of all non-exempt streams.
+  size_t response_bytes_ = 0;  // Unsent and expected response bytes of all non-exempt streams.
   std::deque<int32_t> waiting_;  // Streams that wait for capacity, oldest first.
   const Http2Stream* resumed_ = nullptr;  // The stream that ResumeProducers() is running.
-  bool answer_moved_ = false;  // True if response data was sent since the last tick.
-  MonoTime answers_moved_at_{};
+  bool output_progressed_ = false;  // True if response data was sent since the last tick.
+  MonoTime last_progress_at_{};
   size_t settings_work_ = 0;  // Streams visited for SETTINGS frames since the last tick.
   int32_t last_head_id_ = 0;
   OutQueue* out_ = nullptr;
   size_t out_bytes_max_ = 0;
   std::vector<std::pair<int32_t, size_t>> written_;
   bool shutting_down_ = false;
-  bool heard_settings_ = false;
+  bool settings_received_ = false;
   int open_heads_ = 0;
   MonoTime opened_{}, head_began_{};
   Http2Pings pings_;
@@ -674,10 +674,10 @@ void Http2Stream::RespondHeadOnly(int status, const FieldList& fields) {
 }
 
 void Http2Stream::Recount() {
-  const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kPieceOverheadBytes;
-  session_.answer_bytes_ += output + expected_ - answer_bytes_;
-  answer_bytes_ = output + expected_;
-  const size_t producer = when_room_ && head_sent_ ? kProducerOverheadBytes : 0;
+  const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kBufferOverheadBytes;
+  session_.response_bytes_ += output + expected_ - response_bytes_;
+  response_bytes_ = output + expected_;
+  const size_t producer = on_capacity_ && head_sent_ ? kProducerOverheadBytes : 0;
   charge_.Set(fixed_bytes() + (sink_ != nullptr ? sink_->held_bytes() : 0) + output + reserved_ +
               producer);
 }
@@ -704,7 +704,7 @@ void Http2Stream::Refuse() {
   if (const std::unique_ptr<StreamSink> sink = std::move(sink_)) {
     sink->OnClosed();
   }
-  when_room_ = nullptr;
+  on_capacity_ = nullptr;
   if (head_sent_ || reset_) {
     Reset(kHttp2EnhanceYourCalm);
   } else if (!not_begun) {
@@ -719,20 +719,20 @@ void Http2Stream::Refuse() {
   FreeHead();
 }
 
-bool Http2Stream::HasRoom(Source source) const {
-  const size_t used = session_.answer_bytes_;
+bool Http2Stream::HasCapacity(Source source) const {
+  const size_t used = session_.response_bytes_;
   if (session_.resumed_ == this) {
     return true;
   }
   if (source == Source::kMemory) {
-    return used <= kSmallAccountBytes || used < 2 * session_.AnswerBytesMax();
+    return used <= kSmallAccountBytes || used < 2 * session_.ResponseBytesMax();
   }
-  return session_.waiting_.empty() && used < session_.AnswerBytesMax();
+  return session_.waiting_.empty() && used < session_.ResponseBytesMax();
 }
 
-void Http2Stream::WhenRoom(absl::AnyInvocable<void()> resume) {
-  MS_CHECK(!when_room_);
-  when_room_ = std::move(resume);
+void Http2Stream::WhenCapacityAvailable(absl::AnyInvocable<void()> resume) {
+  MS_CHECK(!on_capacity_);
+  on_capacity_ = std::move(resume);
   expected_ = 0;
   session_.waiting_.push_back(id_);
   session_.host_.WantFlush();
@@ -802,7 +802,7 @@ void Http2Stream::Reset(uint32_t http2_error) {
   }
   body_.Clear();
   expected_ = reserved_ = 0;
-  when_room_ = nullptr;
+  on_capacity_ = nullptr;
   Recount();
   nghttp2_submit_rst_stream(session_.session_, NGHTTP2_FLAG_NONE, id_, http2_error);
   session_.host_.WantFlush();

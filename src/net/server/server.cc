@@ -55,7 +55,7 @@ struct Server::Impl {
     std::unique_ptr<ListenerOptions> options;
     int port = 0;
   };
-  void Hand(int fd,
+  void AssignToLoop(int fd,
             const ListenerOptions& listener,
             std::string address,
             std::string client,
@@ -187,7 +187,7 @@ class Server::Impl::Acceptor : public Pollable {
         SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(unacked.count()));
       }
     }
-    server_.Hand(fd, listener_, std::move(address), std::move(client), std::move(slot));
+    server_.AssignToLoop(fd, listener_, std::move(address), std::move(client), std::move(slot));
   }
   void Refuse(int fd, std::string_view address) {
     const uint64_t refused = ++server_.usage->refused_connections;
@@ -224,7 +224,7 @@ class Server::Impl::Acceptor : public Pollable {
   MonoTime next_log_{};
 };
 
-void Server::Impl::Hand(int fd,
+void Server::Impl::AssignToLoop(int fd,
                         const ListenerOptions& listener,
                         std::string address,
                         std::string client,
@@ -237,7 +237,7 @@ void Server::Impl::Hand(int fd,
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
   if (holding.load()) {
-    trickling.load() ? connection->SendAwayAtFirstRequest() : connection->TurnAway();
+    trickling.load() ? connection->ShutdownAfterFirstRequest() : connection->RejectRequests();
   }
   loop.Post([this, &loop, connection = std::move(connection)]() mutable {
     Connection* raw = connection.get();
@@ -474,7 +474,7 @@ void Server::Accept() {
   }
 }
 
-void Server::SendAway() {
+void Server::DrainConnections() {
   for (const auto& loop : impl_->loops) {
     Loop* at = loop.get();
     at->Post([at] {

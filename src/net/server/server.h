@@ -111,7 +111,7 @@ class Server {
   // Gracefully closes all current connections with GOAWAY or "Connection: close", so that clients
   // move to another member. Requests in progress continue, and clients that reconnect are served.
   // This method is thread-safe.
-  void SendAway();
+  void DrainConnections();
   // Stops accepting connections and gracefully closes the open ones. Waits up to `timeout` for them
   // to finish, then drops the rest and stops the event loops.
   void Shutdown(std::chrono::nanoseconds timeout);

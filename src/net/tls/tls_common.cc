@@ -102,7 +102,7 @@ Status SetProtocol(SSL_CTX* ctx, const TlsOptions& options) {
 
 // Translates OpenSSL's text for a TLS alert to Go's, for example "sslv3 alert bad certificate" to
 // "bad certificate".
-std::string AlertInGoWords(int alert, const std::string& text) {
+std::string GoAlertText(int alert, const std::string& text) {
   switch (alert) {
     case SSL_AD_UNKNOWN_CA:
       return "unknown certificate authority";
@@ -459,7 +459,7 @@ std::string TlsFailure(const SSL* ssl) {
     return refusal;
   }
   if (const int alert = reason - SSL_AD_REASON_OFFSET; alert >= 0 && alert <= UINT8_MAX) {
-    return "remote error: tls: " + AlertInGoWords(alert, text);
+    return "remote error: tls: " + GoAlertText(alert, text);
   }
   switch (reason) {
     case 0:

@@ -8,9 +8,9 @@
 namespace mainstay::net {
 namespace {
 
-class Dialler : public TlsDialer {
+class OpenSslDialer : public TlsDialer {
  public:
-  explicit Dialler(const ClientTlsOptions& options)
+  explicit OpenSslDialer(const ClientTlsOptions& options)
       : server_name_(options.server_name),
         factory_(std::make_shared<TlsFactory>(
             TlsFactory::Side::kClient,
@@ -46,14 +46,14 @@ class Dialler : public TlsDialer {
 }  // namespace
 
 StatusOr<std::unique_ptr<TlsDialer>> NewTlsDialer(ClientTlsOptions options) {
-  auto dialler = std::make_unique<Dialler>(options);
+  auto dialer = std::make_unique<OpenSslDialer>(options);
   // Load explicitly configured files now, so that errors appear at startup. The system's root CAs
   // are loaded only at the first dial, because most members never need them and loading them would
   // double a small member's startup time.
   if (!options.cert_file.empty() || !options.ca_file.empty()) {
-    MS_RETURN_IF_ERROR(dialler->Open());
+    MS_RETURN_IF_ERROR(dialer->Open());
   }
-  return std::unique_ptr<TlsDialer>(std::move(dialler));
+  return std::unique_ptr<TlsDialer>(std::move(dialer));
 }
 
 }  // namespace mainstay::net

@@ -282,7 +282,7 @@ TEST_F(NetTest, ClientsThatAreSentAwayFinishAndMayComeBack) {
   Socket old(port);
   old.Send("GET /x HTTP/1.1\r\nHost: x\r\n\r\n");
   old.Until("/x");
-  server->SendAway();
+  server->DrainConnections();
   EXPECT_EQ(old.Rest(), "");
   while (client.Step()) {
   }

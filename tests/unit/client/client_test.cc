@@ -138,7 +138,7 @@ pb::WatchResponse Events(const std::vector<int64_t>& revisions) {
   return response;
 }
 
-std::vector<int64_t> Revisions(const std::optional<WatchAnswer>& answer) {
+std::vector<int64_t> Revisions(const std::optional<WatchResult>& answer) {
   std::vector<int64_t> out;
   for (const mvccpb::Event& event : answer->events) {
     out.push_back(event.kv().mod_revision());
@@ -361,7 +361,7 @@ TEST_F(ClientTest, CompactionEndsAWatchByName) {
     return grpc::Status::OK;
   };
   const auto watch = Start().StartWatch({.key = "k", .start_revision = 1});
-  const std::optional<WatchAnswer> answer = watch->Next();
+  const std::optional<WatchResult> answer = watch->Next();
   ASSERT_TRUE(answer.has_value());
   EXPECT_TRUE(answer->canceled);
   EXPECT_EQ(answer->compact_revision, 3);

@@ -483,10 +483,10 @@ TEST_F(Http2AbuseTest, M20ReadsWaitForRoomButNotWithoutLimit) {
   AnswerUnread(1, 40);
   Send(Headers(3));
   Stream& next = *silent.streams.back();
-  EXPECT_TRUE(next.HasRoom(ResponseMemory::Source::kMemory));
-  ASSERT_FALSE(next.HasRoom(ResponseMemory::Source::kDisk));
+  EXPECT_TRUE(next.HasCapacity(ResponseMemory::Source::kMemory));
+  ASSERT_FALSE(next.HasCapacity(ResponseMemory::Source::kDisk));
   bool resumed = false;
-  next.WhenRoom([&] { resumed = true; });
+  next.WhenCapacityAvailable([&] { resumed = true; });
   Tick(seconds(1));
   Tick(seconds(10));
   EXPECT_FALSE(resumed);

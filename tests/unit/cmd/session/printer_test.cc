@@ -90,7 +90,7 @@ TEST(PrinterTest, LeaseJsonIsFlat) {
 }
 
 TEST(PrinterTest, WatchAnswers) {
-  client::WatchAnswer answer;
+  client::WatchResult answer;
   answer.header.set_revision(5);
   mvccpb::Event put;
   put.mutable_kv()->set_key("k");
