@@ -122,9 +122,9 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   MS_ASSIGN_OR_RETURN(takeover::EtcdMember etcd, takeover::ReadEtcdDir(files, dir, options));
   const raft::SnapshotMeta& at = etcd.log.snapshot;
   snapshot::ImportOptions import;
-  import.mark = {at.index, at.term};
+  import.position = {at.index, at.term};
   import.digest = snapshot::DigestCheck::kSkip;
-  import.rows = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
+  import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
                   server::ConfStateToJson(at.conf_state)}};
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(work_dir + "/store", {}));

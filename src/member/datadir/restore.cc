@@ -123,19 +123,19 @@ StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
                                        const std::string& dir) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, open_backend(dir));
   snapshot::ImportOptions import;
-  import.mark = {meta.index, meta.term};
+  import.position = {meta.index, meta.term};
   import.digest =
       options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
   import.with_membership = false;
   import.bump_revision = options.bump_revision;
   for (const membership::Member& member : who.founders) {
-    import.rows.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
+    import.entries.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
                            membership::MemberToJson(member)});
   }
-  import.rows.push_back(
+  import.entries.push_back(
       {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
   if (options.disable_auth) {
-    import.rows.push_back({"auth", "authEnabled", std::string(1, '\0')});
+    import.entries.push_back({"auth", "authEnabled", std::string(1, '\0')});
   }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                       snapshot::ImportSnapshotFile(files, options.snapshot, *store, import));

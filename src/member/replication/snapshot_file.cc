@@ -20,16 +20,18 @@ Status LoadImported(const PrepareParams& params,
                     std::string_view v2_store,
                     PreparedStore* out) {
   if (imported.snapshot_position.index != out->meta.index) {
-    return DataLoss("the snapshot's image is of index " +
-                    std::to_string(imported.snapshot_position.index.value()) + ", its message of index " +
+    return DataLoss("the snapshot data is at index " +
+!                    std::to_string(imported.image_mark.index.value()) +
+!                    ", but its Raft message is at index " +
                     std::to_string(out->meta.index.value()));
   }
-  // etcd 3.5 goes by the members in its v2 store. Those in its database may be stale.
+  // In etcd 3.5 the v2 store is the authority on membership. The members in its database may be
+  // stale.
   if (imported.storage_version.empty() && !v2_store.empty()) {
     std::set<std::string> v2_keys;
     MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store, &v2_keys));
     if (!v2_keys.empty()) {
-      MS_LOG(kError, "the snapshot holds keys of v2 clients, which Mainstay does not keep");
+      MS_LOG(kError, "the snapshot contains etcd v2 keys, which Mainstay discards");
     }
     MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
   }
@@ -46,11 +48,12 @@ Status LoadImported(const PrepareParams& params,
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));
   MS_ASSIGN_OR_RETURN(out->alarm_keys, LoadAlarmKeys(*out->backend));
-  // The directory's own name.
+  // Make the directory entry of the new store durable.
   return params.files.SyncDir(params.member_dir);
 }
 
-// An image and the store that it is made of, which a newer one may replace meanwhile.
+// A snapshot stream that keeps its backend alive, because the member may switch to another store
+// while the stream is being read.
 class PinnedImage : public ByteStream {
  public:
   PinnedImage(std::shared_ptr<const backend::Backend> backend,
@@ -65,7 +68,7 @@ class PinnedImage : public ByteStream {
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
-  const std::unique_ptr<ByteStream> image_;  // goes before the backend
+  const std::unique_ptr<ByteStream> image_;  // Declared after `backend_`, so it is destroyed first.
   const std::function<Status()> on_read_;
 };
 
@@ -91,11 +94,12 @@ StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
                       snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), wanted));
   return transport::OutgoingImage{
       std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
-      std::make_unique<PinnedImage>(state.backend, std::move(forms.rows), on_read)};
+      std::make_unique<PinnedImage>(state.backend, std::move(forms.entries), on_read)};
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
-  // From the rows, because `state.members` may be one batch ahead of them.
+  // Load the membership from the pinned backend view, because `state.members` may be one batch
+  // ahead of that view.
   MS_ASSIGN_OR_RETURN(const auto cluster,
                       LoadCluster(*state.backend, ClusterId(0), {}, state.rows.get()));
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
@@ -117,7 +121,7 @@ ArrivingStore::~ArrivingStore() {
   import_.reset();
   made_.reset();
   if (const Status removed = RemoveStore(params_.files, dir); !removed.ok()) {
-    MS_LOG(kWarn, "failed to remove a store that was half made")
+    MS_LOG(kWarn, "failed to remove a partially built store")
         .Str("path", dir)
         .Error(Message(removed));
   }
@@ -128,12 +132,14 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
                       NewStoreDir(params_.files, params_.member_dir, made_->meta.index));
   MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
   snapshot::ImportOptions options;
-  // The message's term, which the log will know: images of before etcd 3.5 bear none. And its
-  // configuration, which Raft goes by.
-  options.mark = backend::AppliedPosition{made_->meta.index, made_->meta.term};
-  options.rows = {{std::string(kMetaBucket), std::string(kConfStateKey),
+  // Take the applied term from the Raft message, because that term goes into the WAL and snapshots
+  // from before etcd 3.5 contain none. Take the configuration from the message too, because Raft
+  // uses that configuration.
+  options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
+  options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
                    ConfStateToJson(made_->meta.conf_state)}};
-  // A row comes from one request, which may have been accepted under a higher limit.
+  // A backend entry comes from a single request, but that request may have been accepted under a
+  // higher --max-request-bytes.
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
@@ -143,7 +149,7 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
   }
   const std::string spool = params_.spool_dir + "/in.snap.db";
   if (params_.files.Exists(spool)) {
-    MS_RETURN_IF_ERROR(params_.files.Remove(spool));  // the last one's removal has failed
+    MS_RETURN_IF_ERROR(params_.files.Remove(spool));  // Left over from an earlier snapshot.
   }
   MS_ASSIGN_OR_RETURN(import_, snapshot::BeginSpooledImport(params_.files, spool, *made_->backend,
                                                             std::move(options)));

@@ -165,9 +165,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const auto backend, tools_.open_backend(new_store_));
     const raft::SnapshotMeta& at = etcd.log.snapshot;
     snapshot::ImportOptions import;
-    import.mark = {at.index, at.term};
+    import.position = {at.index, at.term};
     import.digest = snapshot::DigestCheck::kSkip;
-    import.rows = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
+    import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
                     server::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,

@@ -1,7 +1,7 @@
 find_package(OpenSSL REQUIRED)
 find_package(Protobuf REQUIRED)
 
-# libxcrypt's crypt_r() knows bcrypt.
+# libxcrypt (`crypt`) provides the bcrypt password hash through crypt_r().
 mainstay_library(auth
   SRCS intervals.cc jwt.cc password.cc records.cc store.cc tokens.cc view.cc
   DEPS common wire backend

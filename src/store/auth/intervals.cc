@@ -8,7 +8,7 @@ namespace {
 
 constexpr std::string_view kToTheEnd("\0", 1);
 
-// True if the end `a` is less than the end `b`. An empty end is infinite.
+// Returns true if range end `a` is less than range end `b`. An empty end is treated as infinite.
 bool EndsBefore(std::string_view a, std::string_view b) {
   return !a.empty() && (b.empty() || a < b);
 }
@@ -17,7 +17,7 @@ bool EndsBefore(std::string_view a, std::string_view b) {
 
 void Intervals::Add(std::string_view key, std::string_view range_end) {
   if (key.empty()) {
-    return;  // no key is empty; etcd takes it for the last one
+    return;  // The empty key cannot be stored, and etcd treats it as sorting after all other keys.
   }
   Interval interval{std::string(key), std::string(range_end)};
   if (range_end.empty()) {

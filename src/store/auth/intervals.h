@@ -1,8 +1,10 @@
-// Intervals: the union of the key ranges that a user may read, or write.
+// Intervals is a union of key ranges. Each user has one for the keys it may read and one for the
+// keys it may write.
 //
-// Threads  Immutable once built; any.
-// Sources  etcd: server/auth/range_perm_cache.go. An inverted range counts as its first key. etcd
-//          agrees for one permission; with several, its answer depends on the shape of its tree.
+// Threads     After Build(), the object is immutable and can be read from any thread.
+// Sources     etcd: server/auth/range_perm_cache.go. Cover() treats a range whose end is before its
+//             key as just that key. etcd does the same for a user with one permission. With several
+//             permissions, etcd's result depends on the shape of its interval tree.
 #pragma once
 
 #include <string>
@@ -13,19 +15,20 @@ namespace mainstay::auth {
 
 class Intervals {
  public:
-  // `range_end` as in a range request. Empty intervals are left out.
+  // Adds the range [key, range_end), with `range_end` interpreted as in a RangeRequest. An empty
+  // range is ignored.
   void Add(std::string_view key, std::string_view range_end);
-  // To be called once all are added. Intervals that touch become one.
+  // Sorts the ranges and merges those that overlap or touch. Call this after the last Add().
   void Build();
-  // True if all keys of [key, range_end) are in.
+  // Returns true if the union contains every key of [key, range_end). REQUIRES: Build() was called.
   bool Cover(std::string_view key, std::string_view range_end) const;
 
  private:
   struct Interval {
     std::string begin;
-    std::string end;  // empty: without an end
+    std::string end;  // Exclusive end. Empty means that there is no upper bound.
   };
-  std::vector<Interval> intervals_;  // after Build(): ascending, with gaps between them
+  std::vector<Interval> intervals_;  // After Build(), sorted and neither overlapping nor touching.
 };
 
 }  // namespace mainstay::auth

@@ -28,7 +28,7 @@ struct Method {
   std::string_view name;
   Family family;
   const EVP_MD* (*digest)();
-  int curve_bits = 0;  // kEcdsa
+  int curve_bits = 0;  // Size of the elliptic curve. Only set for kEcdsa.
 };
 
 constexpr std::array<Method, 13> kMethods = {{
@@ -71,7 +71,7 @@ Bio Memory(const std::string& bytes) {
   return Bio(BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
 }
 
-// Without this callback OpenSSL would wait for a pass phrase on the terminal.
+// A passphrase callback that always fails. Without it, OpenSSL would prompt on the terminal.
 int NoPassPhrase(char*, int, int, void*) {
   return -1;
 }
@@ -80,7 +80,7 @@ Key ReadPrivate(const std::string& pem) {
   return Key(PEM_read_bio_PrivateKey(Memory(pem).get(), nullptr, NoPassPhrase, nullptr));
 }
 
-// A key, or a certificate that has it.
+// Parses a PEM public key, or extracts the key from a PEM certificate. Returns null on failure.
 Key ReadPublic(const std::string& pem) {
   if (Key key(PEM_read_bio_PUBKEY(Memory(pem).get(), nullptr, NoPassPhrase, nullptr));
       key != nullptr) {
@@ -91,6 +91,7 @@ Key ReadPublic(const std::string& pem) {
   return Key(certificate == nullptr ? nullptr : X509_get_pubkey(certificate.get()));
 }
 
+// Returns true if `key` has the type that the signing algorithm requires.
 bool Fits(const Method& method, const EVP_PKEY* key) {
   switch (method.family) {
     case Family::kRsa:
@@ -107,7 +108,8 @@ bool Fits(const Method& method, const EVP_PKEY* key) {
   return false;
 }
 
-// ECDSA's two numbers side by side, as RFC 7518 3.4 wants them, and OpenSSL's own form.
+// Converts an ECDSA signature from OpenSSL's DER encoding to the JWT encoding, which concatenates
+// the fixed-width integers R and S (RFC 7518, section 3.4).
 std::optional<std::string> ToPair(const std::string& der, size_t number_size) {
   const auto* at = reinterpret_cast<const unsigned char*>(der.data());
   const std::unique_ptr<ECDSA_SIG, Deleter<ECDSA_SIG_free>> signature(
@@ -122,6 +124,7 @@ std::optional<std::string> ToPair(const std::string& der, size_t number_size) {
   return out;
 }
 
+// Converts an ECDSA signature from the JWT encoding to DER. This is the inverse of ToPair().
 std::optional<std::string> FromPair(std::string_view pair, size_t number_size) {
   if (pair.size() != 2 * number_size) {
     return std::nullopt;
@@ -132,7 +135,7 @@ std::optional<std::string> FromPair(std::string_view pair, size_t number_size) {
   BIGNUM* const r = BN_bin2bn(from, size, nullptr);
   BIGNUM* const s = BN_bin2bn(from + size, size, nullptr);
   if (signature == nullptr || r == nullptr || s == nullptr ||
-      ECDSA_SIG_set0(signature.get(), r, s) != 1) {  // which takes both over
+      ECDSA_SIG_set0(signature.get(), r, s) != 1) {  // On success, `signature` owns `r` and `s`.
     BN_free(r);
     BN_free(s);
     return std::nullopt;
@@ -179,7 +182,7 @@ class KeyedJwt : public Jwt {
     if (first == std::string_view::npos || second == std::string_view::npos) {
       return std::nullopt;
     }
-    // The signature comes first, so that the JSON parser never sees a stranger's bytes.
+    // Verify the signature first, so that the JSON parser never sees untrusted input.
     const std::optional<std::string> signature = FromBase64(token.substr(second + 1), kText);
     if (!signature.has_value() || !Signed(token.substr(0, second), *signature)) {
       return std::nullopt;
@@ -214,7 +217,8 @@ class KeyedJwt : public Jwt {
          reinterpret_cast<const unsigned char*>(text.data()), text.size(), out.data(), &size);
     return {reinterpret_cast<char*>(out.data()), size};
   }
-  // Our salts are as long as the digest. Verification accepts any length.
+  // Selects PSS padding with the given salt length for the RSA-PSS algorithms, and does nothing for
+  // the others. Returns false on failure.
   bool SetPadding(EVP_PKEY_CTX* context, int salt_length) const {
     return method_.family != Family::kRsaPss ||
            (EVP_PKEY_CTX_set_rsa_padding(context, RSA_PKCS1_PSS_PADDING) > 0 &&
@@ -270,7 +274,8 @@ class KeyedJwt : public Jwt {
 
   const JwtOptions options_;
   const Method& method_;
-  const Key key_;  // null for kHmac; the private one if there is one
+  // The private key if one is configured, and otherwise the public key. Null for HMAC.
+  const Key key_;
 };
 
 }  // namespace
@@ -295,7 +300,7 @@ StatusOr<std::unique_ptr<Jwt>> Jwt::Open(JwtOptions options) {
                         (!options.private_key.empty() && key == nullptr);
     if (unread) {
       return InvalidArgument(options.private_key.find("ENCRYPTED") == std::string::npos
-                                 ? "auth: a key cannot be read"
+                                 ? "auth: cannot parse a JWT key; it must be in PEM format"
                                  : "auth: the private key is encrypted; remove the pass phrase");
     }
     if (key != nullptr && given != nullptr && EVP_PKEY_eq(key.get(), given.get()) != 1) {
@@ -305,7 +310,7 @@ StatusOr<std::unique_ptr<Jwt>> Jwt::Open(JwtOptions options) {
       key = std::move(given);
     }
     if (!Fits(*method, key.get())) {
-      return InvalidArgument("auth: the key is none for " + options.method);
+      return InvalidArgument("auth: the key type does not match sign-method " + options.method);
     }
   }
   return std::make_unique<KeyedJwt>(std::move(options), *method, std::move(key));

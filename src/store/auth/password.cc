@@ -2,28 +2,31 @@
 
 #include <crypt.h>
 #include <openssl/crypto.h>
-#include <openssl/sha.h>
 
 #include <memory>
 #include <optional>
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
+#include "base/common/sha256.h"
 
 namespace mainstay::auth {
 namespace {
 
 constexpr size_t kBytesMax = 72;
-constexpr size_t kSettingSize = 29;  // "$2b$10$" and 22 letters of salt
+constexpr size_t kSettingSize = 29;  // A prefix such as "$2b$10$", plus 22 characters of salt.
 constexpr size_t kHashSize = 60;
 
-// libxcrypt's "2a" differs from all others' for some passwords, on purpose; "2b" is what they mean.
+// Replaces the variant letter in the prefix of a bcrypt hash. etcd labels its hashes "$2a$", but
+// libxcrypt deliberately computes that variant differently for some passwords. libxcrypt's "$2b$"
+// gives the same results as etcd.
 std::string WithVariant(std::string text, char variant) {
   text[2] = variant;
   return text;
 }
 
-// The first bytes of `setting` count.
+// Hashes `password` with the cost and salt at the start of `setting`, which may be a complete hash.
+// Returns nullopt on failure.
 std::optional<std::string> Crypt(std::string_view password, const std::string& setting) {
   if (password.find('\0') != std::string_view::npos) {
     return std::nullopt;
@@ -69,10 +72,7 @@ bool VerifyPassword(std::string_view password, const std::string& hash) {
 }
 
 std::string Fingerprint(std::string_view secret) {
-  std::string digest(SHA256_DIGEST_LENGTH, '\0');
-  MS_CHECK(SHA256(reinterpret_cast<const unsigned char*>(secret.data()), secret.size(),
-                  reinterpret_cast<unsigned char*>(digest.data())) != nullptr);
-  return Hex(digest);
+  return Hex(Sha256Of(secret));
 }
 
 }  // namespace mainstay::auth

@@ -1,7 +1,10 @@
-// Passwords as bcrypt's text, in the form that etcd stores: "$2a$", cost, salt, sum.
+// Hashes and verifies passwords with bcrypt. Hashes use the text format that etcd stores: "$2a$",
+// followed by the cost, the salt and the checksum.
 //
-// Threads  Pure functions; any. Both take as long as the cost says: tens of milliseconds at 10.
-// Limits   72 bytes count, as everywhere with bcrypt. A zero byte cannot be in a password here.
+// Threads     All functions are thread-safe. Hashing and verifying are deliberately slow, and take
+//             tens of milliseconds at cost 10.
+// Limits      bcrypt uses at most 72 bytes of a password. Passwords that contain a zero byte are
+//             not supported.
 #pragma once
 
 #include <array>
@@ -14,11 +17,12 @@ namespace mainstay::auth {
 
 inline constexpr int kCostMin = 4;
 inline constexpr int kCostMax = 31;
-using Salt = std::array<char, 16>;  // random
+using Salt = std::array<char, 16>;  // The caller must fill a salt with random bytes.
 
-// kPasswordTooLong, kAuthFailed for one that cannot be hashed. REQUIRES: cost in its limits.
+// Returns the bcrypt hash of `password`. Returns kPasswordTooLong for more than 72 bytes, and
+// kAuthFailed if the password cannot be hashed. REQUIRES: kCostMin <= cost <= kCostMax.
 ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Salt& salt);
-// Also false for a malformed hash.
+// Returns true if `password` matches the bcrypt hash `hash`. Returns false if `hash` is malformed.
 bool VerifyPassword(std::string_view password, const std::string& hash);
 
 // Returns the SHA-256 of `secret` in hex. It is fast, so it suits only secrets that cannot be

@@ -1,9 +1,8 @@
-// Users and roles as they lie in the store: authpb.User and authpb.Role, byte for byte what etcd
-// writes, since members of both kinds and snapshots share them.
+// Users and roles, and their stored encoding as authpb.User and authpb.Role. The encoding must
+// match etcd's byte for byte, because Mainstay and etcd exchange these entries in snapshots.
 //
-// Errors   Nullopt for bytes that are no such message. Unknown fields are skipped.
-// Threads  Pure functions; any.
-// Sources  docs/on-disk-format.md, buckets authUsers and authRoles.
+// Threads     All functions are thread-safe.
+// Sources     docs/internals/on-disk-format.md, buckets authUsers and authRoles.
 #pragma once
 
 #include <cstdint>
@@ -14,34 +13,38 @@
 
 namespace mainstay::auth {
 
-inline constexpr std::string_view kRoot = "root";  // the user and the role
+// The name of both the root user and the root role.
+inline constexpr std::string_view kRoot = "root";
 
-// authpb.Permission.Type; other numbers may be stored and permit nothing.
+// The values of authpb.Permission.Type. A stored permission with any other value grants nothing.
 inline constexpr int32_t kPermitRead = 0;
 inline constexpr int32_t kPermitWrite = 1;
 inline constexpr int32_t kPermitReadWrite = 2;
 
 struct Permission {
   int32_t type = kPermitRead;
-  // As in a range request: an empty end is the one key, a zero byte is all from `key`.
+  // The key range, as in a RangeRequest. An empty `range_end` means only `key`, and a single zero
+  // byte means all keys >= `key`.
   std::string key, range_end;
 };
 
 struct Role {
   std::string name;
-  std::vector<Permission> permissions;  // by key
+  std::vector<Permission> permissions;  // Sorted by key.
 };
 
 struct User {
   std::string name;
-  std::string password;            // bcrypt hash; empty: no login by password
-  std::vector<std::string> roles;  // ascending
-  // Absent in records of etcd before 3.4.
+  std::string password;  // The bcrypt hash. Empty if the user cannot log in with a password.
+  std::vector<std::string> roles;  // Role names, in ascending order.
+  // The no_password option of the user. Unset if the user was created by etcd before 3.4.
   std::optional<bool> no_password;
 };
 
+// Encode() returns the serialized authpb.User or authpb.Role.
 std::string Encode(const User& user);
 std::string Encode(const Role& role);
+// DecodeUser() and DecodeRole() skip unknown fields, and return nullopt if `bytes` is malformed.
 std::optional<User> DecodeUser(std::string_view bytes);
 std::optional<Role> DecodeRole(std::string_view bytes);
 

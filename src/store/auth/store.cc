@@ -28,7 +28,7 @@ void AddPermissions(const Role& role, Account* to) {
   }
 }
 
-// Stores the user in `view`, with the permissions of its roles.
+// Adds or replaces the user in `view`, and computes the user's key ranges from its roles.
 void SetUser(User user, View* view) {
   auto account = std::make_shared<Account>();
   for (const std::string& name : user.roles) {
@@ -53,7 +53,7 @@ bool Has(const User& user, std::string_view role) {
   return std::binary_search(user.roles.begin(), user.roles.end(), role);
 }
 
-// Rebuilds the permissions of every user who has the role.
+// Returns copies of all users that have `role`.
 std::vector<User> UsersWithRole(const View& view, std::string_view role) {
   std::vector<User> out;
   for (const auto& [name, account] : view.users) {
@@ -320,8 +320,9 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
   return Error::kOk;
 }
 
-// Of permissions with the same key, etcd looks at the first one only: another end is appended even
-// if it is there further on.
+// Like etcd, this only compares the new permission with the first existing permission that has the
+// same key. If their range ends differ, the new permission is appended, even if a later one has the
+// same range.
 Error Store::GrantPermission(std::string_view name,
                              const std::optional<Permission>& permission,
                              backend::WriteBatch& batch) {

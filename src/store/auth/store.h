@@ -1,13 +1,16 @@
-// auth::Store: users, roles, permissions, and whether authentication is on.
+// auth::Store holds the replicated auth state: users, roles, permissions, and whether
+// authentication is enabled.
 //
-// Role        apply changes it, in the same atomic batch as the applied index; everyone else reads
-//             immutable views.
-// Invariants  I1 the rows say what view() says, in etcd's bytes.
-//             I2 a change depends on the request and the state before it only.
-// Threads     view(), enabled(): any. All else: "apply".
-// Errors      etcd's; a refused change has no effect. Malformed rows are DataLoss.
-// Limits      None on the number of users and roles. A change copies their lists.
-// Sources     etcd: server/auth/store.go; docs/on-disk-format.md, buckets auth*.
+// Role        The applier changes the state. Each change adds its backend writes to the caller's
+//             batch, which is committed atomically with the applied index. Other threads read
+//             immutable views (view.h).
+// Invariants  I1 The backend entries hold the same state as view(), in etcd's encoding.
+//             I2 The result of a change depends only on the request and the previous state.
+// Threads     view() and enabled() are thread-safe. All other methods run on the apply thread.
+// Errors      Changes fail with the same errors as in etcd. A failed change has no effect.
+// Limits      The number of users and roles is not limited. Every change copies the maps of users
+//             and roles.
+// Sources     etcd: server/auth/store.go. docs/internals/on-disk-format.md, the auth buckets.
 #pragma once
 
 #include <atomic>
@@ -30,9 +33,11 @@ class WriteBatch;
 
 namespace mainstay::auth {
 
+// The buckets that hold the auth state, in the order in which they must be loaded.
 inline constexpr std::string_view kBuckets[] = {"auth", "authRoles", "authUsers"};
 
-// Recovery: one row of one of kBuckets, in their order.
+// Loads one backend entry into `*to`. Load the buckets in the order of kBuckets, because a user's
+// permissions are computed from the roles loaded so far. Returns DataLoss for a malformed entry.
 Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value, View* to);
 
 class Store {
@@ -41,42 +46,63 @@ class Store {
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
-  // ---- apply
-  // A snapshot replaced the store.
+  // ---- Changing the state (apply thread)
+  // Replaces the in-memory state after a snapshot has replaced the store.
   void Adopt(View loaded) { Publish(std::move(loaded)); }
-  // Replaces all rows by those of `next`, which came from another cluster.
+  // Replaces the state and all its backend entries with `next`. Used when migrating from another
+  // cluster.
   void Replace(View next, backend::WriteBatch& batch);
+  // Enables authentication. Returns kRootUserNotExist or kRootRoleNotExist unless the root user
+  // exists and has the root role.
   Error Enable(backend::WriteBatch& batch);
+  // Disables authentication. Does nothing if it is already disabled.
   void Disable(backend::WriteBatch& batch);
-  // `password` is bcrypt's text, which the proposer made; nullopt: the request has none that can be
-  // read (kNoPasswordUser).
+  // Adds a user. `password` is the bcrypt hash that the proposing member computed, or nullopt if
+  // the request has no usable hash. It is ignored if `no_password` is true. Fails with kUserEmpty,
+  // kUserAlreadyExist, or kNoPasswordUser if a required hash is missing.
   Error AddUser(std::string_view name,
                 std::optional<std::string> password,
                 bool no_password,
                 backend::WriteBatch& batch);
+  // Deletes a user. Fails with kUserNotFound, or with kInvalidAuthMgmt for the root user while
+  // authentication is enabled.
   Error DeleteUser(std::string_view name, backend::WriteBatch& batch);
+  // Sets a user's password hash, as in AddUser(). Fails with kUserNotFound or kNoPasswordUser.
   Error ChangePassword(std::string_view name,
                        std::optional<std::string> password,
                        backend::WriteBatch& batch);
+  // Gives a role to a user. Fails with kUserNotFound or kRoleNotFound. The root role can be granted
+  // even if it was never added.
   Error GrantRole(std::string_view user, std::string_view role, backend::WriteBatch& batch);
+  // Takes a role from a user. Fails with kUserNotFound or kRoleNotGranted, or with kInvalidAuthMgmt
+  // for the root user's root role while authentication is enabled.
   Error RevokeRole(std::string_view user, std::string_view role, backend::WriteBatch& batch);
+  // Adds a role without permissions. Fails with kRoleEmpty or kRoleAlreadyExist.
   Error AddRole(std::string_view name, backend::WriteBatch& batch);
+  // Deletes a role and takes it from all users. Fails with kRoleNotFound, or with kInvalidAuthMgmt
+  // for the root role while authentication is enabled.
   Error DeleteRole(std::string_view name, backend::WriteBatch& batch);
+  // Adds a permission to a role, or changes the type of its permission for the same range. Fails
+  // with kPermissionNotGiven, kRoleNotFound, or kInvalidAuthMgmt if the range is invalid.
   Error GrantPermission(std::string_view role,
                         const std::optional<Permission>& permission,
                         backend::WriteBatch& batch);
+  // Removes a role's permissions for exactly this range. Fails with kRoleNotFound or
+  // kPermissionNotGranted.
   Error RevokePermission(std::string_view role,
                          std::string_view key,
                          std::string_view range_end,
                          backend::WriteBatch& batch);
 
-  // ---- reads
+  // ---- Reading the state (any thread)
+  // Returns the current state. Later changes do not affect the returned view.
   std::shared_ptr<const View> view() const;
-  // Cheap.
+  // Returns view()->enabled, without taking a lock.
   bool enabled() const { return enabled_.load(std::memory_order_acquire); }
 
  private:
-  // The next state, one revision further; its row is in the batch.
+  // Returns a copy of the current state with the next auth revision, and writes that revision to
+  // `batch`.
   View Next(backend::WriteBatch& batch) const;
   void Publish(View next);
 

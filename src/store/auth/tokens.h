@@ -1,10 +1,12 @@
-// auth::Tokens: etcd's simple tokens: sixteen random letters, a dot, and a place in the log. Every
-// member learns of a login from the log and keeps its tokens in memory, so a restart forgets them.
+// auth::Tokens stores etcd's "simple" auth tokens. A simple token consists of 16 random letters, a
+// dot, and the Raft index of the login. The letters alone identify the token.
 //
-// Invariants  The letters identify a token. The number is the log index of its login.
-// Threads     Any.
-// Limits      kTokensMax and kTokenNameBytesMax; beyond either, the token that expires first is
-//             evicted.
+// Every member adds the token when it applies the login's Raft entry. Tokens are only kept in
+// memory, so a member loses them when it restarts.
+//
+// Threads     All methods are thread-safe.
+// Limits      When kTokensMax or kTokenNameBytesMax would be exceeded, the token that is closest to
+//             expiring is evicted.
 // Sources     etcd: server/auth/simple_token.go.
 #pragma once
 
@@ -21,7 +23,7 @@
 namespace mainstay::auth {
 
 inline constexpr size_t kTokensMax = 100'000;
-// The user names of all tokens together.
+// Maximum total size of the user names of all stored tokens.
 inline constexpr size_t kTokenNameBytesMax = 32 << 20;
 inline constexpr size_t kTokenLetters = 16;
 
@@ -29,18 +31,22 @@ struct SimpleToken {
   std::string letters;
   uint64_t index = 0;
 };
-// Nullopt if the text is not a simple token.
+// Splits a simple token into its letters and its Raft index. Returns nullopt if it is malformed.
 std::optional<SimpleToken> ParseToken(std::string_view token);
 
 class Tokens {
  public:
-  using Time = std::chrono::nanoseconds;  // monotonic
+  using Time = std::chrono::nanoseconds;  // A time on the monotonic clock.
   explicit Tokens(Time ttl) : ttl_(ttl) {}
 
+  // Stores a token for `user`. The token expires if it is not used for one TTL.
   void Add(std::string letters, std::string user, Time now);
-  // Returns the token's user and restarts its time to live.
+  // Returns the token's user and restarts its TTL. Returns nullopt if the token is unknown or
+  // expired.
   std::optional<std::string> Use(const std::string& letters, Time now);
+  // Invalidates all tokens of `user`.
   void DropUser(std::string_view user);
+  // Invalidates all tokens.
   void Clear();
 
  private:

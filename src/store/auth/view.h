@@ -1,7 +1,7 @@
-// View: who exists and who may do what, at one moment.
+// auth::View is a point-in-time copy of the users and roles. It implements the permission checks.
 //
-// Threads  Immutable once published; any.
-// Sources  etcd: server/auth/store.go, isOpPermitted.
+// Threads     A view that Store has published is immutable and can be read from any thread.
+// Sources     etcd: server/auth/store.go, isOpPermitted.
 #pragma once
 
 #include <cstdint>
@@ -17,29 +17,33 @@
 
 namespace mainstay::auth {
 
+// A user, together with the permissions computed from its roles.
 struct Account {
   User user;
-  bool is_root = false;   // has the role
-  Intervals read, write;  // of all its roles
+  bool is_root = false;  // True if the user has the root role.
+  Intervals read, write;  // The key ranges that the user's roles allow it to read and write.
 };
 
 enum class Use : uint8_t { kRead, kWrite };
 
 struct View {
   bool enabled = false;
-  uint64_t revision = 1;  // grows with each change of users, roles and permissions
+  uint64_t revision = 1;  // The auth revision. Every change to a user or role increments it.
   std::map<std::string, std::shared_ptr<const Account>, std::less<>> users;
   std::map<std::string, Role, std::less<>> roles;
 
+  // Returns the account of `user`, or null if there is no such user.
   const Account* Find(std::string_view user) const;
-  // Checks that `user`, authenticated at `revision` (0: anonymous), may use these keys. Returns
-  // kUserEmpty, kAuthOldRevision, kPermissionDenied, or kOk.
+  // Returns kOk if `user`, who authenticated at auth revision `revision`, may read or write the key
+  // range. Otherwise returns kUserEmpty if `revision` is 0 (an anonymous request), kAuthOldRevision
+  // if `revision` is out of date, or kPermissionDenied.
   Error MayUse(std::string_view user,
                uint64_t revision,
                Use use,
                std::string_view key,
                std::string_view range_end) const;
-  // kUserEmpty, kUserNotFound, kPermissionDenied, or kOk.
+  // Returns kOk if `user` has the root role, which administrative requests require. Otherwise
+  // returns kUserEmpty, kUserNotFound or kPermissionDenied.
   Error MayManage(std::string_view user) const;
 };
 

@@ -1,7 +1,10 @@
-// Deadlines: an unbounded timer wheel with slots of a tenth of a second. A renewal does not touch
-// it: the entry fires at the old time and is then moved to the slot of its new deadline.
+// Deadlines is a timer queue for leases. It groups timers into slots of 100 ms, like a timer wheel
+// without a maximum delay.
 //
-// Threads  One at a time (the Lessor's lock).
+// Renewing a lease does not update its timer. The timer fires at the old time, and the Lessor then
+// adds it again with the new deadline.
+//
+// Threads     Deadlines is not thread-safe. The Lessor's mutex protects it.
 #pragma once
 
 #include <chrono>
@@ -22,19 +25,21 @@ class Deadlines {
 
   struct Entry {
     LeaseId id;
-    uint64_t serial = 0;  // which of the leases that ever had this id
+    uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
   };
 
-  // Fires at the first slot border at or after `at`.
+  // Adds a timer that becomes due at `at`, rounded up to a multiple of kSlot.
   void Add(Entry entry, Time at);
-  // The next entry whose slot border is not after `now`, removed; earlier slots first.
+  // Removes and returns a timer from the earliest slot that is due at `now`. Returns nullopt if no
+  // timer is due.
   std::optional<Entry> PopDue(Time now);
   void Clear() { slots_.clear(); }
   bool empty() const { return slots_.empty(); }
 
  private:
+  // The timers of each slot. The key is the time at which the slot is due, divided by kSlot.
   absl::btree_map<int64_t, std::vector<Entry>>
-      slots_;  // by border, in slots since the clock's start
+      slots_;
 };
 
 }  // namespace mainstay::lease

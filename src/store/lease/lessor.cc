@@ -1,4 +1,5 @@
-// The replicated part of the lessor, its rows, and reads. The leader's part: primary.cc.
+// The parts of Lessor that run on every member: loading, changing and reading the replicated state.
+// The parts that run only on the leader are in primary.cc.
 #include "store/lease/lessor.h"
 
 #include <algorithm>
@@ -78,10 +79,11 @@ void Lessor::Adopt(Lessor& loaded) {
 Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
   leasepb::Lease message;
   if (!wire::Parse(value, &message) || key != EntryKey(LeaseId(message.id())) || message.id() == 0) {
-    return DataLoss("lease: malformed row " + Hex(key));
+    return DataLoss("lease: malformed backend entry " + Hex(key));
   }
   Lease lease;
-  // A member with a shorter election timeout may have written the row.
+  // The stored TTL may be below this member's minimum, if a member with a shorter election timeout
+  // wrote it.
   lease.ttl_seconds = EffectiveTtl(message.ttl());
   lease.remaining_seconds = message.remainingttl();
   MutexLock lock(state_->mu);
@@ -155,7 +157,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
       waiters = std::move(at->second);
-      MS_CHECK_LE(waiters.size(), state_->waiter_count);  // I4
+      MS_CHECK_LE(waiters.size(), state_->waiter_count);  // Invariant I4 in lessor.h.
       state_->waiter_count -= waiters.size();
       state_->waiters.erase(at);
     }
@@ -220,7 +222,7 @@ std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
   out.granted_ttl_seconds = lease->ttl_seconds;
   if (*primary) {
     const auto left = std::chrono::duration_cast<std::chrono::seconds>(lease->deadline - now);
-    // The grace period after an election is no promise to the client.
+    // Promote() may have extended the deadline beyond the TTL. Do not report that extra time.
     out.remaining_ttl_seconds = std::clamp<int64_t>(left.count(), 0, lease->ttl_seconds);
   }
   if (with_keys) {

@@ -1,16 +1,22 @@
-// lease::Lessor: which leases exist, which keys are attached to them and, on the leader, when they end.
+// lease::Lessor tracks which leases exist and which keys are attached to them. On the leader, it
+// also tracks when each lease expires. As in etcd, the leader's lessor is called the primary.
 //
-// Role        apply writes the replicated part (leases, attachments, checkpoints) and its rows; the
-//             leader's driver promotes and demotes it, asks for expired leases and proposes their
-//             revocation; rpc renews and reads.
-// Invariants  I1 the replicated part depends on entries and earlier state only, never on a clock.
-//             I2 a key that a lease lists was attached by the newest version of that key.
-//             I3 deadlines exist only while promoted, on the monotonic clock that callers pass in.
-//             I4 every waiting renewal is counted, and is called once.
-// Threads     All methods: any thread; one writer ("apply") for the replicated part. No lock is
-//             held while a waiter is called.
-// Errors      kLeaseExist, kLeaseTtlTooLarge, kLeaseNotFound. Malformed rows: Status DataLoss.
-// Limits      TTL <= kTtlMaxSeconds; renewals that wait for a revoke <= `renew_waiters_max`.
+// Role        The applier changes the replicated state (leases, attached keys and checkpoints) and
+//             its backend entries. The member promotes and demotes the lessor when leadership
+//             changes. The leader polls for expired leases and proposes to revoke them. The RPC
+//             layer renews and reads leases.
+// Invariants  I1 The replicated state depends only on the applied Raft entries, never on a clock.
+//             I2 A key is attached to a lease only if the key's newest version names that lease.
+//             I3 Leases have deadlines only while the lessor is the primary. Deadlines use the
+//                monotonic time that callers pass in.
+//             I4 Every callback that WaitSettled() queues is counted, and is called exactly once.
+// Threads     All methods are thread-safe, but only the apply thread changes the replicated state.
+//             No lock is held while a WaitSettled() callback runs.
+// Errors      Requests fail with kLeaseExist, kLeaseTtlTooLarge or kLeaseNotFound. A malformed
+//             backend entry is reported as DataLoss.
+// Limits      A TTL is at most kTtlMaxSeconds. At most `renew_waiters_max` renewals can wait for an
+//             expired lease to be revoked.
+// Sources     etcd: server/lease/lessor.go.
 #pragma once
 
 #include <cstdint>
@@ -34,23 +40,27 @@ class WriteBatch;
 
 namespace mainstay::lease {
 
-// Monotonic time, as env::Clock counts it; this folder knows no clock.
+// A time on the monotonic clock. This library never reads a clock: callers pass the time in.
 using Time = std::chrono::nanoseconds;
 
+// The largest TTL that can be granted, as in etcd.
 inline constexpr int64_t kTtlMaxSeconds = 9'000'000'000;
 
-// etcd's rule: ceil(3 * election_ticks / 2 * heartbeat) whole seconds, the halving in integers.
+// Returns the minimum lease TTL: 1.5 election timeouts, rounded up to whole seconds. As in etcd, 3
+// * election_ticks / 2 is computed with integer division.
 int64_t MinTtlSeconds(int election_ticks, std::chrono::milliseconds heartbeat);
 
 struct LessorOptions {
   int64_t min_ttl_seconds = 2;
-  int revokes_per_second_max = 1000;  // split over rounds of half a second
+  int revokes_per_second_max = 1000;  // Limits the rate at which expired leases are revoked.
+  // How long to wait before reporting an expired lease again.
   Time revoke_retry = std::chrono::seconds(7);
-  bool checkpoints = false;  // feature gate LeaseCheckpoint
+  bool checkpoints = false;  // True if the LeaseCheckpoint feature gate is enabled.
   Time checkpoint_interval = std::chrono::minutes(5);
   size_t renew_waiters_max = 100'000;
 };
 
+// A lease's remaining TTL. It is replicated so that a new leader does not restart the full TTL.
 struct Checkpoint {
   LeaseId id;
   int64_t remaining_ttl_seconds = 0;
@@ -60,21 +70,25 @@ struct RenewResult {
   enum class Outcome : uint8_t {
     kRenewed,
     kNotFound,
-    kNotPrimary,      // not promoted: ask the leader
-    kExpiredWaiting,  // past its end, its revocation is on the way: WaitSettled(), then ask again
-    // Extended here, but the log has or will have a checkpoint that would shorten the lease at the
-    // next leader. Commit a checkpoint of 0, then ask again with `checkpoint_round`.
+    kNotPrimary,  // This member is not the leader. Forward the request to the leader.
+    // The lease has expired but is not revoked yet. Call WaitSettled(), and then Renew() again.
+    kExpiredWaiting,
+    // The deadline was extended, but a checkpoint that is applied or in flight would shorten the
+    // lease after a leader change. Commit a checkpoint with a remaining TTL of 0 to clear it, and
+    // then call Renew() again with `checkpoint_round`.
     kClearCheckpoint,
   };
   Outcome outcome = Outcome::kNotFound;
   int64_t granted_ttl_seconds = 0;
-  uint64_t checkpoint_round = 0;  // the last DueCheckpoints() whose result is already proposed
+  // With kClearCheckpoint, the number of OnCheckpointsProposed() calls so far. The caller's
+  // clearing checkpoint will be ordered after the checkpoints of those rounds.
+  uint64_t checkpoint_round = 0;
 };
 
 struct TimeToLive {
   int64_t granted_ttl_seconds = 0;
-  int64_t remaining_ttl_seconds = 0;  // whole seconds, from 0 to the granted TTL
-  std::vector<std::string> keys;      // ascending; only if asked for
+  int64_t remaining_ttl_seconds = 0;  // In whole seconds, between 0 and the granted TTL.
+  std::vector<std::string> keys;  // The attached keys in ascending order, if they were requested.
 };
 
 class Lessor {
@@ -84,68 +98,81 @@ class Lessor {
   Lessor& operator=(const Lessor&) = delete;
   ~Lessor();
 
-  // ---- recovery, before anything else runs
-  // One row of bucket `lease`.
+  // ---- Loading state at startup or from a snapshot
+  // Loads one backend entry of the `lease` bucket. Returns DataLoss if the entry is malformed.
   Status LoadEntry(std::string_view key, std::string_view value);
-  // Rebuilds attachments: one call per live key whose newest version names a lease. An unknown
-  // lease is logged, and the key then never expires.
+  // Attaches `key` to lease `id`. Call this for every live key that has a lease, after loading the
+  // leases. If the lease does not exist, a warning is logged and the key never expires.
   void LoadAttachment(std::string_view key, LeaseId id);
-  // A snapshot replaced the store: demotes, and goes on with the leases that `loaded` has. Readers
-  // see the old ones or the new. `loaded` gets the old ones, which may take long to free.
+  // Demotes this lessor and atomically swaps its leases with those of `loaded`. Used when a
+  // snapshot replaces the store. `loaded` receives the old leases, so that the caller can free them
+  // on another thread, which may take a long time.
   void Adopt(Lessor& loaded);
 
-  // ---- the replicated part ("apply"; rows go into the caller's batch)
-  // The TTL that a grant of `ttl` gets: raised to the minimum.
+  // ---- Changing the replicated state. These methods run on the apply thread, and add their
+  // backend writes to the caller's batch.
+  // Returns the TTL that Grant() would give: `ttl_seconds`, raised to the minimum TTL if necessary.
   int64_t EffectiveTtl(int64_t ttl_seconds) const;
-  // The granted TTL. `now` only arms the deadline of a promoted lessor. REQUIRES: id is not 0.
+  // Creates a lease and returns its granted TTL, or fails with kLeaseTtlTooLarge or kLeaseExist.
+  // `now` is only used to set the deadline on the primary. REQUIRES: `id` is not 0.
   ErrorOr<int64_t> Grant(LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch);
-  // Removes the lease and gives its keys, ascending: the caller deletes them in one revision, in
-  // the same batch. Detach() of those keys afterwards is harmless.
+  // Removes the lease and returns its keys in ascending order, or fails with kLeaseNotFound. The
+  // caller must delete the keys in one revision, in the same batch. Calling Detach() for those keys
+  // afterward has no effect.
   ErrorOr<std::vector<std::string>> Revoke(LeaseId id, backend::WriteBatch& batch);
-  // A put moved `key` to lease `to` (0 = none) from `from` (0 = none).
+  // Moves `key` from lease `from` to lease `to` after a put. An ID of 0 means no lease.
   void Reattach(std::string_view key, LeaseId from, LeaseId to);
+  // Detaches `key` from lease `from`.
   void Detach(std::string_view key, LeaseId from) { Reattach(key, from, LeaseId(0)); }
-  // A checkpoint entry. Unknown leases are skipped. `persist`: cluster version >= 3.6.
+  // Applies a LeaseCheckpoint Raft entry, skipping leases that no longer exist. The checkpoints are
+  // written to `batch` only if `persist` is true, which requires cluster version 3.6 or later.
   void ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
                         bool persist,
                         Time now,
                         backend::WriteBatch& batch);
 
-  // ---- leader side
-  // This member leads in `term`: every deadline becomes now + extend + (checkpointed remainder,
-  // else full TTL), spread so that at most three quarters of the revoke rate fall into any second.
+  // ---- Expiring and renewing leases on the leader
+  // Makes this lessor the primary for `term`. Each lease's deadline becomes `now` + `extend` + its
+  // TTL, or its remaining TTL if it has a checkpoint. Deadlines are then postponed as needed, so
+  // that expirations use at most three quarters of the maximum revoke rate.
   void Promote(Term term, Time extend, Time now);
-  // Drops all deadlines and wakes the waiting renewals.
+  // Stops being the primary. Clears all deadlines and runs the WaitSettled() callbacks.
   void Demote();
-  // The term of the last Promote(), if promoted.
+  // Returns the term that was passed to Promote(), or nullopt if this lessor is not the primary.
   std::optional<Term> primary_term() const;
-  // At most `max` leases whose end has come, earliest first. Each is given again after
-  // `revoke_retry` if it still exists. To be called every half second with max = rate / 2.
+  // Returns up to `max` expired leases, earliest first. A lease that has not been revoked after
+  // `revoke_retry` is returned again. Call this every 500 ms with `max` = expired_batch_max().
   std::vector<LeaseId> ExpiredLeases(Time now, size_t max);
+  // Returns how many leases may be revoked per 500 ms.
   size_t expired_batch_max() const;
-  // At most `max` leases whose remaining TTL is to be proposed as a checkpoint.
+  // Returns up to `max` checkpoints that are due. The caller proposes them through Raft.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
-  // Records that the result of DueCheckpoints() was proposed or dropped: later proposals follow it.
+  // Ends a checkpoint round. Call this once the result of DueCheckpoints() has been proposed or
+  // dropped, so that any later proposal is known to be ordered after those checkpoints.
   void OnCheckpointsProposed();
-  // Restarts the lease's TTL. `cleared_round` comes from an earlier kClearCheckpoint result, once
-  // the checkpoint of 0 is applied.
+  // Restarts the lease's TTL. See RenewResult::Outcome for the results. When retrying after
+  // kClearCheckpoint, wait until the clearing checkpoint is applied, and pass the earlier result's
+  // `checkpoint_round` as `cleared_round`.
   RenewResult Renew(LeaseId id, Time now, uint64_t cleared_round = 0);
-  // Calls `done` once, on the thread that revokes or demotes (at once if that has happened). False:
-  // too many wait already; `done` is not called.
+  // Calls `done` once the lease is revoked or this lessor is demoted, on the thread that does so.
+  // Calls `done` immediately if either has already happened. Returns false, without calling `done`,
+  // if too many callbacks are already waiting.
   [[nodiscard]] bool WaitSettled(LeaseId id, absl::AnyInvocable<void()> done);
 
-  // ---- reads
+  // ---- Reading leases
   bool Exists(LeaseId id) const;
-  // Nullopt: no such lease. `*primary` says whether the remainder is known: it is 0 when not.
+  // Returns the lease's TTLs, or nullopt if the lease does not exist. Sets `*primary` to whether
+  // this lessor is the primary. Only the primary knows the remaining TTL, and others report 0.
   std::optional<TimeToLive> GetTimeToLive(LeaseId id,
                                           bool with_keys,
                                           Time now,
                                           bool* primary) const;
-  // Promoted: by time left. Else by id.
+  // Returns all lease IDs, ordered by deadline on the primary and by ID on other members.
   std::vector<LeaseId> Leases() const;
-  std::vector<std::string> Keys(LeaseId id) const;  // ascending; empty if unknown
+  // Returns the lease's keys in ascending order, or no keys if the lease does not exist.
+  std::vector<std::string> Keys(LeaseId id) const;
   size_t size() const;
-  // Walks all leases and CHECK-fails if they are inconsistent. For tests.
+  // Checks all leases, and aborts the process if they are inconsistent. Used by tests.
   void CheckInvariants() const;
 
  private:

@@ -1,4 +1,5 @@
-// The leader's part of the lessor: deadlines, renewals, checkpoints. Nothing here is replicated.
+// The parts of Lessor that run only on the leader: expiry, renewal and checkpoint scheduling. None
+// of this state is replicated.
 #include <algorithm>
 #include <utility>
 
@@ -10,11 +11,11 @@
 namespace mainstay::lease {
 namespace {
 
-// So many wheel entries are looked at under one hold of the lock.
+// ExpiredLeases() releases the mutex after this many timers, so that other threads can proceed.
 constexpr int kEntriesPerLock = 4096;
 
-// Moves deadlines later, never earlier, so that no second holds more than `per_second` of them: the
-// i-th ends at least a second after the (i - per_second)-th. REQUIRES: ascending.
+// Postpones deadlines so that at most `per_second` of them fall within any one second.
+// REQUIRES: `deadlines` is sorted in ascending order.
 void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second) {
   for (size_t i = per_second; i < deadlines->size(); ++i) {
     Time& deadline = (*deadlines)[i].first;
@@ -25,13 +26,13 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 }  // namespace
 
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
-  MS_CHECK(term.has_value());  // I3
+  MS_CHECK(term.has_value());  // Invariant I3 in lessor.h.
   lease.deadline = deadline;
   expiries.Add({id, lease.serial}, deadline);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
-  MS_CHECK(term.has_value());  // I3
+  MS_CHECK(term.has_value());  // Invariant I3 in lessor.h.
   if (!options.checkpoints) {
     return;
   }
@@ -52,7 +53,7 @@ Lease* Lessor::State::Expired(const Deadlines::Entry& entry, Time now) {
     return nullptr;
   }
   if (lease->deadline > now) {
-    expiries.Add(entry, lease->deadline);  // renewed since
+    expiries.Add(entry, lease->deadline);  // The lease was renewed after this timer was set.
     return nullptr;
   }
   return lease;
@@ -75,7 +76,8 @@ void Lessor::Promote(Term term, Time extend, Time now) {
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // All leases restart together, and must not use up the revoke rate when they expire together.
+  // Promotion restarts all leases at once, so many could expire at once. Spread their deadlines to
+  // leave part of the revoke rate for other leases.
   Spread(&deadlines,
          static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
   for (const auto& [deadline, id] : deadlines) {
@@ -98,7 +100,7 @@ void Lessor::Demote() {
       lease.checkpoint_queued = false;
     }
     waiters.swap(state_->waiters);
-    MS_CHECK(waiters.empty() == (state_->waiter_count == 0));  // I4
+    MS_CHECK(waiters.empty() == (state_->waiter_count == 0));  // Invariant I4 in lessor.h.
     state_->waiter_count = 0;
   }
   for (auto& [id, list] : waiters) {
@@ -133,7 +135,7 @@ std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
       }
       if (state_->Expired(*entry, now) != nullptr) {
         out.push_back(entry->id);
-        // Given again if the revocation is lost on its way.
+        // Report the lease again later, in case the proposal to revoke it is lost.
         state_->expiries.Add(*entry, now + state_->options.revoke_retry);
       }
     }
@@ -190,10 +192,11 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   if (lease->deadline <= now && !MS_FAULT(kRenewExpired)) {
     return {Outcome::kExpiredWaiting, 0};
   }
-  // Never shorter than it was: a promotion may have extended it.
+  // A renewal never shortens the deadline, which Promote() may have extended beyond the TTL.
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   state_->ScheduleCheckpoint(id, *lease, now);
-  // This holds with the gate off too: Promote() honours a checkpoint from any leader.
+  // Check this even if checkpoints are disabled on this member, because Promote() honors a
+  // checkpoint that any earlier leader wrote.
   if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
     return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};
   }

@@ -1,4 +1,4 @@
-// What a Lessor holds. Private to src/lease.
+// The internal state of a Lessor, shared by lessor.cc and primary.cc.
 #pragma once
 
 #include <algorithm>
@@ -20,7 +20,8 @@ namespace mainstay::lease {
 
 inline constexpr Time kForever = Time::max();
 
-// `now` + whole seconds, kept below kForever: rows and entries of others may hold any number.
+// Returns `now` + `seconds`, clamped so that the result does not overflow or reach kForever. A TTL
+// that another member wrote to a Raft entry or a snapshot can have any value.
 inline Time After(Time now, int64_t seconds) {
   const Time span = std::chrono::seconds(std::clamp<int64_t>(seconds, 0, kTtlMaxSeconds));
   return std::min(now, kForever - Time(1) - span) + span;
@@ -28,12 +29,14 @@ inline Time After(Time now, int64_t seconds) {
 
 struct Lease {
   int64_t ttl_seconds = 0;
-  int64_t remaining_seconds = 0;  // of the last checkpoint; 0 = none
-  uint64_t serial = 0;
-  Time deadline = kForever;       // kForever while not promoted
-  Time checkpoint_at = kForever;  // kForever: none is to be made
-  uint64_t checkpoint_round = 0;  // of its last checkpoint that no renewal has cleared; 0 = none
-  bool checkpoint_queued = false;
+  int64_t remaining_seconds = 0;  // Remaining TTL from the last checkpoint, or 0 if there is none.
+  uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
+  Time deadline = kForever;  // When the lease expires. kForever unless the lessor is the primary.
+  Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
+  // The round in which DueCheckpoints() last returned this lease, or 0 if a renewal has cleared
+  // that checkpoint or there was none.
+  uint64_t checkpoint_round = 0;
+  bool checkpoint_queued = false;  // True if State::checkpoints has a timer for this lease.
   absl::btree_set<std::string> keys;
 };
 
@@ -46,10 +49,13 @@ struct Lessor::State {
     const auto at = leases.find(id.value());
     return at == leases.end() ? nullptr : &at->second;
   }
-  // Starts the lease's time on the leader.
+  // Sets the lease's deadline and starts its expiry timer. Only called on the primary.
   void Arm(LeaseId id, Lease& lease, Time deadline) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
+  // Schedules the lease's next checkpoint, unless checkpoints are disabled or the lease expires
+  // before the checkpoint would be due.
   void ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
-  // Looks at one due entry: moves it to its lease's later deadline, drops it, or gives the lease.
+  // Handles an expiry timer that has fired. Returns the lease if it has expired. Returns null if
+  // the lease was revoked or renewed, and restarts the timer of a renewed lease.
   Lease* Expired(const Deadlines::Entry& entry, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
   const LessorOptions options;
@@ -60,10 +66,10 @@ struct Lessor::State {
 
   mutable Mutex mu;
   absl::flat_hash_map<int64_t, Lease> leases ABSL_GUARDED_BY(mu);
-  std::optional<Term> term ABSL_GUARDED_BY(mu);
+  std::optional<Term> term ABSL_GUARDED_BY(mu);  // Set only while the lessor is the primary.
   uint64_t next_serial ABSL_GUARDED_BY(mu) = 1;
-  Deadlines expiries ABSL_GUARDED_BY(mu);     // one entry per lease while promoted
-  Deadlines checkpoints ABSL_GUARDED_BY(mu);  // at most one entry per lease
+  Deadlines expiries ABSL_GUARDED_BY(mu);  // Expiry timers. On the primary, every lease has one.
+  Deadlines checkpoints ABSL_GUARDED_BY(mu);  // Checkpoint timers, at most one per lease.
   uint64_t checkpoint_rounds_proposed ABSL_GUARDED_BY(mu) = 0;
   std::map<LeaseId, std::vector<Waiter>> waiters ABSL_GUARDED_BY(mu);
   size_t waiter_count ABSL_GUARDED_BY(mu) = 0;

@@ -1,4 +1,5 @@
-// Names of the buckets and keys that membership owns (docs/on-disk-format.md).
+// Names of the backend buckets and keys that hold the membership state. See
+// docs/internals/on-disk-format.md.
 #pragma once
 
 #include <string_view>
@@ -12,7 +13,8 @@ inline constexpr std::string_view kRemovedBucket = "members_removed";
 inline constexpr std::string_view kClusterBucket = "cluster";
 inline constexpr std::string_view kClusterVersionKey = "clusterVersion";
 inline constexpr std::string_view kDowngradeKey = "downgrade";
-// View::migration is stored under one of these two.
+// View::migration is stored under the first key during a migration, and under the second key
+// afterward.
 inline constexpr std::string_view kMigratingKey = "mainstayMigrating";
 inline constexpr std::string_view kMigratedKey = "mainstayMigrated";
 

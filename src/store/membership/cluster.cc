@@ -19,7 +19,7 @@ namespace {
 StatusOr<MemberId> IdFromHex(std::string_view key) {
   const uint64_t id = ToInteger<uint64_t>(key, 16).value_or(0);
   if (id == 0) {
-    return DataLoss(fmt::format("membership: no member id: \"{}\"", key));
+    return DataLoss(fmt::format("membership: invalid member ID \"{}\"", key));
   }
   return MemberId(id);
 }
@@ -35,7 +35,7 @@ StatusOr<DowngradeInfo> DowngradeFromJson(std::string_view json) {
   out.target_version = object["target-version"].String();
   out.enabled = object["enabled"].Bool();
   if (!object.ok()) {
-    return DataLoss("membership: malformed downgrade row");
+    return DataLoss("membership: malformed downgrade entry");
   }
   return out;
 }
@@ -114,7 +114,7 @@ std::vector<MemberId> View::Learners() const {
 bool View::ReadyToAddVoter() const {
   const std::vector<MemberId> voters = Voters();
   const size_t started = Started(*this, voters);
-  // From one started member to two is allowed, or a cluster could never grow.
+  // A single-member cluster may always add a second member. Otherwise it could never grow.
   return (started == 1 && voters.size() == 1) || started >= Quorum(voters.size() + 1);
 }
 
@@ -127,7 +127,7 @@ bool View::ReadyToRemoveVoter(MemberId id) const {
 
 bool View::ReadyToPromote(MemberId) const {
   const std::vector<MemberId> voters = Voters();
-  // The learner counts as started: it follows the log already.
+  // Count the learner as started, because it is already replicating the Raft log.
   return Started(*this, voters) + 1 >= Quorum(voters.size() + 1);
 }
 
@@ -163,7 +163,8 @@ Status Cluster::LoadEntry(std::string_view bucket, std::string_view key, std::st
     MS_ASSIGN_OR_RETURN(const MemberId id, IdFromHex(key));
     MS_ASSIGN_OR_RETURN(Member member, MemberFromJson(value));
     if (member.id != id) {
-      return DataLoss(fmt::format("membership: row {} holds member {:x}", key, member.id.value()));
+      return DataLoss(
+          fmt::format("membership: the entry for ID {} holds member {:x}", key, member.id.value()));
     }
     next.members[id] = std::move(member);
   } else if (bucket == kRemovedBucket) {
@@ -193,7 +194,7 @@ Error Cluster::Validate(const Change& change) const {
     return Error::kMemberNotFound;
   }
   const StatusOr<ChangeContext> context = ChangeContextFromJson(change.context);
-  // The id of the entry rules; a context that names another one was not made by any member.
+  // A correct member always puts the same ID in the ConfChange and in its context.
   if (!context.ok() || (context->member.id != change.id)) {
     return Error::kMemberBadUrls;
   }
@@ -218,7 +219,8 @@ void Cluster::Apply(const Change& change, backend::WriteBatch& batch) {
   ChangeContext context = *ChangeContextFromJson(change.context);
   Member& member = next.members[change.id];
   if (change.type == ChangeType::kUpdateNode) {
-    // Only the URLs: the context of an update carries no learner flag, and must not clear it.
+    // Copy only the peer URLs. The context of an update has no learner flag, so copying the whole
+    // member would turn a learner into a voter.
     member.peer_urls = std::move(context.member.peer_urls);
   } else if (context.is_promote) {
     member.is_learner = false;

@@ -1,13 +1,18 @@
-// membership::Cluster: who belongs to the cluster, who was removed, and which version it runs.
+// membership::Cluster holds the replicated membership state: the current members, the IDs of
+// removed members, and the cluster version.
 //
-// Role        apply changes it, in the same atomic batch as the applied index; everyone else reads
+// Role        The applier changes the state. Each change adds its backend writes to the caller's
+//             batch, which is committed atomically with the applied index. Other threads read
 //             immutable views.
-// Invariants  I1 an id is a member or removed, never both, and never comes back once removed.
-//             I2 no two members share a peer URL. I3 the rows say what view() says.
-// Threads     view(), migrating(): any. All else: "apply" (and before it starts: recovery).
-// Errors      As Validate() lists; malformed rows: Status DataLoss.
-// Limits      Learners: `learners_max` (--max-learners).
-// Sources     docs/on-disk-format.md, buckets members, members_removed, cluster.
+// Invariants  I1 An ID is never both a member and removed, and a removed ID is never used again.
+//             I2 No two members share a peer URL.
+//             I3 The backend entries hold the same state as view().
+// Threads     view() and migrating() are thread-safe. The other methods run on the apply thread, or
+//             during startup before that thread exists.
+// Errors      Validate() lists the errors of a membership change. A malformed backend entry gives
+//             DataLoss.
+// Limits      The cluster has at most `learners_max` learners (--max-learners).
+// Sources     docs/internals/on-disk-format.md, buckets members, members_removed and cluster.
 #pragma once
 
 #include <atomic>
@@ -32,39 +37,45 @@ class WriteBatch;
 
 namespace mainstay::membership {
 
+// The state of a cluster downgrade, as in etcd.
 struct DowngradeInfo {
   bool enabled = false;
-  std::string target_version;  // "3.6.0"
+  std::string target_version;  // For example "3.6.0".
   friend bool operator==(const DowngradeInfo&, const DowngradeInfo&) = default;
 };
 
-// One state of the cluster. Immutable once published.
+// A point-in-time copy of the membership state. It is immutable once Cluster has published it.
 struct View {
   ClusterId cluster_id;
-  std::map<MemberId, Member> members;  // by id, as MemberList answers
+  std::map<MemberId, Member> members;  // Sorted by ID, the order in which MemberList returns them.
   std::set<MemberId> removed;
-  std::string cluster_version;  // "3.7.0"; empty = not decided
+  // For example "3.7.0". Empty until the cluster has decided on a version.
+  std::string cluster_version;
   DowngradeInfo downgrade;
-  // A migrationpb.State; empty if the cluster never waited for `mainstayctl migrate`.
+  // The progress of `mainstayctl migrate`, as a serialized migrationpb.State. Empty if this cluster
+  // was never the target of a migration.
   std::string migration = {};
-  bool migrating = false;  // It still waits for the hand-over, and serves no client.
+  // True until the migration hands over to this cluster. Until then, the cluster does not serve
+  // clients.
+  bool migrating = false;
 
+  // Returns the member with this ID, or null if there is none.
   const Member* Find(MemberId id) const;
   std::vector<MemberId> Voters() const;
   std::vector<MemberId> Learners() const;
-  // True if `id` is the only voter. Removing it would make an etcd member panic.
+  // Returns true if `id` is the only voter. An etcd member panics if the only voter is removed.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
-  // The part of --strict-reconfig-check that needs no connections: are enough
-  // members started for the quorum after the change?
+  // These three methods return true if the started voters would still form a quorum after the
+  // change. They are the part of --strict-reconfig-check that does not depend on peer connections.
   bool ReadyToAddVoter() const;
   bool ReadyToRemoveVoter(MemberId id) const;
   bool ReadyToPromote(MemberId id) const;
 };
 
-// raftpb.ConfChangeType's numbers.
+// The values match raftpb.ConfChangeType.
 enum class ChangeType : uint8_t { kAddNode = 0, kRemoveNode = 1, kUpdateNode = 2, kAddLearner = 3 };
 
-// One committed raftpb.ConfChange: `context` is its JSON payload as etcd writes it.
+// A committed raftpb.ConfChange. `context` is its JSON payload, in etcd's format.
 struct Change {
   ChangeType type = ChangeType::kAddNode;
   MemberId id;
@@ -80,33 +91,42 @@ class Cluster {
   Cluster(const Cluster&) = delete;
   Cluster& operator=(const Cluster&) = delete;
 
-  // ---- recovery
-  // Fixed at bootstrap, or taken from the log's metadata at a restart.
+  // ---- Loading state at startup
+  // Sets the cluster ID, which is computed at bootstrap and read from the WAL metadata on a
+  // restart.
   void SetClusterId(ClusterId id);
-  // One row of bucket `members`, `members_removed` or `cluster`.
+  // Loads one backend entry of the `members`, `members_removed` or `cluster` bucket. Returns
+  // DataLoss if the entry is malformed.
   Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view value);
 
-  // ---- apply
-  // After a snapshot has replaced the store, adopts `loaded` except for its cluster id.
+  // ---- Changing the state (apply thread)
+  // Replaces the state with `loaded` after a snapshot has replaced the store. Keeps the cluster ID.
   void Adopt(const View& loaded);
-  // Whether the change may be applied. kMemberNotFound (unknown or removed), kMemberExist,
-  // kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kMemberBadUrls (an update with URLs that do
-  // not parse is refused before proposing; here only a context that is no JSON is).
+  // Returns kOk if the change may be applied, and otherwise:
+  // - kMemberNotFound if the ID was removed, or if the member to change does not exist.
+  // - kMemberExist or kPeerUrlExist if the ID or a peer URL is already in use.
+  // - kTooManyLearners if another learner would exceed `learners_max`.
+  // - kMemberNotLearner if the member to promote is already a voter.
+  // - kMemberBadUrls if the context is malformed or names a different ID. The URLs themselves are
+  //   checked before the change is proposed, not here.
   Error Validate(const Change& change) const;
-  // REQUIRES: Validate() said kOk.
+  // Applies the change and adds its backend writes to `batch`. REQUIRES: Validate() returns kOk.
   void Apply(const Change& change, backend::WriteBatch& batch);
-  // ClusterMemberAttrSet: kMemberNotFound if `id` is no member (nothing changes).
+  // Applies a ClusterMemberAttrSet request, which publishes a member's name and client URLs.
+  // Returns kMemberNotFound, and changes nothing, if `id` is not a member.
   Error SetAttributes(MemberId id,
                       std::string name,
                       std::vector<std::string> client_urls,
                       backend::WriteBatch& batch);
+  // These three methods update the matching fields of View, and add the backend writes to `batch`.
   void SetClusterVersion(std::string version, backend::WriteBatch& batch);
   void SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch);
   void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
 
-  // ---- reads
+  // ---- Reading the state (any thread)
+  // Returns the current state. Later changes do not affect the returned view.
   std::shared_ptr<const View> view() const;
-  // As view()->migrating, without the lock.
+  // Returns view()->migrating, without taking a lock.
   bool migrating() const { return migrating_.load(std::memory_order_acquire); }
 
  private:

@@ -22,7 +22,7 @@ uint64_t Sha1Head(std::string_view bytes) {
   return LoadBE64(reinterpret_cast<const char*>(digest));
 }
 
-// Go writes a nil slice as null.
+// Returns a JSON array of strings. An empty list becomes `null`, as Go encodes a nil slice.
 std::string JsonList(std::vector<std::string> items) {
   std::transform(items.begin(), items.end(), items.begin(), JsonString);
   return items.empty() ? "null" : "[" + Join(items, ",") + "]";
@@ -76,7 +76,7 @@ StatusOr<std::vector<Member>> MembersFromJson(std::string_view json) {
     out.push_back(ReadMember(item));
   }
   if (!list.ok()) {
-    return DataLoss(fmt::format("membership: no list of members: {}", json.substr(0, 200)));
+    return DataLoss(fmt::format("membership: malformed member list: {}", json.substr(0, 200)));
   }
   return out;
 }
@@ -101,7 +101,7 @@ StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json) {
   const Json object(json);
   ChangeContext out{.member = ReadMember(object), .is_promote = object["isPromote"].Bool()};
   if (!object.ok()) {
-    return DataLoss(fmt::format("membership: no member JSON: {}", json.substr(0, 200)));
+    return DataLoss(fmt::format("membership: malformed member JSON: {}", json.substr(0, 200)));
   }
   return out;
 }

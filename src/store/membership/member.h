@@ -1,4 +1,6 @@
-// membership::Member: one member as etcd writes it down, ids from names, and URL lists.
+// Describes one cluster member. This header also declares the functions that compute member and
+// cluster IDs, convert members to and from JSON, and parse URL lists. All of them give the same
+// results as etcd.
 #pragma once
 
 #include <cstdint>
@@ -17,41 +19,44 @@ struct Member {
   MemberId id;
   std::vector<std::string> peer_urls = {};
   bool is_learner = false;
-  std::string name = {};  // empty until the member has published itself: "not started"
+  std::string name = {};  // Empty until the member has started and published its attributes.
   std::vector<std::string> client_urls = {};
 
   bool IsStarted() const { return !name.empty(); }
   friend bool operator==(const Member&, const Member&) = default;
 };
 
-// First 8 bytes of SHA-1 over the sorted peer URLs, the token and, when given, the decimal Unix
-// second. Bootstrap: the cluster token and no time. MemberAdd: an empty token and the time.
+// Computes a member ID as etcd does: the first 8 bytes of the SHA-1 of the sorted peer URLs,
+// `token`, and `unix_seconds` in decimal. At bootstrap, pass the cluster token and no time. For
+// MemberAdd, pass an empty token and the current time.
 MemberId ComputeMemberId(std::vector<std::string> peer_urls,
                          std::string_view token,
                          std::optional<int64_t> unix_seconds = std::nullopt);
-// First 8 bytes of SHA-1 over the ascending ids, 8 big-endian bytes each.
+// Computes the cluster ID as etcd does: the first 8 bytes of the SHA-1 of the sorted member IDs,
+// each encoded as 8 big-endian bytes.
 ClusterId ComputeClusterId(std::vector<MemberId> ids);
 
-// {"id":1,"peerURLs":["http://a:1"],"isLearner":true,"name":"m1","clientURLs":["http://a:2"]}:
-// byte for byte what etcd stores; the last three are left out when empty.
+// Returns exactly the JSON that etcd stores for a member, for example:
+//   {"id":1,"peerURLs":["http://a:1"],"isLearner":true,"name":"m1","clientURLs":["http://a:2"]}
+// The last three fields are omitted if they are false or empty.
 std::string MemberToJson(const Member& member);
-// Accepts what etcd writes, in any order and with unknown fields. DataLoss else.
+// Parses a member's JSON. Fields may be in any order, and unknown fields are ignored. Returns
+// DataLoss if the JSON is malformed.
 StatusOr<Member> MemberFromJson(std::string_view json);
-// The list that GET /members answers on the peer port.
+// Parses the JSON list of members that GET /members returns on the peer port.
 StatusOr<std::vector<Member>> MembersFromJson(std::string_view json);
 
-// The context of a ConfChange: a member, and whether it is a promotion.
+// The decoded `context` field of a raftpb.ConfChange.
 struct ChangeContext {
   Member member;
   bool is_promote = false;
 };
-// As etcd: a member's JSON for add and update; for a promotion only the id, "peerURLs":null and
-// "isPromote":true.
+// Encodes the context as etcd does. For an add or an update, it is the member's JSON. For a
+// promotion, it holds only the ID, "peerURLs":null and "isPromote":true.
 std::string ChangeContextToJson(const ChangeContext& context);
+// Parses the context of a ConfChange. Returns DataLoss if the JSON is malformed.
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json);
 
-// Applies etcd's rules (client/pkg/types/urls.go) to one URL. InvalidArgument with etcd's text.
-Status CheckUrl(std::string_view url);
 // Trims, checks and sorts. An empty list is an error.
 StatusOr<std::vector<std::string>> ParseUrls(std::vector<std::string> urls);
 // "name=url,name=url2,other=url3": URLs by name, each list checked and sorted.

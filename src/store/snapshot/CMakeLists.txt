@@ -1,5 +1,3 @@
-find_package(OpenSSL REQUIRED)
 mainstay_library(snapshot
   SRCS bolt_reader.cc bolt_writer.cc digest.cc export.cc snapshot_status.cc import.cc entry_stream.cc
-  DEPS common env backend mvcc
-  LIBS OpenSSL::Crypto)
+  DEPS common env backend mvcc)

@@ -1,6 +1,7 @@
-// The numbers of bbolt's file format, for its reader and its writer.
+// Constants of the bbolt file format, shared by BoltReader and BoltWriter. bbolt is etcd's storage
+// engine, and an etcd snapshot file is a bbolt database.
 //
-// Sources  docs/on-disk-format.md, "Snapshot file".
+// Sources     docs/internals/on-disk-format.md.
 #pragma once
 
 #include <cstddef>
@@ -9,9 +10,11 @@
 
 namespace mainstay::snapshot {
 
+// Page types, stored in the `flags` field of a page header.
 inline constexpr uint16_t kBranchPage = 0x01;
 inline constexpr uint16_t kLeafPage = 0x02;
 inline constexpr uint16_t kMetaPage = 0x04;
+// Flag of a leaf element whose value is a bucket.
 inline constexpr uint32_t kBucketElement = 0x01;
 inline constexpr size_t kHeaderBytes = 16;
 inline constexpr size_t kElementBytes = 16;
@@ -23,6 +26,7 @@ inline constexpr uint64_t kNoFreelist = ~uint64_t{0};
 inline constexpr uint64_t kPageBytesMin = 512;
 inline constexpr uint64_t kPageBytesMax = 16 << 20;
 
+// Returns the 64-bit FNV-1a hash, which bbolt uses as the checksum of a meta page.
 inline uint64_t Fnv1a(std::string_view bytes) {
   uint64_t hash = 0xCBF29CE484222325;
   for (const char c : bytes) {

@@ -44,8 +44,8 @@ std::optional<BoltReader::Meta> BoltReader::ReadMeta(const File& file, uint64_t 
 StatusOr<BoltReader> BoltReader::Open(const File& file) {
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
   std::optional<Meta> newest = ReadMeta(file, 0);
-  // Without a first meta page its size is not known: the second one stands at one page, whatever
-  // that is.
+  // The second meta page starts at an offset of one page. The page size is unknown if the first
+  // meta page is corrupt, so try every possible size.
   for (uint64_t at = kPageBytesMin; at <= kPageBytesMax; at *= 2) {
     const std::optional<Meta> second = ReadMeta(file, at);
     if (second && second->page_bytes == at && (!newest || newest->page_bytes == at) &&
@@ -57,8 +57,9 @@ StatusOr<BoltReader> BoltReader::Open(const File& file) {
     return InvalidArgument("bbolt: invalid database");
   }
   if (newest->high_water < 3 || newest->high_water > size / newest->page_bytes) {
-    return DataLoss(fmt::format("bbolt: the file has {} bytes, {} pages of {} are in use", size,
-                                newest->high_water, newest->page_bytes));
+    return DataLoss(
+        fmt::format("bbolt: the file is truncated: it has {} bytes but needs {} pages of {} bytes",
+                    size, newest->high_water, newest->page_bytes));
   }
   return BoltReader(file, *newest);
 }
@@ -71,14 +72,14 @@ StatusOr<std::string> BoltReader::ReadPage(uint64_t id) {
   std::string page;
   MS_RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, page_bytes_, &page));
   if (page.size() != page_bytes_) {
-    return Damaged(where, "cut short");
+    return Damaged(where, "truncated");
   }
   if (LoadLE<uint64_t>(page.data()) != id) {
-    return Damaged(where, fmt::format("calls itself {}", LoadLE<uint64_t>(page.data())));
+    return Damaged(where, fmt::format("its header has page ID {}", LoadLE<uint64_t>(page.data())));
   }
   const uint64_t overflow = LoadLE<uint32_t>(page.data() + 12);
   if (overflow >= high_water_ - id) {
-    return Damaged(where, "its overflow leaves the file's bounds");
+    return Damaged(where, "its overflow pages are out of the file's bounds");
   }
   for (uint64_t at = id; at <= id + overflow; ++at) {
     if (used_[at]) {
@@ -90,21 +91,21 @@ StatusOr<std::string> BoltReader::ReadPage(uint64_t id) {
     const uint64_t length = page_bytes_ * (1 + overflow);
     MS_RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, length, &page));
     if (page.size() != length) {
-      return Damaged(where, "cut short");
+      return Damaged(where, "truncated");
     }
   }
   return page;
 }
 
-// Both kinds of page have elements of 16 bytes behind the header; keys (and values) stand behind
-// them.
+// Calls `visit` for each element of a branch or leaf page. In both page types, the header is
+// followed by an array of 16-byte elements, and then by the keys and values that they point to.
 Status BoltReader::Elements(std::string_view page,
                             const std::string& where,
                             bool branch,
                             const ElementVisitor& visit) {
   const size_t count = LoadLE<uint16_t>(page.data() + 10);
   if (count > (page.size() - kHeaderBytes) / kElementBytes) {
-    return Damaged(where, "more elements than it has room for");
+    return Damaged(where, "more elements than fit in the page");
   }
   std::optional<std::string_view> before;
   for (size_t i = 0; i < count; ++i) {
@@ -125,12 +126,12 @@ Status BoltReader::Elements(std::string_view page,
       value_bytes = LoadLE<uint32_t>(raw + 12);
     }
     if (begin + key_bytes + value_bytes > page.size()) {
-      return Damaged(where, fmt::format("element {} leaves it", i));
+      return Damaged(where, fmt::format("element {} extends beyond the page", i));
     }
     element.key = page.substr(begin, key_bytes);
     element.value = page.substr(begin + key_bytes, value_bytes);
     if (before && *before >= element.key) {
-      return Damaged(where, fmt::format("key {} is not behind the one before", i));
+      return Damaged(where, fmt::format("key {} is out of order", i));
     }
     before = element.key;
     MS_RETURN_IF_ERROR(visit(element));
@@ -189,16 +190,16 @@ Status BoltReader::WalkBucket(const Element& element,
   }
   MS_RETURN_IF_ERROR(bucket(name));
   const ElementVisitor leaf = [&](const Element& e) {
-    return e.flags == 0 ? pair(name, e.key, e.value) : Damaged(where, "a bucket inside of it");
+    return e.flags == 0 ? pair(name, e.key, e.value) : Damaged(where, "contains a nested bucket");
   };
   const uint64_t root = LoadLE<uint64_t>(element.value.data());
   if (root != 0) {
     return WalkTree(root, 0, {}, leaf);
   }
-  // Its one page stands in the element.
+  // A root page of 0 marks an inline bucket, whose only page follows the bucket header.
   const std::string_view page = element.value.substr(kBucketHeaderBytes);
   if (page.size() < kHeaderBytes || LoadLE<uint16_t>(page.data() + 8) != kLeafPage) {
-    return Damaged(where, "its inline page is no leaf");
+    return Damaged(where, "its inline page is not a leaf");
   }
   return Elements(page, where, false, leaf);
 }

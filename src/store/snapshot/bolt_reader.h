@@ -1,14 +1,18 @@
-// BoltReader: reads a bbolt database image, trusting nothing in it.
+// BoltReader reads a bbolt database file. It treats the file as untrusted input and validates every
+// page that it reads.
 //
-// Role        Used by snapshot status, hashkv and restore; knows pages, not what is in them.
-// Invariants  Walk() visits each page at most once: a cycle or a page used twice is an error, never
-//             a loop.
-// Threads     One at a time. Borrows the file, which outlives it.
-// Errors      DataLoss naming the page, for anything that bbolt's own checker would refuse;
-//             InvalidArgument for a file that is not a bbolt database.
-// Limits      Memory: the pages from the root to the present leaf, each with its overflow; a bit
-//             per page. Depth: kDepthMax. Page sizes 512 bytes to 16 MiB, as the meta page says.
-// Sources     docs/on-disk-format.md, "Snapshot file".
+// Role        Snapshot import, `snapshot status` and `hashkv` use this reader. It understands
+//             bbolt's pages and buckets, but does not interpret etcd's keys and values.
+// Invariants  Walk() reads each page at most once. A cycle or a page that is referenced twice is
+//             reported as an error.
+// Threads     BoltReader is not thread-safe.
+// Ownership   The file must outlive the reader.
+// Errors      A file that is not a bbolt database gives InvalidArgument. A corrupt page or bucket
+//             gives DataLoss, with a message that names it.
+// Limits      The reader keeps in memory the pages from the root to the current leaf, and one bit
+//             per page of the file. A tree may be at most kDepthMax levels deep. The page size must
+//             be between 512 bytes and 16 MiB.
+// Sources     docs/internals/on-disk-format.md.
 #pragma once
 
 #include <cstdint>
@@ -30,24 +34,27 @@ class BoltReader {
   using PairVisitor =
       std::function<Status(std::string_view bucket, std::string_view key, std::string_view value)>;
 
+  // Opens the database, using the newer of its valid meta pages.
   static StatusOr<BoltReader> Open(const File& file);
 
-  // Every bucket in order of its name, each followed by its pairs in key order; checks all pages on
-  // the way. A bucket in a bucket is refused: etcd has none. Stops at the first error of a visitor
-  // and returns it. The pages of the bucket `skipped` are not read.
+  // Calls `bucket` for each bucket in name order, and then `pair` for each of that bucket's entries
+  // in key order. Stops at the first error from a visitor and returns it. A nested bucket is an
+  // error, because etcd has none. The bucket named `skipped` is neither read nor visited.
   Status Walk(const BucketVisitor& bucket,
               const PairVisitor& pair,
               std::optional<std::string_view> skipped = std::nullopt);
 
   uint64_t page_bytes() const { return page_bytes_; }
-  // What the image takes of the file; behind it may stand a digest, or unused space.
+  // Returns the size of the database in bytes. The file may be larger, because a SHA-256 digest or
+  // unused space can follow the database.
   uint64_t database_bytes() const { return page_bytes_ * high_water_; }
 
  private:
   struct Meta {
     uint64_t page_bytes = 0, root = 0, high_water = 0, txid = 0;
   };
-  // What the parent says of a page: its first key, and the first key of its right neighbour.
+  // The key range [low, high) that a page's parent assigns to the page. An unset bound is
+  // unlimited.
   struct Bounds {
     std::optional<std::string> low, high;
   };

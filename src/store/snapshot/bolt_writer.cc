@@ -10,7 +10,8 @@
 namespace mainstay::snapshot {
 namespace {
 
-// A leaf takes one more page rather than leave more than this part of its room empty.
+// If an entry does not fit and more than 1/16 of the leaf would stay unused, the leaf grows by
+// overflow pages instead of being closed.
 constexpr size_t kUnusedSpaceDivisor = 16;
 constexpr size_t kElementsMax = 65534;
 constexpr size_t kInlineMax = kPageBytes / 4;
@@ -39,7 +40,7 @@ std::string PageHeader(uint64_t id, uint16_t flags, size_t count, size_t overflo
 
 void BoltWriter::BeginBucket(std::string_view name) {
   MS_CHECK(buckets_.empty() || buckets_.back().name < name);
-  MS_CHECK(elements_.empty() && levels_.empty());  // The previous bucket was ended.
+  MS_CHECK(elements_.empty() && levels_.empty());  // The previous bucket must have been ended.
   bucket_ = name;
 }
 
@@ -54,7 +55,8 @@ void BoltWriter::AddSizeOnly(std::string_view key, size_t value_bytes) {
   Place(key, value_bytes);
 }
 
-// Into this leaf or the next one.
+// Reserves space for an entry. Starts a new leaf first if the current leaf is full enough and the
+// entry does not fit.
 void BoltWriter::Place(std::string_view key, size_t value_bytes) {
   MS_CHECK(!key.empty() && (elements_.empty() || last_key_ < key));
   const size_t size = kElementBytes + key.size() + value_bytes;
@@ -74,7 +76,8 @@ void BoltWriter::Append(std::string_view key, size_t value_bytes) {
   leaf_bytes_ += kElementBytes + key.size() + value_bytes;
 }
 
-// Appends elements and data, with zeros for what is not known, and empties the leaf.
+// Appends the current leaf's elements and data to `*out`, if not null, and clears the leaf. The
+// data of entries that were added by AddSizeOnly() is written as zeros.
 void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
   if (out != nullptr) {
     size_t data = 0;
@@ -92,7 +95,8 @@ void BoltWriter::TakeLeaf(uint32_t element_flags, std::string* out) {
   leaf_bytes_ = kHeaderBytes;
 }
 
-// `bytes` includes the header.
+// Writes the header of a page with `count` elements. `bytes` is the size of the page's content,
+// including the header.
 void BoltWriter::BeginPage(uint16_t flags, size_t count, size_t bytes) {
   MS_CHECK_LE(count, kElementsMax);
   if (pages_ != nullptr) {
@@ -100,7 +104,7 @@ void BoltWriter::BeginPage(uint16_t flags, size_t count, size_t bytes) {
   }
 }
 
-// Returns the page's number.
+// Pads the page to a multiple of the page size and returns its page ID.
 uint64_t BoltWriter::EndPage(size_t bytes) {
   if (pages_ != nullptr) {
     pages_->append(WholePages(bytes) * kPageBytes - bytes, '\0');
@@ -122,13 +126,14 @@ void BoltWriter::AddChild(size_t height, Child child) {
   Level& level = levels_[height];
   level.bytes += kElementBytes + child.first.size();
   level.children.push_back(std::move(child));
-  // A branch needs two children, so two stay behind for the last one.
+  // Every branch page needs at least two children, so keep two back for the level's last page.
   if (level.children.size() >= 4 && kHeaderBytes + level.bytes > kPageBytes) {
     FlushBranch(height, level.children.size() - 2);
   }
 }
 
-// Makes a page of the first `count` children.
+// Writes a branch page for the first `count` children at level `height`, and adds the page to the
+// level above.
 void BoltWriter::FlushBranch(size_t height, size_t count) {
   std::vector<Child>& children = levels_[height].children;
   std::string body;
@@ -150,7 +155,8 @@ void BoltWriter::FlushBranch(size_t height, size_t count) {
   AddChild(height + 1, std::move(made));
 }
 
-// Returns the root. Only the top level can have a single child.
+// Writes the remaining branch pages and returns the ID of the tree's root page. Only the top level
+// can have a single child, which is the root.
 uint64_t BoltWriter::FinishTree() {
   size_t height = 0;
   for (; levels_[height].children.size() > 1; ++height) {
@@ -163,7 +169,8 @@ uint64_t BoltWriter::FinishTree() {
 void BoltWriter::EndBucket() {
   std::string header;
   if (levels_.empty() && leaf_bytes_ <= kInlineMax) {
-    // Small enough to live in the root's leaf: root page 0, then a page image.
+    // Store a small bucket inline in the root bucket: a bucket header with root page 0, followed by
+    // the bucket's only leaf page.
     AppendLE<uint64_t>(&header, 0);
     AppendLE<uint64_t>(&header, 0);
     header += PageHeader(0, kLeafPage, elements_.size(), 0);
@@ -179,7 +186,7 @@ void BoltWriter::EndBucket() {
 }
 
 BoltWriter::Layout BoltWriter::Finish() {
-  MS_CHECK(elements_.empty() && levels_.empty());  // The last bucket was ended.
+  MS_CHECK(elements_.empty() && levels_.empty());  // The last bucket must have been ended.
   for (const Bucket& bucket : buckets_) {
     const size_t size = kElementBytes + bucket.name.size() + bucket.header.size();
     if (!elements_.empty() && leaf_bytes_ + size > kPageBytes) {
@@ -206,7 +213,8 @@ std::string BoltWriter::MetaPages(const Layout& layout) {
     AppendLE<uint64_t>(&page, 0);
     AppendLE<uint64_t>(&page, kNoFreelist);
     AppendLE<uint64_t>(&page, layout.pages);
-    AppendLE<uint64_t>(&page, 1 - id);  // page 0 is the newer one
+    // The transaction ID. Page 0 gets the higher one, so readers use it.
+    AppendLE<uint64_t>(&page, 1 - id);
     AppendLE<uint64_t>(&page, Fnv1a(std::string_view(page).substr(kHeaderBytes)));
     page.resize(kPageBytes, '\0');
     out += page;

@@ -1,13 +1,16 @@
-// BoltWriter: makes a bbolt database image of buckets whose pairs come in key order.
+// BoltWriter builds a bbolt database, the format of etcd's snapshot files, from buckets and keys
+// that arrive in sorted order. It produces the pages sequentially, so the database can be streamed.
+// It does not interpret keys or values.
 //
-// Role        The codec of etcd's snapshot files; knows pages, not what is in them.
-// Invariants  The image is a function of the pairs alone: equal content, equal bytes. It passes
-//             bbolt's own checker. Measuring gives the same layout as writing. Each bucket is
-//             ended before the next one begins.
-// Threads     One.
-// Limits      Memory: one leaf, one branch page for each level of the tree, and what the caller
-//             leaves in `pages`.
-// Sources     docs/on-disk-format.md, "Snapshot file".
+// The two meta pages at the start of the database depend on its final layout. A caller therefore
+// first runs a measuring writer, which only computes the layout, and then a real writer.
+//
+// Invariants  The same buckets and entries always produce the same bytes, and the result passes
+//             bbolt's consistency check. A measuring writer computes the same layout as a real one.
+//             Each bucket is ended before the next one begins.
+// Threads     BoltWriter is not thread-safe.
+// Limits      The writer keeps in memory one leaf page, and one branch page per level of the tree.
+// Sources     docs/internals/on-disk-format.md.
 #pragma once
 
 #include <cstdint>
@@ -21,28 +24,30 @@ inline constexpr size_t kPageBytes = 4096;
 
 class BoltWriter {
  public:
-  // Appends pages to `pages`, from the image's third on; the caller may take them away at any time.
+  // Creates a writer that appends finished pages to `*pages`, starting with the first page after
+  // the two meta pages. The caller may remove data from `*pages` between calls.
   explicit BoltWriter(std::string* pages) : pages_(pages) {}
-  // Makes nothing: only finds out the layout that the same pairs have in an image.
+  // Creates a measuring writer, which produces no output and only computes the Layout.
   BoltWriter() = default;
 
-  // Buckets in bytewise order of their names, each once.
+  // Starts a bucket. REQUIRES: bucket names are in strictly ascending byte order.
   void BeginBucket(std::string_view name);
-  // Keys ascending, not empty.
+  // Adds an entry to the current bucket. REQUIRES: keys are not empty and are strictly ascending.
   void Add(std::string_view key, std::string_view value);
-  // The same for a value of which only the size is known. REQUIRES: nothing is made.
+  // Like Add(), but takes only the size of the value. REQUIRES: this is a measuring writer.
   void AddSizeOnly(std::string_view key, size_t value_bytes);
   void EndBucket();
 
   struct Layout {
     uint64_t root_page = 0;
-    uint64_t pages = 0;  // with the first two
+    uint64_t pages = 0;  // Total number of pages, including the two meta pages.
     uint64_t bytes() const { return pages * kPageBytes; }
     friend bool operator==(const Layout&, const Layout&) = default;
   };
-  // Once, at the end.
+  // Writes the root bucket and returns the layout of the database. Call it once, after the last
+  // EndBucket().
   Layout Finish();
-  // The two pages that come first in the image, and can only be known last.
+  // Returns the two meta pages that begin a database with this layout.
   static std::string MetaPages(const Layout& layout);
 
  private:
@@ -56,7 +61,7 @@ class BoltWriter {
     std::string first;
     uint64_t page;
   };
-  // The children of a branch page that is not made yet.
+  // Collects the children of the next branch page at one level of the tree.
   struct Level {
     std::vector<Child> children;
     size_t bytes = 0;
@@ -74,13 +79,13 @@ class BoltWriter {
   std::string* const pages_ = nullptr;
   uint64_t next_page_ = 2;
   std::string bucket_;
-  // The leaf that is being filled: keys and values one after the other.
+  // The leaf page being filled. `data_` holds its keys and values, concatenated.
   std::vector<Element> elements_;
   std::string data_;
   size_t leaf_bytes_ = 16;
   std::string first_key_, last_key_;
-  std::vector<Level> levels_;    // from the leaves up
-  std::vector<Bucket> buckets_;  // for the root
+  std::vector<Level> levels_;  // The current bucket's branch levels, lowest first.
+  std::vector<Bucket> buckets_;  // The finished buckets, which Finish() lists in the root bucket.
 };
 
 }  // namespace mainstay::snapshot

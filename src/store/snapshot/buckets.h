@@ -1,4 +1,4 @@
-// The buckets of etcd 3.7, in bbolt's order.
+// The names of the buckets in an etcd 3.7 database, in the sorted order in which bbolt stores them.
 #pragma once
 
 #include <algorithm>

@@ -1,41 +1,28 @@
 #include "store/snapshot/digest.h"
 
-#include <openssl/evp.h>
-
 #include <algorithm>
-#include <memory>
 #include <string>
 
 #include "fmt/format.h"
 
+#include "base/common/sha256.h"
+
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kDigestBytes = 32;
 constexpr size_t kChunkBytes = 1 << 20;
 
 StatusOr<std::string> Sha256(const File& file, uint64_t end) {
-  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(),
-                                                                        EVP_MD_CTX_free);
-  if (context == nullptr || EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) != 1) {
-    return Internal("snapshot: no SHA-256");
-  }
+  RunningSha256 sha;
   std::string bytes;
   for (uint64_t at = 0; at < end; at += bytes.size()) {
     MS_RETURN_IF_ERROR(file.ReadAt(at, std::min<uint64_t>(kChunkBytes, end - at), &bytes));
     if (bytes.empty()) {
       return DataLoss("snapshot: the file became shorter");
     }
-    if (EVP_DigestUpdate(context.get(), bytes.data(), bytes.size()) != 1) {
-      return Internal("snapshot: SHA-256 failed");
-    }
+    sha.Add(bytes);
   }
-  std::string digest(kDigestBytes, '\0');
-  if (EVP_DigestFinal_ex(context.get(), reinterpret_cast<unsigned char*>(digest.data()), nullptr) !=
-      1) {
-    return Internal("snapshot: SHA-256 failed");
-  }
-  return digest;
+  return sha.Digest();
 }
 
 // As Go prints a list of bytes: "[185 13 67]".
@@ -54,14 +41,14 @@ Status CheckDigest(const File& file, DigestCheck check) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
-  if (size % 512 != kDigestBytes) {
+  if (size % 512 != kSha256Bytes) {
     return check == DigestCheck::kRequired
                ? InvalidArgument("snapshot missing hash but --skip-hash-check=false")
                : absl::OkStatus();
   }
-  const uint64_t end = size - kDigestBytes;
+  const uint64_t end = size - kSha256Bytes;
   std::string stored;
-  MS_RETURN_IF_ERROR(file.ReadAt(end, kDigestBytes, &stored));
+  MS_RETURN_IF_ERROR(file.ReadAt(end, kSha256Bytes, &stored));
   MS_ASSIGN_OR_RETURN(const std::string computed, Sha256(file, end));
   return stored == computed ? absl::OkStatus()
                             : DataLoss(fmt::format("expected sha256 {}, got {}", GoBytes(stored),

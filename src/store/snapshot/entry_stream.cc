@@ -10,7 +10,7 @@ namespace {
 
 constexpr size_t kBucketNameBytesMax = 255;
 constexpr size_t kWordBytes = sizeof(uint32_t);
-constexpr size_t kEntryHeaderBytes = 2 * kWordBytes;  // the lengths of key and value
+constexpr size_t kEntryHeaderBytes = 2 * kWordBytes;  // The key length and the value length.
 
 void AppendWord(std::string* out, size_t word) {
   char bytes[kWordBytes];
@@ -51,7 +51,7 @@ Status EntryStreamReader::Feed(std::string_view bytes) {
     const uint64_t value_bytes = LoadLE<uint32_t>(rest.data() + kWordBytes);
     if (key_bytes + value_bytes > pair_bytes_max_) {
       return DataLoss(fmt::format(
-          "snapshot: a row has {} bytes, and the limit is {}; raise --max-request-bytes",
+          "snapshot: an entry has {} bytes, and the limit is {}; raise --max-request-bytes",
           key_bytes + value_bytes, pair_bytes_max_));
     }
     if (key_bytes == 0 && value_bytes > kBucketNameBytesMax) {
@@ -68,14 +68,14 @@ Status EntryStreamReader::Feed(std::string_view bytes) {
   crc_ = Crc32cExtend(crc_, std::string_view(unread_).substr(0, read));
   unread_.erase(0, read);
   return ended_ && unread_.size() > kWordBytes
-             ? DataLoss("snapshot: bytes follow the rows' checksum")
+             ? DataLoss("snapshot: unexpected bytes follow the entry stream's checksum")
              : absl::OkStatus();
 }
 
 Status EntryStreamReader::Take(std::string_view key, std::string_view value) {
   if (!key.empty()) {
     if (bucket_.empty() || key <= last_key_) {
-      return DataLoss("snapshot: a row is out of order");
+      return DataLoss("snapshot: an entry is out of order");
     }
     last_key_ = key;
     return visit_(bucket_, key, value);
@@ -91,11 +91,11 @@ Status EntryStreamReader::Take(std::string_view key, std::string_view value) {
 
 Status EntryStreamReader::Finish() const {
   if (!ended_ || unread_.size() != kWordBytes) {
-    return DataLoss("snapshot: the rows are cut short");
+    return DataLoss("snapshot: the entry stream is truncated");
   }
   return LoadLE<uint32_t>(unread_.data()) == crc_
              ? absl::OkStatus()
-             : DataLoss("snapshot: the rows fail their checksum");
+             : DataLoss("snapshot: the entry stream has a checksum mismatch");
 }
 
 }  // namespace mainstay::snapshot

@@ -1,12 +1,16 @@
-// The buckets and pairs of a snapshot, one after the other, with a checksum behind them: what one
-// Mainstay sends to another, because it can be read as it arrives.
+// The entry stream is the snapshot format that Mainstay members send to each other. Unlike a bbolt
+// database, it can be imported while it is still arriving.
 //
-// Invariants  Measuring gives the same size as writing. The reader trusts nothing, and passes on
-//             only buckets and keys that ascend.
-// Threads     One at a time.
-// Errors      DataLoss, saying what is wrong. A reader is of no use after an error.
-// Limits      The reader holds the last piece and what has arrived of one pair.
-// Sources     docs/peer-protocol.md, "Snapshots".
+// The stream is a sequence of entries. Each has a 32-bit little-endian key length and value length,
+// followed by the key and the value. An entry with an empty key starts the bucket that its value
+// names. An entry with an empty key and value ends the stream, and is followed by a CRC-32C.
+//
+// Invariants  A measuring writer computes the same size as a real one. The reader treats its input
+//             as untrusted, and accepts only buckets and keys in strictly ascending order.
+// Threads     The writer and the reader are not thread-safe.
+// Errors      Malformed input gives DataLoss. A reader must not be used after an error.
+// Limits      The reader buffers the latest chunk and at most one incomplete entry.
+// Sources     docs/internals/peer-protocol.md.
 #pragma once
 
 #include <cstdint>
@@ -19,19 +23,19 @@
 
 namespace mainstay::snapshot {
 
-// Is used as a BoltWriter is.
+// Encodes an entry stream. The methods are used in the same way as those of BoltWriter.
 class EntryStreamWriter {
  public:
-  // Appends to `out`, which the caller may empty at any time.
+  // Creates a writer that appends to `*out`. The caller may remove data from `*out` between calls.
   explicit EntryStreamWriter(std::string* out) : out_(out) {}
-  // Only measures.
+  // Creates a measuring writer, which produces no output and only computes the stream's size.
   EntryStreamWriter() = default;
 
   void BeginBucket(std::string_view name) { Add({}, name); }
   void Add(std::string_view key, std::string_view value);
   void AddSizeOnly(std::string_view key, size_t value_bytes);
   void EndBucket() {}
-  // Returns the size of the whole stream.
+  // Writes the end marker and the checksum, and returns the size of the whole stream in bytes.
   uint64_t Finish();
 
  private:
@@ -40,16 +44,20 @@ class EntryStreamWriter {
   uint32_t crc_ = 0;
 };
 
+// Decodes an entry stream incrementally, and calls a visitor for each entry.
 class EntryStreamReader {
  public:
   using Visitor =
       std::function<Status(std::string_view bucket, std::string_view key, std::string_view value)>;
-  // A longer pair is refused as soon as its head has arrived.
+  // An entry whose key and value together exceed `pair_bytes_max` is rejected as soon as its
+  // lengths have been read.
   EntryStreamReader(Visitor visit, uint64_t pair_bytes_max)
       : visit_(std::move(visit)), pair_bytes_max_(pair_bytes_max) {}
 
-  // The next bytes, cut anywhere. What was visited counts only once Finish() has said OK.
+  // Consumes the next chunk, which may be split at any byte, and visits each complete entry. The
+  // visited entries are unverified until Finish() returns OK.
   Status Feed(std::string_view bytes);
+  // Returns OK if the stream is complete and its checksum matches.
   Status Finish() const;
 
  private:
@@ -60,7 +68,7 @@ class EntryStreamReader {
   std::string unread_;
   std::string bucket_, last_key_;
   uint32_t crc_ = 0;
-  bool ended_ = false;  // only the checksum follows
+  bool ended_ = false;  // True after the end marker. Only the checksum may follow.
 };
 
 }  // namespace mainstay::snapshot

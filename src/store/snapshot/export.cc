@@ -26,17 +26,20 @@ void AddBucket(Writer& writer,
   writer.EndBucket();
 }
 
-// What both forms are made of.
+// The data that the two streams of a snapshot share.
 struct SnapshotContent {
   BucketEntries entries;
-  std::optional<mvcc::RevisionSnapshot> revisions;  // until they are read
+  // The `key` bucket. Released once it has been read.
+  std::optional<mvcc::RevisionSnapshot> revisions;
 };
 
+// Generates a snapshot on demand. `Writer` is BoltWriter or EntryStreamWriter.
 template <class Writer>
 class SnapshotStream : public ByteStream {
  public:
   using Measured = decltype(Writer().Finish());
-  // `head` comes before all that the writer makes.
+  // The stream consists of `head`, followed by the writer's output. `measured` is what a measuring
+  // writer's Finish() returned for the same content.
   SnapshotStream(std::shared_ptr<SnapshotContent> content, Measured measured, uint64_t size, std::string head)
       : content_(std::move(content)),
         measured_(measured),
@@ -61,13 +64,14 @@ class SnapshotStream : public ByteStream {
   }
 
  private:
-  // A bucket, or a piece of the one that is large.
+  // Appends more output to `ready_`: one small bucket, or one chunk of the large `key` bucket.
   Status EncodeNext() {
     if (bucket_ == kBuckets.size()) {
       complete_ = true;
       content_->revisions.reset();
-      return writer_.Finish() == measured_ ? absl::OkStatus()
-                                           : Internal("the image is not what was measured");
+      return writer_.Finish() == measured_
+                 ? absl::OkStatus()
+                 : Internal("the snapshot does not match the layout that was computed for it");
     }
     const std::string_view name = kBuckets[bucket_];
     if (name != "key") {
@@ -94,15 +98,17 @@ class SnapshotStream : public ByteStream {
   const std::shared_ptr<SnapshotContent> content_;
   const Measured measured_;
   const uint64_t size_;
-  std::string ready_;  // made, from `taken_` on not read
+  // Generated output. The bytes from offset `taken_` on have not been read yet.
+  std::string ready_;
   size_t taken_ = 0;
   Writer writer_;
-  size_t bucket_ = 0;     // of kBuckets, the next one
-  bool in_keys_ = false;  // the large one has begun
+  size_t bucket_ = 0;  // Index in kBuckets of the bucket to encode next.
+  bool in_keys_ = false;  // True once the `key` bucket has been started.
   bool complete_ = false;
 };
 
-// Finds out the sizes, and what a database begins with.
+// Runs measuring writers over the content to compute the size of both formats and the bbolt layout,
+// and then creates the two streams.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                              BucketEntries side,
                              const std::function<bool()>& wanted) {
@@ -112,9 +118,9 @@ StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
   const auto add = [&](std::string_view key, size_t bytes) {
     pages.AddSizeOnly(key, bytes);
     entries.AddSizeOnly(key, bytes);
-    return wanted() ? absl::OkStatus() : absl::CancelledError("the image is no longer needed");
+    return wanted() ? absl::OkStatus() : absl::CancelledError("the snapshot is no longer needed");
   };
-  // All ten buckets always: etcdutl takes them for granted.
+  // Write all ten buckets even if some are empty, because etcdutl assumes that they exist.
   for (const std::string_view name : kBuckets) {
     if (name != "key") {
       AddBucket(pages, name, content->entries[std::string(name)]);
@@ -139,8 +145,8 @@ StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
                                     const std::function<bool()>& wanted) {
   std::map<std::string, std::string>& meta = entries["meta"];
-  // What the image holds is what a finished compaction leaves, however far this store's own removal
-  // is.
+  // The snapshot omits all compacted revisions, even those that this store has not deleted yet. It
+  // therefore records the compaction as finished.
   if (view.compact_revision() >= 0) {
     meta["scheduledCompactRev"] = meta["finishedCompactRev"] =
         mvcc::RevisionKey({view.compact_revision(), 0}, false);
@@ -168,7 +174,7 @@ Status ExportSnapshotFile(const mvcc::ReadView& view,
   std::string chunk;
   for (uint64_t at = 0; at < snapshot->size(); at += chunk.size()) {
     MS_RETURN_IF_ERROR(snapshot->Read(kExportChunkBytes, &chunk));
-    MS_CHECK(!chunk.empty());  // The image has the size that it announced.
+    MS_CHECK(!chunk.empty());  // The stream must not end before size() bytes.
     MS_RETURN_IF_ERROR(file->WriteAt(at, chunk));
   }
   return absl::OkStatus();

@@ -1,8 +1,10 @@
-// The whole state as an etcd snapshot's database image: the ten buckets of etcd 3.7, readable by
-// etcdutl.
+// Exports the store as an etcd snapshot: a bbolt database with the ten buckets of etcd 3.7, which
+// etcd and etcdutl can read. The same content can also be exported as an entry stream
+// (entry_stream.h).
 //
-// Threads  One at a time, bg-N.
-// Errors   Status of the disk; DataLoss when a record fails its checksum.
+// Threads     These functions and the returned streams read from disk, so they run on background
+//             threads. A stream is not thread-safe.
+// Errors      I/O errors are passed on. A value log record with a bad checksum gives DataLoss.
 #pragma once
 
 #include <functional>
@@ -17,27 +19,33 @@
 
 namespace mainstay::snapshot {
 
-// Rows of the buckets beside `key`, by bucket and key, as of the same applied index as the view.
+// The entries of all buckets except `key`, indexed by bucket name and then by key. They must be
+// from the same applied index as the ReadView that they are exported with.
 using BucketEntries = std::map<std::string, std::map<std::string, std::string>, std::less<>>;
 
-// The image, made while it is read: it needs no room on the disk. It begins with its size and its
-// root, so all rows but no records are walked over first; ends with Cancelled as soon as `wanted`
-// says no to that. Must not outlive the view's backend. The SHA-256 trailer is the caller's.
+// Returns a stream of the snapshot's bbolt database. The bytes are generated as they are read, so
+// no temporary file is needed. The stream does not include the SHA-256 trailer, and must not
+// outlive the view's backend.
+//
+// The database begins with its size and root page, so this function first scans all revisions,
+// without reading their values. The scan fails with Cancelled if `wanted` returns false.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
     mvcc::ReadView view, BucketEntries entries, const std::function<bool()>& wanted = [] {
       return true;
     });
 
-// The same in both forms, for a reader that chooses later. Only one of them may be read.
+// The same snapshot in two formats, for a sender that chooses the format later. The streams share
+// state, so only one of them may be read.
 struct SnapshotStreams {
-  std::unique_ptr<ByteStream> database;
-  std::unique_ptr<ByteStream> entries;  // entry_stream.h
+  std::unique_ptr<ByteStream> database;  // The bbolt database.
+  std::unique_ptr<ByteStream> entries;  // The entry stream (entry_stream.h).
 };
+// Like OpenSnapshot(), but returns the snapshot in both formats.
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
                                     const std::function<bool()>& wanted);
 
-// The image into the new file `path`.
+// Writes the snapshot's bbolt database to a new file at `path`. Does not sync the file.
 Status ExportSnapshotFile(const mvcc::ReadView& view,
                    BucketEntries entries,
                    FileSystem& files,

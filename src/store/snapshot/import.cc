@@ -22,17 +22,20 @@ namespace {
 
 constexpr std::string_view kScheduled = "scheduledCompactRev";
 constexpr std::string_view kFinished = "finishedCompactRev";
-// Revisions and versions must leave room to count on. A bump leaves room below that, too.
+// Upper limits for imported revisions and key versions. They leave enough headroom that later
+// increments cannot overflow. The limit for a bumped revision is lower still, so that a snapshot of
+// the bumped store can be imported again.
 constexpr int64_t kCounterMax = int64_t{3} << 61;
 constexpr int64_t kBumpedRevisionMax = int64_t{1} << 62;
-// True if this version cannot read the storage version. What does not parse is left to the boot.
+// Returns true if `version` is newer than the etcd version that Mainstay implements. A version that
+// cannot be parsed is not rejected here, but is checked when the member starts.
 bool IsNewer(std::string_view version) {
   return ParseServerVersion(version) > ParseServerVersion(kEtcdVersion);
 }
 
 StatusOr<uint64_t> Number(std::string_view key, std::string_view value) {
   if (value.size() != 8) {
-    return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no number", key));
+    return DataLoss(fmt::format("snapshot: entry {} of bucket \"meta\" is not a number", key));
   }
   return LoadBE64(value.data());
 }
@@ -50,7 +53,7 @@ class Importer {
       MS_RETURN_IF_ERROR(ImportRecord(key, value));
     } else if (!IsBucket(bucket)) {
       return FailedPrecondition(fmt::format(
-          "snapshot: bucket \"{}\" is unknown to this version, and what it holds would be lost",
+          "snapshot: bucket \"{}\" is unknown to this version, so its data would be lost",
           bucket));
     } else if (bucket == "meta") {
       MS_RETURN_IF_ERROR(ImportMeta(key, value));
@@ -80,7 +83,7 @@ class Importer {
     if (options_.position) {
       out_.position = *options_.position;
     } else if (out_.position.index == Index(0)) {
-      return DataLoss("snapshot: the image does not say at which index of the log it was taken");
+      return DataLoss("snapshot: the snapshot does not record its Raft index (consistent_index)");
     }
     MS_RETURN_IF_ERROR(Write(out_.position));
     MS_RETURN_IF_ERROR(to_.Flush());
@@ -99,22 +102,22 @@ class Importer {
     const auto id = mvcc::ParseRevisionEntryKey(entry_key_);
     if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
-      return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
+      return DataLoss("snapshot: a key of the bucket \"key\" is not a valid revision");
     }
     const auto damaged = [&id](std::string_view how) {
-      return DataLoss(fmt::format("snapshot: the record at revision {}/{} {}", id->revision.main,
+      return DataLoss(fmt::format("snapshot: the key-value at revision {}/{} {}", id->revision.main,
                                   id->revision.sub, how));
     };
     if (id->revision <= last_) {
-      return damaged("is there twice");
+      return damaged("appears twice");
     }
     mvcc::Record fields;
     if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
       return damaged("does not decode");
     }
-    // The empty record is what an earlier restore with --bump-revision left.
+    // An empty key-value is valid. An earlier restore with --bump-revision wrote it.
     if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
-      return damaged("claims another revision");
+      return damaged("has the wrong mod_revision");
     }
     mvcc::AddRecord(batch_, &address_, id->revision, id->tombstone, fields, record);
     ++out_.records;
@@ -126,7 +129,7 @@ class Importer {
     if (key == "consistent_index") {
       MS_ASSIGN_OR_RETURN(const uint64_t index, Number(key, value));
       out_.position.index = Index(index);
-      return absl::OkStatus();  // the applied mark says it here
+      return absl::OkStatus();  // The index is stored in the applied position, not as an entry.
     }
     if (key == "term") {
       MS_ASSIGN_OR_RETURN(const uint64_t term, Number(key, value));
@@ -136,7 +139,8 @@ class Importer {
     if (key == kScheduled || key == kFinished) {
       const auto id = mvcc::ParseRevisionEntryKey("r" + std::string(value));
       if (!id || id->tombstone || id->revision.main < 0 || id->revision.main > kCounterMax) {
-        return DataLoss(fmt::format("snapshot: row {} of bucket \"meta\" is no revision", key));
+        return DataLoss(
+            fmt::format("snapshot: entry {} of bucket \"meta\" is not a valid revision", key));
       }
       out_.compact_revision = std::max(out_.compact_revision, id->revision.main);
     } else if (key == "storageVersion") {

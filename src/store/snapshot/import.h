@@ -1,16 +1,19 @@
-// Imports an etcd snapshot's database image into an empty store, the reverse of export.h. Used by
-// `snapshot restore` and by a follower that receives its leader's snapshot.
+// Imports an etcd snapshot into an empty store. This is the inverse of export.h. It is used by
+// `snapshot restore`, by the takeover of an etcd data directory, and by a follower that receives a
+// snapshot from its leader.
 //
-// Role        Reads through bolt_reader.h, which trusts nothing; writes the rows that mvcc and
-//             server keep (docs/on-disk-format.md).
-// Invariants  I1 the applied mark comes with the last batch: a store whose import was cut off is at
-//                index 0 and no member boots from it.
-//             I2 what was written when OK is returned is flushed.
-// Threads     The caller's; reads the file once, twice with a digest.
-// Errors      DataLoss and InvalidArgument as bolt_reader.h and digest.h say; DataLoss where the
-//             content is not etcd's. FailedPrecondition: the store is not empty, the image has
-//             pairs in a bucket that is none of etcd 3.7's ten, or was made by a newer version.
-// Limits      Memory: one batch, and what the reader holds.
+// Role        The importer treats the snapshot as untrusted input. It writes the backend entries
+//             that are described in docs/internals/on-disk-format.md.
+// Invariants  I1 The applied position is written with the last batch. An interrupted import
+//                therefore leaves the store at index 0, and no member starts from it.
+//             I2 When an import returns OK, everything that it wrote has been flushed.
+// Threads     The import runs on the calling thread. It reads the file once, plus once more if it
+//             verifies the digest.
+// Errors      A corrupt file gives DataLoss or InvalidArgument (see bolt_reader.h and digest.h).
+//             Content that etcd could not have written gives DataLoss. FailedPrecondition means
+//             that the store is not empty, that the snapshot has entries in a bucket unknown to
+//             etcd 3.7, or that it comes from a newer etcd version.
+// Limits      The importer keeps one write batch in memory, in addition to the reader's buffers.
 #pragma once
 
 #include <cstdint>
@@ -29,56 +32,68 @@
 namespace mainstay::snapshot {
 
 struct ImportOptions {
-  // Where the log stands; nullopt: as the image's bucket `meta` says.
+  // The applied Raft index and term to store. If unset, they are taken from the snapshot's `meta`
+  // bucket.
   std::optional<backend::AppliedPosition> position = std::nullopt;
   DigestCheck digest = DigestCheck::kIfPresent;
-  // False: members, removed members and the Raft configuration are left out.
+  // If false, the members, the removed members and the Raft configuration are not imported.
   bool with_membership = true;
-  // Rows that come on top, in the last batch.
+  // An additional backend entry. The last batch writes `entries`, which overwrite any entries of
+  // the snapshot that have the same bucket and key.
   struct Entry {
     std::string bucket, key, value;
   };
   std::vector<Entry> entries = {};
-  // Not 0: the store's revision becomes so much greater than the image's, and everything up to it
-  // is marked as compacted. As etcdutl, by an empty record at the new revision.
+  // If not 0, the store's revision is raised by this amount, and all earlier revisions are marked
+  // as compacted. Like etcdutl, the importer does this by writing an empty key-value at the new
+  // revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
-  // Of one key and its value in a stream of rows, where they are held in memory while they arrive.
+  // Maximum size of one entry (key plus value) in an entry stream. An entry is buffered in memory
+  // until it has arrived completely.
   uint64_t entry_bytes_max = 32 << 20;
-  // Called after each batch with the bytes of keys and values that were read so far.
+  // Called after each batch with the total number of key and value bytes read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
 };
 
+// Describes a finished import.
 struct Imported {
-  backend::AppliedPosition position;
-  backend::AppliedPosition snapshot_position;  // as the image says; of nothing where it does not
-  int64_t snapshot_revision = 0;       // before a bump
+  backend::AppliedPosition position;  // The applied position that was stored.
+  // The applied position that the snapshot itself records, or zero if it records none.
+  backend::AppliedPosition snapshot_position;
+  int64_t snapshot_revision = 0;  // The snapshot's revision, before `bump_revision` is added.
   int64_t revision = 0;
   int64_t compact_revision = -1;
-  uint64_t records = 0;
-  // The CRC-32C of all state that decides how a later entry is applied: revisions, the compaction
-  // revision, leases, alarms, users, roles and the cluster version. It leaves out the members.
+  uint64_t records = 0;  // Number of key-values written, including tombstones.
+  // A CRC-32C of the state that determines how later Raft entries are applied: the key-values, the
+  // compacted revision, leases, alarms, users, roles and the cluster version. The member list is
+  // not included.
   uint32_t content_crc = 0;
-  std::string storage_version;  // empty before etcd 3.6
+  std::string storage_version;  // Empty for a snapshot from etcd before 3.6.
 };
 
+// Imports the snapshot file at `path` into the empty backend `to`.
 StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
                                const std::string& path,
                                backend::Backend& to,
                                const ImportOptions& options);
 
-// The same for a snapshot that arrives in pieces, cut anywhere. Of no use after an error.
+// Imports a snapshot that arrives in chunks. The object must not be used after an error.
 class StreamingImport {
  public:
   virtual ~StreamingImport() = default;
+  // Consumes the next chunk of the snapshot. Chunks may be split at any byte.
   virtual Status Feed(std::string_view bytes) = 0;
+  // Completes the import after the last chunk.
   virtual StatusOr<Imported> Finish() = 0;
 };
-// Rows (entry_stream.h) go into `to` as they come; the mark follows once their checksum is right.
+// Starts importing an entry stream (entry_stream.h). Entries are written to `to` as they arrive.
+// The applied position is written only after the stream's checksum has been verified.
 StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
                                                         ImportOptions options);
-// The pages of a database come in any order, so they wait in the new file `spool`, which goes with
-// the result.
+// Starts importing a bbolt database. Its pages cannot be processed in file order, so the chunks are
+// collected in a new temporary file at `spool`, and Finish() imports that file. Destroying the
+// returned object deletes the file.
 StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,
                                                             const std::string& spool,
                                                             backend::Backend& to,

@@ -20,11 +20,12 @@ struct RevisionKey {
   bool tombstone = false;
 };
 
-// etcd's 17 bytes, or 18 for a deletion.
+// Parses a key of etcd's `key` bucket: an 8-byte main revision, '_', and an 8-byte sub revision. A
+// tombstone has an additional 't' at the end.
 StatusOr<RevisionKey> ParseRevisionKey(std::string_view key) {
   const bool tombstone = key.size() == kRevisionBytes + 1 && key.back() == 't';
   if ((key.size() != kRevisionBytes && !tombstone) || key[8] != '_') {
-    return DataLoss("snapshot: a key of the bucket \"key\" is no revision");
+    return DataLoss("snapshot: a key of the bucket \"key\" is not a valid revision");
   }
   const auto number = [&](size_t at) {
     uint64_t out = 0;
@@ -39,12 +40,13 @@ StatusOr<RevisionKey> ParseRevisionKey(std::string_view key) {
 StatusOr<std::string_view> UserKey(std::string_view record) {
   mvcc::Record fields;
   if (!mvcc::DecodeRecord(record, &fields)) {
-    return DataLoss("snapshot: a record does not decode");
+    return DataLoss("snapshot: a key-value does not decode");
   }
   return fields.key;
 }
 
-// The newest row of each user key up to a revision, and the watermark.
+// The result of FindNewest(): each key's newest revision up to the requested one, and the
+// snapshot's current and compacted revisions.
 struct Newest {
   std::map<std::string, RevisionKey, std::less<>> entries;
   int64_t revision = 0;
@@ -69,7 +71,8 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
         }
         return absl::OkStatus();
       }));
-  // What was deleted last may be gone; the revision is not.
+  // Compaction may have removed the newest entry if it was a tombstone, so the current revision is
+  // at least the compacted revision.
   out.revision = std::max({out.revision, out.compacted, int64_t{1}});
   return out;
 }
@@ -136,7 +139,8 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::st
           return absl::OkStatus();
         }
         if (id.main <= newest.compacted && any_alive) {
-          // Superseded since, up to the revision that is asked for.
+          // At or below the compacted revision, hash only entries that are still their key's newest
+          // version at the requested revision.
           const auto entry = newest.entries.find(user_key);
           if (entry == newest.entries.end() || entry->second.tombstone || entry->second.main != id.main ||
               entry->second.sub != id.sub) {

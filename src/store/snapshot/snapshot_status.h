@@ -1,10 +1,10 @@
-// Inspects an etcd snapshot file: the summary of `snapshot status` and the hash of
-// `hashkv`.
+// Inspects an etcd snapshot file without importing it. This implements the `snapshot status` and
+// `hashkv` commands of mainstayutl.
 //
-// Threads     Any; each call reads the file on its own.
-// Errors      NotFound, DataLoss and InvalidArgument as bolt_reader.h says; DataLoss where the
-//             content is not etcd's.
-// Sources     docs/on-disk-format.md, "Snapshot file".
+// Threads     The functions are thread-safe. Each call opens the file itself.
+// Errors      A missing file gives NotFound. A corrupt file gives DataLoss or InvalidArgument (see
+//             bolt_reader.h). Content that etcd could not have written gives DataLoss.
+// Sources     docs/internals/on-disk-format.md.
 #pragma once
 
 #include <cstdint>
@@ -16,13 +16,14 @@
 namespace mainstay::snapshot {
 
 struct SnapshotFileStatus {
-  uint32_t hash = 0;       // of all buckets' names, keys and values
-  int64_t revision = 0;    // of the last record
-  int64_t total_keys = 0;  // user keys that are alive at the end
+  uint32_t hash = 0;  // CRC-32C of all bucket names, keys and values.
+  int64_t revision = 0;  // Revision of the newest key-value.
+  int64_t total_keys = 0;  // Number of keys that exist at that revision.
   int64_t total_bytes = 0;
-  std::string version;  // of the storage schema; empty before etcd 3.6
+  std::string version;  // The storage version. Empty for a snapshot from etcd before 3.6.
 };
-// Checks every page, and the digest behind the image if there is one.
+// Returns the summary that `snapshot status` prints. Validates the pages of all buckets, and
+// verifies the SHA-256 trailer if the file has one.
 StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std::string& path);
 
 struct SnapshotFileHash {
@@ -30,8 +31,8 @@ struct SnapshotFileHash {
   int64_t hash_revision = 0;
   int64_t compact_revision = -1;
 };
-// etcd's HashKV at `revision` (0: the newest). InvalidArgument if it is compacted or in the future,
-// in etcd's words.
+// Computes the same hash as etcd's HashKV at `revision`, or at the newest revision if `revision` is
+// 0. Returns InvalidArgument with etcd's error text if the revision is compacted or in the future.
 StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files, const std::string& path, int64_t revision);
 
 }  // namespace mainstay::snapshot

@@ -7,7 +7,7 @@
 namespace mainstay::watch {
 namespace {
 
-// What a logged event costs beside its record.
+// Estimated memory usage of one event, in addition to its encoded key-values.
 constexpr size_t kEventOverheadBytes = 320;
 
 }  // namespace
@@ -24,7 +24,7 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   for (mvcc::EventBatch& batch : batches) {
     logged.push_back(std::make_shared<const LoggedBatch>(std::move(batch)));
   }
-  BatchList dropped;  // freed without the lock
+  BatchList dropped;  // Declared before the lock, so that the batches are freed after unlocking.
   MutexLock lock(mu_);
   for (auto& batch : logged) {
     MS_CHECK_EQ(batch->revision(), revision_ + 1);
@@ -41,7 +41,8 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision) {
 }
 
 void EventLog::Reset(int64_t revision) {
-  std::deque<std::shared_ptr<const LoggedBatch>> dropped;  // freed without the lock
+  // Declared before the lock, so that the batches are freed after unlocking.
+  std::deque<std::shared_ptr<const LoggedBatch>> dropped;
   MutexLock lock(mu_);
   if (!batches_.empty()) {
     batches_.swap(dropped);

@@ -1,8 +1,10 @@
-// EventLog: the newest revisions' events, shared by all shards, bounded in bytes.
+// EventLog is an in-memory buffer of the events of the most recent revisions. The hub appends to it
+// and all shards read from it. A watcher that needs an older revision reads it from the store's
+// history instead.
 //
-// Threads     Append(), Reset(): "apply"; the rest: any.
-// Limits      `bytes_max`: beyond it the oldest revisions leave; watchers that still need them read
-//             history.
+// Threads     Append() and Reset() run on the apply thread. The other methods are thread-safe.
+// Limits      When the log grows beyond `bytes_max`, it evicts its oldest revisions. It always
+//             keeps the newest revision.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +17,7 @@
 
 namespace mainstay::watch {
 
-// The events of one revision.
+// An immutable batch that holds all events of one revision.
 class LoggedBatch {
  public:
   explicit LoggedBatch(mvcc::EventBatch batch);
@@ -24,6 +26,7 @@ class LoggedBatch {
 
   int64_t revision() const { return batch_.revision; }
   const std::vector<mvcc::Event>& events() const { return batch_.events; }
+  // Returns the estimated memory usage of the batch.
   size_t bytes() const { return bytes_; }
 
  private:
@@ -35,17 +38,21 @@ using BatchList = std::vector<std::shared_ptr<const LoggedBatch>>;
 
 class EventLog {
  public:
+  // Creates an empty log whose first appended revision will be `revision` + 1.
   EventLog(size_t bytes_max, int64_t revision) : bytes_max_(bytes_max), revision_(revision) {}
 
-  // The next revisions. REQUIRES: they follow the last one without a gap and end at `revision`.
+  // Appends one batch per revision, and evicts the oldest batches if the log is too large.
+  // REQUIRES: the batches continue the log without a gap, and the last batch is at `revision`.
   void Append(std::vector<mvcc::EventBatch> batches, int64_t revision);
-  // Forgets everything; the next revision will be `revision` + 1.
+  // Empties the log. The next appended revision must be `revision` + 1.
   void Reset(int64_t revision);
 
+  // Returns the newest revision that was passed to the constructor, Append() or Reset().
   int64_t revision() const;
-  // Revisions > `after`, at most `count_max`, stopping after the one that reaches `bytes_max`.
-  // False (and nothing) if the log no longer holds all of them; `*base` is then the revision before
-  // the first one it holds.
+  // Stores the batches of the revisions greater than `after` in `*out`, oldest first. Stops after
+  // `count_max` batches, or after the batch that brings the total size to `bytes_max`. Sets `*base`
+  // to the revision just before the oldest batch in the log. Returns false, with `*out` empty, if
+  // revision `after` + 1 has already been evicted.
   bool ReadAfter(
       int64_t after, size_t count_max, size_t bytes_max, BatchList* out, int64_t* base) const;
 

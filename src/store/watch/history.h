@@ -1,5 +1,6 @@
-// watch::HistorySource: where watchers that are behind read what they missed. Declared by watch,
-// implemented over mvcc by StoreHistory (store_history.h) and by plain containers in tests.
+// HistorySource is the interface through which a watcher that has fallen behind reads past events.
+// StoreHistory (store_history.h) implements it on top of the MVCC store. Tests implement it with
+// in-memory containers.
 #pragma once
 
 #include <cstdint>
@@ -10,27 +11,34 @@
 
 namespace mainstay::watch {
 
+// The result of one history read.
 struct HistoryChunk {
-  std::vector<mvcc::EventBatch> batches;  // whole revisions, ascending
-  int64_t last_revision = 0;              // everything up to here, from the asked-for start, is in
+  std::vector<mvcc::EventBatch> batches;  // One complete batch per revision, in ascending order.
+  // The chunk holds every event from Request::from through this revision.
+  int64_t last_revision = 0;
 };
 
 class HistorySource {
  public:
   struct Request {
-    int64_t from = 0;  // first and last wanted revision, 1 < from <= to
+    int64_t from = 0;  // The revisions to read, both inclusive. REQUIRES: 1 < from <= to.
     int64_t to = 0;
-    size_t bytes_max = 0;  // stop after the revision that reaches it; at least one is given
-    // Fill Event::prev_kv of every event that is no creation; it stays empty where the predecessor
-    // was compacted away, which happens at the compacted revision itself.
+    // The read stops after the revision that brings the total size to this many bytes. It returns
+    // at least one revision.
+    size_t bytes_max = 0;
+    // If true, Event::prev_kv is filled in for every event that does not create its key. Events at
+    // the compacted revision are an exception, because compaction has removed their previous
+    // values.
     bool prev_kv = false;
   };
   virtual ~HistorySource() = default;
-  // kCompacted if `from` is below the compacted revision now. A store that does not show `from` yet
-  // gives an empty chunk with last_revision = from - 1. Other errors: it cannot be read. May touch
-  // the disk. Any thread.
+  // Reads the events of the requested revisions. If revision `from` is not visible in the store
+  // yet, returns an empty chunk with last_revision = from - 1. Returns kCompacted if `from` is
+  // below the compacted revision, and another error if the read fails. Thread-safe, and may block
+  // on disk I/O.
   virtual ErrorOr<HistoryChunk> Read(const Request& request) = 0;
-  // Revisions below it cannot be read; at it, they can. Any thread, never blocks.
+  // Returns the revision of the last compaction, which is the oldest revision that can still be
+  // read. Thread-safe, and never blocks.
   virtual int64_t compacted_revision() const = 0;
 };
 

@@ -56,10 +56,11 @@ void AddMetrics(MetricRegistry& metrics, const std::shared_ptr<Stats>& stats) {
   metrics.AddCounterFn("etcd_debugging_mvcc_events_total",
                        "Total number of events sent by this member.", read(&Stats::events));
   metrics.AddGaugeFn("mainstay_watch_unwritten_bytes",
-                     "Bytes for watch streams that their clients have not taken.",
+                     "Bytes buffered for watch streams and not yet written to their clients.",
                      read(&Stats::unwritten_bytes));
   metrics.AddCounterFn("mainstay_watch_streams_ended_unread_total",
-                       "Watch streams ended because unread ones together held too much.",
+                       "Watch streams ended because their clients stopped reading while the watch "
+                       "buffers were full.",
                        read(&Stats::ended_unread));
 }
 
@@ -82,7 +83,7 @@ Hub::Hub(Params params) : impl_(std::make_unique<Impl>(params.options, params.re
 }
 
 Hub::~Hub() {
-  // A pool job may still hold an inbox, and must not wake a shard that is gone.
+  // A history read on the pool may still hold an inbox. It must not wake a destroyed shard.
   for (const auto& shard : impl_->shards) {
     shard->inbox()->SetHandle(nullptr);
   }
@@ -95,7 +96,8 @@ void Hub::Start(Executor& executor) {
     Shard& shard = *impl_->shards[i];
     impl_->handles.push_back(executor.Start("watch-" + std::to_string(i), shard));
     shard.inbox()->SetHandle(impl_->handles.back().get());
-    impl_->handles.back()->Wake();  // for what came before the handle was known
+    // Process any messages that were pushed before the inbox had a handle to wake.
+    impl_->handles.back()->Wake();
   }
 }
 
@@ -124,7 +126,8 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision);
   } else {
-    // Who opens a stream later, or right now, is behind this revision and reads it from history.
+    // The events are not needed now, or were not collected. If a stream is opened concurrently or
+    // later and needs them, it reads them from history.
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards();
@@ -150,7 +153,8 @@ void Hub::EndAllStreams(Error error) {
 std::optional<StreamId> Hub::OpenStream(std::shared_ptr<StreamSink> sink, StreamOptions options) {
   const uint64_t number = impl_->next_stream.fetch_add(1);
   const StreamId id{static_cast<uint32_t>(number % impl_->shards.size()), number};
-  // Counted before it is pushed: a revision published after this call wakes the shard.
+  // Count the stream before pushing the Open message, so that Publish() wakes the shard for every
+  // revision that is published after this call.
   Shard& shard = *impl_->shards[id.shard];
   ++shard.open_streams();
   if (!shard.inbox()->TryPush(message::Open{number, std::move(sink), options})) {

@@ -1,8 +1,10 @@
-// KeyIndex: which of many keys and key ranges contain a given key. Single keys sit in a hash,
-// ranges in an interval tree (a treap by start, each node knowing the greatest end below it), so
-// that an event costs a hash lookup and O(log ranges + matches), with 100,000 watchers too.
+// KeyIndex finds the watchers whose key or key range contains a given key.
 //
-// Threads  One at a time.
+// Single keys are stored in a hash map. Ranges are stored in an interval tree: a treap ordered by
+// range start, in which each node also tracks the greatest range end in its subtree. Matching an
+// event costs one hash lookup plus O(log ranges + matches).
+//
+// Threads     KeyIndex is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -21,12 +23,12 @@
 
 namespace mainstay::watch {
 
-// What a watcher watches: one key, or [key, end), or everything from `key`.
+// The keys that a watcher watches: a single key, the range [key, end), or all keys >= `key`.
 struct KeyRange {
   enum class Kind : uint8_t { kSingle, kHalfOpen, kFromKey };
   Kind kind = Kind::kSingle;
   std::string key;
-  std::string end;  // kHalfOpen only
+  std::string end;  // Exclusive end of the range. Only used with kHalfOpen.
 
   bool Contains(std::string_view k) const {
     switch (kind) {
@@ -44,8 +46,9 @@ struct KeyRange {
 template <class T>
 class KeyIndex {
  public:
-  // `range` may go after the call. `slot` (may be null when Remove() is never called) is kept up to
-  // date until Remove() and must live as long.
+  // Adds `item` under a copy of `range`. The index stores the item's position in `*slot` and keeps
+  // it up to date, so `*slot` must stay valid until Remove(). `slot` may be null if the item will
+  // never be removed.
   void Add(const KeyRange& range, T* item, size_t* slot) {
     std::vector<Entry>& list =
         range.kind == KeyRange::Kind::kSingle ? singles_[range.key] : *Insert(range);
@@ -56,7 +59,8 @@ class KeyIndex {
     ++size_;
   }
 
-  // REQUIRES: added with this range, and `slot` as Add() keeps it.
+  // Removes an item. REQUIRES: `range` is the range that was passed to Add(), and `slot` is the
+  // current value of the item's `*slot`.
   void Remove(const KeyRange& range, size_t slot) {
     if (range.kind == KeyRange::Kind::kSingle) {
       const auto at = singles_.find(range.key);
@@ -99,13 +103,13 @@ class KeyIndex {
   struct Interval {
     std::string start;
     std::string end;
-    bool open = false;  // no end
+    bool open = false;  // True if the interval has no upper bound.
   };
   struct Node {
     Interval interval;
     uint64_t priority = 0;
     std::vector<Entry> entries;
-    const Interval* greatest = nullptr;  // the interval of this subtree that ends last
+    const Interval* greatest = nullptr;  // The interval with the greatest end in this subtree.
     std::unique_ptr<Node> left;
     std::unique_ptr<Node> right;
   };
@@ -134,6 +138,7 @@ class KeyIndex {
   static bool EndsLater(const Interval& a, const Interval& b) {
     return a.open || (!b.open && a.end > b.end);
   }
+  // Recomputes `node->greatest` from the node's own interval and its children.
   static void Update(Node* node) {
     node->greatest = &node->interval;
     for (const Node* child : {node->left.get(), node->right.get()}) {
@@ -159,6 +164,7 @@ class KeyIndex {
     Update(at->get());
   }
 
+  // Returns the entry list of the tree node for `range`, creating the node if necessary.
   std::vector<Entry>* Insert(const KeyRange& range) {
     std::vector<Entry>* out = nullptr;
     InsertAt(&root_, Bounds(range), &out);
@@ -200,7 +206,8 @@ class KeyIndex {
     return nullptr;
   }
 
-  // REQUIRES: it is there. Turns the node down to a leaf, cuts it off, and mends the way up.
+  // Removes the node with these bounds, which must exist. Rotates the node down until it has at
+  // most one child, unlinks it, and updates `greatest` in its ancestors.
   static void Erase(std::unique_ptr<Node>* at, const BoundsView& bounds) {
     const int c = Compare(bounds, (*at)->interval);
     if (c != 0) {
@@ -230,12 +237,13 @@ class KeyIndex {
     list->pop_back();
   }
 
+  // Calls `f` for every item in the subtree whose interval contains `key` (a stabbing query).
   template <class F>
   static void Stab(const Node* node, std::string_view key, F& f) {
     while (node != nullptr && (node->greatest->open || key < node->greatest->end)) {
       Stab(node->left.get(), key, f);
       if (key < node->interval.start) {
-        return;  // all to the right start later still
+        return;  // The intervals in the right subtree also start after `key`.
       }
       if (node->interval.open || key < node->interval.end) {
         for (const Entry& entry : node->entries) {

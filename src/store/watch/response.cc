@@ -72,7 +72,7 @@ size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv) {
 }
 
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv) {
-  // A record that stands in the chain itself, behind so many bytes of the block.
+  // A large key-value that is referenced instead of copied. It belongs at `offset` in `block`.
   struct Reference {
     size_t offset;
     const Buffer* record;

@@ -1,4 +1,6 @@
-// Bodies of etcdserverpb.WatchResponse, assembled from a few head bytes and encoded events.
+// Encodes etcdserverpb.WatchResponse messages directly in the protobuf wire format. A message
+// consists of a head (all fields except the events) followed by the events. The two parts are
+// encoded separately, so that many watchers can share the same encoded events.
 #pragma once
 
 #include <array>
@@ -12,6 +14,7 @@
 
 namespace mainstay::watch {
 
+// The fields of an etcdserverpb.ResponseHeader.
 struct Header {
   uint64_t cluster_id = 0;
   uint64_t member_id = 0;
@@ -19,6 +22,7 @@ struct Header {
   uint64_t raft_term = 0;
 };
 
+// All fields of a WatchResponse except its events.
 struct ResponseHead {
   Header header;
   int64_t watch_id = 0;
@@ -29,32 +33,35 @@ struct ResponseHead {
   bool fragment = false;
 };
 
-// Size of the encoded head.
+// Returns the size in bytes of EncodeHead()'s result.
 size_t HeadSize(const ResponseHead& head);
-// The head alone. `arena` gives the bytes.
+// Encodes `head` into memory from `arena`. The result is a valid WatchResponse without events.
 Buffer EncodeHead(const ResponseHead& head, BufferArena* arena);
 
-// One event of a message to be: a place in a batch that stays alive meanwhile.
+// Refers to one event in a LoggedBatch. The batch must outlive the reference.
 struct EventRef {
   const LoggedBatch* batch = nullptr;
-  uint32_t event = 0;
-  bool omit_prev_kv = false;  // even if the watcher asked for prev_kv
+  uint32_t event = 0;  // Index into batch->events().
+  bool omit_prev_kv = false;  // If true, prev_kv is left out even if the watcher requested it.
   const mvcc::Event& operator*() const { return batch->events()[event]; }
   friend bool operator==(const EventRef&, const EventRef&) = default;
 };
 
-// Events as fields of a WatchResponse, one after the other. Small records are copied into one
-// block, big ones referenced.
+// Encodes `events` as the repeated `events` field of a WatchResponse. Small key-values are copied
+// into one block. Large key-values are referenced by the returned chain without copying.
 BufferChain EncodeEvents(std::span<const EventRef> events, bool with_prev_kv);
-// On the wire.
+// Returns the number of bytes that `event` adds to an encoded WatchResponse.
 size_t EncodedSize(const mvcc::Event& event, bool with_prev_kv);
 
-// EncodeEvents() for many watchers: those of one range get the same events, which are encoded once.
+// Caches the most recent results of EncodeEvents(). Watchers of the same key range receive the same
+// events, so those events are encoded only once.
 class EventEncoder {
  public:
-  // Valid until the next call.
+  // Returns the encoded events, from the cache if possible. The result is valid until the next
+  // call.
   const BufferChain& Encode(const std::vector<EventRef>& events, bool with_prev_kv);
-  // To be called before a batch goes that was encoded here.
+  // Empties the cache. Must be called before destroying a batch whose events were passed to
+  // Encode(), because the cache identifies events by their batch's address.
   void Clear();
 
  private:
@@ -63,13 +70,15 @@ class EventEncoder {
     bool with_prev_kv = false;
     BufferChain bytes;
   };
-  std::array<CachedEncoding, 4> cache_;  // the latest
+  std::array<CachedEncoding, 4> cache_;  // The most recent results, replaced round-robin.
   size_t next_ = 0;
 };
 
-// The messages that carry `events` (not empty): one; or, with `fragment_bytes` > 0 and a message of
-// that size or more and two events or more, the greedy split: each piece below it, a single larger
-// event excepted, all but the last marked `fragment`. Calls `send(BufferChain, event count)`.
+// Builds the WatchResponse messages that carry a list of events to one watcher.
+//
+// Normally all events go into one message. If `fragment_bytes` is not 0 and the message would reach
+// that size, the events are split greedily into smaller messages, and all but the last have
+// `fragment` set. A single event is never split, even if it exceeds the limit.
 class EventMessages {
  public:
   EventMessages(ResponseHead head,
@@ -83,6 +92,8 @@ class EventMessages {
         encoder_(encoder),
         arena_(arena) {}
 
+  // Calls `send(BufferChain body, size_t event_count)` for each message, in order.
+  // REQUIRES: `events` is not empty.
   template <class Send>
   void Build(const std::vector<EventRef>& events, Send send) {
     const BufferChain& all = encoder_->Encode(events, with_prev_kv_);
@@ -102,6 +113,7 @@ class EventMessages {
 
  private:
   BufferChain WithHead(BufferChain events) const;
+  // Returns how many events at the front of `rest` fit into one fragment, but at least 1.
   size_t FragmentLength(std::span<const EventRef> rest) const;
 
   ResponseHead head_;

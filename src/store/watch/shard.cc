@@ -1,4 +1,5 @@
-// Requests, sending and live events of a shard. Catching up and progress: shard_catch_up.cc.
+// The parts of Shard that handle requests, send responses and deliver new events. Catch-up and
+// progress notifications are in shard_catch_up.cc.
 #include "store/watch/shard.h"
 
 #include <algorithm>
@@ -10,10 +11,10 @@
 namespace mainstay::watch {
 namespace {
 
-// One pass over the log takes at most so much before it sends.
+// Maximum number of revisions and bytes that DrainLog() reads before it sends their events.
 constexpr size_t kDrainBatchesMax = 256;
 constexpr size_t kDrainBytesMax = 4 << 20;
-// A watcher's message is cut at the next revision once it has so many bytes.
+// Once a watcher's pending events reach this size, the next revision starts a new message.
 constexpr size_t kMessageBytesMax = 1 << 20;
 constexpr size_t kStreamBytesMin = 64 << 10;
 constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
@@ -21,13 +22,14 @@ constexpr auto kIdleDelay = std::chrono::milliseconds(100);
 constexpr std::chrono::nanoseconds kProgressDefault = std::chrono::minutes(10);
 constexpr std::chrono::nanoseconds kProgressMin = std::chrono::milliseconds(100);
 
-// etcd's texts.
+// These cancel reasons must match etcd's texts exactly.
 constexpr std::string_view kCompactedText =
     "etcdserver: mvcc: required revision has been compacted";
 constexpr std::string_view kEmptyRangeText = "mvcc: watcher range is empty";
 constexpr std::string_view kDuplicateText = "mvcc: duplicate watch ID provided on the WatchStream";
 
-// False: the range is empty. The bytes as sent become what they mean.
+// Converts the request's `key` and `range_end` to a KeyRange, moving the strings out of the
+// request. Returns false if the range is empty.
 bool ToRange(CreateRequest* request, KeyRange* out) {
   static const std::string kZero(1, '\0');
   out->key = request->key.empty() ? kZero : std::move(request->key);
@@ -46,7 +48,8 @@ bool ToRange(CreateRequest* request, KeyRange* out) {
 constexpr std::string_view kWatcherBudgetText =
     "mainstay: the memory budget for watchers is used up";
 
-// The index has an entry of about the watcher's size, with a copy of the range.
+// Estimates the memory usage of a watcher. The size is doubled because the key index holds a node
+// of similar size, with its own copy of the range.
 size_t WatcherBytes(const KeyRange& range) {
   return 2 * (sizeof(Watcher) + range.key.size() + range.end.size());
 }
@@ -115,7 +118,8 @@ bool Shard::RunOnce() {
   now_ = p_.clock.Now();
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
-  // The log is read after the inbox: a request sees at least the revision that its sender saw.
+  // Read the event log after popping the requests and before handling them. Each request then sees
+  // at least the revision that its client had seen when sending it.
   did |= DrainLog();
   for (ShardMessage& message : messages_) {
     Handle(std::move(message));
@@ -167,7 +171,7 @@ void Shard::CheckInvariants() const {
   MS_CHECK_EQ(ticks_.size(), streams_.size());
 }
 
-// ---- requests
+// ---- Handling requests
 
 void Shard::Handle(ShardMessage message) {
   if (auto* open = std::get_if<message::Open>(&message)) {
@@ -296,11 +300,12 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
   StartWatcher(watcher);
 }
 
-// Where a new watcher starts: live, from history, or nowhere.
+// Decides how a new watcher starts. It is synced if it only needs future events, unsynced if it
+// needs past events, and canceled if its start revision has been compacted.
 void Shard::StartWatcher(Watcher& watcher) {
   const int64_t start = watcher.start_revision;
   watcher.stream->sent_revision = seen_;
-  // A store begins at revision 1, without an event.
+  // An empty store is at revision 1, so the first event is at revision 2.
   watcher.cursor = start == 0 ? seen_ + 1 : std::max<int64_t>(start, 2);
   if (start > seen_) {
     watcher.stream->future_starts.insert(start);
@@ -320,7 +325,7 @@ void Shard::StartWatcher(Watcher& watcher) {
 void Shard::HandleCancel(Stream& stream, int64_t watch_id) {
   const auto at = stream.watchers.find(watch_id);
   if (at == stream.watchers.end()) {
-    return;  // etcd gives no answer either
+    return;  // Like etcd, send no response for an unknown watch ID.
   }
   RemoveWatcher(*at->second);
   PostHead(stream, {.header = MakeHeader(seen_), .watch_id = watch_id, .canceled = true});
@@ -388,7 +393,8 @@ void Shard::CancelAllAsCompacted(int64_t revision) {
     stream->sent_revision = std::min(stream->sent_revision, revision);
     stream->progress_from = std::min(stream->progress_from, revision);
   }
-  // The diverged store may have been ahead. Nothing that was read from it is used again.
+  // The diverged store may have been at a higher revision than `revision`. Move back, and discard
+  // everything that was read from that store.
   seen_ = std::min(seen_, revision);
   chunk_.reset();
   if (history_read_ == HistoryRead::kRunning) {
@@ -443,14 +449,15 @@ void Shard::EndAllStreams(Error error) {
   }
 }
 
-// Failing drops what is unwritten, which may be the notice that a watcher was cancelled.
+// Fails a stopped stream once all its messages have been written. Failing it earlier would discard
+// those messages, which may include a watcher's cancel response.
 void Shard::FailIfDrained(Stream& stream) {
   if (stream.ending != Error::kOk && stream.credit.bytes() == 0) {
     FailStream(stream, stream.ending);
   }
 }
 
-// ---- sending
+// ---- Sending responses
 
 Header Shard::MakeHeader(int64_t revision) const {
   return {p_.header.cluster_id(), p_.header.member_id(), revision, p_.header.raft_term()};
@@ -475,18 +482,20 @@ bool Shard::EndStalled() {
     return false;
   }
   stalled_check_at_ = now_ + kStalledCheckInterval;
+  // Aim to bring the buffered bytes down to three quarters of the limit.
   auto over =
       p_.stats->unwritten_bytes.load() -
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
   for (const auto& [number, stream] : streams_) {
     if (stream->stopped && stream->ending == Error::kOk) {
-      over -= static_cast<int64_t>(stream->credit.bytes());  // on their way out
+      // This stream has already failed, so its bytes will be freed soon.
+      over -= static_cast<int64_t>(stream->credit.bytes());
     } else if (stream->credit.oldest() <= now_ - p_.options.stalled_max) {
       stalled.push_back(stream.get());
     }
   }
-  // The largest go first, and no more than necessary.
+  // Fail the streams with the most buffered bytes first, and stop as soon as enough is freed.
   std::sort(stalled.begin(), stalled.end(), [](const Stream* a, const Stream* b) {
     return std::pair(b->credit.bytes(), a->number) < std::pair(a->credit.bytes(), b->number);
   });
@@ -501,7 +510,7 @@ bool Shard::EndStalled() {
   }
   p_.stats->ended_unread += static_cast<int64_t>(ended);
   if (ended > 0) {
-    MS_LOG(kWarn, "ended watch streams whose clients do not read")
+    MS_LOG(kWarn, "watch buffers are full; ended the streams whose clients stopped reading")
         .Num("streams", static_cast<int64_t>(ended))
         .Num("unwritten-bytes", p_.stats->unwritten_bytes.load());
   }
@@ -509,7 +518,7 @@ bool Shard::EndStalled() {
 }
 
 void Shard::Post(Stream& stream, BufferChain body, size_t events) {
-  MS_CHECK(!stream.stopped);  // I5
+  MS_CHECK(!stream.stopped);  // Invariant I5 in hub.h.
   stream.credit.OnPosted(body.size(), events, now_);
   p_.stats->unwritten_bytes += static_cast<int64_t>(body.size());
   idle_at_ = now_ + kIdleDelay;
@@ -541,7 +550,7 @@ void Shard::UpdateBlocked(Stream& stream) {
   }
 }
 
-// ---- live events
+// ---- Delivering new events to synced watchers
 
 bool Shard::DrainLog() {
   const int64_t target = p_.log.revision();
@@ -560,9 +569,10 @@ bool Shard::DrainLog() {
       continue;
     }
     if (batches_.empty()) {
-      break;  // the log went back meanwhile, and CancelAllAsCompacted() follows
+      // The log was just reset to an older revision. A CancelAllAsCompacted message will follow.
+      break;
     }
-    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // I1
+    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);  // Invariant I1 in hub.h.
     for (const auto& batch : batches_) {
       for (uint32_t i = 0; i < batch->events().size(); ++i) {
         index_.ForEach(batch->events()[i].key, [&](Watcher* watcher) {
@@ -579,7 +589,8 @@ bool Shard::DrainLog() {
   return true;
 }
 
-// The event log no longer reaches back to this shard's revision: live watchers read history now.
+// Called when the event log has evicted the revisions up to `base` before this shard has read them.
+// Synced watchers that need those revisions become unsynced and read them from history.
 void Shard::MarkAllUnsynced(int64_t base) {
   const int64_t next = seen_ + 1;
   seen_ = base;
@@ -610,7 +621,8 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   const bool omit_prev_kv =
       watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
   if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
-    // A revision goes out whole or not at all.
+    // The watcher needs a previous value that this batch lacks. A revision is sent completely or
+    // not at all, so take back the pending events of this revision.
     while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
       watcher.pending.pop_back();
     }
@@ -631,9 +643,10 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
   watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
 }
 
-// REQUIRES: the offered batches are still alive.
+// REQUIRES: the batches that the pending events refer to still exist.
 void Shard::FlushTouched() {
-  // By revision, so that a stream's headers do not step back from one watcher to the next.
+  // Send in revision order, so that the header revisions on a stream do not decrease from one
+  // watcher's message to the next.
   std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
     const auto last = [](const Watcher* w) {
       return w->pending.empty() ? 0 : w->pending.back().batch->revision();

@@ -1,7 +1,8 @@
-// Shard: a share of the streams, all their watchers, and the thread that serves them. Private to
-// src/watch; hub.h has the contract.
+// A Shard serves a subset of the watch streams, and all their watchers, on a single thread. This
+// header is internal to the watch library. hub.h describes the guarantees and numbers the
+// invariants.
 //
-// Threads  Inbox: any. Everything else: the shard's task ("watch-N").
+// Threads     Inbox is thread-safe. Everything else runs on the shard's own "watch-N" thread.
 #pragma once
 
 #include <atomic>
@@ -30,8 +31,9 @@
 
 namespace mainstay::watch {
 
-// Live numbers behind the gauges. Each adds and takes off what it counts, on the shard's thread, so
-// none goes below zero; shared with the registry's callbacks, which outlive the hub.
+// Counters behind the watch metrics, shared by all shards. A shard only subtracts what it has added
+// itself, so no counter becomes negative. The metric callbacks share ownership of this struct
+// because they outlive the hub.
 struct Stats {
   std::atomic<int64_t> streams{0};
   std::atomic<int64_t> watchers{0};
@@ -39,10 +41,12 @@ struct Stats {
   std::atomic<int64_t> slow_watchers{0};
   std::atomic<int64_t> pending_events{0};
   std::atomic<int64_t> events{0};
-  std::atomic<int64_t> unwritten_bytes{0};  // posted and not drained, of all streams
-  std::atomic<int64_t> ended_unread{0};     // streams, by EndStalled()
+  std::atomic<int64_t> unwritten_bytes{0};  // Bytes posted to all streams and not yet drained.
+  std::atomic<int64_t> ended_unread{0};  // Number of streams ended by EndStalled().
 };
 
+// Messages that other threads send to a shard. Each corresponds to a Hub method, except for
+// History, which carries the result of a history read.
 namespace message {
 struct Open {
   uint64_t stream;
@@ -84,24 +88,31 @@ using ShardMessage = std::variant<message::Open,
                                   message::EndAllStreams,
                                   message::History>;
 
-// So much of what a stream was sent has left the server's memory.
+// Reports that `bytes` more bytes of a stream's messages have been written or discarded.
 struct Drained {
   uint64_t stream;
   size_t bytes;
 };
 
-// Where other threads leave work for a shard. A pool job may keep it after the shard is gone.
+// The queue through which other threads send work to a shard. A history read on the pool shares
+// ownership of the inbox, so the inbox can outlive its shard.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}
+  // Queues `message` and wakes the shard. Returns false if the inbox is full.
   [[nodiscard]] bool TryPush(ShardMessage message);
-  void Push(ShardMessage message);  // never refuses: bounded by what was admitted before
+  // Like TryPush(), but ignores the size limit. Only for messages whose number is bounded by other
+  // means, such as one Close per open stream.
+  void Push(ShardMessage message);
+  // Moves all queued messages to `*out`. Returns false if there were none.
   bool PopAll(std::vector<ShardMessage>* out) { return queue_.PopAll(out); }
+  // Queues a drain report. CollectDrained() controls whether this wakes the shard.
   void Push(Drained drained);
-  // `next_wakes`: the next Push(Drained) wakes the shard; else it waits for the shard's next turn.
+  // Moves all queued drain reports to `*out`. If `next_wakes` is true, the next report wakes the
+  // shard. Otherwise reports accumulate until the shard runs for another reason.
   void CollectDrained(bool next_wakes, std::vector<Drained>* out);
   void Wake();
-  // Null while the shard is not running.
+  // Sets the handle that Wake() uses. Pass null when the shard stops running.
   void SetHandle(TaskHandle* handle);
 
  private:
@@ -113,23 +124,30 @@ class Inbox {
   bool drained_wakes_ ABSL_GUARDED_BY(drained_mu_) = true;
 };
 
+// A shard's state for one gRPC Watch call.
 struct Stream {
   uint64_t number = 0;
   std::shared_ptr<StreamSink> sink;
   StreamOptions options;
-  int64_t next_id = 0;
-  absl::btree_map<int64_t, std::unique_ptr<Watcher>> watchers;  // dead ones too, until cancelled
-  absl::btree_set<int64_t> unsynced;                            // ids
-  std::multiset<int64_t> future_starts;  // start revisions that the store had not reached
-  size_t live_watchers = 0;              // not dead
+  int64_t next_id = 0;  // The next candidate for an automatically assigned watch ID.
+  // The watchers by watch ID. A watcher in state kCompacted stays here until the client cancels it.
+  absl::btree_map<int64_t, std::unique_ptr<Watcher>> watchers;
+  absl::btree_set<int64_t> unsynced;  // IDs of the unsynced watchers.
+  // Start revisions that were in the future when their watchers were created.
+  std::multiset<int64_t> future_starts;
+  size_t live_watchers = 0;  // Number of watchers that are not in state kCompacted.
   size_t watcher_bytes = 0;
   StreamCredit credit;
-  bool stopped = false;       // nothing is sent any more
-  Error ending = Error::kOk;  // of a stopped stream: Fail() is still to be called, with this
-  int64_t sent_revision = 0;  // the highest of any event, bookmark or created answer posted
-  int64_t progress_from = 0;  // the revision seen when the pending manual progress was asked for
-  std::deque<ShardMessage> deferred;  // requests that came while blocked
-  MonoTime next_tick = kNever;
+  bool stopped = false;  // If true, no more messages are sent on the stream.
+  // If not kOk, the stream is stopped and will fail with this error once its buffered messages have
+  // been written.
+  Error ending = Error::kOk;
+  // The highest revision posted so far in an event, a progress notification or a create response.
+  int64_t sent_revision = 0;
+  int64_t progress_from = 0;  // The shard's revision when the pending progress request was handled.
+  // Requests that arrived while flow control blocked the stream.
+  std::deque<ShardMessage> deferred;
+  MonoTime next_tick = kNever;  // When periodic progress notifications are next due.
   std::chrono::nanoseconds tick_interval{};
 };
 
@@ -149,18 +167,20 @@ class Shard : public Task {
   explicit Shard(Params params);
   ~Shard() override;
 
+  // Handles queued requests, new events and timers, and runs one catch-up step. Returns true if it
+  // did any work.
   bool RunOnce() override;
   MonoTime NextWake() const override;
-  // REQUIRES: between two calls of RunOnce().
+  // Aborts the process if the shard's state is inconsistent. REQUIRES: RunOnce() is not running.
   void CheckInvariants() const;
 
   const std::shared_ptr<Inbox>& inbox() { return inbox_; }
-  // Streams that were opened and not yet forgotten; counted by the opener so that Publish() may
-  // skip shards without any.
+  // The number of open streams. Hub::OpenStream() increments it, and the shard decrements it when
+  // it closes a stream. Hub::Publish() does not wake a shard that has no streams.
   std::atomic<int64_t>& open_streams() { return open_streams_; }
 
  private:
-  // ---- requests (shard.cc)
+  // ---- Handling requests (shard.cc)
   void Handle(ShardMessage message);
   void HandleOpen(message::Open message);
   void HandleCreate(Stream& stream, CreateRequest request);
@@ -169,7 +189,7 @@ class Shard : public Task {
   void HandleClose(uint64_t number);
   void HandleDrained(const Drained& drained);
   void CancelAllAsCompacted(int64_t revision);
-  // Runs a request now, or keeps it until the stream has credit.
+  // Runs a create, cancel or progress request, or defers it while flow control blocks the stream.
   void HandleRequest(uint64_t number, ShardMessage message);
   void RunRequest(Stream& stream, ShardMessage message);
   void RefuseCreate(Stream& stream, std::string_view reason);
@@ -181,40 +201,51 @@ class Shard : public Task {
   void EndAllStreams(Error error);
   void FailIfDrained(Stream& stream);
 
-  // ---- sending (shard.cc)
+  // ---- Sending responses (shard.cc)
   Header MakeHeader(int64_t revision) const;
   void Post(Stream& stream, BufferChain body, size_t events);
   void PostHead(Stream& stream, const ResponseHead& head);
-  // Takes the stream's credit away or gives it back.
+  // Subtracts `bytes` that were written or discarded from the stream's buffered bytes.
   void ReturnCredit(Stream& stream, size_t bytes);
+  // Blocks or unblocks the stream, depending on how many bytes it has buffered. The watchers of a
+  // blocked stream are taken out of the catch-up queue.
   void UpdateBlocked(Stream& stream);
-  // True if drained bytes must wake the shard: a stream waits for credit, or the shard is idle. A
-  // shard that is sending picks them up on its next run.
+  // Returns true if a drain report should wake the shard: a stream is blocked, the shard is idle,
+  // or the byte limit is reached. A busy shard collects the reports on its next run anyway.
   bool WantsDrained() const;
   bool CollectDrained();
   size_t StreamBytesMax() const;
-  // All streams together hold what they may.
+  // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
-  // Under pressure, ends streams whose clients leave messages unread for too long.
+  // While OverByteLimit() is true, fails streams whose clients have left a message unread for too
+  // long. Returns true if it failed any stream.
   bool EndStalled();
 
-  // ---- live events (shard.cc)
+  // ---- Delivering new events to synced watchers (shard.cc)
+  // Delivers the revisions after `seen_` from the event log. Returns false if there are none.
   bool DrainLog();
   void MarkAllUnsynced(int64_t base);
+  // Adds an event to the watcher's pending events, unless the watcher filters it out.
   void Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event);
-  // Sends what was offered, or sets `held`.
+  // Sends the pending events of each watcher in `touched_`. If a watcher's stream is blocked, drops
+  // the events and sets the watcher's `resume_at` instead.
   void FlushTouched();
   void FlushWatcher(Watcher& watcher);
   void Touch(Watcher& watcher);
+  // Sends the pending events, and marks the watchers that could not be served as unsynced.
   void SettleLive();
 
-  // ---- catching up (shard_catch_up.cc)
+  // ---- Catching up unsynced watchers (shard_catch_up.cc)
   void MarkUnsynced(Watcher& watcher, int64_t cursor);
   void MarkSynced(Watcher& watcher);
-  // REQUIRES: unsynced. Tells the client that its next revision is gone.
+  // Cancels the watcher and tells its client that the next revision it needs has been compacted.
+  // REQUIRES: the watcher is unsynced.
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
+  // Moves an unsynced watcher's cursor forward, and marks the watcher synced if it has caught up.
   void Advance(Watcher& watcher, int64_t cursor);
+  // Runs one catch-up step, which reads or delivers a chunk. Returns true if it did any work.
   bool CatchUp();
+  // Reads and delivers a chunk from the event log. Returns false if the log cannot serve `chosen`.
   bool ReadLog(const Watcher& chosen);
   void ReadHistory(const Watcher& chosen);
   void HandleHistory(message::History message);
@@ -223,8 +254,9 @@ class Shard : public Task {
   void DeliverTo(const std::vector<Watcher*>& group);
   void SettleCaughtUp(Watcher& watcher);
 
-  // ---- progress (shard_catch_up.cc)
-  // The bookmark that a stream may be given now: every event up to it was posted. Nullopt: wait.
+  // ---- Progress notifications (shard_catch_up.cc)
+  // Returns the revision that a progress notification on this stream may report now: all events up
+  // to it have been posted. Returns nullopt if the notification must wait.
   std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
   bool RespondToProgressRequests();
@@ -236,38 +268,48 @@ class Shard : public Task {
 
   SeededRandom random_;
   EventEncoder encoder_;
-  BufferArena arena_{4096};  // small blocks: one unsent message must not hold many sent ones
+  // Allocates response heads. The blocks are small, because one unwritten message keeps its whole
+  // block in memory.
+  BufferArena arena_{4096};
   std::vector<ShardMessage> messages_;
   std::vector<Drained> drained_;
-  bool drained_wakes_ = true;             // the value last passed to the inbox
-  MonoTime idle_at_ = MonoTime::zero();  // unless more is sent until then
+  bool drained_wakes_ = true;  // The value last passed to Inbox::CollectDrained().
+  // When the shard counts as idle, unless it sends again first.
+  MonoTime idle_at_ = MonoTime::zero();
   size_t blocked_streams_ = 0;
-  absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;  // in order: a run repeats
-  KeyIndex<Watcher> index_;                                     // all but dead watchers
-  MonoTime now_;                                                // when RunOnce() began
-  int64_t seen_;  // every revision up to here was offered to synced watchers
-  std::vector<Watcher*> touched_;
-  // Of catch-up messages: the store's revision when their batch was read. Live ones bear the
-  // revision of their last event.
+  // The streams by number. The map is ordered so that simulator runs are deterministic.
+  absl::btree_map<uint64_t, std::unique_ptr<Stream>> streams_;
+  KeyIndex<Watcher> index_;  // Contains every watcher that is not in state kCompacted.
+  MonoTime now_;  // The time at which the current RunOnce() began.
+  int64_t seen_;  // The newest revision whose events were offered to the synced watchers.
+  std::vector<Watcher*> touched_;  // Watchers that were offered events since the last flush.
+  // During catch-up, the revision to put in response headers, which is the shard's current
+  // revision. Unset while delivering new events, whose headers carry the revision of the last
+  // event.
   std::optional<int64_t> flush_revision_;
   BatchList batches_;
 
   CatchUpQueue catch_up_;
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
-  HistoryRead history_read_ = HistoryRead::kNone;  // in the pool
-  MonoTime retry_at_ = MonoTime::zero();
-  MonoTime stalled_check_at_ = kNever;  // under pressure: when to look for stalled streams
+  // State of the history read on the pool. The result of a kObsolete read is discarded.
+  HistoryRead history_read_ = HistoryRead::kNone;
+  MonoTime retry_at_ = MonoTime::zero();  // Catching up pauses until this time.
+  // When EndStalled() checks next. kNever while the streams are under the byte limit.
+  MonoTime stalled_check_at_ = kNever;
+  // The events of the revisions `from` through `last`, read from the event log or from history.
   struct Chunk {
     int64_t from = 0;
     int64_t last = 0;
     bool from_history = false;
-    bool prev_kv = false;  // read with predecessors
+    bool prev_kv = false;  // True if the history read included previous values.
     BatchList batches;
   };
-  std::optional<Chunk> chunk_;  // read, and not yet given to all who wait for it
+  std::optional<Chunk> chunk_;  // The chunk that is being delivered to unsynced watchers, if any.
 
-  std::set<uint64_t> progress_wanted_;                    // stream numbers
-  absl::btree_set<std::pair<MonoTime, uint64_t>> ticks_;  // one per stream
+  // Numbers of the streams that have a pending progress request.
+  std::set<uint64_t> progress_wanted_;
+  // The time of the next periodic progress notification, and the stream number, for every stream.
+  absl::btree_set<std::pair<MonoTime, uint64_t>> ticks_;
 };
 
 }  // namespace mainstay::watch

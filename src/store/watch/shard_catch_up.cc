@@ -1,4 +1,8 @@
-// Catching up from the log or from history, and progress, of a shard.
+// The parts of Shard that catch up unsynced watchers and send progress notifications.
+//
+// Each catch-up step picks one unsynced watcher and reads a chunk of revisions starting at its
+// cursor, from the event log if possible and otherwise from history. The chunk is then delivered to
+// every queued watcher whose cursor lies inside it.
 #include <algorithm>
 #include <utility>
 
@@ -10,11 +14,13 @@
 namespace mainstay::watch {
 namespace {
 
-// Watchers that one step serves; more wait for the next step with the same chunk.
+// Maximum number of watchers that one step delivers a chunk to. The rest get it in later steps.
 constexpr size_t kGroupMax = 1024;
-// Up to so many are matched one by one; beyond, an index is cheaper.
+// Up to this many watchers are matched against each event directly. For a larger group, building a
+// temporary KeyIndex is cheaper.
 constexpr size_t kPlainMatchMax = 8;
-// Streams with more unsynced watchers get their bookmark when all are synced.
+// If a stream has more unsynced watchers than this, its progress request waits. This bounds the
+// cost of scanning their cursors.
 constexpr size_t kProgressScanMax = 64;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
@@ -22,7 +28,7 @@ constexpr auto kRetryOverByteLimit = std::chrono::milliseconds(100);
 
 }  // namespace
 
-// ---- states
+// ---- Watcher state changes
 
 void Shard::MarkUnsynced(Watcher& watcher, int64_t cursor) {
   MS_CHECK(watcher.state == Watcher::State::kSynced);
@@ -51,7 +57,7 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
   if (watcher.in_future_starts) {
     stream.future_starts.erase(stream.future_starts.find(watcher.start_revision));
   }
-  // Revision 0 in the header is etcd's way; clients look at compact_revision.
+  // Like etcd, send revision 0 in the header. Clients only look at compact_revision.
   PostHead(stream, {.header = MakeHeader(0),
                     .watch_id = watcher.id,
                     .canceled = true,
@@ -59,7 +65,7 @@ void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
 }
 
 void Shard::Advance(Watcher& watcher, int64_t cursor) {
-  MS_CHECK_GE(cursor, watcher.cursor);  // I3
+  MS_CHECK_GE(cursor, watcher.cursor);  // Invariant I3 in hub.h.
   catch_up_.Remove(watcher);
   watcher.cursor = cursor;
   if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
@@ -72,7 +78,7 @@ void Shard::Advance(Watcher& watcher, int64_t cursor) {
   }
 }
 
-// ---- catching up
+// ---- Catching up unsynced watchers
 
 bool Shard::CatchUp() {
   if (chunk_.has_value()) {
@@ -82,11 +88,13 @@ bool Shard::CatchUp() {
     return false;
   }
   if (OverByteLimit()) {
-    // What is read for one stream is mostly that stream's alone: it waits until others have read.
+    // Catch-up events are rarely shared between streams, so they would use even more memory. Wait
+    // until clients have read some of the buffered bytes.
     retry_at_ = p_.clock.Now() + kRetryOverByteLimit;
     return false;
   }
-  // One watcher picks the chunk, and others with a cursor inside it share it.
+  // The chunk starts at the chosen watcher's cursor. Other watchers whose cursors lie inside the
+  // chunk receive it too.
   Watcher& chosen = catch_up_.TakeTurn();
   if (!ReadLog(chosen)) {
     if (chosen.cursor < p_.history.compacted_revision()) {
@@ -108,12 +116,13 @@ bool Shard::ReadLog(const Watcher& chosen) {
                         p_.options.chunk_bytes_max, &chunk.batches, &base)) {
     return false;
   }
-  // What this shard has not offered live yet is not for catching up either.
+  // Catch-up must not run ahead of the synced watchers, so drop the revisions after `seen_`.
   while (!chunk.batches.empty() && chunk.batches.back()->revision() > seen_) {
     chunk.batches.pop_back();
   }
   if (chunk.batches.empty()) {
-    retry_at_ = p_.clock.Now() + kRetry;  // the log went back, and CancelAllAsCompacted() follows
+    // The log was just reset to an older revision. A CancelAllAsCompacted message will follow.
+    retry_at_ = p_.clock.Now() + kRetry;
     return true;
   }
   chunk.from = chosen.cursor;
@@ -149,7 +158,7 @@ void Shard::ReadHistory(const Watcher& chosen) {
   if (taken) {
     history_read_ = HistoryRead::kRunning;
   } else {
-    retry_at_ = p_.clock.Now() + kRetry;  // the pool is full
+    retry_at_ = p_.clock.Now() + kRetry;  // The pool's queue is full.
   }
 }
 
@@ -162,7 +171,7 @@ void Shard::HandleHistory(message::History message) {
     return;
   }
   if (message.chunk.last_revision < message.request.from) {
-    retry_at_ = p_.clock.Now() + kRetry;  // the store does not show that revision yet
+    retry_at_ = p_.clock.Now() + kRetry;  // The revision is not visible in the store yet.
     return;
   }
   Chunk chunk{.from = message.request.from,
@@ -190,7 +199,8 @@ void Shard::HandleHistoryError(const message::History& message) {
     return;
   }
   if (message.error == Error::kInternal) {
-    // The disk may recover. If the store is given up instead, that ends all streams.
+    // The I/O error may be temporary, so retry. If the member takes its store out of service
+    // instead, it calls EndAllStreams().
     retry_at_ = p_.clock.Now() + kRetryUnreadable;
     return;
   }
@@ -263,13 +273,14 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   watcher.log_lacks_prev_at = lacks_prev ? resume_at : 0;
   Advance(watcher, resume_at != 0 ? resume_at : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
   if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
-    // A compaction at `held` removed the previous value after this watcher was created. A client
-    // that resumes at the compacted revision gets the event, without prev_kv.
+    // A compaction at revision `resume_at` removed the previous value after this watcher was
+    // created, so cancel the watcher. If the client watches again from the compacted revision, it
+    // receives the event without prev_kv.
     MarkCompacted(watcher, std::max(resume_at, p_.history.compacted_revision()));
   }
 }
 
-// ---- progress
+// ---- Progress notifications
 
 std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   if (stream.credit.blocked() || stream.unsynced.size() > kProgressScanMax) {
@@ -284,15 +295,16 @@ std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   if (!stream.future_starts.empty() && *stream.future_starts.rbegin() > covered) {
     return std::nullopt;
   }
-  // With all synced, `covered` is the newest revision. But under steady writes a watcher may hop
-  // between synced and unsynced without end; what counts for the asker then is the revision of the
-  // time when it asked. Clients resume from a bookmark, so it must not be below what they have.
+  // Under steady writes, a watcher may keep switching between synced and unsynced, so waiting for
+  // all watchers to be synced could take forever. It is enough to cover the revision at which
+  // progress was requested. The result must also not be below any revision already sent, because
+  // clients resume from it.
   const bool enough = covered >= stream.progress_from && covered >= stream.sent_revision;
   return enough ? std::optional(covered) : std::nullopt;
 }
 
 void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);  // I4
+  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);  // Invariant I4 in hub.h.
   stream.sent_revision = revision;
   PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});
 }

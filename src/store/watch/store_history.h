@@ -1,6 +1,7 @@
-// watch::StoreHistory: history as mvcc keeps it.
+// StoreHistory implements HistorySource by reading past revisions from the MVCC store.
 //
-// Threads  Any. Each read takes a view of its own, so compaction and writers do not wait for it.
+// Threads     All methods are thread-safe. Each read uses its own ReadView, so it does not block
+//             writes or compaction.
 #pragma once
 
 #include <functional>
@@ -13,14 +14,15 @@ namespace mainstay::watch {
 
 class StoreHistory : public HistorySource {
  public:
-  // `store` outlives this object.
+  // Reads from `store`, which must outlive this object.
   explicit StoreHistory(const mvcc::Store& store)
       : StoreHistory([&store] { return store.View(); }) {}
-  // For a store that may be replaced: `view` gives the newest state of the store that is in use
-  // now; any thread.
+  // Reads from a store that may be replaced, for example by a snapshot. `view` must be thread-safe
+  // and return the latest view of the current store.
   explicit StoreHistory(std::function<mvcc::ReadView()> view) : view_(std::move(view)) {}
 
-  // Errors beside kCompacted: kCorrupt for rows that fail their checksum, else kInternal; logged.
+  // In addition to kCompacted, returns kCorrupt if stored data is corrupt, and kInternal for any
+  // other read failure. Both failures are logged.
   ErrorOr<HistoryChunk> Read(const Request& request) override;
   int64_t compacted_revision() const override { return view_().compact_revision(); }
 

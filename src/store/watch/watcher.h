@@ -1,9 +1,10 @@
-// Watcher, and the CatchUpQueue in which unsynced watchers wait for history while their stream has
-// credit.
+// Watcher holds the state of one watch. CatchUpQueue decides which unsynced watcher is served next.
+// An unsynced watcher is in the queue unless flow control blocks its stream.
 //
-// Invariants  I1 a watcher's cursor does not change while it is in the queue.
-// Threads     The shard's.
-// Ownership   A watcher belongs to its stream, and must leave the queue before it is destroyed.
+// Invariants  I1 A watcher's cursor does not change while the watcher is in the queue.
+// Threads     Only the thread of the owning shard uses these types.
+// Ownership   A stream owns its watchers. A watcher must be removed from the queue before it is
+//             destroyed.
 #pragma once
 
 #include <cstdint>
@@ -22,43 +23,46 @@ struct Stream;
 
 struct Watcher {
   enum class State : uint8_t {
-    kSynced,     // fed live; its next revision is max(cursor, seen + 1)
-    kUnsynced,   // its next revision is `cursor`, below seen + 1
-    kCompacted,  // cancelled as compacted; only the id is still taken
+    kSynced,  // Receives new events as they are published, skipping revisions below `cursor`.
+    kUnsynced,  // Is behind its shard, and must catch up starting at revision `cursor`.
+    kCompacted,  // Was canceled because of a compaction. Its watch ID remains in use.
   };
   Stream* stream = nullptr;
   int64_t id = 0;
   KeyRange range;
-  size_t index_slot = 0;
+  size_t index_slot = 0;  // Position in the shard's KeyIndex, which keeps it up to date.
   bool progress_notify = false;
   bool no_put = false;
   bool no_delete = false;
   bool prev_kv = false;
   bool fragment = false;
   State state = State::kSynced;
-  bool sent_since_tick = false;
-  int64_t start_revision = 0;  // as asked; 0 = from now
-  // The store was compacted at start_revision when the watcher was created. That revision's events
-  // go out without prev_kv, as from etcd, even if the old values are still in memory.
+  bool sent_since_tick = false;  // True if events were sent since the last periodic progress check.
+  int64_t start_revision = 0;  // The start revision from the request. 0 means the next revision.
+  // True if start_revision was the compacted revision when the watcher was created. As in etcd, the
+  // events of that revision are sent without prev_kv, even if the previous values are still in
+  // memory.
   bool starts_at_compaction = false;
-  int64_t cursor = 0;
-  uint64_t turn = 0;  // its ticket in the CatchUpQueue; 0 if it has none
-  bool queued = false;
+  int64_t cursor = 0;  // The watcher needs no events before this revision.
+  uint64_t turn = 0;  // Sequence number that orders the CatchUpQueue, or 0 if none is assigned.
+  bool queued = false;  // True while the watcher is in the CatchUpQueue.
   bool in_future_starts = false;
-  // While events are offered and flushed, never kept over a RunOnce():
-  std::vector<EventRef> pending;  // matched and not yet sent
+  // The next five fields are temporary state for delivering events. They are reset before
+  // Shard::RunOnce() returns.
+  std::vector<EventRef> pending;  // Events that matched and have not been sent yet.
   size_t pending_bytes = 0;
-  bool touched = false;
-  bool lacks_prev = false;  // `held` because a predecessor is not at hand
-  int64_t resume_at = 0;         // 0, or the first revision that could not be sent
-  // The log's copy of this revision has no predecessor: read it from history.
+  bool touched = false;  // True while the watcher is in Shard::touched_.
+  bool lacks_prev = false;  // True if `resume_at` was set because an event lacked its prev_kv.
+  int64_t resume_at = 0;  // The first revision that could not be sent, or 0 if all were sent.
+  // A revision that must be read from history because the event log has it without prev_kv, or 0.
   int64_t log_lacks_prev_at = 0;
 };
 
 class CatchUpQueue {
  public:
-  // Adds the watcher or takes it out, unless that is so already. It keeps its ticket meanwhile, so
-  // the watchers of a stream that blocks after each chunk still take turns.
+  // Adds the watcher to the queue or removes it. Does nothing if the watcher is already in that
+  // state. The watcher keeps its `turn` while it is out of the queue, so the watchers of a stream
+  // that blocks after every chunk are still served in rotation.
   void SetQueued(Watcher& watcher, bool queued) {
     if (std::exchange(watcher.queued, queued) == queued) {
       return;
@@ -68,11 +72,11 @@ class CatchUpQueue {
       by_cursor_.emplace(std::pair(watcher.cursor, watcher.turn), &watcher);
       by_turn_.emplace(watcher.turn, &watcher);
     } else {
-      MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);  // I1
+      MS_CHECK(by_cursor_.erase({watcher.cursor, watcher.turn}) == 1);  // Invariant I1.
       by_turn_.erase(watcher.turn);
     }
   }
-  // The watcher has had its turn: it leaves, and comes back behind all others.
+  // Removes the watcher and resets its `turn`. If it is queued again, it goes to the back.
   void Remove(Watcher& watcher) {
     SetQueued(watcher, false);
     watcher.turn = 0;
@@ -82,17 +86,19 @@ class CatchUpQueue {
   }
   size_t size() const { return by_turn_.size(); }
   bool empty() const { return by_turn_.empty(); }
-  // REQUIRES of both: !empty().
+  // Returns the watcher with the lowest cursor. REQUIRES: !empty().
   Watcher& furthest_behind() const { return *by_cursor_.begin()->second; }
-  // Who picks the next chunk. Every other time it is the one that has waited longest, so a watcher
-  // far behind cannot hold up those that are nearly synced. In between it is the one furthest
-  // behind, which so runs into the others and shares their chunks from then on.
+  // Returns the watcher whose cursor determines the next chunk to read. Calls alternate between two
+  // choices. Choosing the watcher that has waited longest keeps nearly synced watchers from
+  // starving. Choosing the watcher that is furthest behind lets it reach the others and share their
+  // chunks. REQUIRES: !empty().
   Watcher& TakeTurn() {
     furthest_behind_is_next_ = !furthest_behind_is_next_;
     return furthest_behind_is_next_ ? *by_turn_.begin()->second : furthest_behind();
   }
 
-  // Visits the watchers with a cursor in [from, to], lowest first, while `visit` returns true.
+  // Calls `visit` for each watcher whose cursor is in [from, to], lowest cursor first. Stops when
+  // `visit` returns false.
   template <class Visit>
   void ForEachIn(int64_t from, int64_t to, Visit visit) const {
     auto at = by_cursor_.lower_bound({from, 0});

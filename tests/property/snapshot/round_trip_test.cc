@@ -82,7 +82,7 @@ class RoundTrip {
     ASSERT_TRUE(ExportSnapshotFile(store_->View(), rows, *disk_, kPath).ok());
     const int64_t revision = store_->revision();
     Import();
-    EXPECT_EQ(imported_.mark, (backend::AppliedPosition{Index(256), Term(5)}));
+    EXPECT_EQ(imported_.position, (backend::AppliedPosition{Index(256), Term(5)}));
     EXPECT_EQ(imported_.revision, std::max(revision, int64_t{1}));
     EXPECT_EQ(imported_.compact_revision, twin_.compacted());
     EXPECT_EQ(imported_.storage_version, "3.7.0");
@@ -235,8 +235,8 @@ class RoundTrip {
     const auto imported = ImportSnapshotFile(*disk_, kPath, *to, {.batch_bytes = 1 + random_.Below(500)});
     ASSERT_TRUE(imported.ok()) << imported.status().ToString();
     imported_ = *imported;
-    ASSERT_EQ(to->applied(), imported_.mark);
-    ASSERT_EQ(to->flushed_applied_index(), imported_.mark.index);
+    ASSERT_EQ(to->applied(), imported_.position);
+    ASSERT_EQ(to->flushed_applied_index(), imported_.position.index);
     store_ = nullptr;
     backend_ = std::move(to);
     Open();

@@ -107,11 +107,11 @@ class ImportTest : public testing::Test {
 TEST_F(ImportTest, TheWorkedExampleHasEtcdsHashes) {
   const auto imported = Import();
   ASSERT_TRUE(imported.ok()) << imported.status().ToString();
-  EXPECT_EQ(imported->mark, (backend::AppliedPosition{Index(9), Term(2)}));
+  EXPECT_EQ(imported->position, (backend::AppliedPosition{Index(9), Term(2)}));
   EXPECT_EQ(imported->records, 3u);
   EXPECT_EQ(imported->revision, 4);
   EXPECT_EQ(imported->compact_revision, -1);
-  EXPECT_EQ(to_->AfterCrash()->applied(), imported->mark);
+  EXPECT_EQ(to_->AfterCrash()->applied(), imported->position);
   const auto store = mvcc::Store::Open(*to_, {});
   ASSERT_TRUE(store.ok()) << store.status().ToString();
   for (const auto& [at, hash] : std::map<int64_t, uint32_t>{
@@ -156,28 +156,28 @@ TEST_F(ImportTest, RowsOutOfOrderOrTooLongAreRefusedByName) {
     writer.Finish();
     return std::string(Message(ImportRows(rows)));
   };
-  EXPECT_EQ(refusal({"a"}), "snapshot: a row is out of order");
-  EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: a row is out of order");
+  EXPECT_EQ(refusal({"a"}), "snapshot: an entry is out of order");
+  EXPECT_EQ(refusal({"", "a", "a"}), "snapshot: an entry is out of order");
   EXPECT_EQ(refusal({"", "a", ""}), "snapshot: a bucket is out of order");
   EXPECT_EQ(Message(ImportRows(*Unhex("0100000000000002"))),
-            "snapshot: a row has 33554433 bytes, and the limit is 33554432; raise "
+            "snapshot: an entry has 33554433 bytes, and the limit is 33554432; raise "
             "--max-request-bytes");
   EXPECT_EQ(Message(ImportRows(*Unhex("0000000000010000"))),
             "snapshot: a bucket's name is longer than 255 bytes");
 }
 
 TEST_F(ImportTest, AMarkThatIsGivenCounts) {
-  const ImportOptions options{.mark = backend::AppliedPosition{Index(77), Term(3)}};
-  EXPECT_EQ(Import(options)->mark, *options.mark);
-  EXPECT_EQ(to_->applied(), *options.mark);
+  const ImportOptions options{.position = backend::AppliedPosition{Index(77), Term(3)}};
+  EXPECT_EQ(Import(options)->position, *options.position);
+  EXPECT_EQ(to_->applied(), *options.position);
   buckets_["meta"].erase("consistent_index");
   EXPECT_TRUE(Import(options).ok());
-  EXPECT_EQ(Refusal(), "snapshot: the image does not say at which index of the log it was taken");
+  EXPECT_EQ(Refusal(), "snapshot: the snapshot does not record its Raft index (consistent_index)");
 }
 
 TEST_F(ImportTest, MembershipCanBeReplaced) {
   ASSERT_TRUE(Import({.with_membership = false,
-                      .rows = {{"members", "5", "five"}, {"meta", "confState", "new"}}})
+                      .entries = {{"members", "5", "five"}, {"meta", "confState", "new"}}})
                   .ok());
   EXPECT_EQ(Row("members", "1"), "none");
   EXPECT_EQ(Row("members", "5"), "five");
@@ -212,21 +212,21 @@ TEST_F(ImportTest, ForeignRecordsAreRefused) {
     buckets_["key"][key] = record;
     return Refusal({.batch_bytes = 1});
   };
-  EXPECT_EQ(refusal("no revision", "x"), "snapshot: a key of the bucket \"key\" is no revision");
-  EXPECT_EQ(refusal(Rev(-1), ""), "snapshot: a key of the bucket \"key\" is no revision");
-  EXPECT_EQ(refusal(Rev(5), "\xff"), "snapshot: the record at revision 5/0 does not decode");
+  EXPECT_EQ(refusal("no revision", "x"), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(refusal(Rev(-1), ""), "snapshot: a key of the bucket \"key\" is not a valid revision");
+  EXPECT_EQ(refusal(Rev(5), "\xff"), "snapshot: the key-value at revision 5/0 does not decode");
   EXPECT_EQ(refusal(Rev(5), *Unhex("0a016b1003180320012a0176")),
-            "snapshot: the record at revision 5/0 claims another revision");
+            "snapshot: the key-value at revision 5/0 has the wrong mod_revision");
   EXPECT_EQ(refusal(Rev(5, 0, true), *Unhex("0a016b1003180520012a0176")),
-            "snapshot: the record at revision 5/0 claims another revision");
+            "snapshot: the key-value at revision 5/0 has the wrong mod_revision");
   EXPECT_EQ(refusal(Rev(3, 0, true), *Unhex("0a0161")),
-            "snapshot: the record at revision 3/0 is there twice");
+            "snapshot: the key-value at revision 3/0 appears twice");
 }
 
 TEST_F(ImportTest, AnImportThatWasCutOffIsNoStore) {
   buckets_["meta"]["scheduledCompactRev"] = "short";
   EXPECT_EQ(Refusal({.batch_bytes = 1}),
-            "snapshot: row scheduledCompactRev of bucket \"meta\" is no revision");
+            "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
   EXPECT_TRUE(to_->NewIterator(nullptr, "r", "s")->Valid());
   // It is not loaded over either.
   buckets_["meta"].erase("scheduledCompactRev");
@@ -291,10 +291,10 @@ TEST_F(ImportTest, ABumpedStoreIsCompactedUpToItsNewRevision) {
 
 TEST_F(ImportTest, ARevisionWithoutRoomForTheNextOneIsRefused) {
   buckets_["key"][Rev(INT64_MAX, 0, true)] = *Unhex("0a016b");
-  EXPECT_EQ(Refusal(), "snapshot: a key of the bucket \"key\" is no revision");
+  EXPECT_EQ(Refusal(), "snapshot: a key of the bucket \"key\" is not a valid revision");
   buckets_["key"].erase(Rev(INT64_MAX, 0, true));
   buckets_["meta"]["scheduledCompactRev"] = Rev(INT64_MAX);
-  EXPECT_EQ(Refusal(), "snapshot: row scheduledCompactRev of bucket \"meta\" is no revision");
+  EXPECT_EQ(Refusal(), "snapshot: entry scheduledCompactRev of bucket \"meta\" is not a valid revision");
 }
 
 TEST_F(ImportTest, ABumpOutOfRangeIsRefused) {
