@@ -15,10 +15,11 @@
 namespace mainstay::server {
 namespace {
 
-// A compaction step is followed by this many times its own length without one.
+// After a compaction step, the next step is delayed by this multiple of the step's duration.
 constexpr int kCompactionRest = 3;
 constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
-// The removal cannot go on while an old view lives: look again after this.
+// Compaction cannot remove revisions while a reader holds an older view. It retries after this
+// delay.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
 
 }  // namespace
@@ -50,15 +51,16 @@ MonoTime Applier::NextWake() const {
   return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
-// With one request in flight, running apply on the calling thread saves a wake-up. With more, every
-// thread is busy anyway. The engine may still block.
+// With only one request in flight, let the waking thread apply it, which saves a thread wake-up.
+// With more requests, every thread is busy anyway. The cost is kMayBlock because RocksDB may block.
 Cost Applier::cost() const {
   return p_.shared.apply_queue.size() <= 1 && p_.shared.proposals_waiting.load() == 0
              ? Cost::kMayBlock
              : Cost::kUnbounded;
 }
 
-// Applies one batch at most, because its answers may wait for this call to return.
+// Applies at most one batch per call, because the delivery of its replies may have to wait until
+// this call returns.
 bool Applier::RunOnce() {
   if (p_.shared.fatal.raised()) {
     return false;
@@ -123,9 +125,10 @@ void Applier::HandleLeadership(bool leads, Term term) {
   }
 }
 
-// The leader's empty entry of its term: everything that earlier terms decided is applied now, so
-// deadlines may start. The leader before may have answered renewals until it notices: they count.
-// During a migration the source decides when a lease ends.
+// Starts the lease timers if this member is the leader of `term`. It is called for the leader's
+// empty entry, when all entries of earlier terms have been applied. The previous leader may keep
+// renewing leases until it notices that it was deposed, so the timers get a grace period. During a
+// migration the timers stay off, because the source cluster decides when leases expire.
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
@@ -153,7 +156,7 @@ void Applier::HandleEntry(ApplyItem&& item) {
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (p_.shared.fatal.raised()) {
-    return;  // not applied: a newer version resumes at this entry
+    return;  // The entry stays unapplied, so a newer version can resume from it.
   }
   last_ = item.entry.id();
   ++batch_entries_;
@@ -163,7 +166,8 @@ void Applier::HandleEntry(ApplyItem&& item) {
   }
 }
 
-// Skipping the entry would leave this member with another state than those that understand it.
+// Stops the member at an entry that it cannot apply. Skipping the entry would make its state
+// diverge from the members that understand the entry.
 void Applier::StopAt(ApplyItem& item, Status why) {
   p_.shared.fatal.Raise(std::move(why));
   if (item.waiter) {
@@ -177,7 +181,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   DecodedEntry entry;
   const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
   if (decoded && !entry.supported) {
-    StopAt(item, FailedPrecondition("log entry " + std::to_string(index.value()) +
+    StopAt(item, FailedPrecondition("Raft entry " + std::to_string(index.value()) +
                                     " carries request field " + std::to_string(entry.kind) +
                                     ", which this version cannot apply; start a version that can"));
     return false;
@@ -213,7 +217,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (item.waiter) {
     reply.times = {item.waiter->appended, item.waiter->committed, start, took};
     if (item.waiter->kind != entry.kind) {
-      // Another member used our request's id. Its result is not what the client waits for.
+      // Another member used the same request ID, so this result belongs to a different request.
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
@@ -224,7 +228,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  batch_entries_ = kBatchEntriesMax;  // Imported records share their batch with no other write.
+  // End the batch, because imported key-values must not share it with other writes.
+  batch_entries_ = kBatchEntriesMax;
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
   }
@@ -258,7 +263,7 @@ void Applier::WarnOfSlowApply(const DecodedEntry& entry,
       .Unsigned("suppressed-lines", *suppressed);
 }
 
-// ---- the end of a batch
+// ---- Finishing a batch
 
 void Applier::Commit() {
   if (last_.index != written_.index || !batch_.empty()) {
@@ -362,7 +367,7 @@ void Applier::AnswerReads(std::vector<PendingRead>& reads) {
   reads.clear();
 }
 
-// ---- compaction
+// ---- Compaction
 
 void Applier::CompactStep(MonoTime now) {
   const int64_t removed_before = p_.state.store.entries_removed();
@@ -397,7 +402,7 @@ void Applier::CompactStep(MonoTime now) {
   }
 }
 
-// ---- other threads
+// ---- Called from other threads
 
 PinnedState Applier::Pin() const {
   while (true) {
@@ -407,7 +412,8 @@ PinnedState Applier::Pin() const {
       PinnedState out{p_.state.store.View(), pinned_applied_.index,   pinned_applied_.term,
                       *pinned_conf_,         p_.state.cluster.view(), backend,
                       backend->NewSnapshot()};
-      // A batch that is in the engine but not published yet would show in the rows alone.
+      // If a batch is written but not yet published, the backend snapshot is ahead of the MVCC
+      // view. Retry until the two match.
       if (backend->applied().index == pinned_applied_.index) {
         return out;
       }
@@ -467,7 +473,7 @@ void Applier::FailAll(Error error) {
   FailWaiting(error);
 }
 
-// Those whose turn in the log has come, or is not needed.
+// Fails the requests that wait for their batch to be written, for a compaction or for a read index.
 void Applier::FailWaiting(Error error) {
   for (std::vector<Answer>* answers : {&answers_, &physical_waiting_}) {
     for (Answer& answer : *answers) {

@@ -1,22 +1,24 @@
-// server::Applier: the one writer of the store. Takes committed entries in order, does what each
-// says, writes whole batches, shows them, and answers who waits.
+// Applier is the only writer of the store. It applies committed Raft entries in order, writes their
+// changes to the backend in batches, publishes each batch to readers and watchers, and replies to
+// the waiting requests.
 //
-// Role        Fed by RaftDriver. Writes mvcc, lease, membership and alarms; feeds the watch hub;
-//             answers.
-// Invariants  I1 entries are applied once each, in order, without a gap.
-//             I2 what an entry does depends on it and on the state before it only.
-//             I3 per batch, in this order: backend, watch hub, published view, applied index,
-//                answers.
-//             I4 every kind of entry moves the applied index in the store, with or without a change
-//                (case C48).
-// Threads     RunOnce(), NextWake(): "apply". FailAll(): the owner, when no thread runs this task.
-//             All else: any.
+// Role        RaftDriver feeds it. It updates the MVCC store, leases, auth state, membership and
+//             alarms, and passes events to the watch hub. StateMachine defines the effect of each
+//             request.
+// Invariants  I1 Each entry is applied exactly once, in order and without gaps.
+//             I2 The effect of an entry depends only on the entry and on the state before it.
+//             I3 Each batch goes through these steps in order: write to the backend, notify the
+//                watch hub, publish the view, advance the applied index, send the replies.
+//             I4 Every entry advances the applied index in the backend, even if it changes nothing
+//                else.
+// Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
+//             that thread has stopped. The other methods are thread-safe.
 // Errors      A malformed entry has no effect. A request that this version does not know, or a
-//             failing backend, is fatal: nothing after it is applied. While
-//             a faulty store is replaced nothing is applied either, and waiters fail: entries
-//             are kept for the store that is to come.
-// Limits      One batch: kBatchBytesMax and kBatchEntriesMax. Compaction works in steps that take
-//             at most a fifth of the time.
+//             backend failure, is fatal, and no later entry is applied.
+//             While a faulty store is being replaced, the applier is "parked": it fails all waiting
+//             requests and keeps the entries to apply them to the new store.
+// Limits      A batch is bounded by kBatchBytesMax and kBatchEntriesMax. Compaction runs in steps
+//             that use at most a quarter of the apply thread's time.
 #pragma once
 
 #include <atomic>
@@ -52,15 +54,17 @@ class Applier : public Task {
     StoreRegistry& stores;
     StateMachine state;
     watch::Hub& hub;
-    raft::EntryId applied;       // found in the store
-    raft::ConfState conf_state;  // at `applied`
+    raft::EntryId applied;  // The last applied entry, as recorded in the store at startup.
+    raft::ConfState conf_state;  // The Raft configuration as of `applied`.
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;
-    // Is given the payload of an entry that publishes a member's client URLs, before it is applied.
+    // Called with the payload of an entry that publishes a member's client URLs, before the entry
+    // is applied.
     std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
-    std::function<void()> removed;                    // this member itself
-    std::function<void(const Status&)> store_failed;  // called before that is raised as fatal
+    std::function<void()> removed;  // Called when this member is removed from the cluster.
+    // Called just before a failed store write is raised as fatal.
+    std::function<void(const Status&)> store_failed;
     std::function<void()> faulty_store_replaced;
   };
   explicit Applier(Params params);
@@ -70,19 +74,22 @@ class Applier : public Task {
   bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
   Cost cost() const override;
 
+  // Returns a consistent view of the published state. The view stays valid while later entries are
+  // applied.
   PinnedState Pin() const;
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
-  // Term and configuration at an index between the one given last and the applied one; nullopt if a
-  // snapshot has replaced the store since. Any thread, but one at a time.
+  // Returns the term and the Raft configuration at `index`, or nullopt if a snapshot has replaced
+  // the store since that index. `index` must be between the previous call's index and the applied
+  // index. Only one thread may call this at a time.
   std::optional<raft::SnapshotMeta> MetaAt(Index index);
-  // How the state hash has grown (state_hash.h), as of the published state.
+  // Returns the samples of the state hash (see state_hash.h) for the published state.
   HashSamples hash_samples() const;
-  // Answers everything that still waits here.
+  // Fails all requests that are waiting in the applier with `error`.
   void FailAll(Error error);
 
   static constexpr size_t kBatchBytesMax = 1 << 20;
-  // Answers wait for the end of their batch: with more the loops, and clients, have nothing to do
-  // meanwhile.
+  // Replies are sent only at the end of a batch. Larger batches would leave the event loops and the
+  // clients idle for too long.
   static constexpr size_t kBatchEntriesMax = 128;
 
  private:
@@ -90,7 +97,7 @@ class Applier : public Task {
     Waiter waiter;
     Reply reply;
   };
-  // A conf-change entry whose effect on Raft the driver is working out.
+  // A configuration change that the applier has passed to RaftDriver and is waiting for.
   struct ConfWait {
     ApplyItem item;
     raft::ConfChangeV2 effect;
@@ -104,71 +111,79 @@ class Applier : public Task {
   void HandleLeadership(bool leads, Term term);
   void HandleEntry(ApplyItem&& item);
   void StartOfTerm(Term term);
-  // True if the state hash starts over after this entry.
+  // Applies a normal entry that is not empty. Returns true if the state hash must discard its
+  // samples after this entry.
   bool ApplyRequest(ApplyItem& item);
   void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
   void StopAt(ApplyItem& item, Status why);
 
-  // applier_conf.cc
+  // Defined in applier_conf.cc.
   void BeginConf(ApplyItem&& item);
   bool FinishConf();
   void ApplyMembership(const ConfWait& wait, const raft::ConfState& state);
 
-  // applier_install.cc
+  // Defined in applier_install.cc.
   void Install(PreparedStore& prepared);
   bool Park();
   void Unpark();
 
+  // Writes the current batch to the backend, publishes it and sends its replies.
   void Commit();
   bool Write(raft::EntryId at);
   void Publish();
-  // Tells the other tasks how far the store is.
+  // Publishes the applied index, term, revision and store size to the other threads.
   void Announce();
   void AnswerBatch();
   void AnswerReads(std::vector<PendingRead>& reads);
   void FailWaiting(Error error);
   void CompactStep(MonoTime now);
   bool Full() const;
-  // Updates everything derived from the membership, after a start, an entry or a snapshot.
+  // Updates everything derived from the membership. Called at startup, after a membership change
+  // and after a snapshot.
   void OnClusterChanged();
 
-  // ---- constant, or self-locking
+  // ---- Constant or thread-safe
   Params p_;
   std::atomic<bool> is_learner_{false};
   ApplyMetrics metrics_;
 
-  // ---- "apply"
-  std::shared_ptr<backend::Backend> backend_;  // of the store in use
+  // ---- Used only on the apply thread
+  std::shared_ptr<backend::Backend> backend_;  // The backend of the current store.
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
-  raft::EntryId last_;             // the last entry processed, committed to the backend or not
-  raft::EntryId written_;          // the last one in the backend
-  StateHash hash_;                 // at last_
-  std::deque<ApplyItem> parked_;   // entries behind last_, while a store is awaited
-  Term leads_term_;                // 0 = this member does not lead
-  bool saw_other_voters_ = false;  // since the start; if not, no other leader can be running
+  raft::EntryId last_;  // The last entry applied. It may still be in `batch_`.
+  raft::EntryId written_;  // The last entry written to the backend.
+  StateHash hash_;  // The state hash as of `last_`.
+  // Entries after `last_` that wait for the replacement of a faulty store.
+  std::deque<ApplyItem> parked_;
+  Term leads_term_;  // The term in which this member is the leader, or 0 if it is not the leader.
+  // True if the cluster has had more than one voter since startup. If not, no previous leader can
+  // still be running.
+  bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
   std::vector<Answer> answers_;
   std::vector<PendingRead> reads_ready_;
-  std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // by index
-  std::vector<Answer> physical_waiting_;  // compactions that wait for the removal
+  std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // Keyed by read index.
+  // Replies to physical compactions, held until the old revisions are removed.
+  std::vector<Answer> physical_waiting_;
   raft::ConfState conf_state_;
   bool conf_state_changed_ = false;
   MonoTime next_compaction_step_{0};
   MonoTime compaction_began_{0};
-  std::vector<CompactionBegun> compactions_begun_;  // in the running batch
+  std::vector<CompactionBegun> compactions_begun_;  // The compactions started by the current batch.
   bool compacting_ = false;
   ReplyBatch replies_;
 
-  // ---- guarded
+  // ---- Shared with other threads under `pin_mu_`
   mutable Mutex pin_mu_;
   raft::EntryId pinned_applied_ ABSL_GUARDED_BY(pin_mu_);
   StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
   std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
-  // From which batch's last index on which term, and which configuration, holds. Never empty.
+  // The history of terms and configurations for MetaAt(). Each key is the last index of the batch
+  // in which the value changed. The maps are never empty.
   std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
   std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
 };

@@ -1,6 +1,6 @@
-// Conf-change entries: membership here and the Raft configuration in the core change at the same
-// entry. The core lives on "raft", so apply stands still at the entry until the driver has
-// answered.
+// The part of Applier that applies configuration changes. The membership in the store and the
+// configuration in the Raft core must change at the same entry. The core runs on the raft thread,
+// so the applier pauses at the entry until RaftDriver confirms the change.
 #include <utility>
 
 #include "base/common/check.h"
@@ -21,7 +21,8 @@ void Applier::BeginConf(ApplyItem&& item) {
   wait.item = std::move(item);
   const raft::Entry& entry = wait.item.entry;
   if (entry.type == raft::EntryType::kConfChange) {
-    // Decoded once already, so it is well-formed. The context's bytes live in the entry.
+    // The entry was already decoded above, so this cannot fail. The change's context points into
+    // the entry.
     StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
     MS_CHECK(change.ok());
     wait.has_change = true;
@@ -43,14 +44,14 @@ bool Applier::FinishConf() {
   }
   ConfWait wait = *std::move(conf_wait_);
   conf_wait_.reset();
-  // The store's own configuration, at this entry. The core's may be ahead of it: that of a snapshot
-  // that has come and is not installed here yet.
+  // Compute the new configuration from the applier's own copy. The Raft core may be ahead, because
+  // it may have accepted a snapshot that the applier has not installed yet.
   const StatusOr<raft::ConfState> state = raft::ChangeConfState(conf_state_, wait.effect);
   const size_t changes_before = batch_.count();
   if (state.ok() && wait.refusal == Error::kOk) {
     ApplyMembership(wait, *state);
   } else if (!state.ok()) {
-    MS_LOG(kWarn, "configuration change does not fit and has no effect")
+    MS_LOG(kWarn, "ignoring a configuration change that is invalid for the current configuration")
         .Unsigned("index", wait.item.entry.index.value())
         .Error(Message(state.status()));
   }
@@ -59,11 +60,11 @@ bool Applier::FinishConf() {
   hash_.Add(last_, batch_, changes_before);
   if (wait.item.waiter) {
     Reply reply;
-    // Raft refuses a valid removal only if it would leave no voter.
+    // Raft rejects an otherwise valid removal only if no voter would be left.
     const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
-      reply.error = Error::kTimeout;  // another member used the id of one of our requests
+      reply.error = Error::kTimeout;  // Another member used the same request ID.
     }
     reply.raft_term = last_.term.value();
     reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};

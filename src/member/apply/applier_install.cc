@@ -1,4 +1,5 @@
-// A leader's snapshot takes the place of the store, while clients and watchers stay.
+// The part of Applier that replaces the store with one built from a snapshot. Client connections
+// stay open, and watchers continue on the new store unless the old store was faulty.
 #include <iterator>
 #include <utility>
 
@@ -9,15 +10,18 @@
 
 namespace mainstay::server {
 
-// Keeps the entries and fails their waiters: only the next store shows whether they took effect.
+// Runs instead of normal applying while a faulty store awaits replacement. It keeps the committed
+// entries for the new store and fails their waiters, because the results are not known yet. Returns
+// true if it did any work.
 bool Applier::Park() {
   bool any = !p_.shared.repair.apply_stopped();
   if (any) {
-    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());  // no batch is open
+    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());  // No batch may be open.
     p_.shared.repair.Advance(RepairEvent::kApplyStopped);
     p_.shared.timer.Wake();
-    // A large store takes minutes to arrive. Meanwhile watches are to go on at another member, but
-    // not from events that may be wrong.
+    // A large store takes minutes to arrive, so end the watch streams and let the clients move to
+    // another member. If this store has diverged, the events already sent may be wrong. Cancel the
+    // watches as compacted in that case, so that the clients do not resume from those events.
     if (p_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
@@ -53,7 +57,8 @@ bool Applier::Park() {
   return any;
 }
 
-// Goes on behind the store that has come.
+// Resumes applying after a faulty store was replaced. Drops the kept entries that the new store
+// already contains.
 void Applier::Unpark() {
   std::erase_if(parked_, [this](const ApplyItem& item) { return item.entry.index <= last_.index; });
   parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
@@ -65,7 +70,7 @@ void Applier::Unpark() {
 void Applier::Install(PreparedStore& prepared) {
   const bool was_parked = p_.shared.repair.apply_stopped();
   if (!was_parked) {
-    Commit();  // what is applied may be answered
+    Commit();  // Reply to the entries that were applied to the old store.
   }
   if (p_.shared.fatal.raised()) {
     return;
@@ -80,12 +85,13 @@ void Applier::Install(PreparedStore& prepared) {
       .Unsigned("incoming-leader-snapshot-term", meta.term.value());
   {
     MutexLock lock(pin_mu_);
-    // Permissions go first, so that old ones never grant access to new data. Tokens are dropped,
-    // because the snapshot may skip an entry that revoked one.
+    // Replace the permissions first, so that old permissions never grant access to new data. Drop
+    // all tokens, because the snapshot may skip an entry that revoked one.
     p_.state.users.Adopt(std::move(prepared.users));
     p_.state.logins.Clear();
-    // The hub learns the revision first, as in Publish(), so that a watch created after a read
-    // starts behind it. Watchers continue from their cursors in the new store's history.
+    // As in Publish(), the watch hub learns the new revision before readers do, so that a watch
+    // created after a read starts after that read's revision. Existing watchers continue from their
+    // positions in the new store's history.
     std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
         std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
     backend_ = std::move(prepared.backend);
@@ -98,7 +104,8 @@ void Applier::Install(PreparedStore& prepared) {
     term_starts_ = {{meta.index.value(), meta.term}};
     conf_history_ = {{meta.index.value(), pinned_conf_}};
   }
-  // A revision that goes back also shows a divergence, which no comparison had found yet.
+  // If the revision went backward, the old store had diverged even though no hash comparison had
+  // detected it.
   if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }

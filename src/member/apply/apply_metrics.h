@@ -1,4 +1,5 @@
-// The applier's instruments, made once.
+// The metrics that the applier updates. They are registered once and cached here, so that applying
+// an entry needs no registry lookup.
 #pragma once
 
 #include <array>
@@ -18,14 +19,16 @@ namespace mainstay::server {
 class ApplyMetrics {
  public:
   explicit ApplyMetrics(MetricRegistry& registry);
+  // Records how long it took to apply one request of type `kind`.
   void ObserveApply(uint32_t kind, bool success, double seconds) {
     Observe(apply_, kind, success, seconds);
   }
+  // Records the time from a request's admission to its reply.
   void ObserveRequest(uint32_t kind, bool success, double seconds) {
     Observe(request_, kind, success, seconds);
   }
 
-  // Updates the series that mirror the membership: cluster version and known peers.
+  // Updates the gauges that mirror the membership: the cluster version and the known peers.
   void ShowCluster(std::shared_ptr<const membership::View> view, MemberId self);
 
   Gauge& applied_total;
@@ -33,7 +36,8 @@ class ApplyMetrics {
   Counter& slow_applies;
   SlowLineLimit slow_lines;
   Histogram& backend_commit;
-  // Counts one request's operations as etcd does: as a txn where there was more than one.
+  // Counts the operations of one request. As in etcd, a request with more than one operation also
+  // counts as a transaction.
   void Count(const mvcc::Store::Counts& counts);
 
   Counter& ranges;
@@ -49,7 +53,7 @@ class ApplyMetrics {
   Histogram& index_compaction_pause_ms;
 
  private:
-  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;  // the last slot is "Unknown"
+  static constexpr size_t kKinds = std::size(kRequestKinds) + 1;  // The last slot is for "Unknown".
   using Slots = std::array<Histogram*, 2 * kKinds>;
   static size_t KindSlot(uint32_t kind);
   void Observe(Slots& slots, uint32_t kind, bool success, double seconds) {
@@ -59,7 +63,8 @@ class ApplyMetrics {
     }
     slots[2 * kind_slot + (success ? 1 : 0)]->Observe(seconds);
   }
-  // Those of authentication appear with their first use: there are many.
+  // Registers the histograms for one request type. Key and cluster requests are registered at
+  // startup. The many other types are registered on first use.
   void AddKind(size_t kind_slot);
 
   MetricRegistry& registry_;

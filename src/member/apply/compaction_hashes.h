@@ -1,12 +1,12 @@
-// What the store hashed to when each of the newest compactions began: HashKV at such a revision is
-// answered from here, as etcd does, so that members which compacted at different moments can still
-// be compared.
+// CompactionHashes stores the hash of the key-value history at each of the most recent compactions.
+// As in etcd, a HashKV request for such a revision is served from here. Members can then be
+// compared even if they ran the compaction at different times.
 //
-// Role        Filled by a job after each compaction that the applier starts; asked by
-//             StoreJobs::HashKv().
-// Invariants  Holds the newest kKept compactions by revision. Of one process: gone after a restart,
-//             as etcd's.
-// Threads     Any.
+// Role        A background job adds a hash after each compaction that the applier starts.
+//             StoreJobs::HashKv() reads the hashes.
+// Invariants  It holds the kKept hashes with the highest revisions. As in etcd, they are kept only
+//             in memory and are lost on restart.
+// Threads     All methods are thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -23,8 +23,8 @@ class CompactionHashes {
  public:
   static constexpr size_t kKept = 10;
 
-  // `generation` is that of when the compaction began: what was hashed in a store that has been
-  // replaced since is not kept.
+  // Adds `hash`. `generation` must be the value of generation() when the compaction started. The
+  // hash is discarded if the store has been replaced since then.
   void Store(const mvcc::ReadView::KvHash& hash, uint64_t generation) {
     MutexLock lock(mu_);
     if (generation != generation_) {
@@ -39,13 +39,13 @@ class CompactionHashes {
     MutexLock lock(mu_);
     return generation_;
   }
-  // The store was not what it should have been, and has been replaced.
+  // Discards all hashes and starts a new generation. Called when a faulty store has been replaced.
   void Clear() {
     MutexLock lock(mu_);
     ++generation_;
     hashes_.clear();
   }
-  // Newest first.
+  // Returns all stored hashes, newest first.
   std::vector<mvcc::ReadView::KvHash> All() const {
     std::vector<mvcc::ReadView::KvHash> out;
     MutexLock lock(mu_);
@@ -54,6 +54,7 @@ class CompactionHashes {
     }
     return out;
   }
+  // Returns the hash of the compaction at `revision`, or nullopt if it is not stored.
   std::optional<mvcc::ReadView::KvHash> Find(int64_t revision) const {
     MutexLock lock(mu_);
     const auto it = hashes_.find(revision);
@@ -66,10 +67,10 @@ class CompactionHashes {
   uint64_t generation_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-// A compaction that has been applied and published, and whose removal of rows has not begun.
+// A compaction that has been applied and published, but has not removed any revisions yet.
 struct CompactionBegun {
   int64_t revision = 0;
-  int64_t previous = -1;  // the watermark until then
+  int64_t previous = -1;  // The compact revision before this compaction.
   mvcc::ReadView after;
 };
 

@@ -20,7 +20,8 @@ namespace {
 using migrationpb::StepRequest;
 using MigrationState = migrationpb::State;
 
-// These leave room to count on.
+// Upper bounds for imported revisions, versions and sub-revisions. They leave headroom, so that
+// later increments cannot overflow.
 constexpr int64_t kImportedNumberMax = int64_t{1} << 62;
 constexpr int64_t kImportedSubMax = INT32_MAX;
 
@@ -35,7 +36,8 @@ bool IsWellFormed(const migrationpb::Change& change) {
       change.sub() > kImportedSubMax) {
     return false;
   }
-  // The record without a key is what `snapshot restore --bump-revision` leaves.
+  // A tombstone has only a key. The key-value with an empty key, which `snapshot restore
+  // --bump-revision` writes, has no fields at all.
   if (change.deleted() || kv.key.empty()) {
     return mvcc::EncodedSize(kv) == mvcc::EncodedSize(mvcc::Record{.key = kv.key});
   }
@@ -44,7 +46,8 @@ bool IsWellFormed(const migrationpb::Change& change) {
          kv.version <= kImportedNumberMax;
 }
 
-// Each action returns why it is refused, or an empty text.
+// Validates and applies one step. Each action method returns the reason for rejecting the step, or
+// an empty string on success.
 class MigrationStep {
  public:
   MigrationStep(const StateMachine& machine, const StepRequest& step, mvcc::WriteContext& context)
@@ -82,7 +85,8 @@ class MigrationStep {
     if (step_.action() != StepRequest::UNSEAL && sealed != (step_.action() == StepRequest::OPEN)) {
       return sealed ? "the copy is sealed" : "the copy is not sealed";
     }
-    // OPEN needs no key: it changes no data, and a later run of the command may send it.
+    // OPEN needs no session key, because it changes no data and a later run of the command may send
+    // it.
     const bool needs_key = step_.action() != StepRequest::BEGIN &&
                            step_.action() != StepRequest::UNSEAL &&
                            step_.action() != StepRequest::OPEN;
@@ -135,11 +139,12 @@ class MigrationStep {
     state_.set_session_key_hash(SessionKeyHash());
     state_.set_source_cluster_id(step_.source_cluster_id());
     state_.set_phase(std::min(state_.phase(), MigrationState::FOLLOWING));
-    // No lease has a deadline now, so all members list them by id.
+    // No lease has a deadline during a migration, so all members list the leases in the same order,
+    // by ID.
     for (const LeaseId id : s_.lessor.Leases()) {
       DropLease(id);
     }
-    MS_LOG(kInfo, "a session of the migration begins")
+    MS_LOG(kInfo, "starting a migration session")
         .Hex("source-cluster-id", state_.source_cluster_id())
         .Unsigned("session", state_.session())
         .Num("revision", state_.revision());
@@ -197,7 +202,8 @@ class MigrationStep {
     return {};
   }
 
-  // Its keys stay: the source's history says when they go.
+  // Removes a lease but keeps its keys. The keys are deleted when the source's delete events
+  // arrive.
   void DropLease(LeaseId id) {
     if (s_.lessor.Exists(id)) {
       MS_CHECK(s_.lessor.Revoke(id, context_.batch).ok());
@@ -231,11 +237,11 @@ class MigrationStep {
   }
 
   std::string_view Open() {
-    // A key may have come before its lease.
+    // Attach all keys to their leases now, because a key may have been imported before its lease.
     s_.store.ForEachLeasedKey(
         [this](std::string_view key, LeaseId id) { s_.lessor.LoadAttachment(key, id); });
     state_.set_phase(MigrationState::DONE);
-    MS_LOG(kInfo, "the migration is handed over").Num("revision", state_.revision());
+    MS_LOG(kInfo, "the migration is complete").Num("revision", state_.revision());
     return {};
   }
 

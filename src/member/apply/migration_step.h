@@ -1,12 +1,16 @@
-// What a step of `mainstayctl migrate` does to the cluster that it fills.
+// Applies the steps of a live migration. `mainstayctl migrate` sends these steps to a new cluster
+// to fill it with the data of a source cluster. Each run of the command is a numbered session.
 //
-// Invariants  I1 only an empty cluster begins to wait, and only a waiting one takes other steps.
-//             I2 a step is checked whole first: a refused one has no effect.
-//             I3 once a session has begun, no step of an earlier one has an effect. So the command
-//                may open the source again without a late step opening this cluster too.
-//             I4 only the client that began a session can change data in it.
-// Threads     "apply".
-// Sources     proto/migrationpb/migration.proto; docs/migration.md.
+// Invariants  I1 Only an empty cluster can start waiting for a migration, and only a waiting
+//                cluster accepts the other steps.
+//             I2 A step is validated completely before it is applied, so a rejected step has no
+//                effect.
+//             I3 Once a session has begun, steps of earlier sessions are rejected. The command can
+//                therefore reopen the source for clients without the risk that a delayed step opens
+//                this cluster too.
+//             I4 Only the client that began a session can change data in that session.
+// Threads     ApplyMigrationStep() runs on the apply thread.
+// Sources     proto/migrationpb/migration.proto and docs/migration/live.md.
 #pragma once
 
 #include <string>
@@ -21,10 +25,11 @@ namespace mainstay::server {
 
 struct MigrationOutcome {
   MigrateResult result;
-  std::string cluster_version = {};  // to be set, if it is not empty
+  std::string cluster_version = {};  // If not empty, the caller must set this cluster version.
 };
 
-// REQUIRES: the sender was authorised.
+// Applies `step`, and returns the new migration state or the reason why the step was rejected.
+// REQUIRES: the sender has been authorized.
 MigrationOutcome ApplyMigrationStep(const StateMachine& state,
                                     const migrationpb::StepRequest& step,
                                     mvcc::WriteContext& context);

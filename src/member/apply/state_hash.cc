@@ -10,10 +10,10 @@
 namespace mainstay::server {
 namespace {
 
-// Records are known by their revision rows.
+// The first key byte of a revision entry. A key-value is hashed through its revision entry.
 constexpr char kRevisionSpace = 'r';
-// What a revision row begins with: the checksum and the length of the record. The key behind them
-// is in the record too.
+// A revision entry starts with the checksum and the length of its value log record. Only these
+// bytes are hashed, because the checksum already covers the key that follows them.
 constexpr size_t kRevisionRowHead = 8;
 
 uint64_t Mix(uint64_t hash, uint64_t word) {
@@ -34,10 +34,11 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   for (const char* at = bytes.data(); at < last; at += 8) {
     hash = Mix(hash, LoadLE<uint64_t>(at));
   }
-  return Mix(hash, LoadLE<uint64_t>(last));  // may overlap the word before
+  return Mix(hash, LoadLE<uint64_t>(last));  // The last word may overlap the previous word.
 }
 
-// Digests are added up: every bit of one has to depend on all that went into it.
+// Applies a final bit mixer. Digests are summed, so every bit of a digest must depend on all of its
+// input.
 uint64_t Finish(uint64_t hash) {
   hash = (hash ^ (hash >> 33)) * 0xFF51AFD7ED558CCD;
   hash = (hash ^ (hash >> 33)) * 0xC4CEB9FE1A85EC53;
@@ -121,10 +122,11 @@ HashSamples StateHash::samples() const {
   return out;
 }
 
-// ---- between members
+// ---- Exchanging and comparing hashes
 
-// Big-endian words: the version, the number of samples, each as index and sum, then each compaction
-// as revision, watermark before it and hash.
+// The encoding is a sequence of big-endian 64-bit words: the version, the number of samples, the
+// index and sum of each sample, and then the revision, previous compact revision and hash of each
+// compaction.
 std::string EncodeFacts(const StateFacts& facts) {
   std::string out;
   AppendBE64(&out, StateHash::kVersion);
@@ -173,7 +175,8 @@ std::optional<StateFacts> DecodeFacts(std::string_view bytes) {
 
 namespace {
 
-// How far each report had come at the indexes that at least two of them know.
+// The members' sums, with one column per report and one row per Raft index that at least two
+// reports have sampled.
 class Table {
  public:
   explicit Table(std::span<const HashReport> reports) : reports_(reports) {
@@ -195,7 +198,8 @@ class Table {
   size_t size() const { return rows_.size(); }
   Index index(size_t row) const { return rows_[row].index; }
 
-  // True if no two of them ever grew differently.
+  // Returns true if, for every pair of reports, the sums grew by the same amount between all common
+  // samples.
   bool AllGrewAlike() const {
     for (size_t a = 0; a < reports_.size(); ++a) {
       for (size_t b = a + 1; b < reports_.size(); ++b) {
@@ -214,7 +218,7 @@ class Table {
     }
     return true;
   }
-  // Reports by how much they grew between two rows.
+  // Groups the reports by how much their sums grew between the rows `after` and `to`.
   std::map<uint64_t, std::vector<const HashReport*>> Growth(size_t after, size_t to) const {
     std::map<uint64_t, std::vector<const HashReport*>> out;
     for (size_t r = 0; r < reports_.size(); ++r) {
@@ -249,7 +253,8 @@ HashVerdict JudgeHashes(std::span<const HashReport> reports, size_t quorum) {
   }
   out.kind = HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
-  // The narrowest place first. Others may be wrong elsewhere.
+  // Start with the earliest and narrowest range. Check all ranges, because other members may be
+  // wrong in a later range.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
       const auto groups = table.Growth(after, to);

@@ -85,7 +85,7 @@ Error ChangeAuth(RequestKind kind,
   }
 }
 
-// One request while it is applied.
+// Applies one request. It has one method for each type of request.
 class Execution : private mvcc::LeaseLookup {
  public:
   Execution(const StateMachine& state,
@@ -96,7 +96,7 @@ class Execution : private mvcc::LeaseLookup {
             ApplyEffects* effects)
       : s_(state), entry_(entry), index_(index), now_(now), batch_(batch), effects_(*effects) {}
 
-  // There is no default, so that the compiler names a kind that was forgotten.
+  // The switch has no default case, so that the compiler reports a missing request type.
   Reply Run() {
     switch (static_cast<RequestKind>(entry_.kind)) {
       case RequestKind::kPut:
@@ -144,7 +144,7 @@ class Execution : private mvcc::LeaseLookup {
       case RequestKind::kAuthRoleGet:
       case RequestKind::kAuthRoleList:
       case RequestKind::kDowngradeVersionTest:
-        break;  // reads have no effect
+        break;  // Reads do not change the state.
     }
     return {};
   }
@@ -192,14 +192,16 @@ class Execution : private mvcc::LeaseLookup {
     return reply;
   }
 
-  // Permission is checked before it is proposed, because members also compact on their own.
+  // Applies a compaction. Permission was checked before the request was proposed and is not checked
+  // here, because members also propose compactions on their own.
   Reply Compact(const etcdserverpb::CompactionRequest& request) {
     const int64_t previous = s_.store.compact_revision();
     const Error error = s_.store.Compact(request.revision(), batch_);
     if (error == Error::kOk) {
       effects_.compaction = CompactionBegun{request.revision(), previous, {}};
     }
-    // As in etcd, a refused compaction also waits for the running removal.
+    // As in etcd, a physical compaction that fails with kCompacted also waits for the running
+    // compaction to finish.
     effects_.awaits_removal = request.physical() && s_.store.compacting() &&
                               (error == Error::kOk || error == Error::kCompacted);
     return {.error = error};
@@ -208,7 +210,7 @@ class Execution : private mvcc::LeaseLookup {
   Reply GrantLease(const etcdserverpb::LeaseGrantRequest& request) {
     const LeaseId id(request.id());
     if (id == LeaseId(0)) {
-      return {.error = Error::kLeaseNotFound};  // as etcd
+      return {.error = Error::kLeaseNotFound};  // etcd returns the same error.
     }
     const ErrorOr<int64_t> ttl = s_.lessor.Grant(id, request.ttl(), now_, batch_);
     return ttl.ok() ? Reply{.body = LeaseGrantResult{id, *ttl}} : Reply{.error = ttl.error()};
@@ -265,12 +267,14 @@ class Execution : private mvcc::LeaseLookup {
         }
         break;
       default:
-        break;  // etcd logs any action that a client sends, and applies it without effect
+        // etcd proposes any action that a client sends, and an unknown action has no effect.
+        break;
     }
     return {.body = std::move(result)};
   }
 
-  // The storage version follows in the same batch, so that all members agree on both.
+  // Sets the cluster version. The storage version is updated in the same batch, so that all members
+  // agree on both.
   Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
     const std::string before = s_.cluster.view()->cluster_version;
     const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
@@ -282,7 +286,8 @@ class Execution : private mvcc::LeaseLookup {
     if (AtLeast36(request.ver())) {
       backend::PutBucketEntry(batch_, kMetaBucket, kStorageVersionKey, request.ver());
     } else if (AtLeast36(s_.cluster.view()->cluster_version)) {
-      backend::DeleteBucketEntry(batch_, kMetaBucket, kStorageVersionKey);  // a downgrade to 3.5
+      // This is a downgrade to 3.5.
+      backend::DeleteBucketEntry(batch_, kMetaBucket, kStorageVersionKey);
     }
     s_.cluster.SetClusterVersion(request.ver(), batch_);
     effects_.cluster_changed = true;
@@ -317,7 +322,8 @@ class Execution : private mvcc::LeaseLookup {
     ReattachLeasedKeys();
     effects_.migration_step = outcome.result.refusal.empty();
     effects_.cluster_changed = was_migrating != s_.cluster.migrating();
-    // With the source's version, that etcd can come back member by member.
+    // Adopt the source's cluster version, so that the members can be rolled back to that etcd
+    // version one at a time.
     if (!outcome.cluster_version.empty()) {
       membershippb::ClusterVersionSetRequest version;
       version.set_ver(outcome.cluster_version);
@@ -353,7 +359,7 @@ class Execution : private mvcc::LeaseLookup {
   mvcc::WriteContext context_{batch_, *this, lease_changes_};
 };
 
-// Refuses a change of keys or leases that an alarm forbids.
+// Returns the error for a write to keys or leases that an active alarm forbids, and otherwise kOk.
 Error ForbiddenBy(const Alarms& alarms, const DecodedEntry& entry) {
   if (alarms.corrupt()) {
     return Error::kCorrupt;
@@ -371,7 +377,8 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
-  // Until the hand-over only the source's changes count, not even this cluster's auto-compaction.
+  // During a migration, only changes copied from the source may be applied. Even this cluster's own
+  // auto-compaction is rejected.
   if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
       entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
     return {.error = Error::kUnhealthy, .revision = store.revision()};
@@ -382,9 +389,9 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   }
   const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
-  // A request over the quota is still applied, because quotas may differ among members, but it is
-  // answered with kNoSpace. The alarm then stops later ones everywhere (etcd:
-  // server/etcdserver/apply/quota.go).
+  // A request that exceeds the quota is still applied, because members may have different quotas,
+  // but its reply is kNoSpace. The alarm then blocks later requests on all members. etcd does the
+  // same in server/etcdserver/apply/quota.go.
   if (over && reply.error == Error::kOk) {
     effects->over_quota = true;
     reply = {.error = Error::kNoSpace};
@@ -394,7 +401,7 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
 }
 
 Reply SkipMalformed(const DecodedEntry& entry, Index index) {
-  MS_LOG(kError, "skipped a malformed log entry")
+  MS_LOG(kError, "skipped a malformed Raft entry")
       .Unsigned("index", index.value())
       .Str("request", RequestTypeName(entry.kind));
   return {.error = Error::kInternal};

@@ -1,9 +1,11 @@
-// The replicated state machine: what each kind of request does to the state. etcd's members do the
-// same with the same entries.
+// The replicated state machine. It defines the effect of each type of request on the store. An etcd
+// member produces the same result from the same entries.
 //
-// Invariants  I1 the rows that a request writes depend only on its entry and on the state before it.
-// Threads     "apply".
-// Errors      In the reply. A malformed request has no effect and is answered with kInternal.
+// Invariants  I1 The backend entries that a request writes depend only on its Raft entry and on the
+//                state before it.
+// Threads     Apply() runs on the apply thread.
+// Errors      Errors are returned in the reply. A malformed request has no effect and fails with
+//             kInternal.
 #pragma once
 
 #include <cstdint>
@@ -23,19 +25,21 @@
 
 namespace mainstay::server {
 
-// What the request means for the Applier, beside its rows and its reply.
+// Consequences of a request that the Applier must handle, in addition to the writes and the reply.
 struct ApplyEffects {
   bool over_quota = false;
   bool cluster_changed = false;
   bool migration_step = false;
-  bool corruption_cleared = false;  // by the operator: earlier differences no longer count
-  bool awaits_removal = false;      // the reply waits until the compacted rows are gone
+  // A CORRUPT alarm was disarmed, so earlier hash differences no longer count.
+  bool corruption_cleared = false;
+  bool awaits_removal = false;  // The reply must wait until the compacted revisions are removed.
   std::optional<CompactionBegun> compaction;
 };
 
+// References to all parts of the replicated state.
 struct StateMachine {
-  // Adds the request's rows to `batch`. `now` only starts the deadlines of leases.
-  // REQUIRES: entry.supported.
+  // Applies the request in `entry`, adds its writes to `batch` and returns the reply. `now` is used
+  // only for in-memory deadlines, such as those of leases. REQUIRES: entry.supported.
   Reply Apply(const DecodedEntry& entry,
               Index index,
               MonoTime now,
@@ -53,8 +57,9 @@ struct StateMachine {
   int64_t quota_bytes;
 };
 
-// The log's checksums held, so every member has these bytes and skips them. Stopping instead would
-// stop the whole cluster, again at every start.
+// Logs a malformed entry and returns its error reply. The WAL's checksums were valid, so every
+// member has the same bytes and skips the entry too. Treating it as fatal would stop the whole
+// cluster, and again at every restart.
 Reply SkipMalformed(const DecodedEntry& entry, Index index);
 
 }  // namespace mainstay::server

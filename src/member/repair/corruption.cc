@@ -24,7 +24,7 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer) {
   PeerHashResponse out;
   if (answer.status == kHttpBadRequest) {
-    // etcd tells the two apart by their texts alone.
+    // etcd distinguishes these two errors only by their texts.
     if (answer.body.find("required revision has been compacted") != std::string::npos) {
       out.error = Error::kCompacted;
       return out;
@@ -38,8 +38,9 @@ std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& a
   if (answer.status != kHttpOk) {
     return std::nullopt;
   }
-  // {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
-  //  "compact_revision":6,"hash_revision":7}, zeros left out.
+  // The body has the following form, with zero fields omitted:
+  //  {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
+  //   "compact_revision":6,"hash_revision":7}
   const Json json(answer.body);
   out.revision = json["header"]["revision"].Signed();
   out.hash.hash = static_cast<uint32_t>(json["hash"].Unsigned());
@@ -60,7 +61,7 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  // During a migration two members may hold different parts of one revision.
+  // Skip the checks during a migration, when two members may hold different parts of one revision.
   return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
 }
 
@@ -79,7 +80,7 @@ void CorruptionMonitor::Tick(MonoTime now) {
   }
 }
 
-// ---- questions
+// ---- Querying the peers
 
 void CorruptionMonitor::AskPeers(int64_t revision,
                                  std::chrono::nanoseconds own_hash_took,
@@ -109,8 +110,9 @@ void CorruptionMonitor::AskPeers(int64_t revision,
       });
 }
 
-// At the revision of a compaction, a member that ran the compaction responds with the hash from
-// before it. So the peers are asked for their newest hash instead, which is never a stored one.
+// If asked for the revision of a compaction, a member returns the hash that it stored before that
+// compaction, which is not comparable with `own`. In that case request each peer's current hash
+// instead, which is always computed afresh.
 void CorruptionMonitor::AskPeersAbout(const PeerHashResponse& own,
                                       std::chrono::nanoseconds own_hash_took,
                                       absl::AnyInvocable<void(Answers)> then) {
@@ -129,14 +131,15 @@ void CorruptionMonitor::AskPeersAbout(const PeerHashResponse& own,
   });
 }
 
-// ---- at start
+// ---- The initial check
 
-// The store lacks what is only in the WAL, and what happened while this member was down. If that
-// includes a compaction, no peer has a hash to compare. So the barrier comes first.
+// Runs a read barrier first. At startup the store lacks the entries that are only in the WAL and
+// those committed while this member was down. If they include a compaction, no peer could produce a
+// comparable hash.
 void CorruptionMonitor::CheckAtStart() {
   p_.barrier([this](bool reached) {
     if (!reached) {
-      start_running_.store(false);  // the next tick tries again
+      start_running_.store(false);  // The next tick tries again.
       return;
     }
     MS_LOG(kInfo, "starting initial corruption check")
@@ -207,7 +210,7 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const Answers& p
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
   if ((disputed || compared_nothing) && tally.compared < peers.size() &&
       ++start_rounds_ < kStartRoundsMax) {
-    start_running_.store(false);  // the other peers may be comparable at the next tick
+    start_running_.store(false);  // Retry at the next tick, when more peers may be comparable.
     return;
   }
   if (disputed) {
@@ -232,10 +235,11 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const Answers& p
   p_.shared.timer.Wake();
 }
 
-// ---- periodic
+// ---- The periodic check
 
 void CorruptionMonitor::CheckPeriodically() {
-  // Twice around a barrier: what the peers had at the first revision is in the second hash's past.
+  // Hash this member's store twice. The peers' hashes are compared with the first hash. The second
+  // is taken after a read barrier, so no healthy peer can have reported a later revision than it.
   p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
     if (before.error != Error::kOk) {
       periodic_running_.store(false);
@@ -261,7 +265,8 @@ void CorruptionMonitor::CheckPeriodically() {
 void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
                                       const PeerHashResponse& after,
                                       const Answers& peers) {
-  std::optional<MemberId> wrong;  // the first one found: an alarm stops all writes as it is
+  // The first corrupt member found. One alarm is enough to stop all writes.
+  std::optional<MemberId> wrong;
   const auto found = [&](MemberId id, std::string_view what) {
     MS_LOG(kWarn, what)
         .Hex("corrupted-member-id", id.value())
@@ -303,7 +308,7 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
   MS_LOG(kInfo, "finished peer corruption check").Num("number-of-peers-checked", checked);
 }
 
-// ---- compactions
+// ---- The compaction check
 
 void CorruptionMonitor::CheckCompactions() {
   std::vector<mvcc::ReadView::KvHash> hashes = p_.compactions();
@@ -313,7 +318,7 @@ void CorruptionMonitor::CheckCompactions() {
   CheckCompaction(std::move(hashes), 0);
 }
 
-// From the newest down to one that every member still knows.
+// Checks hashes[at], and continues with older compactions until one gives a conclusive result.
 void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
   if (at >= hashes.size() || !p_.shared.accepting.load()) {
     MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);

@@ -1,26 +1,32 @@
-// server::CorruptionMonitor: does this member's history hash to what the others' do?
+// CorruptionMonitor implements etcd's three corruption checks, which compare HashKV results between
+// members. Mainstay's own continuous check is in store_repair.h.
 //
-//   at start     gate InitialCorruptCheck: a member that was there before catches up with the leader,
-//                compares itself with its peers, and is not ready until it has. If a quorum of them
-//                agrees on another history, it gets theirs (store_repair.h). If a quorum agrees with
-//                it, it passes. Any other mismatch ends it. A round that decides nothing is
-//                repeated, up to `kStartRoundsMax` times.
-//   periodic     --corrupt-check-time: the leader compares every peer with itself.
-//   compaction   gate CompactHashCheck: the leader compares what each member hashed to at the same
-//                compactions; the majority says who is wrong.
+// The initial check is enabled by the feature gate InitialCorruptCheck. A restarted member catches
+// up with the leader and compares its hash with its peers' hashes before it becomes ready. It
+// passes if a quorum has the same hash. If a quorum agrees on a different hash, the member replaces
+// its store. Any other mismatch is fatal. An inconclusive round is repeated, up to kStartRoundsMax
+// rounds.
 //
-// Role        Decides by clock on "timer"; hashes on the pool; asks peers for GET /members/hashkv;
-//             raises CORRUPT alarms through the log.
-// Invariants  I1 one round of a kind at a time.
-//             I2 only hashes at the same revision over the same compacted revision are held against
-//                each other: members compact at their own pace.
-// Threads     Tick(): "timer". Answers come on any thread and are taken one at a time.
-// Errors      A peer that does not answer, is behind, or has compacted further is left out and
-//             named in the log; it is no mismatch.
-// Limits      One question to each peer at a time, `kAskTimeout` each. Where a peer must read its
-//             whole store, it also gets `kPeerSlowness` times as long as that took here.
-// Sources     etcd: server/etcdserver/corrupt.go for what is compared and the log lines that
-//             operators look for.
+// The periodic check is enabled by --corrupt-check-time. The leader compares each peer's hash with
+// its own.
+//
+// The compaction check is enabled by the feature gate CompactHashCheck. The leader compares the
+// hashes that the members computed at the same compaction. Members that differ from the majority
+// are considered corrupt.
+//
+// Role        The timer thread starts the checks, and hashes are computed on the pool. Peers are
+//             queried with GET /members/hashkv. CORRUPT alarms are raised through Raft.
+// Invariants  I1 At most one round of each check runs at a time.
+//             I2 Two different hashes count as a mismatch only if both their revision and their
+//                compact revision are equal, because members compact at different times.
+// Threads     Tick() runs on the timer thread. Callbacks run on any thread, but one at a time for
+//             each check.
+// Errors      A peer that does not respond, lags behind or has compacted further is skipped with a
+//             warning. This does not count as a mismatch.
+// Limits      Each check has at most one request in flight to each peer, with a timeout of
+//             kRequestTimeout. If the peer must read its whole store, the timeout is extended by
+//             kPeerSlowness times the duration of this member's own hash.
+// Sources     The comparisons and the log messages follow etcd, server/etcdserver/corrupt.go.
 #pragma once
 
 #include <atomic>
@@ -45,11 +51,12 @@
 
 namespace mainstay::server {
 
-// What a member answers to "how does your history hash at this revision?".
+// A member's response to a request for its hash at a revision.
 struct PeerHashResponse {
-  Error error = Error::kOk;  // kCompacted, kFutureRev; else it gave no usable answer
+  // kCompacted or kFutureRev. Any other error means that there was no usable response.
+  Error error = Error::kOk;
   mvcc::ReadView::KvHash hash{};
-  int64_t revision = 0;  // its newest, when it answered
+  int64_t revision = 0;  // The member's current revision at the time of the response.
   friend bool operator==(const PeerHashResponse& a, const PeerHashResponse& b) {
     return a.error == b.error && a.revision == b.revision && a.hash.hash == b.hash.hash &&
            a.hash.compact_revision == b.hash.compact_revision &&
@@ -57,7 +64,8 @@ struct PeerHashResponse {
   }
 };
 
-// The body of GET /members/hashkv; nullopt if it is none.
+// Parses a response to GET /members/hashkv. Returns nullopt if it is neither a hash nor a revision
+// error.
 std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer);
 
 class CorruptionMonitor {
@@ -68,24 +76,28 @@ class CorruptionMonitor {
     Clock& clock;
     SharedState& shared;
     const membership::Cluster& cluster;
-    transport::Peers* peers;  // null: this member is alone
+    transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
-    bool was_initialised = false;  // the member had a log when it started
-    // This member's hash at a revision (0 = newest); the continuation comes once, on any thread.
+    bool was_initialised = false;  // True if the member had a WAL at startup.
+    // Computes this member's hash at `revision`, or at the current revision for 0. Calls `then`
+    // once, on any thread.
     std::function<void(int64_t revision, HashThen then)> hash;
-    // What was hashed at the newest compactions, newest first.
+    // Returns the hashes at the most recent compactions, newest first.
     std::function<std::vector<mvcc::ReadView::KvHash>()> compactions;
-    // `then` once everything acknowledged before is applied here; false: no leader said so.
+    // Runs a read barrier. Calls `then` with true once all previously acknowledged writes are
+    // applied on this member, or with false if the barrier failed.
     std::function<void(absl::AnyInvocable<void(bool)> then)> barrier;
-    std::function<void(MemberId)> raise_alarm;  // CORRUPT; member 0: it is not known who
-    // This member's store is not what a quorum of the others has.
+    // Raises a CORRUPT alarm for a member. ID 0 means that the member is unknown.
+    std::function<void(MemberId)> raise_alarm;
+    // Called when this member's store differs from that of a quorum of the other members.
     std::function<void(const std::string& reason)> diverged;
   };
   explicit CorruptionMonitor(Params params);
 
+  // Starts the checks that are due. Does not block.
   void Tick(MonoTime now);
-  // False while the check at start has to come or is under way: the member does not say that it is
-  // ready.
+  // Returns false until the initial check has finished, if that check is enabled. The member does
+  // not report itself ready before then.
   bool start_checked() const { return start_checked_.load(std::memory_order_acquire); }
 
   static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(5);
@@ -98,11 +110,13 @@ class CorruptionMonitor {
     PeerHashResponse answer;
   };
   using Answers = std::vector<PeerAnswer>;
-  // Asks all other members at once; those that do not answer come with kTimeout.
+  // Requests the hash at `revision` from all other members in parallel. A member that does not
+  // respond is reported with kTimeout.
   void AskPeers(int64_t revision,
                 std::chrono::nanoseconds own_hash_took,
                 absl::AnyInvocable<void(Answers)> then);
-  // Asks all other members for a hash that can be compared with `own`, this member's newest.
+  // Requests from all other members a hash that can be compared with `own`, the hash of this
+  // member's current revision.
   void AskPeersAbout(const PeerHashResponse& own,
                      std::chrono::nanoseconds own_hash_took,
                      absl::AnyInvocable<void(Answers)> then);
@@ -111,8 +125,8 @@ class CorruptionMonitor {
   struct Tally {
     size_t compared = 0;
     size_t mismatches = 0;
-    bool confirmed = false;  // a quorum of voters has this member's hash
-    bool outvoted = false;   // a quorum of voters agrees on another hash
+    bool confirmed = false;  // A quorum of voters has this member's hash.
+    bool outvoted = false;  // A quorum of voters agrees on a different hash.
   };
   void CheckAtStart();
   Tally TallyStart(const PeerHashResponse& own, const Answers& peers) const;
@@ -121,7 +135,8 @@ class CorruptionMonitor {
   void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const Answers& peers);
   void CheckCompactions();
   void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
-  // True if every peer was compared.
+  // Compares the hashes of one compaction and raises alarms for mismatches. Returns true if the
+  // result is conclusive: every peer was compared, or a mismatch was found.
   bool JudgeCompaction(const mvcc::ReadView::KvHash& own, const Answers& peers);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const;
 
@@ -131,8 +146,9 @@ class CorruptionMonitor {
   std::atomic<int> start_rounds_{0};
   std::atomic<bool> periodic_running_{false};
   std::atomic<bool> compaction_running_{false};
-  std::atomic<int64_t> compaction_checked_{0};  // the newest compaction that all members agreed on
-  // ---- "timer"
+  // Revision of the newest compaction that was checked conclusively.
+  std::atomic<int64_t> compaction_checked_{0};
+  // ---- Used only on the timer thread
   MonoTime next_periodic_;
   MonoTime next_compaction_;
 };

@@ -16,12 +16,14 @@ bool KnownAndDifferent(const T& a, const T& b) {
   return a != T() && b != T() && a != b;
 }
 
-// Returns what `witness` knows that `suspect` contradicts, or an empty string.
+// Returns a description of how the claim `suspect` contradicts what `witness` knows, or an empty
+// string if it does not.
 std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
-  // Initial members with the same origin may apply the first entries at different times.
+  // Initial members that started from the same data may apply the first entries at different times,
+  // so one may not know yet that the other has served.
   const bool same_origin = !witness.history.origin.empty() &&
                            witness.history.origin == suspect.history.origin &&
                            witness.history.start == suspect.history.start &&

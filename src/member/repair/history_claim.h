@@ -1,10 +1,12 @@
-// What a member tells a peer about its history, and the rules that compare two such claims.
+// A history is one unbroken sequence of committed writes. A restore or --force-new-cluster starts a
+// new history. A claim is what a member tells a peer about its history. This file defines claims
+// and the rules that decide whether two claims conflict.
 //
-// Two members that both know their history ID compare only that. The other rules protect a member
-// that has no ID yet, or whose peer has none.
+// If both members know their history ID, only the IDs are compared. The other rules apply if at
+// least one member has no ID yet.
 //
-// Threads  Any. These are pure functions.
-// Sources  docs/peer-protocol.md, "Histories"; docs/decisions.md, D100.
+// Threads     All functions are pure and thread-safe.
+// Sources     "Histories" in docs/internals/peer-protocol.md, and decision D100.
 #pragma once
 
 #include <cstdint>
@@ -18,28 +20,31 @@ namespace mainstay::server {
 
 // Whether a member has served in a history, which means that it has published its client URLs.
 enum class Service : uint8_t {
-  kUnknown,
-  kServed,  // It has served, or it was removed.
-  kNever,   // It has not served, although a quorum has.
+  kUnknown,  // There is no evidence either way.
+  kServed,  // The member has served, or it was removed.
+  kNever,  // The member has not served, although a quorum has.
 };
 
+// What a member (the sender) tells a peer (the receiver) about its history.
 struct HistoryClaim {
   History history;
-  // The sender was restored and has never proposed its client URLs (StoredHistory::unused).
+  // True if the sender was restored and has never proposed its client URLs. See
+  // StoredHistory::unused.
   bool unused = false;
-  // The sender has no ID yet, and will derive one from the Raft log.
+  // True if the sender has no history ID yet and will derive one from the Raft log.
   bool awaits_id = false;
-  // The sender's own state shows that the sender has served.
+  // True if the sender's state shows that the sender has served, that is, published its client
+  // URLs.
   bool served = false;
-  // What the sender's state shows about the receiver.
+  // Whether the receiver has served, according to the sender's state.
   Service receiver = Service::kUnknown;
   // The revision of the sender's store. 0 means unknown.
   int64_t revision = 0;
 };
 
-// Returns one line of JSON.
+// Encodes `claim` as one line of JSON.
 std::string EncodeClaim(const HistoryClaim& claim);
-// Returns nullopt if `text` is malformed.
+// Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
 std::optional<HistoryClaim> DecodeClaim(std::string_view text);
 
 // Returns why two members belong to different histories, or an empty string if nothing shows that

@@ -34,7 +34,7 @@ size_t ServedVoters(const membership::View& view) {
   }));
 }
 
-// Returns the member list in a response to GET /members. It is empty if the request failed.
+// Returns the member list in a response to GET /members, or an empty list if the request failed.
 std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
   if (!response.answer.ok() || response.answer->status != kHttpOk) {
     return {};
@@ -43,11 +43,11 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds the claim of `peer`, which sends none, from its member list.
+// Builds a claim for a peer that sends none, such as an etcd member, from the peer's member list.
 HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
-  // A member that is missing from the list was removed.
+  // If this member is missing from the peer's list, it was removed, which counts as having served.
   HistoryClaim out{.history = {}, .receiver = Service::kServed};
   for (const membership::Member& member : members) {
     if (member.id == peer) {
@@ -66,7 +66,8 @@ HistoryGuard::HistoryGuard(Params params)
       drawn_id_(p_.random.Next64() | 1),
       refused_gauge_(p_.metrics.AddGauge(
           "mainstay_history_refused_peers",
-          "The number of peers that this member refuses because they belong to another history.")),
+          "Number of peers that this member rejects because they belong to another history, for "
+          "example because they were left out of a restore.")),
       stored_(p_.stored),
       saved_(p_.stored) {
   MutexLock lock(mu_);
@@ -81,7 +82,7 @@ History HistoryGuard::history() const {
   return stored_.history;
 }
 
-// ---- Learning the ID
+// ---- Determining the history ID
 
 bool HistoryGuard::AwaitsId(const membership::View& view) const {
   return stored_.history.id == 0 && stored_.history.start != HistoryStart::kInherited &&
@@ -95,7 +96,8 @@ void HistoryGuard::BeforePublishEntry(std::string_view entry) {
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // An initial member may arrive late in a cluster that etcd began, which has drawn its ID.
+    // An initial member may start late in a cluster that etcd bootstrapped. That cluster has
+    // already generated a random history ID, so adopt it.
     if (const History* offered = OfferedHistory();
         offered != nullptr && offered->start == HistoryStart::kInherited) {
       SetHistory(*offered);
@@ -114,7 +116,7 @@ const History* HistoryGuard::OfferedHistory() const {
     if (!peer.sends_claims || !peer.verdict.ok()) {
       continue;
     }
-    // A member without data admits peers of any history, but only one of them has a leader.
+    // A member without data admits peers of any history, so prefer the history of its leader.
     if (id == p_.shared.leadership.leader()) {
       return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
     }
@@ -131,7 +133,8 @@ void HistoryGuard::SetHistory(History history) {
   }
   stored_ = {std::move(history)};
   ShowHistory();
-  // Links that were admitted without an ID may lead to another history.
+  // Check the peers again. A peer that was admitted while this member had no history ID may belong
+  // to another history.
   for (auto& [id, peer] : peers_) {
     if (peer.sends_claims && peer.claim->history.id != 0) {
       SetVerdict(id, peer, Judge(id, peer));
@@ -147,7 +150,9 @@ void HistoryGuard::ShowHistory() {
       .Str("history-start", NameOf(history.start))
       .Str("history-origin", history.origin);
   p_.metrics
-      .AddGauge("mainstay_history_info", "The history that this member belongs to. Always 1.",
+      .AddGauge("mainstay_history_info",
+                "Always 1. The labels give the ID of the history (the sequence of committed "
+                "writes) that this member belongs to, and how that history started.",
                 {{"history_id", id}, {"start", std::string(NameOf(history.start))}})
       .Set(1);
 }
@@ -158,7 +163,7 @@ bool HistoryGuard::MayPublish() {
     publishing_ = true;
     const bool first_call = std::exchange(stored_.unused, false);
     if (!first_call) {
-      return !saved_.unused;  // Tick() repeats a write that failed.
+      return !saved_.unused;  // If the write failed, Tick() retries it.
     }
   }
   SaveLater();
@@ -208,13 +213,15 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   CountRefusals();
   std::vector<MemberId> out;
   for (auto& [id, peer] : peers_) {
-    // A member that was catching up may have admitted the peer only because it knew too little.
+    // While this member was catching up, it may have admitted the peer only for lack of
+    // information.
     if (ready && peer.verdict.ok() && !peer.vouched) {
       SetVerdict(id, peer, Judge(id, peer));
     }
     out.push_back(id);
   }
-  // A member that was added, but has never started or made contact, cannot have an ID.
+  // Also query the members that have not made contact. Skip those that have never started, because
+  // they cannot have a history ID.
   for (const auto& [id, member] : view->members) {
     if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
       out.push_back(id);
@@ -232,9 +239,11 @@ void HistoryGuard::Ask(const std::vector<MemberId>& peers,
   QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
 }
 
-// At most one member draws an ID. It has heard from all others that they have none and will not
-// derive one, and it has the lowest member ID of those that could draw. If a member with a lower ID
-// replaces an etcd during this round, its own request sets `outranked_` before it can draw.
+// Handles the peers' claims and decides whether this member generates the history ID. At most one
+// member may do so. All other members must have responded that they have no ID and will not derive
+// one, and this member must have the lowest member ID among those that could generate it. If a
+// member with a lower ID replaces an etcd member during this round, its own request sets
+// `outranked_` here before it can generate an ID.
 void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_draw) {
   std::vector<MemberId> without_claim;
   {
@@ -254,10 +263,13 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     asking_claims_ = may_draw;
   }
   if (!may_draw) {
-    return p_.shared.timer.Wake();  // A response may offer an ID.
+    // A response may have offered a history ID, which Tick() adopts.
+    return p_.shared.timer.Wake();
   }
-  // An older Mainstay may be running on a directory that holds an ID from before a rollback. etcd
-  // cannot, because `mainstayutl export` removes the ID. Only etcd lacks the state hash.
+  // A peer without a claim is either etcd or an older Mainstay. An older Mainstay may be running on
+  // a directory that still holds a history ID from before a rollback. etcd cannot, because
+  // `mainstayutl export` removes the ID. Tell them apart by the state hash endpoint, which only
+  // etcd lacks.
   Ask(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     DrawIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.answer.ok() && one.answer->status == kHttpNotFound;
@@ -281,8 +293,9 @@ void HistoryGuard::DrawIf(bool nobody_has_one) {
 std::string HistoryGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
-    // The peer may draw an ID on this response. It must be asked before this member draws one,
-    // even if this member has not yet applied the entry that added it.
+    // The peer may generate a history ID based on this response. Remember the peer, so that this
+    // member queries it before generating an ID, even if the entry that added the peer is not
+    // applied yet.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
@@ -326,8 +339,9 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
   }
-  // Only the IDs of initial members recur in other histories, and those members have names from the
-  // start. After a restore, members that the old history added are unknown here.
+  // Only the IDs of initial members can recur in another history, and initial members have names
+  // from the start, so IsStarted() is true for them. After a restore, the members that were added
+  // in the old history are unknown here.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
   const bool well_informed =
@@ -403,7 +417,8 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
   }
   const HistoryClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
-  // A peer that has emptied its directory, or has proved the same ID, gets another chance.
+  // Forget the older snapshot if the peer has since emptied its data directory or presented the
+  // same history ID.
   if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
     peer.sent_older_store = false;
   }
@@ -460,7 +475,8 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
-  // A peer that has not served yet can only begin to serve in this history.
+  // The peer belongs to this history if it has served in it or is the leader. A peer that has never
+  // served is safe too, because it can only start serving in this history.
   const bool proved = (member != nullptr && HasServed(*member)) ||
                       id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
@@ -477,8 +493,8 @@ bool HistoryGuard::Refuses(MemberId peer) const {
   return found != peers_.end() && !found->second.verdict.ok();
 }
 
-// A peer may have served in this history while this member was down. Then the member lists of
-// trusted peers show it.
+// Handles the peers' member lists. A peer may have served in this history while this member was
+// down, and the member list of a trusted peer then shows that.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   asking_members_ = false;
@@ -507,7 +523,7 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
 }
 
 Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
-  // If the commit index has passed the snapshot while it was loaded, Raft ignores the snapshot.
+  // Raft ignores a snapshot at or below the commit index, so such a snapshot is harmless.
   if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
       index.value() <= p_.shared.commit_index.load()) {
     return absl::OkStatus();
@@ -516,7 +532,8 @@ Status HistoryGuard::AdmitSnapshot(MemberId id, Index index, int64_t revision) {
   Peer& peer = Remember(id);
   if (peer.sends_claims && peer.claim->history.id != 0 &&
       peer.claim->history.id == stored_.history.id) {
-    return absl::OkStatus();  // This store has diverged, and the leader's replaces it.
+    // The history is the same, so this store has diverged and must be replaced.
+    return absl::OkStatus();
   }
   peer.sent_older_store = true;
   SetVerdict(id, peer, Refusal(id, peer, kOlderStore));

@@ -1,20 +1,23 @@
-// server::HistoryGuard: learns this member's history ID, and refuses peers of other histories.
+// HistoryGuard determines this member's history ID and rejects peers that belong to a different
+// history. A history is one unbroken sequence of committed writes, and a restore starts a new one.
+// The guard keeps a member that was left out of a restore from undoing that restore.
 //
-// A member gets its ID in one of these ways:
+// A member gets its history ID in one of these ways:
 //   - An initial member of a bootstrapped or restored cluster derives it from the first Raft entry
-//     in which any member publishes its client URLs. This needs a quorum and nothing else.
-//   - A member that is forced into a new cluster draws one at startup (member/datadir/boot.cc).
-//   - Any other member adopts the ID of a peer, once it follows a leader.
-//   - If all peers respond that they have none, the member with the lowest member ID draws one.
-//     This happens after a takeover from etcd, and at the end of an upgrade from version 0.1.0.
+//     in which any member publishes its client URLs. This requires only a quorum.
+//   - With --force-new-cluster, the member generates a random ID (member/datadir/boot.cc).
+//   - Any other member adopts the history ID of a peer once it follows a leader.
+//   - If all peers respond that they have no history ID, the member with the lowest member ID
+//     generates one. This happens after a takeover from etcd and after an upgrade from 0.1.0.
 //
 // Peers exchange claims (history_claim.h) whenever they open a stream or send a request. etcd sends
-// no claim. Where that matters, the guard builds one from the peer's member list.
+// no claim, so the guard builds one from that peer's member list when needed.
 //
-// Threads  Tick() and MayPublish(): "timer". BeforePublishEntry(): "apply". All others: any.
-// Limits   It remembers kPeersMax peers that are not members, and has at most one request of each
-//          kind in flight to each peer.
-// Sources  docs/histories.md; docs/decisions.md, D100.
+// Threads     Tick() and MayPublish() run on the timer thread, and BeforePublishEntry() runs on the
+//             apply thread. The other methods are thread-safe.
+// Limits      The guard remembers at most kPeersMax peers that are not members. It has at most one
+//             request of each type in flight to each peer.
+// Sources     docs/backups/histories.md and decision D100.
 #pragma once
 
 #include <atomic>
@@ -42,48 +45,52 @@ class HistoryGuard {
  public:
   struct Params {
     Clock& clock;
-    Random& random;  // Only the constructor uses it.
+    Random& random;  // Used only by the constructor.
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // It must drop its jobs before this object is destroyed.
+    WorkPool& pool;  // Must be closed before this object is destroyed.
     SharedState& shared;
     const membership::Cluster& cluster;
     transport::Peers* peers;  // Null if this member has no peer port.
     MemberId self;
     std::string member_dir;
-    StoredHistory stored;  // As it was found at startup.
+    StoredHistory stored;  // The contents of the history file at startup.
   };
   explicit HistoryGuard(Params params);
 
-  // Returns what this member knows now. The ID changes only once, from 0.
+  // Returns this member's history as currently known. Its ID changes at most once, from 0 to the
+  // final value.
   History history() const;
 
-  // ---- Learning the ID
+  // ---- Determining the history ID
 
-  // Adopts or draws an ID, saves the history file, and asks about doubtful peers. It does not block.
-  // `ready` is true once this member has published its client URLs in this process.
+  // Adopts or generates a history ID, saves the history file, and queries the peers again if any is
+  // rejected. Does not block. `ready` is true once this member has published its client URLs since
+  // startup.
   void Tick(MonoTime now, bool ready);
-  // Returns true if this member may propose its client URLs. A restored member must first record
-  // that it is in use, so the first call starts that write and returns false.
+  // Returns true if this member may propose its client URLs. A restored member must first record in
+  // the history file that it is in use, so its first call starts that write and returns false.
   bool MayPublish();
-  // Must be called before an entry that publishes a member's client URLs is applied. If it is the
-  // first of this history, the call derives the ID and waits until the history file is written.
+  // Must be called before applying an entry that publishes a member's client URLs. If this is the
+  // first such entry of the history, the call derives the history ID and blocks until the history
+  // file is written.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
 
   // Returns the claim to send to `peer`.
   std::string ClaimFor(MemberId peer) const;
-  // Judges `peer` by its claim, which is empty if the peer sent none. Returns FailedPrecondition
-  // with a message for the operator if the peer belongs to another history. Returns Unavailable
-  // while the guard still has to ask for the peer's member list.
+  // Decides whether to admit `peer`, given its claim, which is empty if the peer sent none. Returns
+  // FailedPrecondition with a message for the operator if the peer belongs to another history.
+  // Returns Unavailable if the guard must first fetch the peer's member list.
   Status Admit(MemberId peer, std::string_view claim);
-  // Returns true if the latest judgement of `peer` was not OK. It takes no lock while no peer is
-  // refused.
+  // Returns true if the latest decision on `peer` was not to admit it. Takes no lock while all
+  // peers are admitted.
   bool Refuses(MemberId peer) const;
-  // Judges `peer`'s snapshot at `index` and `revision` before it replaces the store. A healthy
-  // store never goes back to a lower revision, unless the sender has proved the same history ID.
-  // Otherwise the call returns FailedPrecondition, and the peer stays refused until it proves that.
+  // Decides whether a snapshot from `peer` at `index` and `revision` may replace the store. A
+  // healthy store may go back to a lower revision only if the sender has the same history ID.
+  // Otherwise this returns FailedPrecondition, and the peer stays rejected until it presents that
+  // ID.
   Status AdmitSnapshot(MemberId peer, Index index, int64_t revision);
   // Returns the response to `peer`'s request for kHistoryPath, which is this member's claim.
   std::string Respond(MemberId peer);
@@ -94,9 +101,11 @@ class HistoryGuard {
     // The latest claim. For a peer that sends none, it is built from the peer's member list.
     std::optional<HistoryClaim> claim;
     bool sends_claims = false;
-    // The peer is known to serve in this history, if at all, even if the state does not show it yet.
+    // True if the peer is known to belong to this history, even if the applied membership does not
+    // show that yet.
     bool vouched = false;
-    // A history ID with which the peer was proved foreign. The proof may not be repeatable.
+    // The history ID that the peer had when it was found to belong to another history. It is
+    // remembered because the evidence is gone once this member starts serving.
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -109,7 +118,8 @@ class HistoryGuard {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Forgets silent strangers and judges doubtful peers again. Returns the peers to ask in a round.
+  // Forgets non-members that have been silent, and checks again the peers that were admitted
+  // without evidence. Returns the peers to query in this round.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -132,21 +142,23 @@ class HistoryGuard {
   void Save();
 
   const Params p_;
-  const uint64_t drawn_id_;  // It becomes the ID if this member has to draw one.
+  const uint64_t drawn_id_;  // The random history ID to use if this member has to generate one.
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
   std::atomic<bool> saving_{false};
-  Mutex file_mu_;  // It is held while the history file is written, and is taken before mu_.
+  Mutex file_mu_;  // Held while the history file is written. Acquire it before `mu_`.
 
   mutable Mutex mu_;
   StoredHistory stored_ ABSL_GUARDED_BY(mu_);
-  StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The content of the file.
+  StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The current contents of the history file.
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);
-  bool began_here_ ABSL_GUARDED_BY(mu_) = false;  // No member had served when this process started.
+  // True if no member had published its client URLs when this process started.
+  bool began_here_ ABSL_GUARDED_BY(mu_) = false;
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
   bool asking_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool asking_members_ ABSL_GUARDED_BY(mu_) = false;
-  // A member with a lower ID has asked for claims since this member last did. That member draws.
+  // True if a member with a lower member ID has requested claims since this member last did. That
+  // member then generates the history ID.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

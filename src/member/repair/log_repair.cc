@@ -22,8 +22,8 @@ constexpr std::chrono::seconds kLogWarningInterval{10};
 LogRepair::LogRepair(Params params)
     : p_(std::move(params)),
       incomplete_(p_.metrics.AddGauge("mainstay_log_incomplete",
-                                      "1 while this member does not vote because its log lacks "
-                                      "entries that it acknowledged.")) {
+                                      "1 while this member does not vote because its Raft log lacks "
+                                      "entries that it had acknowledged, and 0 otherwise.")) {
   if (!p_.fault.empty()) {
     Begin(p_.fault);
   }
@@ -80,7 +80,8 @@ bool LogRepair::Admit(const raft::Message& message) {
   return false;
 }
 
-// Without a usable answer the candidate's next request leads to another question.
+// Handles a candidate's member list. If the response is unusable, the candidate's next vote request
+// triggers another query.
 void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer) {
   const auto members =
       membership::MembersFromJson(answer.ok() && answer->status == kHttpOk ? answer->body : "");
@@ -93,7 +94,7 @@ void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResp
     vouching_.insert(candidate);
     return asking_.store(false);
   }
-  // There are no further questions once this job is taken.
+  // If the job is accepted, the flag stays set, so that no further queries are sent.
   asking_.store(p_.pool.TrySubmit([this] {
     const std::string fault = "the member has served before, but its data directory was emptied";
     if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {
@@ -125,7 +126,7 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
   }
   const std::string fault = fmt::format(
       "{}: this directory is older than what the member has acknowledged", p_.member_dir);
-  // A supervisor starts the member again, and then it must not vote.
+  // Persist the marker now. A supervisor will restart the member, and it must not vote then.
   const Status marked = MarkLogIncomplete(p_.files, p_.member_dir, fault);
   return DataLoss(fmt::format(
       "{}; put the right one back, or {}. {}", fault, replace,

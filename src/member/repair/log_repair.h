@@ -1,11 +1,13 @@
-// server::LogRepair: keeps a member from voting while its log lacks entries that it acknowledged.
+// LogRepair keeps a member from voting while its Raft log lacks entries that it has acknowledged.
+// Such a vote could elect a leader that lacks committed writes.
 //
-// Role     Drives the log's half of RepairState; the core fetches the entries (raft/recovery.cc).
-//          A loss shows at the start (member/datadir/boot.cc), by a leader's message (OnConflict), or
-//          because a candidate knows this member from before its directory was emptied (Admit).
-// Threads  Tick(): "timer". Admit(): "peer". OnConflict(): "raft"; it waits for the disk, since the
-//          member ends.
-// Limits   One question to a candidate at a time.
+// Role        It drives the log phase of RepairState, while the Raft core fetches the missing
+//             entries (raft/recovery.cc). A loss is detected at startup (member/datadir/boot.cc),
+//             from a leader's message (OnConflict()), or when a candidate knows this member from
+//             before its data directory was emptied (Admit()).
+// Threads     Tick() runs on the timer thread and Admit() on the peer thread. OnConflict() runs on
+//             the raft thread. It may block on the disk, because the member is about to exit.
+// Limits      At most one request for a candidate's member list is in flight.
 #pragma once
 
 #include <atomic>
@@ -26,31 +28,37 @@ class LogRepair {
   struct Params {
     MetricRegistry& metrics;
     FileSystem& files;
-    WorkPool& pool;  // must drop its jobs before this object goes
+    WorkPool& pool;  // Must be closed before this object is destroyed.
     SharedState& shared;
-    transport::Peers* peers;  // null: this member is alone
+    transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
-    std::string fault;  // found at the start; empty: none
-    Term last_term;     // of the log at the start
+    // Why the Raft log was found incomplete at startup. Empty if it is complete.
+    std::string fault;
+    Term last_term;  // Term of the last entry in the Raft log at startup.
     bool force_vote = false;
   };
   explicit LogRepair(Params params);
 
+  // Warns while the member waits for a leader, and removes the marker from the disk once the Raft
+  // log is complete again.
   void Tick(MonoTime now);
-  // No elected leader has written to the log: the member is new, or it was emptied. It must not
-  // publish itself yet, so that the two can be told apart.
+  // Returns true if the Raft log has no entry from an elected leader. The member is then either new
+  // or its data directory was emptied. It must not publish its client URLs yet, because published
+  // URLs are what distinguishes the two cases.
   bool looks_new() const {
     return p_.last_term <= kFoundingTerm && Term(p_.shared.applied_term.load()) <= kFoundingTerm;
   }
-  // False: drop the message. A member that looks new votes for a candidate with a history only when
-  // that candidate has said that the member never served.
+  // Returns false if `message` must be dropped. A member that looks new drops the vote requests of
+  // an established candidate until that candidate's member list confirms that this member has never
+  // served.
   bool Admit(const raft::Message& message);
-  // What the operator has to know and do.
+  // Returns the fatal error for a data loss that the Raft core detected, with instructions for the
+  // operator.
   Status OnConflict(raft::Conflict conflict);
 
  private:
-  // Its entries are written by a first start or a restore, not by a leader.
+  // The term of the entries that bootstrap or restore writes. Elected leaders have higher terms.
   static constexpr Term kFoundingTerm{1};
 
   void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer);
@@ -58,9 +66,10 @@ class LogRepair {
 
   const Params p_;
   std::atomic<bool> asking_{false};
-  std::set<MemberId> vouching_;  // candidates that have answered; "peer"; bounded by the links
+  // Candidates that confirmed that this member is new. Used only on the peer thread.
+  std::set<MemberId> vouching_;
   std::atomic<bool> unmarking_{false};
-  MonoTime next_warning_{0};  // "timer"
+  MonoTime next_warning_{0};  // Used only on the timer thread.
   Gauge& incomplete_;
 };
 

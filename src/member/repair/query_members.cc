@@ -43,7 +43,7 @@ void QueryMembers(transport::Peers& peers,
         }
         all.swap(gather->answers);
       }
-      // Answers come in any order; what is decided from them must not depend on it.
+      // Sort the responses, so that decisions based on them do not depend on their arrival order.
       std::sort(all.begin(), all.end(),
                 [](const auto& a, const auto& b) { return a.member < b.member; });
       gather->then(std::move(all));

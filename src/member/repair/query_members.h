@@ -1,8 +1,4 @@
-// One question to several members at once.
-//
-// Threads  QueryMembers(): any. `then` once, with all answers by member, on the thread of the last
-//          one; at once if `members` is empty.
-// Errors   A member that does not answer comes with its error.
+// Sends the same HTTP request to several members in parallel and collects their responses.
 #pragma once
 
 #include <chrono>
@@ -14,11 +10,15 @@
 
 namespace mainstay::server {
 
+// One member's response, or the error if the member did not respond.
 struct MemberResponse {
   MemberId member;
   StatusOr<transport::CallResponse> answer;
 };
 
+// Sends `call` to all `members` and calls `then` once with their responses, sorted by member ID.
+// `then` runs on the thread that receives the last response, or immediately if `members` is empty.
+// This function is thread-safe.
 void QueryMembers(transport::Peers& peers,
                 const std::vector<MemberId>& members,
                 const transport::Call& call,

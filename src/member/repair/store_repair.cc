@@ -51,17 +51,21 @@ std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes) {
 StoreRepair::StoreRepair(Params params)
     : p_(std::move(params)),
       faulty_(p_.metrics.AddGauge("mainstay_store_faulty",
-                                  "1 while this member refuses clients because its store is faulty "
-                                  "and being replaced.")),
+                                  "1 while this member rejects client requests because its store "
+                                  "is damaged or has diverged and is being replaced, and 0 "
+                                  "otherwise.")),
       unreadable_(p_.metrics.AddGauge("mainstay_store_unreadable",
-                                      "1 while reads of this member's store keep failing.")),
+                                      "1 while reads of this member's store keep failing with I/O "
+                                      "errors, and 0 otherwise.")),
       replaced_(p_.metrics.AddCounter("mainstay_store_replaced_total",
-                                      "Faulty stores that were replaced by another member's.")),
+                                      "Number of times that this member replaced its faulty store "
+                                      "with a copy from another member.")),
       comparisons_(p_.metrics.AddCounter("mainstay_state_hash_comparisons_total",
-                                         "Comparisons of this member's state with the others'.")),
+                                         "Number of times that this member compared its state hash "
+                                         "with those of the other members.")),
       differences_(p_.metrics.AddCounter(
           "mainstay_state_hash_differences_total",
-          "Comparisons in which members turned out to hold different states.")) {
+          "Number of state hash comparisons which found that the members hold different data.")) {
   MutexLock lock(mu_);
   reason_ = p_.fault;
   if (!reason_.empty()) {
@@ -126,7 +130,8 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
   }
   if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparing_.exchange(true)) {
     give_up_at_ = now + kUnreadableMax;
-    // A member that cannot read its store does not respond to this request with 200.
+    // Use the state hash request as a health probe. Only a member that can read its store responds
+    // with 200.
     QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kAskTimeout,
                [this, error](const std::vector<MemberResponse>& answers) {
                  GiveUpUnreadableStore(answers, std::string(Message(error)));
@@ -150,14 +155,15 @@ void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& answe
   }
   const MemberId leader = p_.shared.leadership.leader();
   if (leader == p_.self) {
-    p_.hand_over([](bool) {});  // the next round shows whether it worked
+    p_.hand_over([](bool) {});  // The next round checks whether the transfer succeeded.
   } else if (leader != raft::kNoMember) {
     Fence(RepairEvent::kStoreUnreadable, reason);
   }
 }
 
-// An older copy must not replace a newer one, so copies are written one at a time, and not while a
-// start replays the log.
+// Saves a copy of the member list outside the store, so that the member can find its peers if the
+// store is lost. An older copy must not overwrite a newer copy, so copies are written one at a time
+// and not while the WAL is replayed at startup.
 void StoreRepair::CopyMembers(MonoTime now) {
   if (!p_.ready() || copying_.load() || (copy_failed_.load() && now < next_copy_)) {
     return;
@@ -171,7 +177,7 @@ void StoreRepair::CopyMembers(MonoTime now) {
   const bool taken = p_.pool.TrySubmit([this, view] {
     const Status status = WriteMembersCopy(p_.files, p_.member_dir, *view);
     if (!status.ok()) {
-      MS_LOG(kWarn, "failed to note the members beside the store").Error(Message(status));
+      MS_LOG(kWarn, "failed to save a copy of the member list").Error(Message(status));
     }
     copy_failed_.store(!status.ok());
     copying_.store(false);
@@ -183,7 +189,7 @@ void StoreRepair::CopyMembers(MonoTime now) {
   }
 }
 
-// ---- comparing
+// ---- Comparing state hashes
 
 void StoreRepair::Compare() {
   const std::vector<MemberId> others = Others();
@@ -211,14 +217,14 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& answers) {
     const int status = one.answer.ok() ? one.answer->status : 0;
     std::optional<StateFacts> facts =
         status == kHttpOk ? DecodeFacts(one.answer->body) : std::nullopt;
-    all_heard = all_heard && (facts || status == kHttpNotFound);  // a stock etcd knows no such path
+    all_heard = all_heard && (facts || status == kHttpNotFound);  // etcd members respond with 404.
     if (facts) {
       add(one.member, *std::move(facts));
     }
   }
   add(p_.self, p_.facts());
   if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
-    return;  // or not a member yet
+    return;  // The store is already fenced, or this member is not in the membership yet.
   }
   comparisons_.Add(reports.size() > 1 ? 1 : 0);
   const size_t quorum = cluster->Voters().size() / 2 + 1;
@@ -272,7 +278,7 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
   }
 }
 
-// ---- fencing
+// ---- Fencing a faulty store
 
 void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
   if (Others().empty()) {
@@ -298,7 +304,8 @@ void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
   HandOverLeadership();
 }
 
-// A leader keeps leading until a successor takes over, unless it cannot read its store.
+// Gives up leadership after the store was fenced. A diverged leader first tries to transfer
+// leadership. A leader that cannot read its store steps down immediately.
 void StoreRepair::HandOverLeadership() {
   if (p_.shared.repair.store() != StorePhase::kFenced || handing_over_.load()) {
     return;
@@ -339,15 +346,17 @@ void StoreRepair::MarkOnDisk() {
     marked_.store(status.ok());
   });
   if (!taken) {
-    MS_LOG(kWarn, "the faulty store is marked later: too much work is waiting").Str("path", dir);
+    MS_LOG(kWarn, "the worker pool is full; the faulty store will be marked later").Str("path", dir);
   }
 }
 
 void StoreRepair::MustEnd(const Status& status) {
-  // Without the mark, a bad sector in a large store would stop each start at the same entry.
+  // Without the marker, a bad sector in a large store would make every restart fail at the same
+  // entry.
   const bool store_is_suspect =
       absl::IsDataLoss(status) || (IsRestartNeeded(status) && !IsResourceShortage(Message(status)));
-  // The mark of a diverged store must stay, because no check of the files could refute it.
+  // Do not overwrite the marker of a diverged store. Its files would pass verification, and the
+  // divergence would be forgotten.
   if (p_.peers == nullptr || !store_is_suspect || Others().empty() ||
       p_.shared.repair.store_diverged()) {
     return;
@@ -359,13 +368,14 @@ void StoreRepair::MustEnd(const Status& status) {
   }
 }
 
-// ---- replacing
+// ---- Replacing a faulty store
 
 void StoreRepair::AskForStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
-  // A store that merely could not be opened is given up only when another one is to be had.
+  // A store that only failed to open is not marked faulty until there is a leader that can provide
+  // a replacement.
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
@@ -384,12 +394,13 @@ void StoreRepair::AskForStore(MonoTime now) {
     if (now >= next_warning_) {
       next_warning_ = now + kWarnAgain;
       MS_LOG(kWarn,
-             "there is no leader to give this member a store; if all of them are faulty, restore a "
-             "snapshot");
+             "there is no leader from which to request a new store; if the stores of all members "
+             "are faulty, restore a snapshot");
     }
-    return;  // the next tick may know one
+    return;  // A leader may be known by the time of the next attempt.
   }
-  // The leader first. It may be younger than what was noted of the members: then any of them.
+  // Try the leader first. If the leader joined after the member list was saved, start with any
+  // member.
   const auto leader = std::find(helpers.begin(), helpers.end(), p_.shared.leadership.leader());
   std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
   const MemberId helper = helpers[next_helper_.load() % helpers.size()];
@@ -407,7 +418,7 @@ void StoreRepair::OnStoreAnswer(MemberId from, const StatusOr<transport::CallRes
     return;
   }
   next_helper_.fetch_add(1);
-  MS_LOG(kWarn, "a member cannot give its store; asking another one")
+  MS_LOG(kWarn, "a member could not provide a copy of its store; trying another member")
       .Hex("remote-peer-id", from.value())
       .Error(answer.ok() ? "status " + std::to_string(answer->status) + ": " + answer->body
                          : std::string(Message(answer.status())));

@@ -1,26 +1,34 @@
-// server::StoreRepair: finds out whether this member's store is faulty, and has it replaced. It
-// drives the store's half of RepairState (member/state/repair_state.h).
+// StoreRepair detects that this member's store is faulty and replaces it with a copy from another
+// member. It drives the store phase of RepairState (member/state/repair_state.h).
 //
-//   compares   Once a second, if anything was applied, it compares the state hash (state_hash.h)
-//              and the hashes at the newest compactions with those of the others. A member that
-//              differs from a quorum of voters that agree is wrong, and finds that out by itself.
-//   waits      Read errors are no damage, and may hit all members at once. A store that stays
-//              unreadable is given up only by a follower, and only while another voter can read its
-//              own. A leader hands over first. So the last leader always keeps its store.
-//   fences     A faulty store serves neither reads nor writes. Its member hands over if it leads,
-//              and does not lead again. Its log is whole: it keeps taking entries and voting.
-//   replaces   It asks the leader, or else another member, for a store. That arrives as a snapshot
-//              does and replaces the faulty one (SnapshotTraffic::SwitchStore()).
+// Divergence: once a second, if any entry was applied, the member compares its state hash
+// (member/apply/state_hash.h) and its recent compaction hashes with those of its peers. If a quorum
+// of voters agrees on a different result, the member declares its own store faulty.
 //
-// Role        Fed by the housekeeper's clock, by the engine's errors and by other members' answers.
-// Invariants  I1 no member is fenced without a quorum against it: instead the alarm CORRUPT is
-//                raised, which stops writes until the operator has decided.
-//             I2 the store is marked on disk (data_dir.h). A divergence outlasts a restart. For
-//                any other fault, the next start checks all files again.
-// Threads     Tick(): "timer". Diverged(), MustEnd(): any; the latter touches the disk.
-// Errors      A member that is alone cannot be helped and ends, saying what to do.
-// Limits      One comparison at a time. Stores that go bad again within an hour are replaced at
-//             ever longer intervals, up to an hour.
+// Read errors: these do not prove damage, and they may affect all members at once. Only a follower
+// abandons a store that stays unreadable, and only while another voter can read its own store. A
+// leader transfers leadership first, so the last leader always keeps its store.
+//
+// Fencing: a member with a faulty store serves neither reads nor writes, and gives up leadership.
+// Its Raft log is intact, so it continues to accept entries and to vote.
+//
+// Replacement: the member requests a store from the leader, or else from another member. The store
+// arrives as a snapshot and is installed by SnapshotTraffic::SwitchStore().
+//
+// Role        Its inputs are the housekeeper's ticks, the backend's errors and the peers'
+//             responses.
+// Invariants  I1 A member is fenced for divergence only if a quorum contradicts it. Without a
+//                quorum, the CORRUPT alarm is raised instead, which stops writes until the operator
+//                intervenes.
+//             I2 A faulty store is marked on disk (member/datadir/data_dir.h). A divergence stays
+//                in force after a restart. For any other fault, the next startup verifies all files
+//                again.
+// Threads     Tick() runs on the timer thread. Any thread may call Diverged() and
+//             OnFatalStoreError(). The latter does disk I/O.
+// Errors      The only member of a cluster cannot be repaired. It exits with instructions for the
+//             operator.
+// Limits      One comparison runs at a time. If the store becomes faulty again within an hour, the
+//             replacement is delayed with exponential backoff of up to an hour.
 #pragma once
 
 #include <atomic>
@@ -47,15 +55,19 @@
 
 namespace mainstay::server {
 
-// GET: the answerer's StateFacts. POST: "give me a store of this index or behind", StoreRequest.
+// A GET on this peer path returns the member's HashSummary.
 inline constexpr char kStateHashPath[] = "/mainstay/state-hash";
+// A POST of a StoreRequest to this peer path requests a copy of the member's store.
 inline constexpr char kStorePath[] = "/mainstay/store";
 
+// A request from `member` for a store whose applied index is at least `at`.
 struct StoreRequest {
   MemberId member;
   Index at;
 };
+// Serializes `request` in the protobuf wire format.
 std::string EncodeStoreRequest(const StoreRequest& request);
+// Parses the result of EncodeStoreRequest(). Returns nullopt if it is malformed.
 std::optional<StoreRequest> DecodeStoreRequest(std::string_view bytes);
 
 class StoreRepair {
@@ -68,39 +80,44 @@ class StoreRepair {
     SharedState& shared;
     const membership::Cluster& cluster;
     StoreRegistry& stores;
-    transport::Peers* peers;  // null: this member is alone
+    transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
-    std::string fault;            // found at the start; empty: none
-    std::function<bool()> ready;  // all that was committed before this start is applied
+    std::string fault;  // Why the store was found faulty at startup. Empty if it is healthy.
+    // Returns true once all entries committed before startup are applied.
+    std::function<bool()> ready;
     std::function<StateFacts()> facts;
-    std::function<bool()> receiving;  // a store has come and is being loaded
+    std::function<bool()> receiving;  // Returns true while a snapshot is being received or loaded.
     std::function<void(absl::AnyInvocable<void(bool)> done)> hand_over;
-    std::function<bool()> alarm_raised;         // CORRUPT, for any member
-    std::function<void(MemberId)> raise_alarm;  // CORRUPT; 0: it is not known who
+    std::function<bool()> alarm_raised;  // Returns true if any member has a CORRUPT alarm.
+    // Raises a CORRUPT alarm for a member. ID 0 means that the member is unknown.
+    std::function<void(MemberId)> raise_alarm;
   };
   explicit StoreRepair(Params params);
 
+  // Checks a healthy store, or advances the replacement of a faulty store. Does not block.
   void Tick(MonoTime now);
-  // Another check found that a quorum holds a different state than this member. `reason` begins
-  // with kDivergedFaultPrefix. Any thread.
+  // Fences the store because another check found that a quorum has a different state. `reason` must
+  // begin with kDivergedFaultPrefix.
   void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
-  // The store cannot be written any more, and this member is about to end. If others can help, the
-  // next start checks all files, and gets another store from them if one is bad.
+  // Called when a write to the store has failed and the member is about to exit. If the cluster has
+  // other members, this marks the store as suspect. The next startup then verifies all files and
+  // replaces the store if any file is damaged.
   void MustEnd(const Status& status);
 
   static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(2);
   // How long reads must keep failing, after DiskRetry has given up, before the store is replaced.
   static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
-  // Attempts of a diverged leader to hand over before it steps down without a successor.
+  // How often a diverged leader tries to transfer leadership before it steps down without a
+  // successor.
   static constexpr int kHandOversMax = 5;
-  // Comparisons in a row without a quorum for any side, before the alarm is raised: a member that
-  // was away may decide it.
+  // The number of consecutive comparisons without a majority after which the CORRUPT alarm is
+  // raised. The delay gives an unreachable member time to return and break the tie.
   static constexpr int kUndecidedMax = 10;
 
  private:
   std::vector<MemberId> Others() const;
-  // Returns true while reads of the store fail.
+  // Tracks read errors of the store and reacts if they persist. Returns true while reads fail.
   bool WatchReadErrors(MonoTime now);
   void GiveUpUnreadableStore(const std::vector<MemberResponse>& answers, const std::string& reason);
   void Compare();
@@ -116,26 +133,28 @@ class StoreRepair {
 
   Params p_;
   std::atomic<bool> comparing_{false};
-  std::atomic<uint64_t> agreed_at_{0};  // the index at which all others were last equal
-  std::atomic<int> undecided_{0};       // comparisons in a row
-  std::atomic<size_t> next_helper_{0};  // 0: the leader
+  std::atomic<uint64_t> agreed_at_{0};  // The last index at which all members were found to agree.
+  std::atomic<int> undecided_{0};  // Number of consecutive comparisons without a majority.
+  // Selects the member to request a store from. 0 is the leader.
+  std::atomic<size_t> next_helper_{0};
   std::atomic<bool> copying_{false};
-  std::atomic<bool> copy_failed_{false};  // the last one
-  std::atomic<bool> marked_{false};       // the present fault is on disk
+  std::atomic<bool> copy_failed_{false};  // True if the last write of the member list copy failed.
+  std::atomic<bool> marked_{false};  // True once the current fault is marked on disk.
   std::atomic<bool> handing_over_{false};
-  std::atomic<int> hand_overs_{0};  // because of the present fault
+  std::atomic<int> hand_overs_{0};  // Leadership transfers attempted for the current fault.
   Mutex mu_;
   std::string reason_ ABSL_GUARDED_BY(mu_);
-  // ---- "timer"
+  // ---- Used only on the timer thread
   std::shared_ptr<const membership::View> copied_;
-  MonoTime next_copy_{0};  // after a failure
+  MonoTime next_copy_{0};  // When to retry a failed write of the member list copy.
   bool was_faulty_ = false;
-  MonoTime give_up_at_ = kNever;  // if reads still fail then; kNever while they succeed
-  MonoTime fenced_at_ = kNever;   // the last time
+  // When to abandon the store if reads still fail. kNever while reads succeed.
+  MonoTime give_up_at_ = kNever;
+  MonoTime fenced_at_ = kNever;  // When the last replacement of the store started.
   std::chrono::nanoseconds pause_{0};
   MonoTime next_ask_{0};
   MonoTime next_warning_{0};
-  // ---- metrics
+  // ---- Metrics
   Gauge& faulty_;
   Gauge& unreadable_;
   Counter& replaced_;

@@ -1,8 +1,9 @@
-// server::Consensus: what the member's own parts may ask of Raft. Proposer implements it; tests of
-// those parts script it.
+// Consensus is the interface through which the member's own components use Raft. Proposer
+// implements it, and the tests of those components substitute a fake.
 //
-// Threads  Any. No call blocks.
-// Errors   Each call may answer kStopped or kTooManyRequests, beside the errors of the class named.
+// Threads     All methods are thread-safe, and none blocks.
+// Errors      Every call may reply with kStopped or kTooManyRequests. The class named in each
+//             method's comment lists the other errors.
 #pragma once
 
 #include <chrono>
@@ -18,17 +19,20 @@ namespace mainstay::server {
 class Consensus {
  public:
   virtual ~Consensus() = default;
-  // Answers once everything that was committed before is applied here (PendingReads).
+  // Replies once this member has applied every entry that was committed before the call. A read
+  // that follows is linearizable. See PendingReads.
   virtual void ReadBarrier(Responder responder) = 0;
-  // Neither quota, lag nor permissions stop such a request (PendingProposals). Unless `only_term` is
-  // 0, it is proposed only if this member leads that term.
+  // Proposes a request that the member itself originates. The quota, apply lag and permission
+  // checks do not block it. If `only_term` is nonzero, the request is proposed only while this
+  // member is the leader of that term. See PendingProposals.
   virtual void ProposeOwn(RequestKind kind,
                           Buffer request,
                           Term only_term,
                           Responder responder) = 0;
-  // Answers with a MembersResult, within kMemberChangeTimeMax (PendingProposals).
+  // Proposes a membership change. Replies with a MembersResult or an error within
+  // kMemberChangeTimeMax. See PendingProposals.
   virtual void ProposeConfChange(raft::ConfChange change, Responder responder) = 0;
-  // See LeaderTransfers.
+  // Moves leadership to `to` and replies once that member is the leader. See LeaderTransfers.
   virtual void TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) = 0;

@@ -1,4 +1,5 @@
-// What RaftDriver shares with its parts, and the queue by which other threads reach them.
+// The state that RaftDriver shares with its helper classes, and the queue type through which other
+// threads send work to them.
 #pragma once
 
 #include <algorithm>
@@ -15,9 +16,11 @@
 
 namespace mainstay::server {
 
-// Threads  The references: any. Everything else: "raft".
+// The state that RaftDriver shares with its helper classes. Any thread may use the reference and
+// const members. Only the raft thread may use the others.
 struct DriverContext {
-  // Whether the links to a majority of the voters have been up since then.
+  // Returns true if a majority of the voters, counting this member, have been connected
+  // continuously from `since` until now.
   bool QuorumConnectedSince(MonoTime since) const {
     const auto connected =
         std::count_if(conf_state.voters.begin(), conf_state.voters.end(), [&](MemberId id) {
@@ -29,27 +32,28 @@ struct DriverContext {
   const Options& options;
   Clock& clock;
   SharedState& shared;
-  transport::Peers* const peers;  // null: this member is alone
+  transport::Peers* const peers;  // Null if the member runs without a peer transport.
   const MemberId self;
   raft::Core core;
   raft::ConfState conf_state;
-  // The driver flushes both at the end of its round.
+  // Replies and applier work collected during the current round. The driver flushes both at the end
+  // of the round.
   ReplyBatch replies = {};
   std::vector<ApplyItem> to_apply = {};
 };
 
-// A queue that wakes "raft" when its first item arrives.
+// A queue that wakes the raft thread when an item is added while the queue is empty.
 template <class T>
 class Inbox : public BoundedQueue<T> {
  public:
-  // `count_max` applies to TryPost() only.
+  // `count_max` is the capacity that TryPost() enforces. Post() ignores it.
   explicit Inbox(DriverContext& context, size_t count_max = 0)
       : BoundedQueue<T>(count_max), waker_(context.shared.raft) {}
-  // False if the queue is full; `item` is then unchanged.
+  // Adds `item`. Returns false, and leaves `item` unchanged, if the queue is full.
   bool TryPost(T&& item) { return WakeFor(this->TryPush(std::move(item))); }
-  // For items whose number is bounded elsewhere.
+  // Adds `item` even if the queue is full. The caller must bound the number of such items.
   void Post(T&& item) { WakeFor(this->Push(std::move(item))); }
-  // Calls `handle` for each item. True if there were any.
+  // Removes all items and calls `handle` for each. Returns true if there were any.
   template <class Handle>
   bool Drain(Handle handle) {
     std::vector<T> items;

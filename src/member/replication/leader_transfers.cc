@@ -20,7 +20,7 @@ bool LeaderTransfers::Run() {
 
 void LeaderTransfers::Begin(Transfer& transfer) {
   const MemberId wanted = transfer.to;
-  // A follower may only ask for itself.
+  // A follower may only request a transfer to itself, and only if there is a leader.
   if (c_.core.role() != raft::Role::kLeader &&
       (transfer.to != c_.self || c_.core.leader() == raft::kNoMember)) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
@@ -34,7 +34,7 @@ void LeaderTransfers::Begin(Transfer& transfer) {
   if (transfer.to == c_.core.leader()) {
     return c_.replies.Add(transfer.responder, Error::kOk);
   }
-  // This ends a running transfer to another successor.
+  // This call cancels any running transfer to a different member.
   c_.core.TransferLeader(transfer.to);
   if (c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to) {
     return c_.replies.Add(transfer.responder, Error::kBadLeaderTransferee);
@@ -48,11 +48,12 @@ void LeaderTransfers::Begin(Transfer& transfer) {
   running_.push_back(std::move(transfer));
 }
 
-// etcd waits for the caller's deadline even when Raft has given the transfer up; here the caller
-// gets the error at once.
+// If Raft abandons the transfer, the caller gets the error immediately. etcd instead waits until
+// the caller's deadline.
 bool LeaderTransfers::Settle(MonoTime now) {
   const size_t settled = std::erase_if(running_, [&](Transfer& transfer) {
-    // Uses the published leader, so that a status request after the answer shows the new one.
+    // Check the published leader, so that a status request sent after the reply shows the new
+    // leader.
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;
@@ -71,7 +72,8 @@ bool LeaderTransfers::Settle(MonoTime now) {
   return settled > 0;
 }
 
-// The voter that lacks the fewest entries. Among equals, the one that has been connected longest.
+// Returns the connected voter that lacks the fewest entries, or kNoMember if no voter is connected.
+// Ties go to the voter that has been connected longest.
 MemberId LeaderTransfers::FittestSuccessor() const {
   MemberId best = raft::kNoMember;
   std::tuple<uint64_t, MonoTime> best_rank{};

@@ -1,11 +1,15 @@
-// server::LeaderTransfers: requests to move leadership, from this member to another one or to this
-// member (Raft thesis 3.10). Each is answered with kOk once the successor leads.
+// LeaderTransfers runs requests to move leadership, either from this member to another member or
+// from the current leader to this member. A request succeeds once the transferee is the leader.
 //
-// Threads  Submit(): any. All else: "raft".
-// Errors   kNotLeader: this member is neither leader nor successor, or there is no leader.
-//          kBadLeaderTransferee: the successor has no vote. kUnhealthy: no other voter is connected.
-//          kLeaderTransferTimeout: it did not take over within an election timeout, or in time.
-// Limits   64 in the inbox, then kTooManyRequests.
+// Threads     Any thread may call Submit(). The other methods run on the raft thread.
+// Errors      kNotLeader means that this member is neither the leader nor the transferee, or that
+//             there is no leader.
+//             kBadLeaderTransferee means that the transferee is not a voter.
+//             kUnhealthy means that no other voter is connected.
+//             kLeaderTransferTimeout means that the transferee did not take over within an election
+//             timeout or before the request's deadline.
+// Limits      At most 64 requests wait in the inbox. Further requests fail with kTooManyRequests.
+// Sources     Raft thesis, section 3.10.
 #pragma once
 
 #include <chrono>
@@ -19,13 +23,13 @@ class LeaderTransfers {
  public:
   explicit LeaderTransfers(DriverContext& context) : c_(context) {}
 
-  // `to` may be kNoMember, for the voter that holds most of the log.
+  // Queues a transfer to `to`. If `to` is kNoMember, the most up-to-date connected voter is chosen.
   void Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder);
-  // Begins the new transfers. True if there were any.
+  // Starts the queued transfers. Returns true if there were any.
   bool Run();
-  // Answers the transfers that have ended. True if there were any.
+  // Replies to the transfers that have succeeded or failed. Returns true if there were any.
   bool Settle(MonoTime now);
-  // Also refuses all later transfers.
+  // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);
 
  private:
@@ -33,7 +37,7 @@ class LeaderTransfers {
     MemberId to;
     Responder responder;
     MonoTime deadline;
-    MemberId from = {};  // who led when it began
+    MemberId from = {};  // The leader at the time the transfer started.
   };
   void Begin(Transfer& transfer);
   MemberId FittestSuccessor() const;

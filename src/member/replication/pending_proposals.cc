@@ -9,7 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Enough to fill a sync, and few enough to keep a round short.
+// Maximum number of proposals in one call to the Raft core. It is large enough to make good use of
+// a WAL sync and small enough to keep the driver's round short.
 constexpr size_t kProposeBatchMax = 8192;
 constexpr size_t kForwardedHeldMax = 4096;
 constexpr size_t kForwardedHeldBytesMax = 64 << 20;
@@ -44,14 +45,14 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
   for (const raft::Entry& entry : entries) {
     if (held_.size() < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
       bytes += entry.data.size();
-      // A copy, because the entry's buffer keeps the whole message alive.
+      // Copy the data, because the entry's buffer would keep the whole message in memory.
       held_.push_back({entry.type, Buffer::Copy(entry.data.view()), {.deadline = deadline}});
     }
   }
 }
 
 bool PendingProposals::Run() {
-  // While the core takes nothing, new proposals stay in the inbox, which bounds them.
+  // While the Raft core accepts no proposals, leave new ones in the inbox, whose size is bounded.
   if (held_.empty()) {
     retry_ = inbox_.PopAll(&held_);
   }
@@ -106,9 +107,10 @@ void PendingProposals::Await(PendingProposal& proposal) {
 std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
   const bool opens_term = std::exchange(last_committed_term_, entry.term) != entry.term;
   if (entry.data.empty()) {
-    // A leader turns a configuration change into an empty entry while another one is not applied.
-    // etcd never answers that client; we propose again at the next tick. If the entry was another
-    // member's, ours is in the log twice, and the second has no effect.
+    // A leader replaces a configuration change with an empty entry if an earlier change is not
+    // applied yet. etcd then never replies to the client. Mainstay proposes the change again at the
+    // next tick. If the empty entry stood for another member's change, this member's change ends up
+    // in the Raft log twice, and the second copy has no effect.
     repeat_conf_change_ = repeat_conf_change_ || (!opens_term && !conf_changes_.empty());
     return std::nullopt;
   }
@@ -129,7 +131,8 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry) {
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // An entry that is in the log may still be committed, so it gets the time of one more election.
+  // An entry that is already in the Raft log may still commit. Without a leader it therefore gets
+  // two election timeouts, whereas a held proposal (below) gets one.
   if (leaderless >= 2 * c_.options.election_timeout) {
     waiters_.TakeAll(&expired);
   } else {
@@ -151,12 +154,13 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     held_.push_back({raft::EntryType::kConfChange, oldest.data, {.deadline = oldest.deadline}});
     std::rotate(conf_changes_.begin(), conf_changes_.begin() + 1, conf_changes_.end());
   }
-  Retry();  // a transfer that another member began may have ended
+  Retry();  // A leadership transfer that another member started may have ended.
 }
 
-// A proposal that was forwarded to the old leader may be lost without notice. If it is in the log,
-// it stands before the first entry of the new term. An election timeout after the change, once that
-// entry is committed, the proposal fails as timed out, since it may still arrive.
+// Fails the requests that were probably lost in a leader change. A proposal that was forwarded to
+// the old leader can be dropped without notice. If it did reach the Raft log, it precedes the first
+// entry of the new term. So once that entry is committed and an election timeout has passed, older
+// requests that still wait are failed. They fail as timeouts, because they could still be applied.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
   if (!unsettled_leader_since_ || !leadership.has_leader() ||
@@ -171,7 +175,8 @@ void PendingProposals::FailLostWithLeader(MonoTime now) {
   }
 }
 
-// The checks are in etcd's order (server/etcdserver/server.go, parseProposeCtxErr).
+// Chooses the error for a request that timed out. The checks are in etcd's order
+// (server/etcdserver/server.go, parseProposeCtxErr).
 Error PendingProposals::TimeoutError(const Waiter& waiter) const {
   if (waiter.started > elected_at_ - 2 * c_.options.election_timeout &&
       waiter.started < elected_at_) {

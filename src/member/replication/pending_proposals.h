@@ -1,12 +1,16 @@
-// server::PendingProposals: a proposal from its arrival until its entry is committed. It is held
-// until the core takes it, and then waits in a table by request id.
+// PendingProposals tracks each proposal from its arrival until its Raft entry commits. A proposal
+// is held in a list until the Raft core accepts it. It then waits in a table, keyed by request ID.
 //
-// Invariants  I1 proposals reach the core in the order of their arrival.
-//             I2 a request is answered here if it fails; otherwise its waiter leaves with its entry.
-// Threads     Submit(), inbox_size(): any. All else: "raft".
-// Errors      Never proposed: kTooManyRequests, kNotLeader, kNoLeader, kContextDeadlineExceeded.
-//             Proposed, and may still be applied: kTimeout and its two variants.
-// Limits      kProposalsPendingMax in the inbox; 4,096 proposals or 64 MiB held for other members.
+// Invariants  I1 Proposals reach the Raft core in the order in which they arrived.
+//             I2 This class replies only to requests that fail. When an entry commits, its waiter
+//                is passed to the applier, which replies.
+// Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
+//             thread.
+// Errors      kTooManyRequests, kNotLeader, kNoLeader and kContextDeadlineExceeded mean that the
+//             request was never proposed. After kTimeout, kTimeoutDueToLeaderFail or
+//             kTimeoutDueToConnectionLost, the request may still be applied.
+// Limits      The inbox holds kProposalsPendingMax proposals. At most 4,096 proposals or 64 MiB are
+//             held for other members.
 #pragma once
 
 #include <chrono>
@@ -23,20 +27,26 @@ class PendingProposals {
  public:
   PendingProposals(DriverContext& context, MetricRegistry& metrics);
 
+  // Moves `proposals` into the inbox. Those that do not fit fail with kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
-  // Holds proposals that another member forwarded while the core has nowhere to put them.
+  // Holds proposals that another member forwarded while the Raft core cannot accept them, because
+  // there is no leader or leadership is being transferred. Drops proposals beyond the limit.
   void HoldForwarded(std::vector<raft::Entry> entries);
-  // Offers held proposals to the core. True if it did anything.
+  // Offers the held proposals to the Raft core. Returns true if there was anything to offer.
   bool Run();
-  // The core may take now what it refused before.
+  // Makes the next Run() offer the held proposals again. Call it when the Raft core may accept
+  // proposals that it rejected before.
   void Retry() { retry_ = !held_.empty(); }
-  // The request that waits for `entry` on this member, if any.
+  // Removes and returns the request on this member that waits for the committed `entry`, if any.
   std::optional<Waiter> OnCommitted(const raft::Entry& entry);
+  // Records that the leader has changed.
   void OnNewLeader(MonoTime now) { unsettled_leader_since_ = now; }
+  // Records that this member has become the leader.
   void OnElected(MonoTime now) { elected_at_ = now; }
-  // Fails what has timed out. `leaderless` is the time since a known leader was lost.
+  // Fails the proposals that have timed out. `leaderless` is the time since the last leader was
+  // lost, or 0 while there is a leader.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
-  // Also refuses all later proposals.
+  // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);
 
   size_t size() const { return waiters_.size() + held_.size(); }
@@ -49,7 +59,9 @@ class PendingProposals {
     MonoTime deadline;
   };
 
+  // Fails the held proposals whose `only_term` is not a term that this member currently leads.
   void RefuseFenced();
+  // Moves the waiter of a proposal that the Raft core has accepted into the wait table.
   void Await(PendingProposal& proposal);
   void FailLostWithLeader(MonoTime now);
   Error TimeoutError(const Waiter& waiter) const;
@@ -62,11 +74,13 @@ class PendingProposals {
   std::vector<PendingProposal> held_;
   bool retry_ = false;
   WaitTable waiters_;
-  std::vector<ProposedConfChange> conf_changes_;  // of this member, oldest first
+  // This member's uncommitted changes, oldest first.
+  std::vector<ProposedConfChange> conf_changes_;
   bool repeat_conf_change_ = false;
   Term last_committed_term_;
-  MonoTime elected_at_{0};  // when this member last became leader
-  // When the leader changed, until the requests from before that have been failed.
+  MonoTime elected_at_{0};  // When this member last became the leader.
+  // When the leader last changed. It is reset once FailLostWithLeader() has failed the requests
+  // that started before the change.
   std::optional<MonoTime> unsettled_leader_since_;
 };
 

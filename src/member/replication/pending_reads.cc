@@ -47,7 +47,7 @@ void PendingReads::AskLeader() {
 void PendingReads::OnResult(const raft::ReadResult& result) {
   const auto found = groups_.find(result.token);
   if (found == groups_.end()) {
-    return;  // all of its reads have timed out
+    return;  // All reads of the group have already timed out.
   }
   Group& group = found->second;
   if (result.outcome == raft::ReadOutcome::kNoLeader) {

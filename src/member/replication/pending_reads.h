@@ -1,9 +1,12 @@
-// server::PendingReads: linearizable reads that wait for a leader, and then for their read index
-// (Raft thesis 6.4). Reads that arrive together share one round. "apply" answers them.
+// PendingReads holds linearizable reads while they wait for a leader and then for their read index.
+// Reads that arrive together form a group and share one ReadIndex request. The applier completes
+// the reads once it has applied the read index.
 //
-// Threads  Submit(), inbox_size(): any. All else: "raft".
-// Errors   kTooManyRequests, kTimeout, kNoLeader, kLeaderChanged.
-// Limits   kReadsPendingMax, here and in "apply" together.
+// Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
+//             thread.
+// Errors      A read can fail with kTooManyRequests, kTimeout, kNoLeader or kLeaderChanged.
+// Limits      At most kReadsPendingMax reads wait, in this class and in the applier together.
+// Sources     Raft thesis, section 6.4.
 #pragma once
 
 #include <chrono>
@@ -20,15 +23,20 @@ class PendingReads {
  public:
   PendingReads(DriverContext& context, MetricRegistry& metrics);
 
+  // Queues a read, or fails it with kTooManyRequests if too many reads are waiting.
   void Submit(Responder responder);
-  // Makes a group of the new reads. True if there were any.
+  // Collects the queued reads into a new group and requests its read index. Returns true if there
+  // were any reads.
   bool Run();
-  // Gives the core the groups that it does not have yet, if there is a leader to ask.
+  // Requests a read index for every group that has no request in flight. Does nothing if there is
+  // no leader.
   void AskLeader();
+  // Handles the Raft core's result for a group. On success, passes the group to the applier.
   void OnResult(const raft::ReadResult& result);
-  // Fails what has timed out. `leaderless` is the time since a known leader was lost.
+  // Fails the reads that have timed out. `leaderless` is the time since the last leader was lost,
+  // or 0 while there is a leader.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
-  // Also refuses all later reads.
+  // Fails all pending reads with `error` and rejects all later reads.
   void FailAll(Error error);
 
   size_t inbox_size() const { return inbox_.size(); }
@@ -45,7 +53,7 @@ class PendingReads {
   Counter& failed_total_;
   Inbox<PendingRead> inbox_{c_, kReadsPendingMax};
   uint64_t next_token_ = 1;
-  std::map<uint64_t, Group> groups_;  // by token, oldest first
+  std::map<uint64_t, Group> groups_;  // Keyed by ReadIndex token, so the oldest group is first.
 };
 
 }  // namespace mainstay::server

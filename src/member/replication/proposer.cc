@@ -44,7 +44,7 @@ void Proposer::RaiseNoSpace() {
       .Hex("local-member-id", p_.self.value())
       .Num("quota-size-bytes", p_.options.quota_bytes())
       .Num("store-used-bytes", p_.shared.store_used_bytes.load());
-  // If this fails, the next request over the quota tries again.
+  // If this proposal fails, a later request that exceeds the quota proposes the alarm again.
   ProposeOwn(RequestKind::kAlarm,
              EncodeAlarmRequest({p_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
 }
@@ -60,7 +60,7 @@ Error Proposer::Admit(const Proposal& proposal) {
   if (const Error error = Serving(); error != Error::kOk) {
     return error;
   }
-  // Applied first: read in this order, the difference is never too large.
+  // Reject the request if the applier lags too far behind the commit index.
   const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
   const uint64_t committed = p_.shared.commit_index.load(std::memory_order_acquire);
   if (committed > applied + kApplyLagMax) {
@@ -70,7 +70,8 @@ Error Proposer::Admit(const Proposal& proposal) {
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
-  // No user has such a name, and an etcd member would stop at the entry.
+  // No user has a name that is invalid UTF-8, and an etcd member would exit when it applied such an
+  // entry.
   if (!ValidUtf8(proposal.info.username)) {
     return Error::kPermissionDenied;
   }
@@ -95,8 +96,9 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.id = out.waiter.id;
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
-  // Measured as etcd would measure it: without the fields that only we write. A step of a migration
-  // wraps the largest put in a few more bytes; the limit on a gRPC message bounds it.
+  // Measure the entry as etcd would, without the fields that only Mainstay writes. A migration step
+  // is exempt, because it adds a few bytes to a put that may already have the maximum size. The
+  // gRPC message limit bounds such a step instead.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
           p_.options.max_request_bytes &&
       proposal.kind != RequestKind::kMigrate) {

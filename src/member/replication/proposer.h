@@ -1,9 +1,11 @@
-// server::Proposer: the way into "raft". It admits a request, gives it an id and a deadline, and
-// encodes its entry.
+// Proposer is the entry point for requests that go through Raft. It checks whether a request may be
+// admitted, assigns an ID and a deadline, encodes the Raft entry, and queues it for the raft
+// thread.
 //
-// Threads  Any.
-// Errors   Answered at once, and never proposed: kStopped, kStoreFault, kTooManyRequests (apply lags
-//          behind), kNoSpace, kRequestTooLarge.
+// Threads     All methods are thread-safe.
+// Errors      These errors are sent immediately, and the request is never proposed: kStopped,
+//             kStoreFault, kNoSpace, kRequestTooLarge, and kTooManyRequests if the applier lags too
+//             far behind.
 #pragma once
 
 #include <atomic>
@@ -30,11 +32,12 @@ class Proposer final : public Consensus {
   };
   explicit Proposer(Params params) : p_(params), ids_(p_.self, p_.clock.WallNow()) {}
 
-  // As Server::Propose().
+  // Implements Server::Propose(). Each proposal gets its result through its responder.
   void Propose(std::span<Proposal> batch);
-  // Raises the NOSPACE alarm when it refuses.
+  // Returns kOk if the request fits in the quota. Otherwise raises the NOSPACE alarm and returns
+  // kNoSpace.
   Error CheckQuota(RequestKind kind, std::string_view request);
-  // Proposes ACTIVATE NOSPACE for this member, once a second at most.
+  // Proposes a NOSPACE alarm for this member, at most once per second.
   void RaiseNoSpace();
 
   void ReadBarrier(Responder responder) override;
@@ -45,10 +48,11 @@ class Proposer final : public Consensus {
                           Responder responder) override;
 
  private:
-  // kOk while clients are served.
+  // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
   Error Serving() const;
   Error Admit(const Proposal& proposal);
-  // Takes the proposal's responder if it succeeds.
+  // Validates the proposal and encodes its Raft entry. On success, the responder moves into the
+  // result.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 

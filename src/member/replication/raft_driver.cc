@@ -10,10 +10,12 @@
 namespace mainstay::server {
 namespace {
 
-// If the driver is late by more ticks than this, it skips them: after a pause of the whole process,
-// a burst of ticks would end leader leases that could not be renewed.
+// If the driver is late by more than this many ticks, it skips the missed ticks. Otherwise, after a
+// pause of the whole process, a burst of ticks would expire leader leases that had no chance to be
+// renewed.
 constexpr int kRaftTicksLateMax = 1;
-// So many requests and messages take some microseconds.
+// A round with at most this many waiting requests and messages takes only a few microseconds, so
+// cost() reports it as cheap.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -59,7 +61,7 @@ RaftDriver::RaftDriver(Params params)
   c_.shared.commit_index.store(c_.core.commit_index().value());
 }
 
-// ---- other threads
+// ---- Called from other threads
 
 void RaftDriver::Configure(ConfRequest request) {
   MS_CHECK(conf_requests_.TryPost(std::move(request)));
@@ -72,7 +74,7 @@ void RaftDriver::CompactLog(Index index) {
 
 bool RaftDriver::Step(raft::Message message) {
   if (message.type == raft::MessageType::kSnap) {
-    MS_LOG(kWarn, "dropping a snapshot that came without its image")
+    MS_LOG(kWarn, "dropping a snapshot message that arrived without snapshot data")
         .Hex("from", message.from.value());
     return true;
   }
@@ -99,7 +101,7 @@ Cost RaftDriver::cost() const {
   return waiting <= kShortMax ? Cost::kCpuOnly : Cost::kUnbounded;
 }
 
-// ---- input to the core
+// ---- Input to the Raft core
 
 bool RaftDriver::RunOnce() {
   if (c_.shared.fatal.raised()) {
@@ -170,8 +172,8 @@ bool RaftDriver::SoleVoter() const {
          c_.conf_state.voters_outgoing.empty();
 }
 
-// A sole voter need not wait for an election timeout (etcd forwards its ticks instead). For
-// clusters see MaybeShortenElectionTimeout().
+// Starts an election immediately if this member is the only voter. etcd gets the same effect by
+// fast-forwarding its ticks. For larger clusters see MaybeShortenElectionTimeout().
 void RaftDriver::CampaignIfAlone() {
   if (c_.options.initial_election_tick_advance && SoleVoter() &&
       c_.core.role() == raft::Role::kFollower) {
@@ -179,8 +181,9 @@ void RaftDriver::CampaignIfAlone() {
   }
 }
 
-// A cluster that starts has no leader. Once a majority is connected there is no reason to wait for
-// a whole election timeout; a live leader's heartbeat would arrive first.
+// Speeds up the first election after startup. Once a majority is connected, there is no reason to
+// wait a full election timeout: if a leader exists, its heartbeat arrives before the shortened
+// timeout expires.
 void RaftDriver::MaybeShortenElectionTimeout() {
   if (c_.options.initial_election_tick_advance && !seen_leader_ &&
       c_.QuorumConnectedSince(c_.clock.Now())) {
@@ -195,16 +198,17 @@ bool RaftDriver::PollPersisted() {
   }
   MS_CHECK_GT(seq, last_persisted_seq_);
   last_persisted_seq_ = seq;
-  snapshots_.OnPersisted(seq);  // before the entries that follow a snapshot
+  // Call this first, so that the applier gets a snapshot before the entries after it.
+  snapshots_.OnPersisted(seq);
   c_.core.Persisted(seq);
   return true;
 }
 
 bool RaftDriver::PollApplied() {
   bool any = conf_requests_.Drain([this](const ConfRequest& request) {
-    // A second voter may soon decide without us, so reads need a barrier again.
+    // The change may add a second voter, so linearizable reads need a ReadIndex round again.
     c_.shared.leadership.SetSoleVoterFrom(Index(0));
-    // "apply" finds out by itself if the change does not fit, and reports it.
+    // An error is ignored here, because the applier detects and reports an invalid change itself.
     if (auto state = c_.core.ApplyConfChange(request.index, request.change); state.ok()) {
       c_.conf_state = *std::move(state);
     }
@@ -220,8 +224,8 @@ bool RaftDriver::PollApplied() {
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
-    // Possible now, if a configuration change was all that stood in the way (the first start of a
-    // member).
+    // An unapplied configuration change prevents a campaign, as at a member's first startup. That
+    // change may just have been applied, so try again.
     CampaignIfAlone();
     MaybeShortenElectionTimeout();
     any = true;
@@ -235,8 +239,8 @@ bool RaftDriver::PollApplied() {
   return any;
 }
 
-// The core drops proposals while it hands over or knows no leader. Their clients on other members
-// would wait for a timeout, so the proposals are held instead.
+// The Raft core drops forwarded proposals while it transfers leadership or knows no leader. Their
+// clients on other members would then wait until they time out, so hold the proposals instead.
 void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     message_bytes_ -= EntryBytesOf(message);
@@ -274,14 +278,15 @@ void RaftDriver::OnLogRead(LogRead& read) {
     c_.core.LogRead(read.request, *std::move(read.entries));
   } else if (read.request.reader == c_.self &&
              read.request.first <= c_.core.GetStatus().compacted.index) {
-    c_.core.LogRead(read.request, {});  // a snapshot has replaced the log meanwhile
+    c_.core.LogRead(read.request, {});  // A snapshot replaced these entries during the read.
   } else if (read.request.reader == c_.self) {
-    // Committed, persisted and not there: this member cannot go on.
+    // This member cannot read committed entries from its own WAL, so it cannot continue.
     const Status& why = read.entries.status();
     c_.shared.fatal.Raise(IsTransientDiskError(Message(why)) ? RestartNeeded(Message(why)) : why);
   } else {
     snapshots_.OnLogUnreadable(read.request.reader);
-    c_.core.LogRead(read.request, {});  // the follower gets a snapshot instead
+    // The empty result makes the core send the follower a snapshot.
+    c_.core.LogRead(read.request, {});
   }
 }
 
@@ -302,8 +307,8 @@ void RaftDriver::HandleOutput(raft::Output output) {
   if (c_.shared.fatal.raised()) {
     return;
   }
-  // This comes before any message leaves. Other members can commit and answer an entry long before
-  // this member's own disk lets it be applied here.
+  // Publish the commit index before any message is sent. Other members can commit an entry and
+  // reply to its client long before this member has persisted and applied it.
   c_.shared.commit_index.store(c_.core.commit_index().value(), std::memory_order_release);
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
@@ -381,10 +386,12 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   }
   const size_t entries = item.entries.size();
   c_.shared.wal_queue.Push(std::move(item));
-  // A write that needs no sync waits for one that does, or for the next tick.
+  // A write that needs no sync does not wake the wal thread. It is written with the next write that
+  // needs a sync, or at the next tick.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
-    // "wal" asks whether this write is alone. Other members' proposals have no waiters here.
+    // WalTask::cost() uses this count to tell whether this is the only write in flight. Proposals
+    // of other members have no waiters here, so count the entries too.
     c_.shared.proposals_waiting.store(std::max(proposals_.size(), entries));
     c_.shared.wal.Wake();
   }

@@ -1,13 +1,18 @@
-// server::RaftDriver: runs raft::Core. Each round feeds the core with ticks, messages and the progress
-// of the other tasks, and then carries out what it produced. Requests wait in the driver's parts.
+// RaftDriver connects the pure Raft state machine (raft::Core) to the rest of the member. In each
+// round it feeds the core with ticks, peer messages and the progress of the wal and apply threads,
+// and then carries out the core's output. Waiting requests are kept in the helper classes
+// PendingProposals, PendingReads, LeaderTransfers and SnapshotTraffic.
 //
-// Role        Fed by Proposer, WalTask (persisted), Applier (applied, configuration changes) and the
-//             transport. Feeds WalTask, Applier and the transport.
-// Invariants  I1 nothing here waits for a disk, a lock held over a disk call, or another thread.
-//             I2 the persisted and the applied position never move back.
-// Threads     RunOnce(), NextWake(): "raft". FailAll(): the owner. All else: any.
-// Limits      4,096 messages with 256 MiB of entries, and 64 learner checks, in their inboxes. The
-//             parts have their own limits.
+// Role        Input comes from Proposer, WalTask (persisted writes), Applier (applied index and
+//             configuration changes) and the transport. Output goes to WalTask, Applier and the
+//             transport.
+// Invariants  I1 The driver never waits for the disk, for a lock that is held during disk I/O, or
+//                for another thread.
+//             I2 The persisted position and the applied index never decrease.
+// Threads     RunOnce() and NextWake() run on the raft thread. The owner calls FailAll() after that
+//             thread has stopped. The other methods are thread-safe.
+// Limits      The message inbox holds at most 4,096 messages with 256 MiB of entries. The helper
+//             classes have their own limits.
 #pragma once
 
 #include <atomic>
@@ -27,7 +32,7 @@
 
 namespace mainstay::server {
 
-// What the links report about a peer.
+// An event that the transport reports about a peer.
 struct PeerReport {
   enum class Kind : uint8_t {
     kUnreachable,
@@ -47,14 +52,16 @@ class RaftDriver : public Task {
     Clock& clock;
     MetricRegistry& metrics;
     SharedState& shared;
-    const DurableLog& log;              // for entries that are no longer in memory
-    WorkPool& pool;                     // must drop its jobs before the driver goes
-    transport::Peers* peers = nullptr;  // null: this member is alone
+    const DurableLog& log;  // Used to read entries that are no longer in memory.
+    WorkPool& pool;  // Must be closed before the driver is destroyed.
+    transport::Peers* peers = nullptr;  // Null if the member runs without a peer transport.
     raft::CoreOptions core;
     raft::InitialState initial;
-    // A follower needs a snapshot: answered by snapshots().Send() or by Report(). Must not block.
+    // Called when a follower needs a snapshot. The callee must later call snapshots().Send(), or
+    // Report() with kSnapshotFailed. Must not block.
     std::function<void(MemberId)> need_snapshot = nullptr;
-    // The core has found that data was lost: returns what this member ends with.
+    // Called when the Raft core detects that data was lost. Returns the fatal error that stops this
+    // member.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
   };
   explicit RaftDriver(Params params);
@@ -68,19 +75,21 @@ class RaftDriver : public Task {
   LeaderTransfers& transfers() { return transfers_; }
   SnapshotTraffic& snapshots() { return snapshots_; }
 
-  // "apply" has reached a configuration change. It is woken when the core has it, and
-  // ConsumeConfigured() then returns true once.
+  // Passes a configuration change that the applier has reached to the Raft core. The apply thread
+  // is woken once the core has applied the change, and ConsumeConfigured() then returns true once.
   void Configure(ConfRequest request);
   bool ConsumeConfigured() { return configured_.exchange(false); }
-  // The log on disk no longer holds entries up to `index`.
+  // Tells the Raft core that the entries up to `index` are no longer available from the WAL.
   void CompactLog(Index index);
-  // A message from another member, which the transport has authenticated. False: the inbox is full.
+  // Queues a message from another member, which the transport has authenticated. Returns false if
+  // the inbox is full.
   bool Step(raft::Message message);
-  // kUnreachable is dropped while thousands of reports wait; the links repeat it.
+  // Queues a report about a peer. If the inbox is full, a kUnreachable report is dropped, which is
+  // harmless because the transport repeats it.
   void Report(PeerReport report);
-  // A sync has not returned for an election timeout.
+  // Returns true if a WAL sync has been outstanding for an election timeout.
   bool disk_stalled() const { return disk_stalled_.load(); }
-  // Answers everything that still waits. REQUIRES: no thread runs this task any more.
+  // Fails all waiting requests with `error`. REQUIRES: no thread runs this task any more.
   void FailAll(Error error);
 
  private:
@@ -98,7 +107,7 @@ class RaftDriver : public Task {
     Gauge& pending;
   };
 
-  // ---- input to the core; true if there was any
+  // ---- Input to the Raft core. The bool methods return true if there was any input.
   bool Tick(MonoTime now);
   bool PollPersisted();
   bool PollApplied();
@@ -108,7 +117,7 @@ class RaftDriver : public Task {
   void CampaignIfAlone();
   void MaybeShortenElectionTimeout();
 
-  // ---- output of the core
+  // ---- Output of the Raft core
   bool HandleAllOutput();
   void HandleOutput(raft::Output output);
   void HandleSoftState(const raft::SoftState& state);
@@ -119,38 +128,40 @@ class RaftDriver : public Task {
 
   bool SoleVoter() const;
 
-  // ---- constant
+  // ---- Constant after construction
   const std::function<void(MemberId)> need_snapshot_;
   const std::function<Status(raft::Conflict)> on_conflict_;
   const DurableLog& log_;
   WorkPool& pool_;
   const Instruments metrics_;
 
-  // ---- the core, and the parts around it
+  // ---- The Raft core and the helper classes
   DriverContext c_;
   PendingProposals proposals_;
   PendingReads reads_;
   LeaderTransfers transfers_{c_};
   SnapshotTraffic snapshots_;
 
-  // ---- any thread
+  // ---- Shared with other threads
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
-  std::atomic<size_t> message_bytes_{0};  // of the entries in `messages_`
+  std::atomic<size_t> message_bytes_{0};  // Total size of the entries in `messages_`.
   Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
-  Inbox<LogRead> log_reads_{c_};  // one for each member at most
+  Inbox<LogRead> log_reads_{c_};  // Holds at most one finished read for each member.
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};
   std::atomic<uint64_t> compact_to_{0};
   std::atomic<bool> disk_stalled_{false};
 
-  // ---- "raft"
+  // ---- Used only on the raft thread
   MonoTime next_tick_;
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
-  bool wal_is_behind_ = false;  // "wal" was not woken for a write that needs no sync
-  bool seen_leader_ = false;    // since the start
-  std::vector<raft::LogRequest> log_reads_refused_;  // by a full pool; repeated at the next tick
+  // True if a write that needs no sync is queued and the wal thread was not woken.
+  bool wal_is_behind_ = false;
+  bool seen_leader_ = false;  // True once any leader has been known since startup.
+  // Reads that a full pool rejected. They are retried at the next tick.
+  std::vector<raft::LogRequest> log_reads_refused_;
 };
 
 }  // namespace mainstay::server

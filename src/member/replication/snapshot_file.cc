@@ -21,8 +21,8 @@ Status LoadImported(const PrepareParams& params,
                     PreparedStore* out) {
   if (imported.snapshot_position.index != out->meta.index) {
     return DataLoss("the snapshot data is at index " +
-!                    std::to_string(imported.image_mark.index.value()) +
-!                    ", but its Raft message is at index " +
+                    std::to_string(imported.image_mark.index.value()) +
+                    ", but its Raft message is at index " +
                     std::to_string(out->meta.index.value()));
   }
   // In etcd 3.5 the v2 store is the authority on membership. The members in its database may be
@@ -79,19 +79,19 @@ StatusOr<snapshot::BucketEntries> SideRows(const PinnedState& state) {
 }  // namespace
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
-                                                   const std::function<bool()>& wanted) {
+                                                   const WorkControl& control) {
   MS_ASSIGN_OR_RETURN(transport::OutgoingImage image,
-                      OpenSnapshotForPeer(std::move(state), wanted, [] { return Status(); }));
+                      OpenSnapshotForPeer(std::move(state), control, [] { return Status(); }));
   return std::move(image.database);
 }
 
 StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
-                                                       const std::function<bool()>& wanted,
+                                                       const WorkControl& control,
                                                        const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows, SideRows(state));
   state.rows.reset();
   MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
-                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), wanted));
+                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), control));
   return transport::OutgoingImage{
       std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
       std::make_unique<PinnedImage>(state.backend, std::move(forms.entries), on_read)};

@@ -1,9 +1,13 @@
-// The whole state of a member as an etcd database image, and back: for clients' snapshots, and for
-// members that lag too far behind.
+// Converts a member's complete state to a snapshot in etcd's database format, and builds a new
+// store from a received snapshot. This serves the Snapshot RPC and followers that lag too far
+// behind.
 //
-// Threads  The caller's (bg-N); touches the disk, takes as long as the state is large. Memory: one
-//          batch; a prepared store also has its key index.
-// Errors   Those of the disk and of store/snapshot/import.h; DataLoss where image and message disagree.
+// Threads     All functions run on the caller's thread, normally a background (bg-N) thread. They
+//             do disk I/O and take time proportional to the size of the state.
+// Errors      Disk errors and the errors of store/snapshot/import.h are passed on. DataLoss means
+//             that the snapshot data does not match its Raft message.
+// Limits      Only one batch of data is in memory at a time. A prepared store also holds its key
+//             index.
 #pragma once
 
 #include <functional>
@@ -14,6 +18,7 @@
 
 #include "base/common/metrics.h"
 #include "base/common/status.h"
+#include "base/common/work_control.h"
 #include "base/env/byte_stream.h"
 #include "base/env/file_system.h"
 #include "member/datadir/pinned_state.h"
@@ -29,19 +34,22 @@
 
 namespace mainstay::server {
 
-// The image of `state`, made while it is read. An rpc::SnapshotOpener.
+// Returns a stream that generates the snapshot file of `state` as it is read. Opening is canceled
+// if `wanted` returns false. This function is an rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
-                                                   const std::function<bool()>& wanted);
-// The same for another member. `on_read` is called for each piece, may fail it, and lives as long as
-// the image.
+                                                   const WorkControl& control = {});
+// Like OpenSnapshot(), but returns the snapshot in both formats that a peer may accept. `on_read`
+// is called before each read and can fail that read. The returned streams keep a copy of `on_read`
+// until they are destroyed.
 StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
-                                                       const std::function<bool()>& wanted,
+                                                       const WorkControl& control,
                                                        const std::function<Status()>& on_read);
-// What goes into the Raft message beside the image: the v2 store, while the cluster version admits
-// members that read it.
+// Returns the data field of the Raft snapshot message. This is etcd's v2 store while the cluster
+// version is 3.6 or lower, because members of those versions read it. Otherwise it is empty.
 StatusOr<Buffer> SnapshotData(const PinnedState& state);
 
-// A store that can take the place of the one in use, with all that a member keeps of it in memory.
+// A store that is ready to replace the current store, together with the in-memory state loaded from
+// it.
 struct PreparedStore {
   std::string dir;
   raft::SnapshotMeta meta;
@@ -53,6 +61,7 @@ struct PreparedStore {
   auth::View users;
 };
 
+// The dependencies and directories that are needed to build a PreparedStore.
 struct PrepareParams {
   const Options& options;
   FileSystem& files;
@@ -62,19 +71,22 @@ struct PrepareParams {
   std::string spool_dir;
 };
 
-// Makes a new store in `member_dir` out of a leader's snapshot, one at a time. What was not finished
-// is removed by the destructor, or at the next start. Of no use after an error.
+// Builds a new store in `member_dir` from a snapshot while the snapshot arrives. Only one instance
+// may exist at a time. An unfinished store is removed by the destructor or at the next startup. The
+// object must not be used after an error.
 class ArrivingStore {
  public:
-  // `params` outlives this.
+  // `params` must outlive this object. `sent` is the snapshot in the sender's Raft message.
   ArrivingStore(const PrepareParams& params, const raft::Snapshot& sent);
   ArrivingStore(const ArrivingStore&) = delete;
   ArrivingStore& operator=(const ArrivingStore&) = delete;
   ~ArrivingStore();
 
+  // Creates the store's directory and prepares to import snapshot data in the given format.
   Status Begin(transport::ImageForm form);
+  // Imports the next chunk of snapshot data.
   Status Feed(std::string_view bytes) { return import_->Feed(bytes); }
-  // The store is durable when this returns.
+  // Completes the import and loads the store. The store is durable when this returns.
   StatusOr<std::unique_ptr<PreparedStore>> Finish();
 
  private:

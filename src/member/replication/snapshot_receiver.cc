@@ -10,11 +10,11 @@ namespace mainstay::server {
 namespace {
 
 constexpr uint64_t kRoomCheckBytes = 16 << 20;
-// So much of a faulty store is kept whenever the disk has room for it.
+// This much of a faulty store is kept for analysis, unless the disk runs out of space.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
 Status GaveWay() {
-  return Unavailable("the snapshot has given way to another one");
+  return Unavailable("the snapshot was superseded by another snapshot");
 }
 
 }  // namespace
@@ -29,7 +29,7 @@ class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
     }
     if (!finished_ &&
         !to_.p_.pool.TrySubmit([&to = to_, number = arrival_->number] { to.Discard(number); })) {
-      MS_LOG(kWarn, "a store that was half made stays until the next snapshot: the pool is full");
+      MS_LOG(kWarn, "the worker pool is full; a partial store is kept until the next snapshot");
     }
   }
 
@@ -63,12 +63,13 @@ class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
  private:
   bool current() const { return to_.arriving_.load() == arrival_->number; }
   bool Submit(Done done, absl::AnyInvocable<void(Done)> job) {
-    // Shared, so that it is still here if the pool refuses.
+    // Share the callback with the job, so that it can still be called here if the pool rejects the
+    // job.
     const auto then = std::make_shared<Done>(std::move(done));
     const bool taken =
         to_.p_.pool.TrySubmit([then, job = std::move(job)]() mutable { job(std::move(*then)); });
     if (!taken) {
-      (*then)(ResourceExhausted("too much work is waiting"));
+      (*then)(ResourceExhausted("the worker pool's queue is full"));
     }
     return taken;
   }
@@ -93,8 +94,9 @@ StatusOr<std::unique_ptr<transport::ImageSink>> SnapshotReceiver::Begin(raft::Me
   return std::make_unique<ArrivalSink>(*this, Arrival{last_number_, std::move(message), form});
 }
 
-// The commit index only grows: what it has passed is not wanted any more, and the leader learns so
-// by the answer to the message alone. Unless the store is to be replaced.
+// Returns true if the snapshot's data is needed. A snapshot at or below the commit index is not
+// needed, and the Raft response to its message alone tells the leader so. The exception is a member
+// that is waiting to replace its faulty store.
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool for_parked =
@@ -112,7 +114,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
     store_.reset();
   } else if (first) {
     const raft::Snapshot& sent = *arrival.message.snapshot;
-    MS_LOG(kInfo, "loading a snapshot of the leader")
+    MS_LOG(kInfo, "receiving a snapshot")
         .Hex("from", arrival.message.from.value())
         .Unsigned("snapshot-index", sent.meta.index.value())
         .Unsigned("snapshot-term", sent.meta.term.value());
@@ -135,9 +137,10 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   return absl::OkStatus();
 }
 
-// The faulty store gives way while there is still room for a quarter of the new one, which has to
-// grow once it is in use. A large one also does so as far as is needed for both together to stay at
-// one and a half times its size.
+// Deletes files of a faulty store to make space for the new store, and then checks that `bytes`
+// more can be written. Enough is deleted to leave free space for a quarter of the new store, which
+// will grow once it is in use. A faulty store larger than kFaultyBytesKept is also shrunk so that
+// both stores together stay within 1.5 times its original size.
 Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
@@ -148,22 +151,24 @@ Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   }
   const StatusOr<uint64_t> kept = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, goal);
   if (!kept.ok()) {
-    MS_LOG(kWarn, "failed to take room from the faulty store").Error(Message(kept.status()));
+    MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // A small store does not endanger the log, and may be what ends a shortage.
+  // Skip the check for a small store. It cannot take much space from the WAL, and installing it may
+  // be what frees disk space.
   return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus()
                                          : CheckRoom(p_.prepare.files, member_dir, bytes);
 }
 
-// Null if it is not wanted.
+// Completes and returns the new store, or returns null if the snapshot is not needed.
 StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arrival& arrival) {
   MutexLock lock(mu_);
   StatusOr<std::unique_ptr<PreparedStore>> out = std::unique_ptr<PreparedStore>();
   if (begun_ != arrival.number) {
-    out = InvalidArgument("the snapshot has no image");
+    out = InvalidArgument("the snapshot has no data");
   } else if (store_) {
-    // A database has only been spooled so far.
+    // A snapshot in etcd's database format has only been written to a temporary file so far.
+    // Importing it needs the same amount of space again.
     const Status room = MakeRoom(arrival.form == transport::ImageForm::kRows ? 0 : stored_bytes_);
     out = room.ok() ? store_->Finish() : room;
   }
@@ -174,7 +179,7 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
 void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
   StatusOr<std::unique_ptr<PreparedStore>> prepared = FinishStore(arrival);
   if (!prepared.ok()) {
-    MS_LOG(kError, "failed to load a snapshot of the leader").Error(Message(prepared.status()));
+    MS_LOG(kError, "failed to load the received snapshot").Error(Message(prepared.status()));
     loading_.store(false);
     return done(prepared.status());
   }

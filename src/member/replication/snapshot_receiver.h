@@ -1,13 +1,15 @@
-// server::SnapshotReceiver: turns a leader's image, while it arrives, into a store beside the one in
-// use, and lets the driver decide whether it takes its place.
+// SnapshotReceiver builds a new store next to the current store while a snapshot arrives from
+// another member. RaftDriver then decides whether the new store replaces the current store.
 //
-// Threads  Begin() and the sinks: "peer". busy(): any. The work is done on the pool, and no job waits
-//          for the network.
-// Errors   The sink's `done` gets them; the leader then sends another one.
-// Limits   One image at a time: others are refused (Unavailable) until the decision. But an image of
-//          which no kProgressBytes came for kSilenceMax, or that is not wanted, gives way. Waiting
-//          for this member's own disk is no silence. An image does not take the disk's last room
-//          from the log: a faulty store gives way first, then the image is refused.
+// Threads     Begin() and the returned sinks run on the peer thread. Any thread may call busy().
+//             Disk work runs on the pool, and no pool job waits for the network.
+// Errors      Errors go to the sink's `done` callback. The leader then sends another snapshot.
+// Limits      One snapshot is received at a time, and others are rejected with Unavailable until
+//             the driver has decided. However, a new snapshot supersedes one that has imported less
+//             than kProgressBytes in kSilenceMax, unless the delay is caused by this member's own
+//             disk.
+//             A snapshot never uses the free space that the WAL needs. If space is short, files of
+//             a faulty store are deleted first, and then the snapshot is rejected.
 #pragma once
 
 #include <atomic>
@@ -39,17 +41,20 @@ class SnapshotReceiver {
   struct Params {
     PrepareParams prepare;
     Clock& clock;
-    WorkPool& pool;  // must drop its jobs before this goes
+    WorkPool& pool;  // Must be closed before the receiver is destroyed.
     SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
-    // Returns an error if that member's store must not replace the one in use.
+    // Returns an error if the store sent by `from` must not replace the current store.
     std::function<Status(MemberId from, Index index, int64_t revision)> admit;
   };
   explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
 
+  // Starts receiving the snapshot that `message` describes, and returns the sink for its data.
+  // Returns Unavailable if another snapshot is in progress.
   StatusOr<std::unique_ptr<transport::ImageSink>> Begin(raft::Message message,
                                                         transport::ImageForm form);
+  // Returns true while a snapshot is being received or loaded.
   bool busy() const { return arriving_.load() != 0 || loading_.load(); }
 
  private:
@@ -61,7 +66,7 @@ class SnapshotReceiver {
     transport::ImageForm form{};
   };
   bool Wanted(const Arrival& arrival) const;
-  // ---- jobs
+  // ---- Jobs that run on the pool
   Status Write(const Arrival& arrival, const std::vector<Buffer>& pieces);
   Status MakeRoom(uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   StatusOr<std::unique_ptr<PreparedStore>> FinishStore(const Arrival& arrival);
@@ -69,20 +74,23 @@ class SnapshotReceiver {
   void Discard(uint64_t number);
 
   const Params p_;
-  // ---- "peer"
+  // ---- Used only on the peer thread
   uint64_t last_number_ = 0;
-  // ---- any thread
+  // ---- Shared between threads
   std::atomic<MonoTime> heard_at_{MonoTime{0}};
   std::atomic<int> writes_pending_{0};
-  std::atomic<uint64_t> arriving_{0};  // the number of the image that may still write; 0: none
-  std::atomic<bool> loading_{false};   // from the last byte to the decision
-  // ---- jobs, which hold it while they wait for the disk
+  // Number of the snapshot that is being received, or 0 if there is none.
+  std::atomic<uint64_t> arriving_{0};
+  // True from the snapshot's last byte until the driver has decided.
+  std::atomic<bool> loading_{false};
+  // ---- Used only by pool jobs, which hold the mutex during disk I/O
   Mutex mu_;
-  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;     // since `heard_at_`
-  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of the image, in `store_`
-  uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of a faulty store, before the image came
-  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;         // the image that `store_` belongs to
-  std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // none if that is not wanted
+  uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // Bytes imported since `heard_at_`.
+  uint64_t stored_bytes_ ABSL_GUARDED_BY(mu_) = 0;  // Bytes of this snapshot imported so far.
+  // Size of the faulty store, if any, before this snapshot arrived.
+  uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
+  uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;  // Number of the snapshot that `store_` is built from.
+  std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);  // Empty if the snapshot is not needed.
 };
 
 }  // namespace mainstay::server

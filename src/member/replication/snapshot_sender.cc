@@ -9,7 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// A member ignores a snapshot whose configuration does not contain it, as etcd's members do.
+// Returns true if `conf` contains `peer`. A member ignores a snapshot whose configuration does not
+// contain it, as in etcd.
 bool Names(const raft::ConfState& conf, MemberId peer) {
   const auto in = [peer](const std::vector<MemberId>& ids) {
     return std::find(ids.begin(), ids.end(), peer) != ids.end();
@@ -17,7 +18,8 @@ bool Names(const raft::ConfState& conf, MemberId peer) {
   return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
 }
 
-// Lives as long as the image, wherever that is dropped.
+// Records the progress of a snapshot in flight. The snapshot's streams own this object, so its
+// destructor marks the end of the transfer, wherever the streams are dropped.
 class ImageOnWay {
  public:
   ImageOnWay(Clock& clock, std::shared_ptr<FollowerNeed> need)
@@ -62,7 +64,7 @@ void SnapshotSender::Enqueue(ImageOrder order) {
 
 void SnapshotSender::StartNext(std::vector<ImageOrder>* refused) {
   while (!orders_.empty() && !p_.pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
-    MS_LOG(kWarn, "no snapshot is made for a follower now: the pool is full");
+    MS_LOG(kWarn, "postponing a snapshot for a follower because the worker pool is full");
     PutOff(orders_.front().peer);
     refused->push_back(orders_.front());
     orders_.pop_front();
@@ -72,7 +74,8 @@ void SnapshotSender::StartNext(std::vector<ImageOrder>* refused) {
 void SnapshotSender::Refuse(const std::vector<ImageOrder>& orders) {
   for (const ImageOrder& order : orders) {
     if (!order.store_only) {
-      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});  // the core asks again
+      // The Raft core will request it again.
+      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
     }
   }
 }
@@ -106,7 +109,7 @@ void SnapshotSender::Make(ImageOrder order) {
   if (made.ok()) {
     p_.driver.snapshots().Send(*std::move(made));
   } else {
-    MS_LOG(kWarn, "failed to make a snapshot for a follower; it asks again")
+    MS_LOG(kWarn, "failed to create a snapshot for a follower; will retry")
         .Error(Message(made.status()));
     refused.push_back(order);
   }
@@ -122,7 +125,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
                        .store_only = order.store_only,
                        .need = std::make_shared<FollowerNeed>()};
   if (!order.store_only && !Names(out.meta.conf_state, order.peer)) {
-    return FailedPrecondition("the state does not name the follower yet");
+    return FailedPrecondition("the applied configuration does not include the follower yet");
   }
   out.need->log_from.store(out.meta.index.value());
   const auto on_way = std::make_shared<ImageOnWay>(p_.clock, out.need);
@@ -136,11 +139,11 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
     on_way->Moved();
     return withdrawals->load() == withdrawn
                ? absl::OkStatus()
-               : Unavailable("the snapshot was made of a store that has diverged");
+               : Unavailable("the snapshot was canceled because its source store has diverged");
   };
-  MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.running, on_read));
+  MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.control, on_read));
   out.need->image_bytes.store(out.image.rows->size());
-  MS_LOG(kInfo, "made a snapshot for a follower that lags too far behind")
+  MS_LOG(kInfo, "created a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())
       .Unsigned("snapshot-term", out.meta.term.value())
       .Duration("took", p_.clock.Now() - start);
@@ -151,7 +154,7 @@ void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
     const FollowerNeed& need = *hold.need;
     const auto patience = need.on_way.load() ? p_.limits.stalled_max : p_.limits.after_sent;
-    const uint64_t image_bytes = need.image_bytes.load();  // 0 until it has been measured
+    const uint64_t image_bytes = need.image_bytes.load();  // 0 until the snapshot's size is known.
     uint64_t bytes_max = std::max(p_.limits.log_bytes_max, image_bytes);
     if (image_bytes > 0) {
       bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * image_bytes);

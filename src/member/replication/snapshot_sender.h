@@ -1,15 +1,18 @@
-// server::SnapshotSender: opens the images that followers need whose log entries are gone, and keeps
-// the log behind an image until its follower has caught up.
+// SnapshotSender creates snapshots for followers that need Raft entries which are no longer in the
+// WAL. It also keeps the WAL after each snapshot from being released until the follower has caught
+// up.
 //
-// Role        Asked by RaftDriver; pins the state, measures it on the pool, and hands the image to
-//             RaftDriver, whose links make its bytes while they send them.
-// Invariants  I1 each follower gets an image of its own, and one that names it.
-//             I2 each Request() ends in SnapshotTraffic::Send() or in a report of failure.
-//             I3 a follower that could not be helped is tried again after a while that doubles.
-// Threads     Request(): "raft". HoldFrom(): "timer". The rest: any. Jobs: bg-N.
-// Limits      One image is measured at a time. The log is kept for as long as Limits says; after
-//             that a follower that is still busy starts over.
-// Sources     etcd keeps its log for 30 s after a snapshot was sent.
+// Role        RaftDriver requests a snapshot. The sender pins the current state, computes the
+//             snapshot's size on the pool, and hands the snapshot to RaftDriver. The snapshot's
+//             bytes are generated while the transport sends them.
+// Invariants  I1 Each follower gets its own snapshot, whose configuration includes that follower.
+//             I2 Each Request() leads to a call of SnapshotTraffic::Send() or to a failure report.
+//             I3 After a failure, the follower is retried with exponential backoff.
+// Threads     Request() runs on the raft thread and HoldFrom() on the timer thread. The other
+//             methods are thread-safe. Jobs run on background (bg-N) threads.
+// Limits      One snapshot is prepared at a time. The WAL is retained within the bounds in Limits.
+//             A follower that has not caught up by then needs a new snapshot.
+// Sources     etcd keeps its Raft log for 30 s after a snapshot was sent.
 #pragma once
 
 #include <atomic>
@@ -24,6 +27,7 @@
 #include <vector>
 
 #include "base/common/mutex.h"
+#include "base/common/work_control.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "member/datadir/pinned_state.h"
@@ -34,7 +38,8 @@ namespace mainstay::server {
 class SnapshotSender {
  public:
   struct Limits {
-    // Without any progress: while the image is on its way, and afterwards.
+    // How long the WAL is retained for a follower that makes no progress: `stalled_max` while the
+    // snapshot is in flight, and `after_sent` afterwards.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
     // The WAL is retained until it has grown by `log_bytes_min` and four times the snapshot's size,
@@ -48,22 +53,26 @@ class SnapshotSender {
     Clock& clock;
     WorkPool& pool;
     RaftDriver& driver;
-    std::function<bool()> running;  // false ends a measuring
+    WorkControl control;  // Cancels the scan that measures the size of a snapshot.
     std::function<PinnedState()> pin;
-    std::function<uint64_t()> log_bytes;  // ever written
+    // Returns the total bytes written to the WAL since startup.
+    std::function<uint64_t()> log_bytes;
     Limits limits;
   };
   explicit SnapshotSender(Params params) : p_(std::move(params)) {}
 
+  // Prepares a Raft snapshot for `peer` in the background.
   void Request(MemberId peer) { Enqueue({peer, false}); }
-  // For a member that lost its store alone: an image that goes out beside the protocol. Nothing is
-  // reported: it asks again.
+  // Prepares a snapshot for a member that has lost its store but still has its Raft log. The
+  // snapshot is sent outside the Raft protocol. A failure is not reported, because that member
+  // repeats its request.
   void RequestStore(MemberId peer) { Enqueue({peer, true}); }
-  // The fate of what RaftDriver sent to `peer`.
+  // Records whether the snapshot for `peer` was delivered, and resets or extends the backoff.
   void Sent(MemberId peer, bool ok);
-  // The store has diverged: no image that was made of it so far is sent to its end.
+  // Makes all snapshots in flight fail at their next read. Called when this member's store turns
+  // out to have diverged.
   void WithdrawImages() { ++*withdrawals_; }
-  // The log must be kept from here on; nullopt if no follower needs it.
+  // Returns the Raft index from which the WAL must be retained, or nullopt if no follower needs it.
   std::optional<Index> HoldFrom();
 
  private:
@@ -75,7 +84,7 @@ class SnapshotSender {
   struct LogHold {
     MemberId peer;
     std::shared_ptr<FollowerNeed> need;
-    uint64_t log_bytes = 0;  // when the state was pinned
+    uint64_t log_bytes = 0;  // Total bytes written to the WAL when the state was pinned.
   };
   struct Retry {
     MonoTime at{0};
@@ -90,13 +99,16 @@ class SnapshotSender {
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Params p_;
-  // Shared with the images, which may outlive this.
+  // Counts the calls to CancelSnapshots(). It is shared with the snapshot streams, which may
+  // outlive this object.
   const std::shared_ptr<std::atomic<uint64_t>> withdrawals_ =
       std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;
-  std::deque<ImageOrder> orders_ ABSL_GUARDED_BY(mu_);  // each once; the first is being measured
+  // Has no duplicates. The first request is being prepared.
+  std::deque<ImageOrder> orders_ ABSL_GUARDED_BY(mu_);
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);
-  std::map<MemberId, Retry> retries_ ABSL_GUARDED_BY(mu_);  // of peers that failed last time
+  // Backoff for the peers whose last snapshot failed.
+  std::map<MemberId, Retry> retries_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::server

@@ -9,7 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// Null: not a member any more, or this one does not lead any more.
+// Returns the replication status of `peer`, or null if `peer` was removed or this member is no
+// longer the leader.
 const raft::PeerStatus* FindFollower(const raft::CoreStatus& status, MemberId peer) {
   const auto at = std::find_if(status.peers.begin(), status.peers.end(),
                                [&](const raft::PeerStatus& p) { return p.id == peer; });
@@ -31,14 +32,15 @@ bool SnapshotTraffic::RunOutgoing(Index applied) {
   return early_.size() < waiting;
 }
 
-// A member that lost only its store lacks nothing as far as Raft knows (member/repair/store_repair.h).
+// Sends a snapshot without involving the Raft core. The receiver has lost only its store, so Raft
+// considers it up to date. See member/repair/store_repair.h.
 void SnapshotTraffic::SendBesideLog(OutgoingSnapshot snapshot) {
   raft::Message message;
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
-  message.from = c_.self;  // without a term: the sender need not be the leader
+  message.from = c_.self;  // The term stays 0, because the sender need not be the leader.
   message.snapshot = raft::Snapshot{.meta = snapshot.meta};
-  MS_LOG(kInfo, "sending a store to a member that lost its own")
+  MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
       .Hex("to", snapshot.peer.value())
       .Unsigned("snapshot-index", snapshot.meta.index.value());
   c_.peers->SendSnapshot(std::move(message), std::move(snapshot.image));
@@ -52,10 +54,10 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   const raft::CoreStatus status = c_.core.GetStatus();
   const raft::PeerStatus* const at = FindFollower(status, peer);
   if (at == nullptr || images_.contains(peer)) {
-    return;  // a second image in one round must not go out with the first one's message
+    return;  // Drop it. A second snapshot in one round would be sent with the first one's message.
   }
   if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
-    return c_.core.ReportSnapshot(peer, false);  // it caught up while the image was measured
+    return c_.core.ReportSnapshot(peer, false);  // The follower caught up in the meantime.
   }
   images_[peer] = std::move(snapshot.image);
   catching_up_[peer] = std::move(snapshot.need);
@@ -101,11 +103,11 @@ bool SnapshotTraffic::RunIncoming() {
 }
 
 void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
-  // What came before must not go out together with the snapshot.
+  // Handle earlier output first, so that it is not combined with the snapshot in one WAL write.
   handle_output_();
   raft::Message& message = incoming.message;
-  // Loading took a while, and the sender may have been replaced. What it sent is committed all the
-  // same: it is taken as if the present leader had sent it.
+  // Loading took a while, and the sender may no longer be the leader. The snapshot holds only
+  // committed state, so treat it as if the current leader had sent it.
   if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
@@ -135,7 +137,8 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
   }
 }
 
-// The core does not need this snapshot, but "apply" may be waiting for a store.
+// Uses a snapshot that the Raft core did not need to replace a faulty store, if the applier is
+// waiting for one. Returns true if the replacement has started.
 bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
@@ -159,7 +162,8 @@ bool SnapshotTraffic::FinishSwitch() {
   }
   IncomingSnapshot done = *std::exchange(switching_, std::nullopt);
   const raft::SnapshotMeta& meta = done.prepared->meta;
-  // It still fits, because "apply" is parked and no other snapshot came meanwhile.
+  // The store still matches the Raft log, because the applier is stopped and no other snapshot has
+  // arrived since SwitchStore().
   c_.core.AdoptStore(meta);
   c_.conf_state = meta.conf_state;
   PassToApply(std::move(done.prepared));

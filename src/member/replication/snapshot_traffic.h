@@ -1,12 +1,15 @@
-// server::SnapshotTraffic: snapshots on their way through the core. The core sees only their
-// metadata; this class keeps the image or the loaded store that belongs to each.
+// SnapshotTraffic passes outgoing and incoming snapshots through the Raft core. The core sees only
+// a snapshot's metadata. This class holds the matching data: the stream to send, or the store that
+// was built from a received snapshot.
 //
-// Role        Between SnapshotSender and the links, and between SnapshotReceiver and "wal" and "apply".
-// Invariants  I1 each kSnap that leaves the core has its image, and each snapshot that the core
-//                accepts has its store.
-//             I2 "apply" gets a store only after "wal" has made it the current one on disk.
-// Threads     Send(), Install(): any. All else: "raft".
-// Limits      One outgoing snapshot for each member, and one incoming at a time.
+// Role        Outgoing snapshots pass from SnapshotSender to the transport. Incoming snapshots pass
+//             from SnapshotReceiver to the wal thread and then to the apply thread.
+// Invariants  I1 Every kSnap message from the core has its snapshot data, and every snapshot that
+//                the core accepts has its prepared store.
+//             I2 The applier gets a store only after the wal thread has made it the current store
+//                on disk.
+// Threads     Any thread may call Send() and Install(). The other methods run on the raft thread.
+// Limits      There is at most one outgoing snapshot for each member, and one incoming snapshot.
 #pragma once
 
 #include <atomic>
@@ -24,52 +27,65 @@
 
 namespace mainstay::server {
 
-// What a follower that gets an image needs of the log. Any thread.
+// The progress of a follower that catches up from a snapshot. SnapshotSender uses it to decide how
+// much of the WAL to retain. Any thread may access the fields.
 struct FollowerNeed {
+  // The follower needs the Raft log from this index on.
   std::atomic<uint64_t> log_from{0};
   std::atomic<uint64_t> image_bytes{0};
-  std::atomic<bool> on_way{true};  // the image still exists
-  std::atomic<MonoTime> moved_at{
-      MonoTime{0}};  // when it last took bytes of it, or entries behind it
+  std::atomic<bool> on_way{true};  // True until the snapshot's streams are destroyed.
+  // When the follower last received snapshot data or acknowledged later entries.
+  std::atomic<MonoTime> moved_at{MonoTime{0}};
 };
 
-// An image for a follower, ready to be sent.
+// A snapshot that is ready to be sent to another member.
 struct OutgoingSnapshot {
   MemberId peer;
   raft::SnapshotMeta meta;
-  // For a member whose log is whole: sent beside the protocol, which goes on with it meanwhile.
+  // True if the receiver has its Raft log and needs only a store. The snapshot is then sent outside
+  // the Raft protocol, and replication to the receiver continues meanwhile.
   bool store_only = false;
   std::shared_ptr<FollowerNeed> need;
   transport::OutgoingImage image{};
-  Buffer data{};  // for the Raft message
+  Buffer data{};  // The data field of the Raft snapshot message.
 };
 
 class SnapshotTraffic {
  public:
-  // `handle_output` carries out everything that the core has produced.
+  // `handle_output` must carry out all pending output of the Raft core.
   SnapshotTraffic(DriverContext& context, std::function<void()> handle_output)
       : c_(context), handle_output_(std::move(handle_output)) {}
 
-  // ---- outgoing
+  // ---- Outgoing snapshots
+  //
+  // Queues a snapshot for the next RunOutgoing().
   void Send(OutgoingSnapshot snapshot) { outgoing_.Post(std::move(snapshot)); }
-  // Offers the core the images that are not ahead of its `applied` index. True if there were any.
+  // Offers the Raft core the queued snapshots whose index is at most `applied`, the core's applied
+  // index. Returns true if there were any.
   bool RunOutgoing(Index applied);
-  // Takes each kSnap out of `messages` and sends it with its image.
+  // Removes each kSnap message from `messages` and sends it together with its snapshot data.
   void SendImages(std::vector<raft::Message>* messages);
-  // Drops the images that the core did not send.
+  // Drops the snapshots that the Raft core chose not to send in this round.
   void EndRound() { images_.clear(); }
-  // Notes how far the followers that got an image have come, until they have caught up.
+  // Updates the progress of the followers that were sent a snapshot, until they have caught up.
   void Tick(MonoTime now);
-  // The log cannot be read back for `peer`, although it reaches far enough.
+  // Records that the entries for `peer` could not be read from the WAL. The peer then gets a
+  // snapshot even if its next entry has not been compacted.
   void OnLogUnreadable(MemberId peer) { unreadable_for_.insert(peer); }
 
-  // ---- incoming
+  // ---- Incoming snapshots
+  //
+  // Queues a received snapshot for the next RunIncoming().
   void Install(IncomingSnapshot snapshot) { incoming_.Post(std::move(snapshot)); }
+  // Passes the queued snapshots to the Raft core. Returns true if there were any.
   bool RunIncoming();
-  // The core has accepted the snapshot. Returns what "wal" must do for it in its write `seq`.
+  // Called when the Raft core has accepted a snapshot. Returns the installation that the wal thread
+  // must perform as part of write number `seq`.
   WalItem::Install OnAccepted(const raft::SnapshotMeta& meta, uint64_t seq);
+  // Passes the stores whose WAL write is durable, up to write number `seq`, to the applier.
   void OnPersisted(uint64_t seq);
-  // Completes the replacement of a faulty store once "wal" has switched to it. True if it did.
+  // Completes the replacement of a faulty store once the wal thread has made the new store current.
+  // Returns true if it completed a replacement.
   bool FinishSwitch();
 
  private:
@@ -86,16 +102,18 @@ class SnapshotTraffic {
   DriverContext& c_;
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
-  std::vector<OutgoingSnapshot> early_;  // ahead of the core's applied index
+  std::vector<OutgoingSnapshot> early_;  // Snapshots that are ahead of the core's applied index.
   std::map<MemberId, transport::OutgoingImage> images_;
   std::map<MemberId, std::shared_ptr<FollowerNeed>> catching_up_;
   Index commit_at_last_tick_{};
   std::set<MemberId> unreadable_for_;
   Inbox<IncomingSnapshot> incoming_{c_};
-  std::shared_ptr<PreparedStore> offered_;     // while the core decides
-  std::deque<Installing> installing_;          // until the log restarts after them
-  std::optional<IncomingSnapshot> switching_;  // replaces a faulty store, while the log stays
-  uint64_t installs_sent_ = 0;                 // to "apply"
+  // The received store, while the Raft core decides on it.
+  std::shared_ptr<PreparedStore> offered_;
+  std::deque<Installing> installing_;  // Accepted stores that wait for the wal thread.
+  // A snapshot that is replacing a faulty store while the WAL is kept.
+  std::optional<IncomingSnapshot> switching_;
+  uint64_t installs_sent_ = 0;  // Number of stores passed to the applier.
 };
 
 }  // namespace mainstay::server

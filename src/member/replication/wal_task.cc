@@ -8,7 +8,8 @@
 namespace mainstay::server {
 namespace {
 
-// An entry, and a commit index that was left for it to take along.
+// The queue length when a single write is in flight: its entry, and an earlier commit index update
+// that needed no sync.
 constexpr size_t kFewItems = 2;
 
 }  // namespace
@@ -21,7 +22,7 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
     p_.shared.repair.Advance(RepairEvent::kStoreSwitched);
     p_.shared.raft.Wake();
   } else if (item.install) {
-    MS_CHECK(item.hard_state);  // the commit index moved
+    MS_CHECK(item.hard_state);  // Accepting a snapshot always advances the commit index.
     MS_RETURN_IF_ERROR(Install(*item.install, *item.hard_state));
   }
   if (!item.entries.empty() || item.hard_state) {
@@ -36,14 +37,17 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   return absl::OkStatus();
 }
 
-// A crash in between is noticed at the next start, by what SetCurrentStore() noted (boot.cc).
+// Makes the snapshot's store current and then restarts the WAL. After a crash between the two
+// steps, startup detects the situation from what SetCurrentStore() recorded (see
+// member/datadir/boot.cc).
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
   MS_RETURN_IF_ERROR(
       SetCurrentStore(p_.files, p_.member_dir, install.store_dir, install.meta.id()));
   return p_.log.Restart(install.meta, state);
 }
 
-// With one write in flight, syncing on the calling thread saves a wake-up.
+// With only one write in flight, let the waking thread run the sync itself, which saves a thread
+// wake-up.
 Cost WalTask::cost() const {
   return p_.shared.wal_queue.size() <= kFewItems && p_.shared.proposals_waiting.load() <= 1
              ? Cost::kMayBlock
@@ -71,7 +75,8 @@ bool WalTask::RunOnce() {
     }
   }
   if (status.ok()) {
-    // A commit index that survives a kill is what --force-new-cluster goes by.
+    // Write to the file even if no sync is needed. The commit index then survives a killed process,
+    // and --force-new-cluster depends on it.
     status = must_sync ? p_.log.Sync() : p_.log.Write();
   }
   popped_.clear();

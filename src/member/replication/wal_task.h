@@ -1,13 +1,14 @@
-// server::WalTask: writes the log. Everything that arrived while the last sync ran is written and
-// synced together.
+// WalTask writes Raft entries and hard state to the WAL. It uses group commit: everything that
+// arrived during the previous sync is written and synced together.
 //
-// Role        Fed by RaftDriver; tells it what is durable.
-// Invariants  I1 a number is reported as persisted only after the sync behind it returned OK.
-//             I2 items are written in the order in which they came.
-//             I3 the log restarts behind a snapshot only once its store is the one in use.
-// Threads     RunOnce(): "wal".
-// Errors      A failed write or sync is fatal and never tried again: what the disk has then is
-//             unknown.
+// Role        RaftDriver queues the writes, and WalTask reports back which of them are durable.
+// Invariants  I1 A write that needs a sync is reported as persisted only after the sync succeeded.
+//             I2 Items are written in the order in which they were queued.
+//             I3 The WAL restarts after a snapshot only once the snapshot's store is the current
+//                store.
+// Threads     RunOnce() runs on the wal thread.
+// Errors      A failed write or sync is fatal and is never retried, because the state of the disk
+//             is then unknown.
 #pragma once
 
 #include <atomic>
@@ -34,7 +35,7 @@ class WalTask : public Task {
     DurableLog& log;
     FileSystem& files;
     std::string member_dir;
-    // Called on thread "wal" each time the WAL has grown by `growth_bytes`. Must not block.
+    // Called on the wal thread each time the WAL has grown by `growth_bytes`. Must not block.
     std::function<void()> on_growth;
     uint64_t growth_bytes = 0;
   };
@@ -42,9 +43,10 @@ class WalTask : public Task {
   bool RunOnce() override;
   bool HasMore() const override { return false; }
   Cost cost() const override;
-  // Bytes of entries written since the start. Any thread.
+  // Returns the total size in bytes of the entries written since startup. Thread-safe.
   uint64_t log_bytes() const { return log_bytes_.load(); }
-  // The index of the entry that was written last; 0 if none was since the start. Any thread.
+  // Returns the index of the last entry written, or 0 if none was written since startup.
+  // Thread-safe.
   Index last_index() const { return Index(last_index_.load()); }
 
  private:
@@ -55,7 +57,7 @@ class WalTask : public Task {
   std::vector<WalItem> popped_;
   std::atomic<uint64_t> log_bytes_{0};
   std::atomic<uint64_t> last_index_{0};
-  uint64_t unreported_bytes_ = 0;  // written since the last call of `on_growth`
+  uint64_t unreported_bytes_ = 0;  // Bytes written since the last call of `on_growth`.
 };
 
 }  // namespace mainstay::server

@@ -60,7 +60,7 @@ void Alarms::Clear() {
 Status Alarms::Load(std::string_view key) {
   etcdserverpb::AlarmMember row;
   if (!wire::Parse(key, &row)) {
-    return DataLoss("alarm row is no AlarmMember");
+    return DataLoss("a key in the alarm bucket is not a valid AlarmMember");
   }
   const AlarmMember alarm{MemberId(row.memberid()), static_cast<AlarmType>(row.alarm())};
   bool added = false;

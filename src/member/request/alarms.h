@@ -1,9 +1,11 @@
-// Alarms: who raised what, replicated; and what they forbid.
+// The replicated set of active alarms (NOSPACE and CORRUPT). An active alarm makes the cluster
+// reject certain writes, as in etcd.
 //
-// Role        The applier changes them; everybody reads.
-// Threads     Load(), Clear(), Activate(), Deactivate(), DropMember(): "apply" (and recovery).
-//             Reads: any.
-// Sources     Bucket "alarm": key = encoded etcdserverpb.AlarmMember, empty value.
+// Role        The applier changes the set. Every other part of the member only reads it.
+// Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or
+//             during startup. The const methods are thread-safe.
+// Sources     The alarms are stored in etcd's bucket "alarm". Each key is an encoded
+//             etcdserverpb.AlarmMember, and each value is empty.
 #pragma once
 
 #include <atomic>
@@ -30,24 +32,32 @@ class Alarms {
  public:
   explicit Alarms(MetricRegistry& metrics) : metrics_(metrics) {}
 
+  // Removes all alarms from memory without changing the backend.
   void Clear();
-  // One row's key. DataLoss if it is no AlarmMember.
+  // Adds the alarm stored under `key` in the alarm bucket. Returns DataLoss if the key is not an
+  // encoded AlarmMember.
   Status Load(std::string_view key);
-  // True if it was not there. kNone is never raised.
+  // Raises the alarm and records it in `batch`. Returns false, and does nothing, if the alarm is
+  // already active or its type is kNone.
   bool Activate(AlarmMember alarm, backend::WriteBatch& batch);
+  // Clears the alarm and deletes it in `batch`. Returns false if the alarm was not active.
   bool Deactivate(AlarmMember alarm, backend::WriteBatch& batch);
-  // A member left: its alarms go with it.
+  // Clears all alarms of a member that was removed from the cluster.
   void DropMember(MemberId member, backend::WriteBatch& batch);
 
-  // Of one type, or all for kNone; by member, then type.
+  // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
+  // type.
   std::vector<AlarmMember> Get(AlarmType type) const;
   bool Has(AlarmMember alarm) const;
-  // Cheap. Puts, grants and txns that cost something are refused.
+  // Returns true if any member has a NOSPACE alarm. Puts, lease grants and transactions that
+  // contain a put are then rejected. Takes no lock.
   bool no_space() const { return no_space_.load(std::memory_order_acquire) > 0; }
-  // Cheap. All replicated changes of keys and leases are refused.
+  // Returns true if any member has a CORRUPT alarm. All writes to keys and leases are then
+  // rejected. Takes no lock.
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire) > 0; }
 
  private:
+  // Adds `by` (1 or -1) to the counter of the alarm's type and updates the alarm's gauge.
   void Count(AlarmMember alarm, int by);
 
   MetricRegistry& metrics_;
@@ -57,9 +67,9 @@ class Alarms {
   std::set<AlarmMember> alarms_ ABSL_GUARDED_BY(mu_);
 };
 
-// "NOSPACE", "CORRUPT", "NONE".
+// Returns "NOSPACE", "CORRUPT" or "NONE", or the number of an unknown type.
 std::string AlarmName(AlarmType type);
-// The etcdserverpb.AlarmRequest that raises or clears the alarm.
+// Encodes the etcdserverpb.AlarmRequest that raises the alarm, or clears it if `active` is false.
 Buffer EncodeAlarmRequest(AlarmMember alarm, bool active);
 
 }  // namespace mainstay::server

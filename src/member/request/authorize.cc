@@ -21,7 +21,7 @@ Error Authorizer::CheckOne(const auth::View& view,
     case Access::kReadLease:
     case Access::kWriteLease: {
       if (view.MayManage(who.username) == Error::kOk) {
-        return Error::kOk;  // whatever revision root knows
+        return Error::kOk;  // The root role is allowed even with an outdated auth revision.
       }
       const bool reads = operation.access == Access::kReadLease;
       for (const std::string& key : lessor_.Keys(operation.lease)) {
@@ -46,7 +46,7 @@ Error Authorizer::Check(const Identity& who, std::span<const Operation> operatio
   }
   const std::shared_ptr<const auth::View> view = users_.view();
   if (!view->enabled) {
-    return Error::kOk;  // since a moment
+    return Error::kOk;  // Authentication was disabled after the check above.
   }
   for (const Operation& operation : operations) {
     if (const Error error = CheckOne(*view, who, operation); error != Error::kOk) {

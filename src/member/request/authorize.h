@@ -1,9 +1,10 @@
-// Who may do what: one decision over a flat list of operations, asked before reading and again when
-// a write is applied.
+// Permission checks. A request is flattened into a list of operations, and Authorizer checks each
+// operation against the user's roles. Reads are checked before they run. Writes are checked when
+// their Raft entry is applied.
 //
-// Threads    Any.
-// Ownership  Borrows the users and the leases.
-// Sources    etcd: server/etcdserver/apply/auth.go.
+// Threads     All methods are thread-safe.
+// Ownership   Authorizer borrows the auth store and the lessor.
+// Sources     etcd, server/etcdserver/apply/auth.go.
 #pragma once
 
 #include <cstdint>
@@ -22,15 +23,17 @@ class Lessor;
 
 namespace mainstay::server {
 
+// The permission that an operation requires.
 enum class Access : uint8_t {
-  kRead,           // keys of [key, range_end)
-  kWrite,          // keys of [key, range_end)
-  kReadLease,      // all keys of the lease
-  kWriteLease,     // all keys of the lease
-  kAdmin,          // role root
-  kAuthenticated,  // any known user
+  kRead,  // Read permission for [key, range_end).
+  kWrite,  // Write permission for [key, range_end).
+  kReadLease,  // Read permission for every key attached to the lease.
+  kWriteLease,  // Write permission for every key attached to the lease.
+  kAdmin,  // The user must have the root role.
+  kAuthenticated,  // Any authenticated user is allowed.
 };
 
+// One permission check: the required access, and the keys or the lease that it applies to.
 struct Operation {
   Access access = Access::kRead;
   std::string_view key = {};
@@ -38,11 +41,13 @@ struct Operation {
   LeaseId lease = {};
 };
 
+// The user who sent a request.
 struct Identity {
   std::string_view username;
-  uint64_t auth_revision = 0;  // 0: anonymous
+  uint64_t auth_revision = 0;  // Auth revision of the user's credentials, or 0 if anonymous.
 };
 
+// Decides whether a user may perform a list of operations.
 class Authorizer {
  public:
   Authorizer(const auth::Store& users, const lease::Lessor& lessor)
@@ -51,9 +56,10 @@ class Authorizer {
   // False while authentication is off. Check() then allows everything, so callers can skip
   // Flatten().
   bool enabled() const { return users_.enabled(); }
-  // Of users, roles and permissions.
+  // Returns the auth revision, which grows with every change to users, roles or permissions.
   uint64_t revision() const { return users_.view()->revision; }
-  // kOk, kPermissionDenied, kAuthOldRevision, kUserEmpty, kUserNotFound.
+  // Returns kOk if the user may perform all `operations`. Otherwise returns the first error:
+  // kPermissionDenied, kAuthOldRevision, kUserEmpty or kUserNotFound.
   Error Check(const Identity& who, std::span<const Operation> operations) const;
 
  private:
@@ -63,8 +69,8 @@ class Authorizer {
   const lease::Lessor& lessor_;
 };
 
-// Lists the operations of a request. A txn's compares and both branches count, at every depth.
-// Views point into the request.
+// Appends the operations of `request` to `out`. For a transaction this includes the compares and
+// both branches, at every nesting level. The keys in `out` point into the request.
 void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out);

@@ -60,7 +60,8 @@ char* PutHeader(char* to, const EntryHeader& h) {
   return PutVarintField(to, field::request_header::kAuthRevision, h.auth_revision);
 }
 
-// Reads the top level of an entry. `known` counts the fields that are requests of a known kind.
+// Parses the top-level fields of an entry and adds the number of requests of a known kind to
+// `known`. Returns false if the entry is malformed.
 bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
   *out = DecodedEntry{};
   const RequestKindInfo* chosen = nullptr;
@@ -112,7 +113,8 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }
-  // Only Mainstay writes the proposer, and only its old versions logged other than canonical bytes.
+  // Only Mainstay sets the proposer field, and only old Mainstay versions proposed requests that
+  // were not canonical. Such a request is parsed by the rules of those versions.
   std::optional<Buffer> request;
   if (entry->header.proposer != 0) {
     request = wire::CanonicalizeLegacy(schema, entry->request);
@@ -142,7 +144,7 @@ size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_vi
 Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request) {
   MutableBuffer out(EncodedEntrySize(header, kind, request));
   char* at = out.data();
-  // Fields in ascending order, as every protobuf library writes them.
+  // Write the fields in ascending order of their numbers, as protobuf libraries do.
   if (kind < field::log_request::kHeader) {
     at = PutSubmessage(at, kind, request);
     at = PutHeader(at, header);
@@ -177,7 +179,8 @@ bool DecodeEntry(std::string_view data, DecodedEntry* out) {
   if (known == 1) {
     return CanonicalizeRequest(out);
   }
-  // Parts of one request are merged, and the requests that lose must be well-formed too.
+  // The entry has several request fields. Protobuf merges repeated occurrences of one field, and
+  // etcd parses every field, so the requests that are not applied must be well-formed too.
   if (!wire::Readable(EntrySchema().Inspect(data))) {
     return false;
   }

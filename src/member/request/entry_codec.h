@@ -1,8 +1,11 @@
-// The payload of a normal log entry: etcdserverpb.InternalRaftRequest around one request in
-// canonical form, put together and taken apart by hand, because every write passes here twice.
+// Encodes and decodes the payload of a normal Raft entry. The payload is an
+// etcdserverpb.InternalRaftRequest that wraps one client request in canonical form (see
+// base/wire/schema.h). The codec is written by hand for speed, because every write is both encoded
+// and decoded here.
 //
-// Threads  Pure functions; any.
-// Sources  docs/on-disk-format.md; fields >= 20000 are ours and unknown to etcd, which skips them.
+// Threads     All functions are pure and thread-safe.
+// Sources     docs/internals/on-disk-format.md. Field numbers from 20000 on are Mainstay
+//             extensions, which etcd skips.
 #pragma once
 
 #include <cstdint>
@@ -13,40 +16,46 @@
 
 namespace mainstay::server {
 
+// The metadata that a Raft entry carries in addition to the request.
 struct EntryHeader {
-  uint64_t id = 0;  // of the request; waiters are found by it
+  uint64_t id = 0;  // Request ID, used to find the client that waits for the entry.
   std::string_view username = {};
   uint64_t auth_revision = 0;
   std::string_view client_address = {};
   int64_t wall_time_ns = 0;
-  uint64_t proposer = 0;
+  uint64_t proposer = 0;  // ID of the proposing member, or 0 if etcd proposed the entry.
 };
 
-// One entry: `request` under field `kind`. An empty request is written too, since the presence of
-// the field says which call it is.
+// Returns the entry payload that holds `request` in field number `kind`. An empty request is
+// written too, because the presence of the field identifies the request type.
 Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view request);
 
-// How many bytes EncodeEntry() would give.
+// Returns the size in bytes of the payload that EncodeEntry() would produce.
 size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_view request);
 
+// The result of DecodeEntry().
 struct DecodedEntry {
   EntryHeader header;
-  uint32_t kind = 0;              // the request's field number
-  std::string_view request = {};  // in canonical form; points into the input or into `rewritten`
+  uint32_t kind = 0;  // Field number of the request in InternalRaftRequest.
+  // The request in canonical form. Points into the input or into `rewritten`.
+  std::string_view request = {};
   // False for a request that other members may apply but this version cannot: its kind is unknown,
   // or it nests deeper than wire::kDepthMax.
   bool supported = true;
+  // Owns the bytes of `request` if the request had to be converted to canonical form.
   Buffer rewritten = {};
 };
 
-// Finds the request that etcd would apply. An entry that an older Mainstay proposed keeps the
-// meaning it had there. False if `data` is malformed or holds no request.
+// Decodes the payload `data` and selects the request that etcd would apply. An entry that an older
+// Mainstay version proposed is interpreted as that version interpreted it. Returns false if `data`
+// is malformed or holds no request.
 bool DecodeEntry(std::string_view data, DecodedEntry* out);
 
 // The schema of etcdserverpb.InternalRaftRequest.
 const wire::Schema& EntrySchema();
 
-// header.id alone; 0 if absent or malformed.
+// Returns the request ID of an entry without decoding the request, or 0 if the ID is absent or the
+// entry is malformed.
 uint64_t PeekRequestId(std::string_view data);
 
 }  // namespace mainstay::server

@@ -1,4 +1,5 @@
-// What a client asks to be written: its own request bytes, who it is, and where the answer goes.
+// A write request on its way to Raft: the encoded request, the client's identity, and the responder
+// that receives the result.
 #pragma once
 
 #include <cstdint>
@@ -10,17 +11,19 @@
 
 namespace mainstay::server {
 
-// Who asks. Travels in the entry: apply checks it again.
+// Identifies the client that sent a request. It is stored in the Raft entry, so that every member
+// can check permissions when it applies the entry.
 struct RequestInfo {
-  std::string username;  // empty = anonymous
+  std::string username;  // Empty for an anonymous client.
   uint64_t auth_revision = 0;
-  std::string client_address;  // "ip:port", for audit
+  std::string client_address;  // The client's "ip:port", recorded for auditing.
 };
 
+// A client request that is ready to be proposed.
 struct Proposal {
   RequestKind kind = RequestKind::kPut;
-  // The request message, validated and in canonical form (base/wire/schema.h). The proposer gives a
-  // LeaseGrant with ID 0 its id and changes nothing else.
+  // The request message, validated and in canonical form (see base/wire/schema.h). The proposer
+  // does not change it, except that it assigns an ID to a LeaseGrant whose ID is 0.
   Buffer request;
   RequestInfo info = {};
   Responder responder = {};

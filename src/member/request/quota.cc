@@ -54,7 +54,7 @@ bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_vi
   if (quota < 0) {
     return false;
   }
-  // Every put inside takes at least two bytes of encoding, so this is never less than the cost.
+  // An encoded put takes at least two bytes, so this is an upper bound on the request's cost.
   const uint64_t dearest = request.size() + kPutOverhead * (request.size() / 2 + 1);
   if (static_cast<uint64_t>(used) + dearest < static_cast<uint64_t>(quota)) {
     return false;

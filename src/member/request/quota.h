@@ -1,7 +1,8 @@
-// What a request may add to the store, by etcd's price list (etcd: server/storage/quota.go),
-// against --quota-backend-bytes.
+// Estimates how much a request adds to the store, and checks the estimate against
+// --quota-backend-bytes.
 //
-// Threads     Any.
+// Threads     All functions are thread-safe.
+// Sources     The costs are the same as in etcd, server/storage/quota.go.
 #pragma once
 
 #include <cstdint>
@@ -9,18 +10,21 @@
 
 namespace mainstay::server {
 
-// Put = 256 + key + value; LeaseGrant = 64; Txn = the dearer branch's puts, nested ones counted;
-// all else 0. `kind` is a field number of InternalRaftRequest; `request` the encoded message.
-// Malformed bytes cost nothing.
+// Returns the quota cost of a request in bytes. A Put costs 256 plus the size of its key and value,
+// and a LeaseGrant costs 64. A Txn costs the sum of the puts in its more expensive branch,
+// including nested transactions. Other requests and malformed requests cost 0. `kind` is a field
+// number of InternalRaftRequest, and `request` is the encoded message.
 uint64_t RequestCost(uint32_t kind, std::string_view request);
 
-// True if a request of that cost does not fit. `quota` < 0 = no quota.
+// Returns true if adding `cost` bytes to `used` would reach the quota. A request with cost 0 always
+// fits, and a negative `quota` means no limit.
 inline bool OverQuota(int64_t quota, int64_t used, uint64_t cost) {
   return quota >= 0 && cost > 0 &&
          static_cast<uint64_t>(used) + cost >= static_cast<uint64_t>(quota);
 }
 
-// OverQuota() without looking at `request` where even the dearest reading of it fits.
+// Returns OverQuota() for the cost of `request`. Skips decoding the request if even the highest
+// cost that is possible for its size fits.
 bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_view request);
 
 }  // namespace mainstay::server

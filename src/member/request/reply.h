@@ -1,4 +1,5 @@
-// What the server answers. A Responder (responder.h) carries it back to the caller.
+// The results that the member returns for requests. A Responder (responder.h) delivers each Reply
+// to the caller.
 #pragma once
 
 #include <chrono>
@@ -21,20 +22,22 @@ struct View;
 
 namespace mainstay::server {
 
-// ---- bodies
+// ---- Reply bodies, one for each type of request
 struct LeaseGrantResult {
   LeaseId id;
-  int64_t ttl_s = 0;  // after raising to the minimum
+  int64_t ttl_s = 0;  // The granted TTL: the requested TTL, raised to the minimum TTL if needed.
 };
 struct LeaseRenewResult {
-  int64_t ttl_s = 0;  // the granted TTL; 0, and no error, if the lease does not exist
+  // The granted TTL. If the lease does not exist, it is 0 and there is no error.
+  int64_t ttl_s = 0;
 };
 struct LeaseTimeToLiveResult {
-  int64_t ttl_s = -1;  // remaining whole seconds; -1 if the lease is not there
+  int64_t ttl_s = -1;  // Remaining TTL in whole seconds, or -1 if the lease does not exist.
   int64_t granted_ttl_s = 0;
-  std::vector<std::string> keys;  // only if asked for
+  std::vector<std::string> keys;  // The attached keys, if the client requested them.
 };
-// etcdserverpb.AlarmType. An etcd member lets its clients raise any other number too.
+// Mirrors etcdserverpb.AlarmType. Other values can occur, because etcd lets clients raise an alarm
+// with any number.
 enum class AlarmType : int32_t { kNone = 0, kNoSpace = 1, kCorrupt = 2 };
 struct AlarmMember {
   MemberId member;
@@ -52,23 +55,25 @@ struct HashKvResult {
   int64_t compact_revision = 0;
   int64_t hash_revision = 0;
 };
-// A login that was applied: what its token is made of.
+// The result of an applied Authenticate request. The client's token is built from these values.
 struct LoginResult {
-  Index index;  // of its entry
+  Index index;  // Index of the Raft entry that held the request.
   uint64_t auth_revision = 0;
 };
 struct DowngradeResult {
-  std::string version;  // "3.7"
+  std::string version;  // The cluster version, for example "3.7".
 };
 
+// The result of one step of a live migration.
 struct MigrateResult {
-  std::string_view refusal = {};  // a literal; if it is not empty, the step had no effect
-  std::string state = {};         // a migrationpb.State
+  // Why the step was rejected, as a string literal. Empty if it was applied.
+  std::string_view refusal = {};
+  std::string state = {};  // An encoded migrationpb.State.
 };
 
 struct MembersResult {
-  MemberId changed;  // the member added, removed, updated or promoted
-  std::shared_ptr<const membership::View> members;  // after it
+  MemberId changed;  // The member that was added, removed, updated or promoted.
+  std::shared_ptr<const membership::View> members;  // The membership after the change.
 };
 
 // Explains Reply::error to an operator, for example which member is down.
@@ -77,7 +82,7 @@ struct ErrorDetail {
 };
 
 using ReplyBody =
-    std::variant<std::monostate,  // compact, lease revoke, defragment, read barrier, ...
+    std::variant<std::monostate,  // No body, as for compaction or a read barrier.
                  mvcc::PutResult,
                  mvcc::DeleteResult,
                  mvcc::TxnResult,
@@ -93,20 +98,23 @@ using ReplyBody =
                  MembersResult,
                  ErrorDetail>;
 
-// When a write passed each stage, for the log of slow requests. Other replies have no `apply_began`.
+// The times at which a write passed each stage, used to log slow requests. `apply_began` is 0 in
+// the reply to any other request.
 struct WriteTimes {
-  MonoTime appended{0};  // to the log, or sent to the leader
+  MonoTime appended{0};  // When the entry was appended to the Raft log or forwarded to the leader.
   MonoTime committed{0};
   MonoTime apply_began{0};
-  std::chrono::nanoseconds apply_took{0};  // for this entry alone
-  MonoTime answered{0};                    // after its batch was stored
+  std::chrono::nanoseconds apply_took{0};  // Time spent applying this entry alone.
+  MonoTime answered{0};  // When the reply was sent, after the entry's batch was stored.
 };
 
-// One answer. Encoding it into a response message is rpc's work, on the loop's thread.
+// The result of one request. The RPC layer encodes it into a response message on the event loop's
+// thread.
 struct Reply {
   Error error = Error::kOk;
-  int64_t revision = 0;    // for the header: the write's revision, or else the current one
-  uint64_t raft_term = 0;  // term of the last applied entry when the answer was made
+  // For the response header: the revision of the write, or else the current revision.
+  int64_t revision = 0;
+  uint64_t raft_term = 0;  // Term of the last applied entry at the time of the reply.
   ReplyBody body = {};
   WriteTimes times = {};
 };

@@ -1,8 +1,9 @@
-// Ids of requests and of leases that the server names: low 16 bits of the member id, 40 bits of
-// wall milliseconds at start, an 8-bit counter that carries into them. etcd's layout, so ids of
-// both kinds of member never meet.
+// Generates request IDs, and lease IDs for grants that do not specify one. From high to low, an ID
+// consists of the low 16 bits of the member ID, 40 bits of the wall-clock time at startup in
+// milliseconds, and an 8-bit counter that overflows into the time. etcd uses the same layout, so
+// IDs do not collide in a cluster that mixes etcd and Mainstay members.
 //
-// Threads  Any.
+// Threads     All methods are thread-safe.
 #pragma once
 
 #include <atomic>
@@ -22,11 +23,12 @@ class RequestIds {
                      std::chrono::duration_cast<std::chrono::milliseconds>(now).count()) &
                  ((uint64_t{1} << 40) - 1))
                 << 8) {}
+  // Returns a new request ID.
   uint64_t Next() {
     const uint64_t suffix = suffix_.fetch_add(1, std::memory_order_relaxed) + 1;
     return prefix_ | (suffix & ((uint64_t{1} << 48) - 1));
   }
-  // Positive, never 0.
+  // Returns a new lease ID, which is always greater than 0.
   LeaseId NextLease() {
     while (true) {
       const auto id = static_cast<int64_t>(Next() & ((uint64_t{1} << 63) - 1));

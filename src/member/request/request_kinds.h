@@ -1,4 +1,4 @@
-// The kinds of request that a log entry can hold.
+// The types of request that a Raft entry can hold.
 #pragma once
 
 #include <cstdint>
@@ -38,20 +38,21 @@ enum class RequestKind : uint32_t {
   kClusterMemberAttrSet = 1301,
   kDowngradeInfoSet = 1302,
   kDowngradeVersionTest = 9900,
-  kMigrate = 18000,  // Mainstay's own
+  kMigrate = 18000,  // A step of a live migration. etcd does not have this request.
 };
 
+// The part of the replicated state that a request changes.
 enum class RequestScope : uint8_t {
-  kKeys,       // keys and leases; alarms can forbid these requests
-  kAuth,       // users, roles and tokens
-  kCluster,    // versions, member attributes, alarms and lease checkpoints
-  kMigration,  // the steps that fill a new cluster from another one
-  kNothing,    // reads, which only etcd members put into the log
+  kKeys,  // Keys and leases. An active alarm can forbid these requests.
+  kAuth,  // Users, roles and tokens.
+  kCluster,  // Versions, member attributes, alarms and lease checkpoints.
+  kMigration,  // The data that a live migration copies into a new cluster.
+  kNothing,  // Nothing. These are reads, which only etcd members put into the Raft log.
 };
 
 struct RequestKindInfo {
   RequestKind kind;
-  std::string_view name;  // as in etcd's metrics
+  std::string_view name;  // The name that etcd uses for the request in its metrics.
   RequestScope scope;
 };
 
@@ -91,7 +92,7 @@ inline constexpr RequestKindInfo kRequestKinds[] = {
     {RequestKind::kMigrate, "Migrate", RequestScope::kMigration},
 };
 
-// The row for a field number; null if this version does not know it.
+// Returns the element of kRequestKinds for a field number, or null if the number is unknown.
 constexpr const RequestKindInfo* FindRequestKind(uint32_t number) {
   for (const RequestKindInfo& info : kRequestKinds) {
     if (static_cast<uint32_t>(info.kind) == number) {
@@ -101,6 +102,7 @@ constexpr const RequestKindInfo* FindRequestKind(uint32_t number) {
   return nullptr;
 }
 
+// Returns the name of the request with this field number, or "Unknown".
 constexpr std::string_view RequestTypeName(uint32_t number) {
   const RequestKindInfo* const info = FindRequestKind(number);
   return info != nullptr ? info->name : "Unknown";

@@ -11,7 +11,8 @@ namespace {
 
 using ReplyCallback = absl::AnyInvocable<void(Reply&&)>;
 
-// The slot is the address of a callback, which its answer frees.
+// The sink behind Responder::Calling(). A slot is the address of a heap-allocated callback, which
+// Deliver() calls and then frees.
 class CallbackSink : public ReplySink {
  public:
   void Deliver(uint64_t slot, Reply&& reply) override {
@@ -40,7 +41,7 @@ void Responder::Send(Error outcome) {
 }
 
 void Responder::NeverAnswered() {
-  CheckFailed(__FILE__, __LINE__, "every request is answered", {});
+  CheckFailed(__FILE__, __LINE__, "every request gets a reply", {});
 }
 
 void ReplyBatch::Add(Responder& responder, Reply&& reply) {

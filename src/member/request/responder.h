@@ -1,10 +1,11 @@
-// server::Responder: the duty to answer one request. It moves with the request from queue to queue.
+// A Responder is a move-only handle through which exactly one reply is sent for a request. It moves
+// with the request from queue to queue, and the code that holds it must send the reply.
 //
-// Invariants  I1 every request is answered exactly once: answering empties the Responder, and one
-//                that is destroyed or overwritten before that fails a check.
-// Threads     Any, one at a time. A refusal is an answer too, and may come from inside the call that
-//             was given the Responder.
-// Ownership   Borrows its sink, which must live until Server::Stop() has returned.
+// Invariants  I1 Every request gets exactly one reply. Sending the reply empties the Responder, and
+//                destroying or overwriting a Responder that is not empty fails a check.
+// Threads     Any thread may use a Responder, but only one at a time. An error reply may be sent
+//             from inside the call that received the Responder.
+// Ownership   A Responder borrows its sink, which must live until Server::Stop() has returned.
 #pragma once
 
 #include <cstdint>
@@ -17,24 +18,27 @@
 
 namespace mainstay::server {
 
-struct Reply;  // reply.h
+struct Reply;  // Defined in reply.h.
 
-// Receives answers, on several threads at once. Neither method may block.
+// Receives replies, possibly from several threads at once. Neither method may block.
 class ReplySink {
  public:
   virtual ~ReplySink() = default;
+  // Accepts the reply to the request that `slot` identifies.
   virtual void Deliver(uint64_t slot, Reply&& reply) = 0;
-  // Ends a batch of answers and wakes the receiver once.
+  // Ends a batch of replies and wakes the receiver once for the whole batch.
   virtual void Flush() = 0;
 };
 
 class Responder {
  public:
-  // Drops the answer.
+  // Creates an empty Responder, which discards its reply.
   Responder() = default;
-  // Allocates nothing: `slot` tells the sink which request is meant.
+  // Creates a Responder that delivers to `sink`, without allocating. `slot` identifies the request
+  // to the sink.
   Responder(ReplySink* sink, uint64_t slot) : sink_(sink), slot_(slot) {}
-  // Calls `then` on the answering thread. It must not block.
+  // Returns a Responder that calls `then` on the thread that sends the reply. `then` must not
+  // block.
   static Responder Calling(absl::AnyInvocable<void(Reply&&)> then);
 
   Responder(Responder&& other) noexcept
@@ -50,8 +54,9 @@ class Responder {
     }
   }
 
+  // Delivers `reply`, wakes the receiver and empties this Responder. Does nothing if it is empty.
   void Send(Reply&& reply);
-  // An answer without a body.
+  // Sends a reply that has a status and no body.
   void Send(Error outcome);
 
  private:
@@ -62,15 +67,19 @@ class Responder {
   uint64_t slot_ = 0;
 };
 
-// Delivers many answers and wakes each of their sinks once. Each task has its own.
+// Delivers many replies and wakes each of their sinks only once. It is not thread-safe, so each
+// task has its own.
 class ReplyBatch {
  public:
+  // Delivers a reply and empties `responder`, but does not wake the receiver yet.
   void Add(Responder& responder, Reply&& reply);
   void Add(Responder& responder, Error outcome);
+  // Wakes every sink that has received a reply since the last call.
   void Flush();
 
  private:
-  std::vector<ReplySink*> sinks_;  // a handful at most
+  // The sinks to wake. There are few, so a linear search is enough.
+  std::vector<ReplySink*> sinks_;
 };
 
 }  // namespace mainstay::server

@@ -1,8 +1,9 @@
-// SlowLineLimit decides which slow requests get a line in the log when there are many.
+// SlowLineLimit limits the rate of slow-request warnings in the server log.
 //
-// Threads  Any. It takes a lock, so only slow requests ask.
-// Limits   50 lines in 10 seconds. Beyond those, a request gets a line if it took more than twice
-//          as long as each one before, so that the victims of a request do not hide it.
+// Threads     Admit() is thread-safe. It takes a lock, so call it only for slow requests.
+// Limits      50 warnings are allowed in 10 seconds. Beyond that, a request is logged only if it
+//             took more than twice as long as every request logged in that window. This keeps one
+//             very slow request from being hidden by the many requests that it delayed.
 #pragma once
 
 #include <algorithm>
@@ -21,9 +22,11 @@ class SlowLineLimit {
  public:
   explicit SlowLineLimit(MetricRegistry& metrics)
       : suppressed_total_(metrics.AddCounter("mainstay_slow_request_lines_suppressed_total",
-                                             "Warnings of slow requests that were not logged.")) {}
+                                             "Number of slow-request warnings that were left out of "
+                                             "the server log because of its rate limit.")) {}
 
-  // Returns how many lines were suppressed since the last one, or nullopt to suppress this one.
+  // Decides whether to log a request whose duration was `took`. Returns nullopt to suppress the
+  // warning. Otherwise returns the number of warnings suppressed since the last one was logged.
   std::optional<uint64_t> Admit(MonoTime now, std::chrono::nanoseconds took) {
     MutexLock lock(mu_);
     if (now >= window_end_) {

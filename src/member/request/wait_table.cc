@@ -55,7 +55,7 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
   while (next_deadline() <= now) {
     const bool from_order = !in_order_.empty() && in_order_.front().deadline == next_deadline();
     const uint64_t id = from_order ? in_order_.front().id : out_of_order_.top().id;
-    // Take() also drops this head, since its request is then settled.
+    // Take() also pops this deadline, because removing the waiter makes the deadline stale.
     if (std::optional<Waiter> waiter = Take(id)) {
       out->push_back(*std::move(waiter));
     } else {
@@ -71,7 +71,8 @@ void WaitTable::TakeStartedBefore(MonoTime time, std::vector<Waiter>* out) {
       ids.push_back(id);
     }
   }
-  // The map's order changes from start to start; the order of answers must not.
+  // The hash map's order differs between runs. Sort the IDs to keep the order of replies
+  // deterministic.
   std::sort(ids.begin(), ids.end());
   for (const uint64_t id : ids) {
     out->push_back(*Take(id));

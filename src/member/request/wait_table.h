@@ -1,9 +1,9 @@
-// Requests that were proposed and wait for their entry to be applied, found by request id or by
-// deadline.
+// WaitTable holds the requests that were proposed and are waiting for their Raft entry to commit.
+// It finds them by request ID and by deadline.
 //
-// Threads     One ("raft").
-// Limits      Every waiter was admitted through a bounded queue and leaves at its deadline; one
-//             entry of memory each.
+// Threads     It is not thread-safe. Only the raft thread uses it.
+// Limits      The table has no limit of its own. Every waiter was admitted through a bounded queue
+//             and is removed at its deadline.
 #pragma once
 
 #include <cstdint>
@@ -19,27 +19,30 @@
 
 namespace mainstay::server {
 
+// A proposed request whose client is waiting for the result.
 struct Waiter {
   uint64_t id = 0;
-  uint32_t kind = 0;  // field number of InternalRaftRequest; 0 = a configuration change
+  uint32_t kind = 0;  // Field number in InternalRaftRequest, or 0 for a configuration change.
   MonoTime started{0};
   MonoTime deadline = kNever;
   Responder responder = {};
-  MonoTime appended{0}, committed{0};  // as in WriteTimes
+  MonoTime appended{0}, committed{0};  // See the fields of the same names in WriteTimes.
 };
 
 class WaitTable {
  public:
-  // REQUIRES: its id is not in the table.
+  // Adds a waiter. REQUIRES: no waiter with the same ID is in the table.
   void Add(Waiter waiter);
-  // Nullopt if the request has no waiter on this member.
+  // Removes and returns the waiter with this request ID, or nullopt if there is none.
   std::optional<Waiter> Take(uint64_t id);
-  // Takes out those whose deadline has come, earliest first.
+  // Moves the waiters whose deadline has passed to `out`, earliest deadline first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
+  // Moves all waiters to `out`, in the order of their IDs.
   void TakeAll(std::vector<Waiter>* out) { TakeStartedBefore(kNever, out); }
-  // Takes out those that began before `time`, by id. Looks at all.
+  // Moves the waiters that started before `time` to `out`, in the order of their IDs. This scans
+  // the whole table.
   void TakeStartedBefore(MonoTime time, std::vector<Waiter>* out);
-  // Not after the earliest deadline; kNever if there is none.
+  // Returns a time no later than the earliest deadline, or kNever if no waiter has a deadline.
   MonoTime next_deadline();
   size_t size() const { return by_id_.size(); }
 
@@ -49,13 +52,14 @@ class WaitTable {
     uint64_t id;
     bool operator>(const Due& other) const { return deadline > other.deadline; }
   };
-  // Drops entries at the head whose request is done or has another deadline.
+  // Pops stale elements from the front of both deadline queues. An element is stale if its waiter
+  // was removed or has a different deadline.
   void DropSettledHeads();
   bool IsCurrent(const Due& due) const;
 
   absl::flat_hash_map<uint64_t, Waiter> by_id_;
-  // Nearly all deadlines are "now + request timeout" and come in order: a deque costs nothing. The
-  // others sort.
+  // Nearly all deadlines are "now + request timeout" and so arrive in order. They go into the
+  // deque, which is cheap. The remaining deadlines go into the heap.
   std::deque<Due> in_order_;
   std::priority_queue<Due, std::vector<Due>, std::greater<>> out_of_order_;
 };

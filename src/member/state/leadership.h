@@ -1,6 +1,8 @@
-// server::Leadership: who leads, as far as this member knows, and how far that can be trusted.
+// Leadership publishes this member's view of the current leader and term to other threads, and
+// reports whether that view may be out of date.
 //
-// Threads  RaftDriver writes, on "raft". Any thread reads; each answer is an atomic load or two.
+// Threads     RaftDriver calls the setters on the raft thread. Any thread may call the getters,
+//             which take no lock.
 #pragma once
 
 #include <atomic>
@@ -13,7 +15,8 @@ namespace mainstay::server {
 
 class Leadership {
  public:
-  // `leader` is 0 if none is known.
+  // Records a change of leader, term or role. `leader` is 0 if no leader is known, and `leads` is
+  // true if this member is the leader.
   void Set(MemberId leader, Term term, bool leads, MonoTime now) {
     sole_voter_from_ = Index(0);
     term_ = term;
@@ -23,10 +26,12 @@ class Leadership {
     leader_ = leader;
     leads_ = leads;
   }
+  // Records that the raft thread processed a tick at `now`.
   void OnTick(MonoTime now, std::chrono::nanoseconds heartbeat) {
     ticking_until_ = now + kTicksLateMax * heartbeat;
   }
-  // The process was paused. If it was deposed meanwhile, it finds out by `time` at the latest.
+  // Makes InDoubt() return true until `time`. Called after the process was paused. If another
+  // leader was elected during the pause, this member finds out by `time` at the latest.
   void DoubtUntil(MonoTime time) { doubt_until_ = time; }
   void SetSoleVoterFrom(Index index) { sole_voter_from_ = index; }
 
@@ -34,14 +39,17 @@ class Leadership {
   bool has_leader() const { return leader() != MemberId(0); }
   bool leads() const { return leads_; }
   Term term() const { return term_; }
-  // 0, or: this member is the sole voter and leads, and a view at or after this index shows every
-  // acknowledged write.
+  // Returns a nonzero index only while this member is the leader and the only voter. Once that
+  // index is applied, the store shows every acknowledged write, so reads need no ReadIndex round.
   Index sole_voter_from() const { return sole_voter_from_; }
+  // Returns how long no leader has been known, or 0 if there is a leader.
   std::chrono::nanoseconds LeaderlessFor(MonoTime now) const {
     return has_leader() ? std::chrono::nanoseconds(0) : now - leaderless_since_.load();
   }
-  // False while "raft" is so late that these facts may be out of date.
+  // Returns false if the raft thread has missed so many ticks that this view may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
+  // Returns true if this view may be out of date because the raft thread is or recently was
+  // stalled.
   bool InDoubt(MonoTime now) const { return !Ticking(now) || now < doubt_until_.load(); }
 
  private:

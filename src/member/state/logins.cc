@@ -17,8 +17,8 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// A provisional JWT names its user as NAME, this mark, and the fingerprint of the password hash.
-// No such user exists in another cluster that trusts the same signing key.
+// The user name in a provisional JWT is NAME, followed by this separator and the fingerprint of the
+// password hash. No such user exists in another cluster that trusts the same signing key.
 constexpr std::string_view kProvisionalMark = "#migration:";
 
 // Returns NAME if `claimed` is a provisional name whose password hash is current, else `claimed`.
@@ -115,7 +115,7 @@ ErrorOr<std::string> Logins::HashPassword(std::string_view password) {
   return ToBase64(*hash);
 }
 
-// etcd names the place in the log before the login's own.
+// Like etcd, end a simple token with the Raft index that precedes the login's own entry.
 ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& result) {
   switch (options_.tokens) {
     case TokenKind::kSimple:

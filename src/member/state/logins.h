@@ -1,11 +1,14 @@
-// server::Logins: how clients show who they are: passwords once, then tokens or certificates.
+// Logins authenticates clients. It checks a password at login, issues a token, and later identifies
+// the user of each request by that token or by a client certificate.
 //
-// Role        rpc asks Identify() for each request, and runs a login: Prepare(), VerifyPassword() in
-//             the pool, an entry in the log, TokenFor(). apply tells what the log says.
-// Threads     Any.
-// Ownership   Borrows the users, the options, the clock and the machine's randomness.
-// Errors      kInvalidAuthToken, kAuthNotEnabled, kAuthFailed, kNoPasswordUser, kVerifyOnly.
-// Sources     etcd: server/auth/store.go.
+// Role        The RPC layer calls Identify() for each request. For a login it calls Prepare(), runs
+//             IsPassword() on a worker pool, proposes a Raft entry, and calls TokenFor(). The
+//             applier calls Apply() for that entry on every member.
+// Threads     All methods are thread-safe.
+// Ownership   Logins borrows the auth store, the options, the clock and the random source.
+// Errors      Methods fail with kInvalidAuthToken, kAuthNotEnabled, kAuthFailed, kNoPasswordUser or
+//             kVerifyOnly.
+// Sources     etcd, server/auth/store.go.
 #pragma once
 
 #include <cstdint>
@@ -24,9 +27,11 @@
 
 namespace mainstay::server {
 
+// The proofs of identity that came with a request. A token takes precedence over a certificate.
 struct Credentials {
   std::optional<std::string_view> token;
-  // The common name of a certificate that was asked for; nullopt: there is none.
+  // The common name of the client certificate, or nullopt if the server requested no certificate or
+  // the client sent none.
   std::optional<std::string_view> certificate;
 };
 
@@ -39,33 +44,45 @@ class Logins {
         random_(random),
         tokens_(options.simple_token_ttl) {}
 
-  // ---- rpc
-  // Fills in name and revision; leaves them empty for a client without any credentials.
+  // ---- Called by the RPC layer
+  //
+  // Sets the user name and auth revision in `who`, or leaves them empty if the client sent no
+  // credentials. Returns kInvalidAuthToken for an unknown or expired token.
   Error Identify(const Credentials& credentials, RequestInfo* who);
-  // True if the token may be of a login that this member has not applied yet: a read barrier tells.
-  // Its number does not: an etcd may have put an older place there.
+  // Returns true if `token` is a well-formed simple token that this member does not know. It may
+  // come from a login that this member has not applied yet, so the caller should retry after a read
+  // barrier. The Raft index in the token cannot decide this, because etcd may put an older index
+  // there.
   bool MayKnowLater(std::string_view token);
 
+  // A login in progress.
   struct Login {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
-    std::string letters;  // of its simple token
+    std::string letters;  // The random part of the simple token, before the dot.
     // Set while the cluster waits for a migration, when any client may have created the user. A JWT
     // is then valid only as long as the user has this password hash.
     bool provisional = false;
   };
+  // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown
+  // or has no password.
   ErrorOr<Login> Prepare(std::string_view user);
-  // Takes as long as the hash says.
+  // Returns true if `password` matches the user's hash. This runs bcrypt and is slow.
   static bool VerifyPassword(std::string_view password, const Login& login);
-  // Base 64 of bcrypt's text, as requests carry it. Takes as long as the cost says.
+  // Returns the bcrypt hash of `password` in Base64, the form that auth requests carry. This is
+  // slow, depending on --bcrypt-cost.
   ErrorOr<std::string> HashPassword(std::string_view password);
-  // After the login's entry was applied.
+  // Returns the token for a login whose Raft entry has been applied.
   ErrorOr<std::string> TokenFor(const Login& login, const LoginResult& result);
 
-  // ---- apply
-  // A login's entry at `index`.
+  // ---- Called by the applier
+  //
+  // Applies the Authenticate entry at `index`. With simple tokens, it registers the token whose
+  // random part is `letters`.
   ErrorOr<LoginResult> Apply(std::string_view user, std::string_view letters, Index index);
+  // Invalidates all simple tokens of `user`.
   void DropUser(std::string_view user) { tokens_.DropUser(user); }
+  // Invalidates all simple tokens.
   void Clear() { tokens_.Clear(); }
 
  private:

@@ -1,4 +1,5 @@
-// A member's settings. Flags and their checks are main's; these are the values after them.
+// A member's configuration and the interfaces through which it reaches the machine. src/cmd/main
+// parses and validates the flags, and then fills in these structs.
 #pragma once
 
 #include <algorithm>
@@ -28,6 +29,7 @@ class Peers;
 
 namespace mainstay::server {
 
+// One member listed in --initial-cluster.
 struct InitialMember {
   std::string name;
   std::vector<std::string> peer_urls;
@@ -41,30 +43,35 @@ struct JoinedCluster {
     MemberId id;
     std::vector<std::string> peer_urls;
   };
-  std::vector<Peer> members;  // self included
-  // This member has served before, so its directory was emptied: it has forgotten what it promised.
+  std::vector<Peer> members;  // Includes this member.
+  // True if this member has run in the cluster before. Its data directory was then emptied, so it
+  // has lost its votes and the entries that it acknowledged.
   bool served_before = false;
 };
 
-// What a login gets.
+// The type of token that a login returns (--auth-token).
 enum class TokenKind : uint8_t { kSimple, kJwt, kNone };
 
 enum class AutoCompactionMode : uint8_t { kOff, kPeriodic, kRevision };
 
+// A member's settings. Most fields correspond to the flag of the same name.
 struct Options {
   std::string name = "default";
   std::string data_dir;
-  std::string wal_dir;  // empty = <data_dir>/member/wal
-  // Used only when there is no log yet. Must name `name`.
+  std::string wal_dir;  // If empty, <data_dir>/member/wal is used.
+  // Used only if there is no WAL yet. It must contain a member called `name`.
   std::vector<InitialMember> initial_cluster;
   std::string initial_cluster_token = "etcd-cluster";
-  // In place of both: this member begins with an empty log and waits for the cluster's leader.
+  // If set, replaces the two fields above: the member starts with an empty Raft log and waits to
+  // hear from the cluster's leader.
   std::optional<JoinedCluster> join{};
-  // Everybody else is removed from the cluster at this start. Without a log: no effect.
+  // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
-  // A member that has lost part of its log votes at once. Acknowledged writes may be lost.
+  // Lets a member that has lost part of its Raft log vote immediately. Acknowledged writes may be
+  // lost.
   bool force_vote = false;
-  // As leader, raises the cluster version beyond the one it found. Older etcds can then not return.
+  // Lets this member, as leader, raise an existing cluster version. Members that run an older etcd
+  // can then no longer rejoin.
   bool raise_cluster_version = false;
   std::vector<std::string> advertise_client_urls;
 
@@ -76,54 +83,58 @@ struct Options {
   bool strict_reconfig_check = true;
   int learners_max = 1;
 
-  int64_t quota_backend_bytes = 0;  // 0 = 2 GiB; negative = off
+  int64_t quota_backend_bytes = 0;  // 0 means 2 GiB. A negative value disables the quota.
   uint64_t max_request_bytes = 1572864;
   uint64_t snapshot_count = 10000;
   uint64_t snapshot_catchup_entries = 5000;
   uint64_t wal_segment_bytes = 64000000;
-  uint64_t max_wals = 5;  // segments that stay although the store has their entries; 0 = all
+  // Number of WAL segments to keep even if the store no longer needs them. 0 keeps all.
+  uint64_t max_wals = 5;
   bool unsafe_no_fsync = false;
 
-  // A compaction pauses for at least the interval each time that it has removed so many revisions.
+  // Compaction pauses for at least `compaction_sleep_interval` each time it has removed this many
+  // revisions.
   int64_t compaction_batch_limit = 1000;
   std::chrono::nanoseconds compaction_sleep_interval{0};
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;
-  std::chrono::nanoseconds auto_compaction_retention{0};  // kPeriodic
-  int64_t auto_compaction_revisions = 0;                  // kRevision
+  std::chrono::nanoseconds auto_compaction_retention{0};  // Used in mode kPeriodic.
+  int64_t auto_compaction_revisions = 0;  // Used in mode kRevision.
 
-  // Comparisons of members' histories (corruption.h).
-  bool initial_corrupt_check = false;              // feature gate InitialCorruptCheck
-  std::chrono::nanoseconds corrupt_check_time{0};  // 0 = off
-  bool compact_hash_check = false;                 // feature gate CompactHashCheck
+  // Checks that compare hashes between members. See member/repair/corruption.h.
+  bool initial_corrupt_check = false;  // The feature gate InitialCorruptCheck.
+  std::chrono::nanoseconds corrupt_check_time{0};  // 0 disables the periodic check.
+  bool compact_hash_check = false;  // The feature gate CompactHashCheck.
   std::chrono::nanoseconds compact_hash_check_time = std::chrono::minutes(1);
 
   TokenKind tokens = TokenKind::kSimple;
-  std::shared_ptr<const auth::Jwt> jwt{};  // kJwt
+  std::shared_ptr<const auth::Jwt> jwt{};  // Set if `tokens` is kJwt.
   std::chrono::nanoseconds simple_token_ttl = std::chrono::minutes(5);
   int bcrypt_cost = 10;
 
   std::chrono::nanoseconds warning_apply_duration = std::chrono::milliseconds(100);
-  std::chrono::nanoseconds watch_progress_interval{0};  // 0 = 10 minutes
-  bool lease_checkpoint = false;                        // feature gate LeaseCheckpoint
+  std::chrono::nanoseconds watch_progress_interval{0};  // 0 means 10 minutes.
+  bool lease_checkpoint = false;  // The feature gate LeaseCheckpoint.
 
-  // Sizes that no flag changes: tests make them small, so that what happens at their ends does
-  // happen.
-  size_t append_bytes_max = 1 << 20;   // entries in one message to a follower
-  size_t watch_log_bytes = 16 << 20;   // newest events in memory; beyond, watchers read history
-  size_t watch_chunk_bytes = 1 << 20;  // history that one step of catching up reads
-  // The budgets of waiting readers; see store/mvcc/held_views.h.
+  // The following limits have no flags. Tests lower them to exercise what happens when they are
+  // reached.
+  size_t append_bytes_max = 1 << 20;  // Maximum size of the entries in one message to a follower.
+  // Size of the in-memory buffer of recent watch events. Older events are read from the store.
+  size_t watch_log_bytes = 16 << 20;
+  size_t watch_chunk_bytes = 1 << 20;  // Bytes of history that a lagging watcher reads in one step.
+  // Limits on the memory and disk space that slow readers may pin. See store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
   int64_t reader_growth_bytes_max = 256 << 20;
 
-  // 5 s + 2 x election timeout: bounds every proposal and every read barrier.
+  // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
-  // How long a leader that lost its quorum may still act as one. It checks the quorum once per
-  // election timeout, and its ticks may be late.
+  // Returns how long a leader that has lost its quorum may still act as leader. A leader checks its
+  // quorum once per election timeout, and its ticks may be late.
   std::chrono::nanoseconds deposed_leader_max() const {
     return 2 * election_timeout + 3 * heartbeat;
   }
+  // Returns the effective quota in bytes, or a negative value if there is no quota.
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
@@ -135,23 +146,25 @@ struct Options {
   }
 };
 
-// Opens the store of this member in `dir` (made if absent).
+// Opens the backend in `dir`, and creates the directory if it does not exist.
 using BackendFactory =
     std::function<StatusOr<std::unique_ptr<backend::Backend>>(const std::string& dir)>;
 
-// The machine, as parameters. All outlive the Server.
+// The member's interfaces to the machine, which tests and the simulator replace. All of them must
+// outlive the Server.
 struct Environment {
   Clock& clock;
   FileSystem& files;
   Random& random;
   Executor& executor;
-  WorkPool& pool;         // for latency-sensitive reads of old entries and revisions
-  WorkPool& maintenance_pool;  // for what takes as long as the store is large; may be the same
+  WorkPool& pool;  // Runs latency-sensitive reads of old Raft entries and old revisions.
+  // Runs jobs whose duration grows with the store. May be the same as `pool`.
+  WorkPool& maintenance_pool;
   MetricRegistry& metrics;
   BackendFactory open_backend;
-  // The links to other members; null: this member is alone and stays so.
+  // The transport to the other members. If null, the cluster can only ever have this one member.
   transport::Peers* peers = nullptr;
-  // Called on thread "apply" when membership::View::migrating may have changed. Must not block.
+  // Called on the apply thread when membership::View::migrating may have changed. Must not block.
   std::function<void()> cluster_changed = nullptr;
 };
 

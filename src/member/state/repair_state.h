@@ -1,22 +1,29 @@
-// server::RepairState: how far a member has come with replacing a faulty store or a lost log. All
-// tasks take part, so it lies here beside their queues; repair/ drives it.
+// RepairState tracks the progress of replacing a faulty store or recovering a lost Raft log. The
+// classes in member/repair drive the repair. The state is declared here because the raft, wal and
+// apply threads all take part.
 //
-//   store       event             by           then
-//   kServing    kStoreDiverged,   StoreRepair  no client is answered; a leader hands over
-//               kStoreUnreadable
-//   kFenced     kLeadershipEnded  StoreRepair  the core does not lead; apply is to stop
-//   kParking    kApplyStopped     "apply"      another member's store is fetched and loaded
-//   kParked     kStoreLoaded      "raft"       the new store is made the current one on disk
-//   kSwitching  kStoreSwitched    "wal"        core and apply go on behind it
-//   kSwitched   kStoreInstalled   "apply"      kServing; a leader's snapshot gets there sooner
+// In the tables below, each event moves the phase of its line to the phase of the next line. The
+// last event returns to the first phase.
 //
-//   log
-//   kWhole      kLogLost          LogRepair    the member does not vote (raft/recovery.cc)
-//   kMissing    kLogCaughtUp      "raft"       it votes again; the mark on disk is to go
-//   kCaughtUp   kLogUnmarked      LogRepair    kWhole
+//    Store phase  Event             Raised by     Effect
+//    kServing     kStoreDiverged,   StoreRepair   Client requests fail. A leader hands over.
+//                 kStoreUnreadable
+//    kFenced      kLeadershipEnded  StoreRepair   The member cannot lead. The applier must stop.
+//    kParking     kApplyStopped     apply thread  Another member's store is fetched and loaded.
+//    kParked      kStoreLoaded      raft thread   The new store is made current on disk.
+//    kSwitching   kStoreSwitched    wal thread    Raft and the applier resume from the new store.
+//    kSwitched    kStoreInstalled   apply thread  The member serves clients again.
 //
-// Invariants  Each event leads to the next row. Advance() checks that it comes in its state.
-// Threads     Any. Reading is one atomic load.
+//    Log phase    Event              Raised by    Effect
+//    kComplete    kLogLost           LogRepair    The member does not vote (raft/recovery.cc).
+//    kMissing     kLogCaughtUp       raft thread  The member votes again.
+//    kCaughtUp    kLogMarkerRemoved  LogRepair    None. The marker on disk has been removed.
+//
+// An ordinary Raft snapshot from the leader also replaces the store, so kStoreInstalled may occur
+// before kSwitched.
+//
+// Invariants  Advance() checks that each event occurs in the phase listed above.
+// Threads     All methods are thread-safe. The getters take no lock.
 #pragma once
 
 #include <atomic>
@@ -30,8 +37,8 @@ enum class StorePhase : uint8_t { kServing, kFenced, kParking, kParked, kSwitchi
 enum class LogPhase : uint8_t { kWhole, kMissing, kCaughtUp };
 
 enum class RepairEvent : uint8_t {
-  kStoreDiverged,    // it is whole, and not what the majority has
-  kStoreUnreadable,  // the engine finds damage in it
+  kStoreDiverged,  // The store is readable, but its contents differ from the majority's.
+  kStoreUnreadable,  // The backend found damaged data in the store.
   kLeadershipEnded,
   kApplyStopped,
   kStoreLoaded,
@@ -44,7 +51,8 @@ enum class RepairEvent : uint8_t {
 
 class RepairState {
  public:
-  // False, and no effect, for a fault that is known already and for a hand-over that ends late.
+  // Applies `event`. Returns false, and changes nothing, if the event reports a fault that is
+  // already known, or if kLeadershipEnded arrives after the kFenced phase.
   bool Advance(RepairEvent event);
 
   StorePhase store() const { return store_.load(std::memory_order_acquire); }
@@ -55,7 +63,7 @@ class RepairState {
   bool apply_stopped() const { return store() >= StorePhase::kParked; }
 
  private:
-  Mutex mu_;  // one event at a time
+  Mutex mu_;  // Serializes calls to Advance().
   std::atomic<StorePhase> store_{StorePhase::kServing};
   std::atomic<LogPhase> log_{LogPhase::kWhole};
   std::atomic<bool> diverged_{false};

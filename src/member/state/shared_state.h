@@ -1,5 +1,5 @@
-// What the tasks of one member share: their queues and wake-ups, how far each has come, and the one
-// way to say "this member must not go on".
+// The state that the threads of one member share: their queues, their wake-up handles, their
+// progress counters, and the fatal error that stops the member.
 #pragma once
 
 #include <atomic>
@@ -19,17 +19,18 @@
 
 namespace mainstay::server {
 
-// Wakes a task that may not be started yet, or be gone already.
-// Threads  Wake(): any. Open(), Close(): the owner. After Close() no call into the handle is
-// running or will come.
+// Wakes a task. It is safe to use before the task has started and after the task has stopped.
+//
+// Any thread may call Wake(). Only the task's owner calls Open() and Close(). After Close()
+// returns, no call into the handle is running and none will start.
 class Waker {
  public:
   void Open(TaskHandle& handle) { handle_.store(&handle); }
   void Close() {
     handle_.store(nullptr);
     while (callers_.load() != 0) {
-      std::this_thread::yield();  // a Wake() that has seen the handle: it takes a few instructions
-                                  // more
+      // A Wake() call has already loaded the handle. It finishes within a few instructions.
+      std::this_thread::yield();
     }
   }
   void Wake() {
@@ -45,11 +46,12 @@ class Waker {
   std::atomic<int> callers_{0};
 };
 
-// A member's first fatal error. The task that raises it stops acknowledging; the others see it at
-// their next step. Any thread may use it.
+// Holds the first fatal error of a member. The task that raises the error stops acknowledging
+// writes, and the other tasks notice it at their next step. All methods are thread-safe.
 class Fatal {
  public:
   bool raised() const { return raised_.load(std::memory_order_acquire); }
+  // Records and logs `status`, and calls the OnRaise() callback. Only the first call has an effect.
   void Raise(Status status) {
     absl::AnyInvocable<void(const Status&)> then;
     {
@@ -61,11 +63,13 @@ class Fatal {
       raised_.store(true, std::memory_order_release);
       then = std::move(then_);
     }
-    MS_LOG(kError, "this member must not go on").Error(Message(status));
+    MS_LOG(kError, "fatal error; this member must stop").Error(Message(status));
     if (then) {
       then(status);
     }
   }
+  // Registers the callback for the fatal error. Calls it immediately if the error was already
+  // raised.
   void OnRaise(absl::AnyInvocable<void(const Status&)> then) {
     Status status;
     {
@@ -87,30 +91,33 @@ class Fatal {
 };
 
 struct SharedState {
-  // True if the published view shows every acknowledged write, so that a read needs no barrier.
+  // Returns true if the published view of the store shows every acknowledged write, so that a
+  // linearizable read needs no ReadIndex round.
   bool ViewIsLinearizable() const {
     const uint64_t from = leadership.sole_voter_from().value();
     return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
   }
 
-  // ---- written by "raft"
+  // ---- Written by the raft thread
   Leadership leadership;
   std::atomic<uint64_t> commit_index{0};
-  std::atomic<uint64_t> proposals_waiting{0};  // taken, and not committed yet
-  // ---- written by "wal"
+  // Proposals that were accepted but are not committed yet.
+  std::atomic<uint64_t> proposals_waiting{0};
+  // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};
-  // ---- written by "apply"
+  // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};
-  std::atomic<int64_t> revision{1};          // of the published view
-  std::atomic<int64_t> store_used_bytes{0};  // what the quota measures
-  std::atomic<uint64_t> installs{0};         // snapshots that became the store
-  // ---- written by the threads that admit or answer a read barrier
+  std::atomic<int64_t> revision{1};  // Revision of the store's published view.
+  std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
+  std::atomic<uint64_t> installs{0};  // Number of snapshots installed since startup.
+  // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
-  // ---- written by the owner
+  // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};
 
-  // Both are bounded by what the core hands out; Push() does not look at these numbers.
+  // The Raft core limits how much it puts into these two queues. Push() does not enforce the
+  // capacities given here.
   WalQueue wal_queue{1 << 20};
   ApplyQueue apply_queue{1 << 22};
   Waker raft;

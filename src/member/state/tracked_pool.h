@@ -1,7 +1,7 @@
-// A WorkPool whose jobs end with their owner, although the pool behind it lives on.
+// TrackedPool wraps a longer-lived WorkPool and guarantees that no job submitted through the
+// wrapper runs after Close(). Jobs can therefore refer to the wrapper's owner.
 //
-// Threads     TrySubmit(): any. Close(): the owner; waits for jobs that run, drops those that have
-//             not begun.
+// Threads     Any thread may call TrySubmit(). Only the owner calls Close().
 #pragma once
 
 #include <memory>
@@ -28,13 +28,14 @@ class TrackedPool : public WorkPool {
         ++state->running;
       }
       work();
-      work = nullptr;  // release its captures before the owner is notified
+      work = nullptr;  // Release the job's captures before Close() can return.
       MutexLock lock(state->mu);
       if (--state->running == 0) {
         state->idle.notify_all();
       }
     });
   }
+  // Waits for the running jobs. Jobs that have not started yet will be skipped.
   void Close() {
     MutexLock lock(state_->mu);
     state_->closed = true;

@@ -11,7 +11,8 @@ bool IsOneMinorBelow(const Version& target, const Version& from) {
   return target.major == from.major && target.minor == from.minor - 1;
 }
 
-// Removes the pre-release or build part that follows `mark`. Returns false if it is malformed.
+// Removes the pre-release or build suffix that starts at `separator`. Returns false if the suffix
+// is malformed.
 bool StripIdentifiers(std::string_view* version, char mark) {
   const size_t at = std::min(version->find(mark), version->size());
   const std::string_view part = version->substr(std::min(at + 1, version->size()));

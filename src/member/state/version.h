@@ -1,4 +1,4 @@
-// Versions as members tell them, of which major and minor count.
+// The rules for choosing the cluster version. Only the major and minor numbers of a version matter.
 #pragma once
 
 #include <optional>
@@ -10,16 +10,18 @@
 namespace mainstay::server {
 
 inline constexpr const auto& kServerVersion = kEtcdVersion;
-// The oldest that a cluster can run, and what it runs while some member's version is unknown.
+// The lowest possible cluster version. A new cluster uses it until the versions of all members are
+// known.
 inline constexpr char kClusterVersionMin[] = "3.0.0";
 
 // Parses the target of a downgrade as etcd does: "3.6" or any semantic version, such as "3.6.14" or
 // "3.6.0-rc.1". Returns nullopt if it is neither.
 std::optional<Version> ParseDowngradeTarget(std::string_view text);
 
-// The version that a cluster should run now, if another than `current` (nullopt: none is decided).
-// `lowest` is that of the oldest member's server, nullopt where one of them is not known. Never
-// lower but to the target of a downgrade, one minor at a time.
+// Returns the version that the cluster should switch to, or nullopt if it should keep `current`.
+// `current` is nullopt if the cluster has no version yet. `lowest` is the lowest server version
+// among the members, or nullopt if any member's version is unknown. The cluster version is only
+// ever lowered to `downgrade_target`, and only by one minor version.
 std::optional<Version> DecideClusterVersion(std::optional<Version> current,
                                             std::optional<Version> lowest,
                                             std::optional<Version> downgrade_target);
