@@ -3,6 +3,7 @@ mainstay_library(proxy
        tcp_gateway.cc upstream.cc watch_feeds.cc
   DEPS common wire env x509 net client cli)
 
-# A program of its own, so that the server does not link gRPC C++. `mainstay gateway` and `mainstay grpc-proxy` run it.
+# The proxies are a separate binary, so that the server does not link gRPC C++. `mainstay gateway`
+# and `mainstay grpc-proxy` execute this binary.
 add_executable(mainstay-proxy main.cc)
 target_link_libraries(mainstay-proxy PRIVATE ms_proxy)

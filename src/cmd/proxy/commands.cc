@@ -25,123 +25,155 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr cli::FlagSpec kCommonFlags[] = {
-    {.name = "listen-addr", .initial = "127.0.0.1:23790", .usage = "address for clients"},
+    {.name = "listen-addr",
+     .initial = "127.0.0.1:23790",
+     .usage = "Address (host:port) on which to accept client connections."},
     {.name = "endpoints",
      .type = cli::FlagType::kStrings,
      .initial = "127.0.0.1:2379",
-     .usage = "members to connect to"},
-    {.name = "discovery-srv", .usage = "domain whose SRV records name the members"},
-    {.name = "discovery-srv-name", .usage = "suffix of the service in those records"},
+     .usage = "Comma-separated client endpoints of the cluster's members. Ignored if "
+              "--discovery-srv finds a usable member."},
+    {.name = "discovery-srv",
+     .usage = "DNS domain whose SRV records list the members' client endpoints."},
+    {.name = "discovery-srv-name",
+     .usage = "Suffix of the SRV service name, to select one of several clusters in the "
+              "--discovery-srv domain."},
     {.name = "insecure-discovery",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "accept discovered members without a certificate for the domain"},
+     .usage = "Use members from SRV records even if they have no valid TLS certificate for the "
+              "--discovery-srv domain."},
 };
 
 constexpr cli::FlagSpec kGatewayFlags[] = {
-    {.name = "trusted-ca-file", .usage = "authorities that sign discovered members"},
+    {.name = "trusted-ca-file",
+     .usage = "CA file for verifying the members that --discovery-srv finds. Client traffic "
+              "passes through the gateway without being decrypted."},
     {.name = "retry-delay",
      .type = cli::FlagType::kDuration,
      .initial = "1m0s",
-     .usage = "how long a member that failed is avoided"},
+     .usage = "How long to avoid a member after a connection to it has failed. The member is "
+              "still tried if no other member is reachable."},
 };
 
 constexpr cli::FlagSpec kGrpcProxyFlags[] = {
-    {.name = "metrics-addr", .usage = "additional URL for metrics and health"},
+    {.name = "metrics-addr",
+     .usage = "Additional URL on which to serve only the metrics and health endpoints."},
     {.name = "endpoints-auto-sync-interval",
      .type = cli::FlagType::kDuration,
      .initial = "0s",
-     .usage = "how often the endpoints are taken from the member list"},
+     .usage = "How often to replace the endpoints with the client URLs of the cluster's voting "
+              "members. 0 disables this."},
     {.name = "dial-keepalive-time",
      .type = cli::FlagType::kDuration,
      .initial = "0s",
-     .usage = "interval of pings to members"},
+     .usage = "How long a connection to a member may be idle before the proxy pings it. 0 disables "
+              "pings. Values below 10s are raised to 10s."},
     {.name = "dial-keepalive-timeout",
      .type = cli::FlagType::kDuration,
      .initial = "20s",
-     .usage = "how long a member may take to answer a ping"},
+     .usage = "How long to wait for a member's response to a ping before closing the connection."},
     {.name = "permit-without-stream",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "ping members also when no call is open"},
+     .usage = "Ping members even on connections that have no open calls."},
     {.name = "advertise-client-url",
      .initial = "127.0.0.1:23790",
-     .usage = "this proxy in the member list; empty lists the real members"},
-    {.name = "resolver-prefix", .usage = "key prefix under which the proxies register"},
+     .usage = "Address under which this proxy appears in member lists. If empty, clients see the "
+              "cluster's real members instead."},
+    {.name = "resolver-prefix",
+     .usage = "Key prefix under which this proxy registers itself. Member lists then show all "
+              "proxies with the same prefix. Requires --resolver-ttl."},
     {.name = "resolver-ttl",
      .type = cli::FlagType::kInt,
      .initial = "0",
-     .usage = "seconds that a registration outlives its proxy"},
-    {.name = "namespace", .usage = "prefix of all keys of this proxy's clients"},
+     .usage = "TTL in seconds of the lease on this proxy's registration. Requires "
+              "--resolver-prefix."},
+    {.name = "namespace",
+     .usage = "Prefix to add to the keys in KV and Watch requests and to remove from responses."},
     {.name = "enable-pprof",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "has no effect"},
-    {.name = "data-dir", .initial = "default.proxy", .usage = "where --auto-tls keeps its files"},
+     .usage = "Accepted for compatibility with etcd, but has no effect."},
+    {.name = "data-dir",
+     .initial = "default.proxy",
+     .usage = "Directory in which --auto-tls stores its certificate and key."},
     {.name = "max-send-bytes",
      .type = cli::FlagType::kInt,
      .initial = "2097152",
-     .usage = "largest message to a member"},
+     .usage = "Maximum size in bytes of a request that the proxy sends to a member."},
     {.name = "max-recv-bytes",
      .type = cli::FlagType::kInt,
      .initial = "2147483647",
-     .usage = "largest message from a member"},
+     .usage = "Maximum size in bytes of a response that the proxy accepts from a member."},
     {.name = "grpc-keepalive-min-time",
      .type = cli::FlagType::kDuration,
      .initial = "5s",
-     .usage = "shortest interval of a client's pings"},
+     .usage = "Minimum interval between a client's pings. A client that pings more often is "
+              "disconnected."},
     {.name = "grpc-keepalive-interval",
      .type = cli::FlagType::kDuration,
      .initial = "2h0m0s",
-     .usage = "interval of pings to clients"},
+     .usage = "How long a client connection may be idle before the proxy pings it. 0 disables "
+              "pings."},
     {.name = "grpc-keepalive-timeout",
      .type = cli::FlagType::kDuration,
      .initial = "20s",
-     .usage = "how long a client may take to answer a ping"},
-    {.name = "cert", .usage = "certificate shown to members, without a common name"},
-    {.name = "key", .usage = "key of --cert"},
-    {.name = "cacert", .usage = "authorities that sign members"},
+     .usage = "How long to wait for a client's response to a ping before closing the connection."},
+    {.name = "cert",
+     .usage = "Client certificate file that the proxy presents to members. It must have no common "
+              "name, because members would treat that name as the user of every client."},
+    {.name = "key", .usage = "Private key file for --cert."},
+    {.name = "cacert", .usage = "CA file for verifying the members' certificates."},
     {.name = "insecure-skip-tls-verify",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "accept any certificate of a member"},
-    {.name = "cert-file", .usage = "certificate shown to clients"},
-    {.name = "key-file", .usage = "key of --cert-file"},
-    {.name = "trusted-ca-file", .usage = "authorities that must have signed each client"},
+     .usage = "Connect to members over TLS without verifying their certificates. Insecure."},
+    {.name = "cert-file", .usage = "Server certificate file that the proxy presents to clients."},
+    {.name = "key-file", .usage = "Private key file for --cert-file."},
+    {.name = "trusted-ca-file",
+     .usage = "CA file for verifying client certificates. If set, every client must present one."},
     {.name = "listen-cipher-suites",
      .type = cli::FlagType::kStrings,
-     .usage = "TLS 1.2 cipher suites for clients"},
+     .usage = "Comma-separated TLS 1.2 cipher suites to allow for clients, by their Go names."},
     {.name = "auto-tls",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "show clients a self-signed certificate"},
-    {.name = "client-crl-file", .usage = "list of revoked client certificates"},
+     .usage = "Serve clients over TLS with a generated, self-signed certificate. Ignored if "
+              "--cert-file is set."},
+    {.name = "client-crl-file",
+     .usage = "Certificate revocation list for client certificates. Requires --trusted-ca-file."},
     {.name = "self-signed-cert-validity",
      .type = cli::FlagType::kUint,
      .initial = "1",
-     .usage = "years for which --auto-tls signs"},
-    {.name = "tls-min-version", .initial = "TLS1.2", .usage = "TLS1.2 or TLS1.3"},
-    {.name = "tls-max-version", .usage = "TLS1.2 or TLS1.3"},
+     .usage = "Validity period in years of the certificate that --auto-tls generates."},
+    {.name = "tls-min-version",
+     .initial = "TLS1.2",
+     .usage = "Lowest TLS version to accept from clients: TLS1.2 or TLS1.3."},
+    {.name = "tls-max-version",
+     .usage = "Highest TLS version to accept from clients: TLS1.2 or TLS1.3. Empty means TLS1.3."},
     {.name = "experimental-serializable-ordering",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "never answer with a lower revision than before"},
-    {.name = "experimental-leasing-prefix", .usage = "is not supported"},
+     .usage = "Never serve a serializable read at a lower revision than an earlier response. A "
+              "stale read is repeated as a linearizable read."},
+    {.name = "experimental-leasing-prefix",
+     .usage = "Not supported. The proxy fails to start if this flag is set."},
     {.name = "experimental-enable-grpc-logging",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "log every call, without its messages"},
+     .usage = "Log the method, client address, status code and duration of every call."},
     {.name = "debug",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "log at the debug level"},
+     .usage = "Enable debug logging."},
     {.name = "max-concurrent-streams",
      .type = cli::FlagType::kUint,
      .initial = "4294967295",
-     .usage = "calls that one connection may have open"},
+     .usage = "Maximum number of concurrent gRPC calls on each client connection."},
 };
 
-// Finds out whether a server completes a TLS handshake.
+// Checks whether a TLS handshake with a server succeeds.
 class HandshakeProbe : public net::ResponseSink {
  public:
   Status Run(const net::Url& url, net::TlsDialer& tls) {
@@ -158,7 +190,8 @@ class HandshakeProbe : public net::ResponseSink {
  private:
   void OnHead(int, const net::Headers&) override {}
   void OnBody(std::string_view) override {}
-  // The server may drop us after the handshake, since we show no certificate.
+  // An error after the handshake still counts as success, because the server may close a connection
+  // that has no client certificate.
   void OnEnd(const net::Ended& ended) override {
     loop_.Post([this, ended] {
       exchange_.reset();
@@ -175,7 +208,8 @@ class HandshakeProbe : public net::ResponseSink {
   net::Loop loop_{"probe", SystemClock()};
 };
 
-// DNS proves nothing, so a discovered member must have a certificate for the domain.
+// Verifies an endpoint from an SRV record. DNS responses can be forged, so the member must present
+// a certificate for `domain`.
 Status ValidateDiscovered(const std::string& endpoint,
                           const std::string& domain,
                           const std::string& ca_file) {
@@ -229,7 +263,7 @@ void ServeUntilSignal() {
 using ProxyMain = Status (*)(const ProxySetup&);
 
 Status StartProxy(ProxyMain run, const cli::FlagSet& flags) {
-  // Process 1 of a container gets only the signals that it handles.
+  // Install handlers explicitly, because PID 1 in a container ignores signals that have no handler.
   for (const int number : {SIGTERM, SIGINT}) {
     std::signal(number, [](int) { std::_Exit(0); });
   }

@@ -1,7 +1,8 @@
-// The commands `gateway start` and `grpc-proxy start`, with etcd's flags.
+// The commands of mainstay-proxy: `gateway start` and `grpc-proxy start`. They replace etcd's
+// commands of the same names and take the same flags. See docs/operations/proxy.md.
 //
-// Ownership  A proxy stores nothing, so it has no orderly stop: once started, its parts live until
-//            SIGTERM or SIGINT ends the process.
+// Ownership   A proxy has no persistent state, so it needs no graceful shutdown. Its objects live
+//             until SIGTERM or SIGINT terminates the process.
 #pragma once
 
 #include <string>
@@ -12,18 +13,19 @@
 
 namespace mainstay::proxy {
 
+// Returns the root command of mainstay-proxy, with both subcommands and their flags.
 cli::Command ProxyRoot();
 
-// What both proxies get from their command line.
+// The startup parameters that both proxies share.
 struct ProxySetup {
   const cli::FlagSet& flags;
-  std::vector<std::string> endpoints;  // from SRV records or --endpoints; not empty
-  size_t descriptors_max;              // for connections
-  // Called when the proxy listens. It does not return.
+  std::vector<std::string> endpoints;  // From SRV records or --endpoints. Never empty.
+  size_t descriptors_max;  // File descriptors available for connections.
+  // The proxy calls this once it is listening. It notifies systemd and never returns.
   void (*serve)();
 };
 
-// These return only if the proxy cannot start.
+// Each of these functions runs one of the proxies. It returns only if the proxy fails to start.
 Status RunTcpGateway(const ProxySetup& setup);
 Status RunGrpcProxy(const ProxySetup& setup);
 

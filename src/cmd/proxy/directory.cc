@@ -31,6 +31,8 @@ std::string OwnHostName() {
   return name.data();
 }
 
+// Serves MemberList with the proxies that are registered under the resolver prefix, or with this
+// proxy alone if there are none.
 class ProxyListCall : public SingleRequestCall {
  public:
   ProxyListCall(const IncomingCall& incoming, const DirectoryOptions& options)
@@ -165,7 +167,8 @@ void ProxyDirectory::PutRegistration(int64_t lease) {
                                                });
 }
 
-// On the wire, a stream with one request and one response is the same as a unary call.
+// Schedules the next renewal of the registration's lease. LeaseKeepAlive is a streaming method, but
+// with one request and one response it can be sent as a unary call.
 void ProxyDirectory::ScheduleRenewal(int64_t lease) {
   const auto done = [this, lease](const StatusOr<Buffer>& answer) {
     etcdserverpb::LeaseKeepAliveResponse renewed;

@@ -1,9 +1,10 @@
-// ProxyDirectory: which members this proxy uses, and which proxies its clients see as members.
+// ProxyDirectory implements the gRPC proxy's service discovery.
 //
-// Role     Follows the member list, registers this proxy under the resolver prefix in the form that
-//          etcd's proxies use, and serves MemberList.
-// Threads  The loop's.
-// Errors   What fails is logged and tried again.
+// Role        It refreshes the proxy's endpoints from the cluster's member list, and registers the
+//             proxy under --resolver-prefix in the same format as etcd's proxies. It also serves
+//             MemberList, which lists the registered proxies instead of the real members.
+// Threads     All methods run on the proxy's event loop.
+// Errors      A failed refresh or registration is logged and retried.
 #pragma once
 
 #include <chrono>
@@ -18,15 +19,16 @@
 namespace mainstay::proxy {
 
 struct DirectoryOptions {
-  std::string advertised;  // this proxy's address
+  std::string advertised;  // This proxy's address, from --advertise-client-url.
   std::string resolver_prefix;
   int64_t resolver_ttl_s = 0;
-  std::chrono::nanoseconds sync_interval{};  // 0 keeps the endpoints as they are
+  std::chrono::nanoseconds sync_interval{};  // How often to refresh the endpoints. 0 means never.
 };
 
 class ProxyDirectory : public ProxyService {
  public:
   ProxyDirectory(const ProxyContext& context, DirectoryOptions options);
+  // Starts the periodic refresh and the registration, if the options enable them.
   void Start();
   std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override;
 

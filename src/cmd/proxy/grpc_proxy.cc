@@ -1,4 +1,5 @@
-// `grpc-proxy start`: flags to options, and the parts put together.
+// Implements `grpc-proxy start`: validates the flags, creates the proxy's components, and routes
+// each gRPC call to one of them.
 #include <algorithm>
 #include <climits>
 #include <memory>
@@ -26,7 +27,7 @@ namespace {
 
 class ProxyRouter : public net::GrpcRouter {
  public:
-  // Without a `directory`, clients see the real members.
+  // If `directory` is null, MemberList is forwarded, so clients see the real members.
   ProxyRouter(const ProxyContext& context, ProxyService* directory, bool ordered)
       : context_(context),
         directory_(directory),
@@ -47,7 +48,8 @@ class ProxyRouter : public net::GrpcRouter {
     }
     const std::string token(
         call.Metadata(call.metadata().Has("token") ? "token" : "authorization"));
-    // gRPC C++ stops the process if it is given such metadata.
+    // Reject a token with non-printable characters, because gRPC C++ aborts the process on such
+    // metadata.
     if (std::any_of(token.begin(), token.end(), [](char c) { return c < ' ' || c > '~'; })) {
       call.Finish(net::GrpcCode::kUnauthenticated, "etcdserver: invalid auth token");
       return nullptr;
@@ -116,7 +118,8 @@ Status CheckProxyFlags(const cli::FlagSet& flags) {
   return net::CheckCipherSuites(flags.Strings("listen-cipher-suites"));
 }
 
-// A member would take the common name as the user of every client that has no token.
+// Fails if the proxy's client certificate has a common name. A member would treat that name as the
+// user of every request without a token.
 Status CheckNoCommonName(const std::string& path) {
   if (path.empty()) {
     return absl::OkStatus();
@@ -152,7 +155,7 @@ client::Options MemberOptions(const cli::FlagSet& flags) {
   return out;
 }
 
-// Null if clients connect without TLS.
+// Returns the TLS context for client connections, or null if they use plaintext.
 StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags,
                                                        net::TlsMonitor& monitor) {
   net::TlsOptions tls{.cert_file = flags.String("cert-file"),
@@ -187,14 +190,15 @@ StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags
   return net::NewTlsContext(std::move(tls));
 }
 
-// gRPC reads the TLS files only when a channel is made, and cannot check an open connection again.
-// So each change of the files leads to new channels. While a file is unusable, the old ones stay.
+// Replaces the channels to the members after the TLS files have changed. This is necessary because
+// gRPC reads the files only when it creates a channel. While a file is unusable, the old channels
+// stay in use.
 void ReconnectUpstream(net::Loop& loop, Upstream& upstream, bool trust_changed) {
   if (upstream.Reconnect(/*end_streams=*/trust_changed).ok()) {
     MS_LOG(kInfo, "reconnecting to the members with the new TLS files");
     return;
   }
-  // The TLS monitor logs what is wrong with the file.
+  // Retry in a second. The TLS monitor logs what is wrong with the file.
   loop.After(std::chrono::seconds(1), [&loop, &upstream, trust_changed] {
     ReconnectUpstream(loop, upstream, trust_changed);
   });
@@ -282,7 +286,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
                                 .http = &pages},
                                server));
   MS_RETURN_IF_ERROR(server.Start());
-  // The loop has no work before this call has posted some.
+  // This call is safe outside the event loop, because nothing uses `upstream` on the loop yet.
   MS_RETURN_IF_ERROR(upstream->SetEndpoints(setup.endpoints));
   loop.Post([&] { directory.Start(); });
   const std::unique_ptr<Executor> executor = NewThreadExecutor(SystemClock());

@@ -25,7 +25,7 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
   PageRequest(ProxyPages& pages, net::Stream& stream) : pages_(pages), stream_(&stream) {}
   ~PageRequest() override { pages_.scrapes_ -= scrape_ != nullptr ? 1 : 0; }
 
-  // ---- the client's request
+  // ---- StreamSink: the request from the client
   void OnBody(Buffer) override {}
   void OnClosed() override { stream_ = nullptr; }
   void OnEnd() override {
@@ -43,7 +43,7 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
     }
   }
 
-  // ---- the member's response
+  // ---- ResponseSink: the member's response to GET /metrics
   void OnHead(int status, const net::Headers&) override { status_ = status; }
   void OnBody(std::string_view bytes) override {
     if (body_.size() + bytes.size() > kScrapeBytesMax) {
@@ -81,7 +81,7 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
   void CheckHealth() {
     const auto done = [this](const StatusOr<Buffer>& answer) {
       const std::string error(Message(answer.status()));
-      // A member that asks for a login is working.
+      // An authentication error also proves that the member is working.
       if (answer.ok() || absl::IsPermissionDenied(answer.status()) ||
           error == "etcdserver: user name is empty") {
         return Respond(kHttpOk, R"({"health":"true","reason":""})");
@@ -99,7 +99,7 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
   }
 
   ProxyPages& pages_;
-  net::Stream* stream_;  // null once it is answered or closed
+  net::Stream* stream_;  // Null once the response was sent or the client has gone.
   std::unique_ptr<UpstreamCall> probe_;
   std::unique_ptr<net::Exchange> scrape_;
   int status_ = 0;

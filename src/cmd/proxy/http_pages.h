@@ -1,8 +1,9 @@
-// ProxyPages: /health and /proxy/health read a key from a member, /metrics are a member's, and
-// /proxy/metrics are the proxy's own.
+// ProxyPages serves the gRPC proxy's HTTP endpoints. /health and /proxy/health check that a member
+// can read a key. /metrics returns a member's metrics, and /proxy/metrics returns the proxy's own.
 //
-// Threads  The loop's.
-// Limits   16 scrapes of a member at a time, ten seconds each.
+// Threads     All methods run on the proxy's event loop.
+// Limits      At most 16 /metrics requests are forwarded at once, each with a timeout of ten
+//             seconds.
 #pragma once
 
 #include <memory>
@@ -15,7 +16,7 @@ namespace mainstay::proxy {
 
 class ProxyPages : public net::Handler {
  public:
-  // With `secure`, an endpoint without a scheme is reached by https.
+  // If `secure` is true, endpoints without a scheme are reached over https.
   ProxyPages(const ProxyContext& context, net::TlsDialer& tls, bool secure)
       : context_(context), secure_(secure), client_(context.loop, {.tls = &tls}) {}
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;

@@ -1,5 +1,6 @@
-// The keep-alive streams of clients with equal metadata share one stream to a member. Each request
-// is passed on, so an answer always proves a renewal that began after its request.
+// The gRPC proxy's LeaseKeepAlive service. Client streams with the same CallerMetadata share one
+// stream to a member. Every request is forwarded, so a response always proves that the lease was
+// renewed after the client sent its request.
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -13,16 +14,20 @@
 namespace mainstay::proxy {
 namespace {
 
-constexpr size_t kClientRenewalsMax = 1024;     // Further requests of that client wait.
-constexpr size_t kSharedRenewalsMax = 1 << 18;  // Further requests are refused.
+// Pending renewals per client stream. At this limit the stream's input is paused.
+constexpr size_t kClientRenewalsMax = 1024;
+// Pending renewals per shared stream. Further requests are rejected.
+constexpr size_t kSharedRenewalsMax = 1 << 18;
 
 class RenewalCall;
 
+// One stream to a member, and the client streams that share it.
 struct RenewalStream {
   std::unique_ptr<UpstreamCall> upstream;
   std::map<uint64_t, RenewalCall*> clients;
   uint64_t clients_added = 0;
-  std::multimap<int64_t, uint64_t> waiting;  // lease id to client, in the order of the requests
+  // Maps a lease ID to the clients that await its renewal, in request order.
+  std::multimap<int64_t, uint64_t> waiting;
 
   void OnResponse(const Buffer& bytes);
   void OnEnd(const Status& status);
@@ -94,7 +99,8 @@ void RenewalStream::OnResponse(const Buffer& bytes) {
   }
 }
 
-// A client that is not waiting does not notice: its next request opens another stream.
+// Handles the end of the shared stream. Clients without a pending request stay open, unless the
+// member has lost its leader. Their next request opens a new stream.
 void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();

@@ -51,7 +51,8 @@ std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
     }
     KeyInterval keys{access.GetString(part, key),
                      end != nullptr ? access.GetString(part, end) : ""};
-    // A missing key stays missing, so that the member refuses it. A watch would accept it.
+    // Leave an empty key empty, so that the member still rejects the request. Watches are the
+    // exception, because they allow an empty key.
     if (!keys.key.empty() || !keys.end.empty() ||
         part.GetDescriptor() == etcdserverpb::WatchCreateRequest::descriptor()) {
       access.SetString(&part, key, keys.key.insert(0, prefix));

@@ -1,8 +1,8 @@
-// The keys in requests and responses of the KV, Watch and Lease services: --namespace adds a prefix
-// on the way in and removes it on the way out.
+// Implements the gRPC proxy's --namespace flag, which adds a prefix to the keys in requests and
+// removes it from the keys in responses.
 //
-// Threads  Any; the functions have no state.
-// Sources  etcd-io/etcd:client/v3/namespace for behaviour.
+// Threads     All functions are stateless and thread-safe.
+// Sources     The behavior follows etcd's client/v3/namespace package.
 #pragma once
 
 #include <functional>
@@ -15,20 +15,22 @@ class Message;
 
 namespace mainstay::proxy {
 
-// As in a request: an empty `end` means one key, and "\0" means no end.
+// A key range with etcd's conventions: an empty `end` selects only `key`, and "\0" selects all keys
+// from `key` on.
 struct KeyInterval {
   std::string key, end;
   bool Overlaps(const KeyInterval& other) const;
 };
 
-// Visits `message` and every message inside it.
+// Calls `visit` for `message` and, recursively, for every message nested in it.
 void ForEachMessage(google::protobuf::Message& message,
                     const std::function<void(google::protobuf::Message&)>& visit);
 
-// Returns all keys and ranges that the request then names.
+// Adds `prefix` to every key and range in `request`, and returns the resulting ranges.
 std::vector<KeyInterval> EnterNamespace(const std::string& prefix,
                                         google::protobuf::Message& request);
-// Also drops the keys of a lease that are outside the namespace.
+// Removes `prefix` from every key in `response`. Keys outside the namespace are dropped from a
+// LeaseTimeToLive response.
 void LeaveNamespace(const std::string& prefix, google::protobuf::Message& response);
 
 }  // namespace mainstay::proxy

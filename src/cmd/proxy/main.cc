@@ -1,4 +1,4 @@
-// The program "mainstay-proxy".
+// The entry point of the mainstay-proxy binary.
 #include "cmd/proxy/commands.h"
 
 int main(int argc, char** argv) {

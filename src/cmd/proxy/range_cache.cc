@@ -16,7 +16,7 @@ constexpr std::chrono::seconds kCacheAgeMax{5};
 RangeCache::RangeCache(MetricRegistry& metrics)
     : size_(metrics.AddGauge("etcd_grpc_proxy_cache_keys_total", "Ranges in the cache.")),
       hits_(
-          metrics.AddGauge("etcd_grpc_proxy_cache_hits_total", "Ranges answered from the cache.")),
+          metrics.AddGauge("etcd_grpc_proxy_cache_hits_total", "Ranges served from the cache.")),
       misses_(metrics.AddGauge("etcd_grpc_proxy_cache_misses_total",
                                "Serializable ranges sent to a member.")) {}
 
@@ -36,7 +36,8 @@ std::optional<Buffer> RangeCache::Find(std::string_view question,
 
 uint64_t RangeCache::Reserve(std::string question, KeyInterval keys, MonoTime now) {
   if (const auto found = tickets_.find(question); found != tickets_.end()) {
-    // Reads that overlap share a ticket, or a busy key would never be stored.
+    // Concurrent reads share one ticket. If each replaced the previous one, a frequently read key
+    // would never be cached.
     if (const CachedRange& range = ranges_.at(found->second);
         range.revision == 0 && now < range.expires) {
       return found->second;

@@ -1,9 +1,10 @@
-// RangeCache: recent answers, for serializable ranges.
+// RangeCache holds recent Range responses, from which the gRPC proxy serves serializable reads.
 //
-// Invariants  I1 an answer is not stored if its keys were invalidated after its read began.
-// Threads     The loop's.
-// Limits      2,048 answers (etcd's number) of 64 MiB together; the oldest go first. An answer is
-//             used for five seconds, because writes that bypass the proxy invalidate nothing.
+// Invariants  I1 A response is not stored if its keys were invalidated after its read started.
+// Threads     All methods run on the proxy's event loop.
+// Limits      The cache holds up to 2,048 responses (as in etcd) and 64 MiB, and evicts the oldest
+//             first. An entry expires after five seconds, because writes that bypass the proxy do
+//             not invalidate it.
 #pragma once
 
 #include <cstdint>
@@ -24,12 +25,16 @@ class RangeCache {
  public:
   explicit RangeCache(MetricRegistry& metrics);
 
-  // `question` names the request and who asks.
+  // Returns the cached response for `cache_key` if it has not expired and its revision is at least
+  // `revision_min`. A cache key consists of the request and the caller's metadata.
   std::optional<Buffer> Find(std::string_view question, int64_t revision_min, MonoTime now);
   bool Has(std::string_view question) const { return tickets_.contains(question); }
-  // Called before a member is asked; drops an earlier answer. The ticket is for Fill().
+  // Creates an empty entry before a read is sent to a member, and discards any cached response for
+  // that key. Returns a ticket for Fill().
   uint64_t Reserve(std::string question, KeyInterval keys, MonoTime now);
+  // Stores the response to a reserved read, unless the entry has been invalidated or evicted since.
   void Fill(uint64_t ticket, Buffer answer, int64_t revision);
+  // Removes all entries, filled or not, whose keys overlap any of the `changed` ranges.
   void Invalidate(const std::vector<KeyInterval>& changed);
 
  private:
@@ -38,7 +43,7 @@ class RangeCache {
     KeyInterval keys;
     MonoTime expires;
     Buffer answer{};
-    int64_t revision = 0;  // 0 until it is filled
+    int64_t revision = 0;  // 0 until Fill() is called.
     size_t bytes() const {
       return question.size() + keys.key.size() + keys.end.size() + answer.size();
     }
@@ -49,8 +54,8 @@ class RangeCache {
   Gauge& size_;
   Gauge& hits_;
   Gauge& misses_;
-  std::map<uint64_t, CachedRange> ranges_;        // by ticket
-  std::map<std::string_view, uint64_t> tickets_;  // by question
+  std::map<uint64_t, CachedRange> ranges_;  // Keyed by ticket, so the oldest comes first.
+  std::map<std::string_view, uint64_t> tickets_;  // Keyed by cache key.
   uint64_t last_ticket_ = 0;
   size_t bytes_ = 0;
 };

@@ -1,4 +1,6 @@
-// Methods with one request go to a member as they are, apart from the namespace and the cache.
+// The gRPC proxy's service for all methods that take a single request. It forwards each call to a
+// member unchanged, except that it applies --namespace and serves serializable reads from the
+// RangeCache.
 #include <algorithm>
 #include <list>
 #include <map>
@@ -17,18 +19,21 @@
 namespace mainstay::proxy {
 namespace {
 
-// The size of an answer is unknown until it has arrived.
+// The size to assume for a response, for the memory budget, until it has arrived.
 constexpr size_t kExpectedAnswerBytes = 512 << 10;
-// All clients share the connection to a member, which holds back its reads while 32 MiB are unread.
+// Limits the open RangeStream calls of one client connection. All clients share the proxy's
+// connection to a member, and the member delays all reads on it once 32 MiB of responses are
+// unread.
 constexpr size_t kStreamsOfConnectionMax = 16;
-// A txn with more keys empties the cache, which is cheaper than holding and comparing them.
+// A transaction with more key ranges than this clears the whole cache, which is cheaper than
+// storing and comparing the ranges.
 constexpr size_t kChangedIntervalsMax = 32;
 
 std::vector<KeyInterval> EveryKey() {
   return {{"", std::string(1, '\0')}};
 }
 
-// Null if the bytes are malformed.
+// Parses `bytes` as a message of the given type. Returns null if they are malformed.
 std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descriptor& type,
                                                    const Buffer& bytes) {
   std::unique_ptr<google::protobuf::Message> message(
@@ -39,7 +44,7 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
 
 class RelayedCall;
 
-// The RangeStream calls of one connection.
+// The open and the waiting RangeStream calls of one client connection.
 struct StreamQueue {
   size_t open = 0;
   std::list<RelayedCall*> waiting;
@@ -48,15 +53,16 @@ struct StreamQueue {
 struct ReadState {
   RangeCache cache;
   bool ordered;
-  int64_t revision_seen = 0;                     // the highest in an answer
-  std::map<std::string, StreamQueue> streams{};  // by the client's address
+  int64_t revision_seen = 0;  // The highest revision in any response so far.
+  std::map<std::string, StreamQueue> streams{};  // Keyed by the client's address.
 };
 
 class RelayedCall : public SingleRequestCall {
  public:
   RelayedCall(const IncomingCall& incoming, ReadState& reads)
       : SingleRequestCall(incoming), reads_(reads) {}
-  // A write whose client has left may still have happened.
+  // Invalidates the cache even if the client has gone, because its write may still have been
+  // applied.
   ~RelayedCall() override {
     reads_.cache.Invalidate(changed_);
     if (waiting_ || holds_turn_) {
@@ -112,7 +118,8 @@ class RelayedCall : public SingleRequestCall {
     const MonoTime now = in().context.loop.now();
     const bool cacheable = request.serializable();
     revision_before_ = reads_.revision_seen;
-    // A proxy that has just started does not know what it answered in its last life.
+    // With ordering enabled, the first read must be linearizable, because the proxy does not know
+    // which revisions it served before it restarted.
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
     Buffer linearizable = wire::Serialize(request);
@@ -133,7 +140,8 @@ class RelayedCall : public SingleRequestCall {
     Forward(wire::Serialize(request));
   }
 
-  // Reads wait while the client's connection has enough answers unsent or on their way.
+  // Sends the request to a member. A call that may return key-values first waits until the client's
+  // connection has capacity for the response.
   void Forward(Buffer request) {
     if (ended()) {
       return;
@@ -217,9 +225,11 @@ class RelayedCall : public SingleRequestCall {
   }
 
   void OnAnswer(const StatusOr<Buffer>& answer) {
-    // The call lives until its client has read the answer, and its request is counted no longer.
+    // Release the saved request. The call lives until the client has read the response, but the
+    // request is no longer charged to the memory budget.
     Buffer linearizable = std::exchange(linearizable_request_, {});
-    // Every response has its header in the same field, and this type has nothing else.
+    // Parse only the header. It has the same field number in every response, and CompactionResponse
+    // has no other fields.
     etcdserverpb::CompactionResponse any;
     if (!answer.ok() || !wire::Parse(answer->view(), &any)) {
       return Finish(MalformedResponse());
@@ -231,7 +241,7 @@ class RelayedCall : public SingleRequestCall {
     } else if (!serializable_) {
       reads_.revision_seen = revision;  // The cluster was restored from a snapshot.
     } else if (reads_.ordered) {
-      serializable_ = false;  // The member is behind.
+      serializable_ = false;  // The member is stale, so repeat the read as linearizable.
       return CallMember(std::move(linearizable));
     }
     Answer(answer);
@@ -240,10 +250,10 @@ class RelayedCall : public SingleRequestCall {
   ReadState& reads_;
   std::unique_ptr<UpstreamCall> upstream_;
   std::vector<KeyInterval> changed_;
-  // Of a RangeStream: its place in the queue, with the request, or its turn.
+  // For a RangeStream that has not started yet: its position in the StreamQueue, and its request.
   std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
   bool holds_turn_ = false;
-  // The rest is for a Range.
+  // The remaining fields are used only for Range calls.
   Buffer linearizable_request_;
   bool serializable_ = false;
   int64_t revision_before_ = 0;

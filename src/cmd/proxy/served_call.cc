@@ -11,7 +11,7 @@ namespace mainstay::proxy {
 
 ServedCall::ServedCall(const IncomingCall& incoming)
     : in_(incoming), address_(in_.call.peer().address), began_(in_.context.loop.now()) {
-  in_.context.metrics.AddCounter("grpc_server_started_total", "Calls begun.", Labels()).Add();
+  in_.context.metrics.AddCounter("grpc_server_started_total", "Calls started.", Labels()).Add();
 }
 
 void ServedCall::Send(BufferChain message) {
@@ -57,7 +57,7 @@ void ServedCall::Count(net::GrpcCode code) {
   const std::string_view name = CodeName(code);
   MetricLabels labels = Labels();
   labels.emplace(labels.begin(), "grpc_code", name);
-  in_.context.metrics.AddCounter("grpc_server_handled_total", "Calls ended.", std::move(labels))
+  in_.context.metrics.AddCounter("grpc_server_handled_total", "Calls completed.", std::move(labels))
       .Add();
   if (in_.context.log_calls) {
     MS_LOG(kInfo, "finished call")

@@ -1,8 +1,11 @@
-// ServedCall: one call of a client to the gRPC proxy. Each kind of method derives from it.
+// ServedCall is the base class for one client call to the gRPC proxy. Unary calls, watches and
+// lease keep-alives each have a subclass.
 //
-// Invariants  I1 the client's call is not touched after it has ended, so a derived class need not
-//             ask. It leaves what it shares with other calls in its destructor.
-// Threads     The loop's. The proxy has one loop, so that calls share streams and cache without locks.
+// Invariants  I1 The methods of ServedCall do nothing once the client's call has ended, so
+//                subclasses need not check for that. A subclass detaches from shared state in its
+//                destructor.
+// Threads     All methods run on the proxy's single event loop, so calls share streams and the
+//             cache without locks.
 #pragma once
 
 #include <memory>
@@ -18,12 +21,12 @@ class MethodDescriptor;
 
 namespace mainstay::proxy {
 
-// What all parts of the gRPC proxy use.
+// The dependencies and settings that all components of the gRPC proxy share.
 struct ProxyContext {
   net::Loop& loop;
   Upstream& upstream;
   MetricRegistry& metrics;
-  std::string key_prefix;  // --namespace
+  std::string key_prefix;  // The value of --namespace.
   bool log_calls = false;
 };
 
@@ -39,17 +42,20 @@ class ServedCall : public net::GrpcSink {
   explicit ServedCall(const IncomingCall& incoming);
   void OnGone(net::GrpcCode code) final { Count(code); }
 
+  // Sends one response message to the client.
   void Send(BufferChain message);
+  // Ends the call with `status`.
   void Finish(const Status& status);
-  // Sends the only message, or the error.
+  // Completes a unary call with either its response or its error.
   void Answer(const StatusOr<Buffer>& answer);
   void SetInputPaused(bool paused);
   bool ended() const { return ended_; }
-  // True while the client has so much to read that it should get no more.
+  // Returns true while the client has so much unread output that no more should be sent.
   bool congested() const { return ended_ || in_.call.unsent_bytes() > net::kUnsentPauseBytes; }
   const IncomingCall& in() const { return in_; }
-  const std::string& address() const { return address_; }  // of the client
-  // For the same call to a member. The client's deadline works by cancelling that call.
+  const std::string& address() const { return address_; }  // Returns the client's address.
+  // Returns the method and metadata for forwarding this call to a member. It sets no timeout,
+  // because the client's deadline cancels the forwarded call.
   UpstreamHead head() const;
 
  private:
@@ -62,7 +68,7 @@ class ServedCall : public net::GrpcSink {
   bool ended_ = false;
 };
 
-// A call with exactly one request.
+// A call that takes exactly one request message. Any other number fails the call.
 class SingleRequestCall : public ServedCall {
  public:
   using ServedCall::ServedCall;
@@ -74,16 +80,20 @@ class SingleRequestCall : public ServedCall {
   bool requested_ = false;
 };
 
-// Makes the calls of some methods, and holds what they share.
+// Handles a group of gRPC methods. It creates a ServedCall for each call and owns the state that
+// these calls share.
 class ProxyService {
  public:
   virtual ~ProxyService() = default;
   virtual std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) = 0;
 };
 
-// Every method with one request. With `ordered`, no read is older than an earlier answer.
+// Returns the service for all methods with a single request. If `ordered` is true, a read never
+// returns a lower revision than an earlier response.
 std::unique_ptr<ProxyService> NewRelayService(const ProxyContext& context, bool ordered);
+// Returns the service for Watch, which shares watchers among clients.
 std::unique_ptr<ProxyService> NewWatchService(const ProxyContext& context);
+// Returns the service for LeaseKeepAlive, which shares streams among clients.
 std::unique_ptr<ProxyService> NewKeepAliveService();
 
 Status MalformedRequest();

@@ -1,5 +1,6 @@
-// `gateway start`: copies bytes between each client and the next member that accepts a connection.
-// TLS passes through. A connection holds at most one chunk in each direction.
+// Implements `gateway start`, a TCP proxy. It connects each client to a member, chosen round-robin,
+// and copies bytes in both directions. TLS passes through without being decrypted. A connection
+// buffers at most one chunk in each direction.
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
@@ -18,6 +19,7 @@
 
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "cmd/proxy/commands.h"
 #include "net/http/url.h"
 #include "net/io/resolver.h"
@@ -27,7 +29,7 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr std::chrono::seconds kGatewayDialTimeout{2};
-// After so many chunks or new connections, the other sockets go first.
+// After copying this many chunks or accepting this many connections, yield to the other sockets.
 constexpr int kStepsPerWakeup = 16;
 
 struct GatewayState {
@@ -43,10 +45,10 @@ struct GatewayState {
   size_t tunnels_left = 0;
 };
 
-// Calls one function for every event, and after Loop::MarkDirty(). Owned by the loop.
+// A socket that calls the same callback for every event, including a flush. The event loop owns it.
 class GatewaySocket : public net::Pollable {
  public:
-  // Takes over `fd`. Null if the loop cannot watch it.
+  // Adds a socket to `loop` and takes ownership of `fd`. Returns null if epoll rejects it.
   static GatewaySocket* Add(net::Loop& loop, int fd, std::function<void()> on_event) {
     net::SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     net::SetOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
@@ -62,7 +64,8 @@ class GatewaySocket : public net::Pollable {
   void OnWritable() override { on_event_(); }
   void OnFlush() override { on_event_(); }
 
-  // False when either socket has ended.
+  // Copies the available bytes from `source` to this socket. Returns false if either connection has
+  // ended.
   bool CopyFrom(GatewaySocket& source, net::Loop& loop) {
     static thread_local net::ScratchBytes<net::kReadChunk> chunk;
     for (int i = 0; i < kStepsPerWakeup; ++i) {
@@ -90,7 +93,7 @@ class GatewaySocket : public net::Pollable {
   std::unique_ptr<net::LoopTimer> resume_;
 };
 
-// Owned by the client's socket.
+// Connects one client to a member. The callback of the client's socket owns the Tunnel.
 class Tunnel {
  public:
   explicit Tunnel(GatewayState& gateway) : gateway_(gateway), timeout_(gateway.loop) {
@@ -107,7 +110,8 @@ class Tunnel {
   }
 
  private:
-  // Inactive endpoints are the last resort, so a cluster that comes back is reached at once.
+  // Returns the next member that this tunnel has not tried yet, or null. Members that failed
+  // recently are tried last but not skipped, so that a recovered cluster is reachable immediately.
   GatewayState::Remote* PickRemote() {
     for (const bool any : {false, true}) {
       for (size_t i = 0; i < gateway_.remotes.size(); ++i) {
@@ -199,12 +203,13 @@ class Tunnel {
   GatewaySocket* member_ = nullptr;
   GatewayState::Remote* remote_ = nullptr;
   std::set<GatewayState::Remote*> tried_;
-  std::vector<SocketAddress> addresses_;  // of `remote_`, the next one last
+  std::vector<SocketAddress> addresses_;  // The untried addresses of remote_, in reverse order.
   net::LoopTimer timeout_;
   bool connected_ = false;
 };
 
-// While there is no room, new connections wait in the kernel's queue.
+// Accepts pending connections. While the gateway is at its connection limit, they wait in the
+// kernel's backlog.
 void AcceptClients(GatewayState& gateway, int listener, net::LoopTimer& again) {
   int accepted = 0;
   for (; accepted < kStepsPerWakeup && gateway.tunnels_left > 0; ++accepted) {
@@ -223,22 +228,22 @@ void AcceptClients(GatewayState& gateway, int listener, net::LoopTimer& again) {
             [&gateway, listener, &again] { AcceptClients(gateway, listener, again); });
 }
 
-// `default_host` stands in for an empty host, as in ":2379".
+// Parses "host:port" with an optional scheme. An empty host, as in ":2379", is replaced by
+// `default_host`.
 StatusOr<net::Url> ParseTcpAddress(std::string text, std::string_view default_host) {
-  const size_t host_at = text.find("://") == std::string::npos ? 0 : text.find("://") + 3;
+  const size_t host_at = text.size() - SplitUrlOrAddress(text).location.size();
   if (text.compare(host_at, 1, ":") == 0) {
     text.insert(host_at, default_host);
   }
-  StatusOr<net::Url> url =
-      net::ParseUrl(text.find("://") == std::string::npos ? "http://" + text : text);
-  if (!url.ok() || url->unix_socket ||
-      text.find(":" + std::to_string(url->port)) == std::string::npos) {
+  StatusOr<net::Url> url = net::ParseUrl(host_at == 0 ? "http://" + text : text);
+  if (!url.ok() || url->unix_socket || SplitUrlOrAddress(text).port != std::to_string(url->port)) {
     return InvalidArgument(fmt::format("error parsing endpoint \"{}\"", text));
   }
   return url;
 }
 
-// IPv4 addresses come first, as Go listens on those. Empty if the name is unknown.
+// Resolves `url` synchronously, and returns an empty list on failure. IPv4 addresses come first,
+// because Go prefers them for listening.
 std::vector<SocketAddress> LookUpNow(const net::Url& url) {
   auto out = LookUpHost(url.host, std::to_string(url.port)).value_or(std::vector<SocketAddress>());
   std::partition(out.begin(), out.end(),
@@ -262,7 +267,7 @@ Status RunTcpGateway(const ProxySetup& setup) {
   gateway.tunnels_left = setup.descriptors_max / 2;
   gateway.retry_delay = setup.flags.Duration("retry-delay");
   if (gateway.retry_delay.count() <= 0) {
-    gateway.retry_delay = std::chrono::minutes(5);  // as in etcd
+    gateway.retry_delay = std::chrono::minutes(5);  // The same fallback as in etcd.
   }
   for (const std::string& endpoint : setup.endpoints) {
     MS_ASSIGN_OR_RETURN(gateway.remotes.emplace_back().url, ParseTcpAddress(endpoint, "localhost"));

@@ -18,12 +18,14 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr size_t kUpstreamCallsMax = 65536;
-// What gRPC holds for a stream whose client does not read; no budget counts it.
+// Limits what gRPC buffers for a stream whose client is not reading. This memory is not charged to
+// any budget.
 constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
 
-// What the loop runs when gRPC has completed an operation. The loop then deletes it.
+// The tag of a gRPC operation: a callback that the event loop runs, and then deletes, when the
+// operation completes.
 using QueueTag = std::function<void(bool ok)>;
 
 grpc::ByteBuffer ToGrpcBytes(const Buffer& bytes) {
@@ -107,7 +109,8 @@ class ChannelPool : public Upstream {
     }
   }
 
-  // gRPC connects a channel only while a completion queue is waiting for it.
+  // Keeps `channel` connected and logs its state changes. gRPC makes progress on a connection only
+  // while a completion queue is waiting on it.
   void KeepConnected(const std::string& endpoint,
                      const std::shared_ptr<grpc::Channel>& channel,
                      grpc_connectivity_state before) {
@@ -126,7 +129,8 @@ class ChannelPool : public Upstream {
                                  &queue_, new QueueTag(again));
   }
 
-  // With `any`, a channel that is down will do: a call on it fails with gRPC's reason.
+  // Returns the next connected channel. If there is none, returns null, or a disconnected channel
+  // if `any` is true. A call on that channel then fails with gRPC's reason.
   std::shared_ptr<grpc::Channel> Pick(bool any) {
     for (size_t i = 0; i < channels_.size(); ++i) {
       const auto place = static_cast<ptrdiff_t>(next_++ % channels_.size());
@@ -144,12 +148,12 @@ class ChannelPool : public Upstream {
   Channels channels_;
   size_t next_ = 0;
   size_t calls_ = 0;
-  std::set<CallState*> streams_;  // the streaming calls that were started
+  std::set<CallState*> streams_;  // The streaming calls that have been started.
   grpc::CompletionQueue queue_;
   std::thread poller_{[this] { Poll(); }};
 };
 
-// Shared by the handle and the operations that gRPC has not completed.
+// The state of one call. The CallHandle and all pending gRPC operations share its ownership.
 class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
  public:
   // The call is unary if `on_message` is null.
@@ -234,7 +238,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
       stream_->Read(&received_, Tag(&CallState::OnRead));
     }
   }
-  // After a failed start or write, a read fails too, and that fetches the status.
+  // Read even if the start or a write has failed. The read then fails too, which fetches the call's
+  // final status.
   void OnStarted(bool ok) {
     can_read_ = true;
     OnWritten(ok);

@@ -1,11 +1,15 @@
-// Upstream: the proxy's gRPC calls to the members, as bytes, without blocking the loop.
+// Upstream makes the gRPC proxy's calls to the cluster's members. Calls are asynchronous, and
+// messages are passed as raw bytes.
 //
-// Role        Gives each call to the next connected endpoint. It repeats nothing: a call that breaks
-//             ends as Unavailable, and the client decides, as it would with a member.
-// Threads     The loop's. One thread of its own waits for gRPC and posts to the loop.
-// Ownership   Destroying an UpstreamCall cancels it and silences its handlers, also from inside one.
-// Limits      65,536 calls. A call waits five seconds for a connected endpoint. Callers bound what
-//             they write.
+// Role        Calls are distributed round-robin over the connected endpoints. Upstream never
+//             retries. A broken call fails with Unavailable, and the client decides whether to
+//             retry, as it would without the proxy.
+// Threads     All methods and callbacks run on the proxy's event loop. A background thread polls
+//             gRPC's completion queue and posts the events to that loop.
+// Ownership   Destroying an UpstreamCall cancels it, and its callbacks are not called again. A
+//             callback may destroy its own call.
+// Limits      At most 65,536 calls run at once. A call waits up to five seconds for a connected
+//             endpoint. Queued writes are unbounded, so callers must limit them.
 #pragma once
 
 #include <chrono>
@@ -25,49 +29,56 @@ struct Options;
 
 namespace mainstay::proxy {
 
-// The client's metadata that changes what a member answers. Only equal ones may share a stream.
+// The client metadata that affects a member's response. Calls may share a stream or a cache entry
+// only if this metadata is equal.
 struct CallerMetadata {
   std::string token{};
   bool require_leader = false;
   std::string key() const { return (require_leader ? "L" : "-") + token + '\0'; }
 };
 
+// The method, metadata and timeout of a call to a member.
 struct UpstreamHead {
   std::string path;
   CallerMetadata caller{};
   std::optional<std::chrono::nanoseconds> timeout{};
 };
 
+// The handle of a call to a member. Its methods apply only to streaming calls.
 class UpstreamCall {
  public:
   virtual ~UpstreamCall() = default;
-  // These three are for streams. `last` closes our half.
+  // Queues a request message. If `last` is true, the sending side is closed after it.
   virtual void Write(Buffer message, bool last = false) = 0;
   virtual size_t queued_writes() const = 0;
   virtual void SetReadPaused(bool paused) = 0;
 };
 
-// No handler runs before the function that takes it has returned.
+// The proxy's connections to the members. A callback never runs before the method that received it
+// has returned.
 class Upstream {
  public:
   virtual ~Upstream() = default;
+  // Starts a unary call. `done` receives the response or the error.
   virtual std::unique_ptr<UpstreamCall> Unary(UpstreamHead head,
                                               Buffer request,
                                               std::function<void(StatusOr<Buffer>)> done) = 0;
+  // Starts a streaming call. `on_message` receives each response, and `on_end` the final status.
   virtual std::unique_ptr<UpstreamCall> Open(UpstreamHead head,
                                              std::function<void(Buffer)> on_message,
                                              std::function<void(Status)> on_end) = 0;
-  // Calls under way keep their connections. After an error the old endpoints stay.
+  // Replaces the endpoints. Calls in progress keep their connections. On error, the old endpoints
+  // stay in use.
   virtual Status SetEndpoints(const std::vector<std::string>& endpoints) = 0;
-  // Replaces all connections by new ones that use the TLS files as they are now. With
-  // `end_streams`, streams on the old connections end as Unavailable. After an error nothing has
-  // changed.
+  // Replaces all connections with new ones that use the current TLS files. If `end_streams` is
+  // true, streams on the old connections fail with Unavailable. On error, nothing changes.
   virtual Status Reconnect(bool end_streams) = 0;
-  // The first connected endpoint, or the first of all.
+  // Returns the first connected endpoint, or the first endpoint if none is connected.
   virtual std::string PreferredEndpoint() = 0;
 };
 
-// It may be destroyed only while it has never had endpoints.
+// Creates an Upstream without endpoints. Once SetEndpoints() has succeeded, it must never be
+// destroyed.
 std::unique_ptr<Upstream> NewUpstream(net::Loop& loop,
                                       const client::Options& options,
                                       bool ping_without_calls);

@@ -1,9 +1,11 @@
-// Watchers with the same keys, options and metadata share one watcher at a member: a feed.
+// The gRPC proxy's Watch service. Client watchers with the same keys, options and metadata share
+// one watcher on a member. Such a shared watcher is called a feed.
 //
-// Each watcher begins with a feed of its own, so that the member checks it and names the revision.
-// A feed hands its watchers to another one that has caught up and is not ahead of it. A watcher
-// whose client does not read leaves its feed, and later gets a new one from where it stopped.
-// Every watcher knows its next revision, so none of this loses or repeats an event.
+// Each new watcher starts with its own feed, so that the member checks its permissions and reports
+// its start revision. A feed then moves its watchers to an equivalent feed that has caught up with
+// the store and is not ahead of it. If a client stops reading, its watchers leave their feeds, and
+// later get new feeds that start where they stopped. Each watcher tracks the next revision that it
+// needs, so no event is lost or repeated.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
@@ -26,7 +28,7 @@ using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatchId = -1;
 constexpr size_t kWatcherBytesMax = 256 << 20;
-constexpr size_t kFeedsMax = 48000;  // The rest of Upstream's calls are for other methods.
+constexpr size_t kFeedsMax = 48000;  // Leaves some of Upstream's 65,536 calls for other methods.
 constexpr std::chrono::milliseconds kFeedReopenPause{100};
 
 class WatchFeed;
@@ -35,16 +37,19 @@ class ProxiedWatchCall;
 struct FeedRegistry {
   Gauge& shared_watchers;
   Counter& shared_events;
-  std::multimap<std::string, WatchFeed*> caught_up{};  // by WatchFeed::key_
+  // Feeds that others may merge into, keyed by WatchFeed::key_.
+  std::multimap<std::string, WatchFeed*> caught_up{};
   size_t watcher_bytes = 0;
   size_t feeds = 0;
-  // What the watchers of each connection take, by its address.
+  // The memory and the number of watchers of one client connection. `shares` is keyed by the
+  // client's address.
   struct Share {
     size_t bytes = 0, watchers = 0;
   };
   std::map<std::string, Share> shares{};
 
-  // One connection gets half of each limit.
+  // Returns true if the connection from `address` may create another watcher. One connection may
+  // use half of each limit.
   bool HasRoomFor(const std::string& address) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
@@ -68,16 +73,18 @@ struct FeedRegistry {
 struct ProxiedWatcher {
   ProxiedWatchCall* client = nullptr;
   int64_t id = 0;
-  etcdserverpb::WatchCreateRequest request;  // without id and start revision
-  std::shared_ptr<WatchFeed> feed;           // null while the client is congested
+  // The create request, without the watch ID and the start revision.
+  etcdserverpb::WatchCreateRequest request;
+  std::shared_ptr<WatchFeed> feed;  // Null while the client is not reading.
   bool created = false;
-  int64_t next = 0;       // It has had every event before this revision.
-  int64_t reported = 0;   // The client knows that it has had every event up to this revision.
-  int64_t confirmed = 0;  // The member's answer to the client's progress request, or 0.
-  size_t bytes = 0;       // with the copies that a feed of its own would hold
+  int64_t next = 0;  // All events before this revision have been sent to the client.
+  int64_t reported = 0;  // The client has been told that it has all events up to this revision.
+  int64_t confirmed = 0;  // The revision in the member's last progress response, or 0.
+  size_t bytes = 0;  // Estimated memory use, assuming that the watcher has its own feed.
 };
 
-// Owned by its watchers.
+// One watch stream to a member, whose events go to one or more watchers. These watchers share
+// ownership of the feed.
 class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
  public:
   WatchFeed(FeedRegistry& registry, const ProxiedWatcher& first);
@@ -87,7 +94,7 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   }
   void Add(ProxiedWatcher& watcher);
   static void Remove(ProxiedWatcher& watcher);
-  // Opens the stream at the lowest revision that a watcher needs.
+  // Opens the stream to a member, starting at the lowest revision that any watcher needs.
   void Open();
   void RequestProgress();
 
@@ -105,10 +112,11 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   std::set<ProxiedWatcher*> watchers_;
   std::unique_ptr<UpstreamCall> upstream_;
   net::LoopTimer reopen_;
-  int64_t next_ = 0;  // The stream will bring every event from this revision on.
+  int64_t next_ = 0;  // The stream will deliver all events from this revision on.
   std::multimap<std::string, WatchFeed*>::iterator listing_;
 };
 
+// One client's Watch stream, with all of its watchers.
 class ProxiedWatchCall : public ServedCall {
  public:
   ProxiedWatchCall(const IncomingCall& incoming, FeedRegistry& registry)
@@ -134,7 +142,7 @@ class ProxiedWatchCall : public ServedCall {
       Cancel(watchers_[request.cancel_request().watch_id()], response);
     }
   }
-  void OnHalfClose() override {}  // Events go on, as with a member.
+  void OnHalfClose() override {}  // As on a member, watches continue after a half-close.
   void OnWritten(size_t) override {
     if (!waiting_.empty() && !congested()) {
       ResumeSoon();
@@ -143,7 +151,8 @@ class ProxiedWatchCall : public ServedCall {
 
   void OnCreated(ProxiedWatcher& watcher, WatchResponse response) {
     if (std::exchange(watcher.created, true)) {
-      // A refusal now means that the token is too old. The client has to come back with a new one.
+      // The member rejected a reopened feed, which means that the token is outdated. The client
+      // must reconnect with a new token.
       return response.canceled() ? Finish(Unavailable(response.cancel_reason())) : void();
     }
     header_ = response.header();
@@ -160,7 +169,8 @@ class ProxiedWatchCall : public ServedCall {
     Reply(response);
   }
 
-  // `encoded` is `response`, which has no watch id.
+  // Sends the events in `response` that `watcher` has not seen yet. `encoded` is the serialized
+  // `response`, which has no watch ID.
   void OnEvents(ProxiedWatcher& watcher, const WatchResponse& response, Buffer encoded) {
     const auto& events = response.events();
     const int64_t last =
@@ -170,8 +180,8 @@ class ProxiedWatchCall : public ServedCall {
     }
     if (congested() || (!events.empty() && !in().call.memory().Reserve(encoded.size()))) {
       waiting_.insert(watcher.id);
-      ResumeSoon(
-          kFeedReopenPause);  // No write of ours tells when the memory budget has room again.
+      // Retry on a timer, because no event signals that the memory budget has capacity again.
+      ResumeSoon(kFeedReopenPause);
       return WatchFeed::Remove(watcher);
     }
     const int64_t from = std::exchange(watcher.next, last + 1);
@@ -189,7 +199,8 @@ class ProxiedWatchCall : public ServedCall {
       }
       encoded = wire::Serialize(rest);
     }
-    // Two encoded messages in a row are read as one, so all watchers can share the first.
+    // Concatenated protobuf messages are parsed as one. Appending the watch ID therefore lets all
+    // watchers share the encoded events.
     WatchResponse id;
     id.set_watch_id(watcher.id);
     BufferChain message(std::move(encoded));
@@ -197,7 +208,8 @@ class ProxiedWatchCall : public ServedCall {
     Send(std::move(message));
   }
 
-  // The answer holds for all watchers. As with etcd, there is none if one of them is behind.
+  // Records a member's progress response for `watcher`, and responds to the client once all of its
+  // watchers have one. As with etcd, the client gets no response if any watcher is behind.
   void OnProgress(ProxiedWatcher& watcher, int64_t revision) {
     if (unconfirmed_.erase(watcher.id) == 0) {
       return;
@@ -267,7 +279,8 @@ class ProxiedWatchCall : public ServedCall {
     watcher.request = std::move(request);
     watcher.bytes = 512 + 4 * (watcher.request.ByteSizeLong() + in().caller.token.size());
     registry_.Charge(address(), watcher.bytes);
-    // Clients rely on creations being answered in order.
+    // Pause the input until the member has confirmed this watcher, because clients expect create
+    // responses in request order.
     creating_ = true;
     SetInputPaused(true);
     OpenFeed(watcher);
@@ -287,7 +300,8 @@ class ProxiedWatchCall : public ServedCall {
     }
   }
 
-  // Not at once: further requests may remove watchers from a feed that is going through them.
+  // Reopens the feeds of waiting watchers and resumes the input. This runs from a timer, because
+  // new requests could remove watchers from a feed that is iterating over them.
   void ResumeSoon(std::chrono::nanoseconds pause = {}) {
     resume_.Set(pause, [this] {
       if (!congested()) {
@@ -310,9 +324,9 @@ class ProxiedWatchCall : public ServedCall {
 
   FeedRegistry& registry_;
   std::map<int64_t, ProxiedWatcher> watchers_;
-  std::set<int64_t> waiting_;            // watchers without a feed
-  std::set<int64_t> unconfirmed_;        // watchers that a progress request waits for
-  etcdserverpb::ResponseHeader header_;  // the last one that was sent
+  std::set<int64_t> waiting_;  // Watchers that have no feed at the moment.
+  std::set<int64_t> unconfirmed_;  // Watchers that still await a progress response.
+  etcdserverpb::ResponseHeader header_;  // The last header that was sent to the client.
   int64_t next_id_ = 0;
   bool creating_ = false;
   net::LoopTimer resume_;
@@ -352,8 +366,9 @@ void WatchFeed::Open() {
   etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
   create = (*watchers_.begin())->request;
   create.set_start_revision(next_);
-  create.set_progress_notify(true);  // This keeps a quiet feed ahead of compactions.
-  // The temporary pointer keeps the feed alive while its last watcher leaves.
+  // Progress notifications keep next_ from falling behind compactions.
+  create.set_progress_notify(true);
+  // shared_from_this() keeps the feed alive even if its last watcher leaves during the callback.
   upstream_ = context_.upstream.Open(
       head_, [this](const Buffer& bytes) { shared_from_this()->OnResponse(bytes); },
       [this](const Status& status) { OnEnd(status); });
@@ -361,7 +376,7 @@ void WatchFeed::Open() {
 }
 
 void WatchFeed::RequestProgress() {
-  // If two writes are queued, the second is a progress request already.
+  // If two writes are queued, the second is already a progress request, so another is not needed.
   if (upstream_ != nullptr && upstream_->queued_writes() < 2) {
     etcdserverpb::WatchRequest request;
     request.mutable_progress_request();
@@ -376,7 +391,8 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   }
   Distribute(response);
   if (response.canceled()) {
-    // The watchers that remain begin after the compaction, or their clients were sent away.
+    // Any remaining watchers either start after the compacted revision, in which case the feed
+    // reopens for them, or belong to calls that have already been ended.
     return OnEnd(response.created() ? Internal(response.cancel_reason()) : absl::OkStatus());
   }
   if (!response.events().empty()) {
@@ -392,7 +408,7 @@ void WatchFeed::Distribute(WatchResponse& response) {
   const Buffer encoded = wire::Serialize(response);
   registry_.shared_events.Add(static_cast<double>(watchers_.size() - 1) * response.events_size());
   for (auto place = watchers_.begin(); place != watchers_.end();) {
-    ProxiedWatcher& watcher = **place++;  // It may leave the set.
+    ProxiedWatcher& watcher = **place++;  // Advance first, because the watcher may leave the set.
     if (response.created()) {
       watcher.client->OnCreated(watcher, response);
     } else if (response.canceled()) {
@@ -453,9 +469,9 @@ class FeedService : public ProxyService {
  public:
   explicit FeedService(MetricRegistry& metrics)
       : registry_{metrics.AddGauge("etcd_grpc_proxy_watchers_coalescing_total",
-                                   "Watchers that share another's watcher at a member."),
+                                   "Watchers that share an upstream watcher with another."),
                   metrics.AddCounter("etcd_grpc_proxy_events_coalescing_total",
-                                     "Events that the members did not have to send.")} {}
+                                     "Events that were served from a shared upstream watcher.")} {}
   std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override {
     return std::make_unique<ProxiedWatchCall>(incoming, registry_);
   }

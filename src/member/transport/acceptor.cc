@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view kStreams = "/raft/stream/";
 
-// The sink of a request that is already answered.
+// Discards the body of a request whose response has already been sent.
 class DeafSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}
@@ -32,7 +32,7 @@ void RespondError(net::Stream& stream, int status, std::string_view text, Cluste
                  Buffer::Copy(std::string(text) + "\n"));
 }
 
-// POST /raft.
+// Handles POST /raft, whose body is one Raft message.
 class Acceptor::MessageSink : public net::StreamSink {
  public:
   MessageSink(Acceptor& acceptor, net::Stream& stream) : acceptor_(acceptor), stream_(stream) {}
@@ -85,7 +85,8 @@ class Acceptor::MessageSink : public net::StreamSink {
   bool answered_ = false;
 };
 
-// A request that the host answers.
+// Collects a request that is not part of rafthttp, passes it to Host::OnCall(), and sends the
+// response.
 class Acceptor::CallSink : public net::StreamSink {
  public:
   CallSink(Acceptor& acceptor, net::Stream& stream)
@@ -125,7 +126,7 @@ class Acceptor::CallSink : public net::StreamSink {
           gate->Post([this, answer = std::move(answer)] { Answer(answer); });
         });
   }
-  // The sink may stay for a while after the stream has ended.
+  // Cancel the callbacks here, because the sink may outlive the stream for a moment.
   void OnClosed() override {
     answered_ = true;
     gate_->Close();
@@ -202,7 +203,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return deaf();
   }
-  // etcd does not name itself in these requests, and neither does a member that is about to join.
+  // Check the history only if the request has the header. etcd does not send it, and neither does a
+  // member that is about to join.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
     return deaf();
@@ -225,7 +227,7 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
     MS_LOG(kWarn, "rejected Raft message to mismatch member")
         .Hex("local-member-id", self.value())
         .Hex("mismatch-member-id", message.to.value());
-    // Not 403, as etcd has it: the sender would believe that it was removed.
+    // etcd responds with 403 here, but that would make the sender believe that it has been removed.
     return {kHttpPreconditionFailed, "cannot process message to mismatch member"};
   }
   return {};
@@ -272,7 +274,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   const MemberId from =
       slash == std::string_view::npos ? MemberId() : ParseMemberId(rest.substr(slash + 1));
   const auto refuse = [&](int status, std::string_view text) {
-    // A dialler compares versions before it reads the text.
+    // Include the version even in errors, because etcd's stream reader checks it before it reads
+    // the error text.
     const std::string id = HexId(identity.cluster.value());
     stream.Respond(status,
                    {{"Content-Type", "text/plain; charset=utf-8"},

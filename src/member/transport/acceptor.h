@@ -1,11 +1,12 @@
-// Acceptor: serves the requests that arrive on the peer port.
+// Acceptor is the HTTP handler for all requests that arrive on the peer port.
 //
-// Role        rafthttp's paths are answered here; everything else is the host's (Host::OnCall).
-// Threads     The loop's.
-// Errors      As docs/peer-protocol.md lists them: a stock etcd ends its server at a 403 or 410, so
-//             only a removed member gets one.
-// Limits      kCallsMax calls at a time, kCallBytesMax of body each, kCallTimeout for the answer;
-//             kFrameBytesMax for a message.
+// Role        It serves the rafthttp paths itself (streams, messages, snapshots and probes), and
+//             passes all other requests to Host::OnCall().
+// Threads     All methods run on the "peer" event loop.
+// Errors      docs/internals/peer-protocol.md lists the HTTP errors. etcd shuts down when it
+//             receives status 403 or 410, so these are sent only to a member that has been removed.
+// Limits      At most kCallsMax calls run at once. Each may have a body of kCallBytesMax bytes and
+//             take kCallTimeout. A Raft message may have kFrameBytesMax bytes.
 #pragma once
 
 #include <memory>
@@ -18,13 +19,15 @@
 
 namespace mainstay::transport {
 
+// How long the Host may take to respond to a call.
 inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
-// For kHashKvPath instead.
+// Replaces kCallTimeout for kHashKvPath, which reads the whole store.
 inline constexpr std::chrono::nanoseconds kHashCallTimeout = std::chrono::minutes(15);
 
 class Acceptor : public net::Handler {
  public:
-  // From here on requests are served; before and after they get 503. Both outlive the other call.
+  // Starts serving requests. Before Open() and after Close(), every request gets status 503.
+  // `links` must stay valid until Close().
   void Open(Links& links) {
     links_ = &links;
     cluster_ = links.context().identity.cluster;
@@ -38,21 +41,25 @@ class Acceptor : public net::Handler {
   class CallSink;
   std::unique_ptr<net::StreamSink> OpenStream(net::Stream& stream);
   std::unique_ptr<net::StreamSink> ReceiveSnapshot(net::Stream& stream);
-  // Checks the receiver and the sender of a message that came by POST.
+  // Rejects a POSTed message if its sender has been removed or it is addressed to another member.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
-  // Also learns how to reach a sender that is no member yet. False: refused, and answered.
+  // Checks the sender's version, cluster ID and history, and remembers its URLs if it is not a
+  // known member yet. If a check fails, responds with an error and returns false.
   bool Admit(net::Stream& stream);
-  // Returns false, after responding with an error, unless the host admits the history of the sender.
+  // Returns true if the Host accepts the sender's history. Otherwise responds with an error and
+  // returns false.
   bool AdmitHistory(net::Stream& stream);
 
   Links* links_ = nullptr;
   ClusterId cluster_{};
   size_t calls_ = 0;
-  // Every snapshot that is being received holds a share.
+  // Each snapshot being received holds a copy of this pointer, so its use count tracks their
+  // number.
   const std::shared_ptr<char> snapshots_ = std::make_shared<char>();
 };
 
-// "text\n" as Go's http.Error writes it, with the cluster's id.
+// Responds with a plain-text error in the format of Go's http.Error(), and adds the cluster ID
+// header.
 void RespondError(net::Stream& stream, int status, std::string_view text, ClusterId cluster);
 
 }  // namespace mainstay::transport

@@ -55,7 +55,7 @@ void OutgoingCall::OnBody(std::string_view bytes) {
     return;
   }
   exchange_ = nullptr;
-  std::exchange(done_, nullptr)(ResourceExhausted("the answer is too large"));
+  std::exchange(done_, nullptr)(ResourceExhausted("the response is too large"));
 }
 
 void OutgoingCall::OnEnd(const net::Ended& ended) {
@@ -71,7 +71,7 @@ void OutgoingCall::OnEnd(const net::Ended& ended) {
 }
 
 Caller::~Caller() {
-  // Each `done` takes its call out of the map.
+  // Each callback removes its own call from calls_.
   while (!calls_.empty()) {
     calls_.begin()->second->ReleaseDone()(Unavailable("the member has stopped"));
   }
@@ -101,7 +101,8 @@ void Caller::Ask(MemberId to,
       timeout,
       [this, id, slot = std::move(slot),
        done = std::move(done)](StatusOr<UrlResponse> answer) mutable {
-        // The call has nothing more to do: it goes after `done`, which may ask again.
+        // Remove the call from the map first, because `done` may start another call. The object
+        // itself is destroyed after `done` returns.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);
         if (answer.ok()) {

@@ -1,7 +1,8 @@
-// Calls to members: plain HTTP exchanges beside the Raft messages.
+// Sends calls to other members. A call is an ordinary HTTP request on the peer port that is not a
+// Raft message, such as GET /version.
 //
-// Threads  The loop's.
-// Limits   kCallsMax at a time; an answer of kCallAnswerMax.
+// Threads     All methods run on the "peer" event loop.
+// Limits      At most kCallsMax calls run at once. A response may have kCallResponseBytesMax bytes.
 #pragma once
 
 #include <map>
@@ -14,11 +15,12 @@
 
 namespace mainstay::transport {
 
-// One call, sent to the first of `urls` that can be reached.
+// One call in progress. It is sent to the first of `urls` that can be reached.
 class OutgoingCall : public net::ResponseSink {
  public:
   using Done = absl::AnyInvocable<void(StatusOr<UrlResponse>)>;
-  // `done` is called once, later, and may destroy this. It is not called after destruction.
+  // Starts the call. `done` is called once, after the constructor has returned, and may destroy
+  // this object. Destroying the object first cancels the call without calling `done`.
   OutgoingCall(net::Loop& loop,
                net::Client& client,
                std::vector<net::Url> urls,
@@ -31,7 +33,7 @@ class OutgoingCall : public net::ResponseSink {
   void OnHead(int status, const net::Headers& headers) override;
   void OnBody(std::string_view bytes) override;
   void OnEnd(const net::Ended& ended) override;
-  // Returns the callback, for a call that is destroyed before its end.
+  // Takes back the callback, so that the owner can fail an unfinished call.
   Done ReleaseDone() { return std::move(done_); }
 
  private:
@@ -49,16 +51,18 @@ class OutgoingCall : public net::ResponseSink {
   std::unique_ptr<net::Exchange> exchange_;
 };
 
-// The calls of one member that are under way.
+// Owns all outgoing calls of this member that are in progress.
 class Caller {
  public:
-  // Each call takes a slot of `connections`, unless that is null.
+  // Each call holds a slot of `connections`, unless that is null.
   Caller(const LinkContext& context, net::ConnectionLimit* connections)
       : context_(context), connections_(connections) {}
   Caller(const Caller&) = delete;
   Caller& operator=(const Caller&) = delete;
-  // Ends open calls with Unavailable.
+  // Fails all unfinished calls with Unavailable.
   ~Caller();
+  // Sends `call` to the member `to` at `urls`, and passes the result to `done`. Fails with
+  // Unavailable if a limit is reached or the member belongs to another history.
   void Ask(MemberId to,
            std::vector<net::Url> urls,
            Call call,

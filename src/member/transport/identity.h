@@ -1,4 +1,5 @@
-// The headers that identify a member on the peer port, and their validation.
+// Builds and validates the HTTP headers with which members identify themselves on the peer port.
+// Most of them are those of etcd's rafthttp.
 #pragma once
 
 #include <string>
@@ -14,15 +15,16 @@ namespace mainstay::transport {
 struct Identity {
   MemberId self{};
   ClusterId cluster{};
-  std::string version{};                 // strict semver: a stock etcd ends at anything else
-  std::vector<std::string> peer_urls{};  // how to reach `self`
+  std::string version{};  // Must be strict semver, because etcd exits on any other format.
+  std::vector<std::string> peer_urls{};  // The URLs at which this member can be reached.
 };
 
 inline constexpr std::string_view kMinClusterVersion = "3.0.0";
-// On the answer to a stream request: how often at least something comes on the stream. etcd's
-// members do not send it; theirs is a third of the read timeout.
+// A response header of a stream: the longest interval, in milliseconds, between two frames. etcd
+// does not send this header, and uses a third of its read timeout as the interval.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
-// On requests, and on the response to a stream request: the sender's claim about its history.
+// The sender's history claim, which tells the receiver whether both members descend from the same
+// bootstrap or restore. It is sent with requests and with the response to a stream request.
 inline constexpr std::string_view kHistoryHeader = "x-mainstay-history";
 
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
@@ -33,18 +35,22 @@ inline constexpr std::string_view kClusterMismatchAdvice =
     "members of one cluster need the same --initial-cluster and --initial-cluster-token";
 
 using RequestHeaders = std::vector<std::pair<std::string, std::string>>;
+// Returns the identity headers that this member sends with every request.
 RequestHeaders HeadersOf(const Identity& identity);
 
-// Empty, or why this member must not be heard: one of the two texts above. Logs the
-// refusal. A version that is missing counts as 2.0.0, one that cannot be read as incompatible.
+// Checks the version and cluster ID in a request's headers. Returns an empty string if they are
+// acceptable. Otherwise logs a warning and returns kIncompatibleVersion or kClusterMismatch. A
+// missing version counts as 2.0.0, and an unparsable version is incompatible.
 std::string_view CheckSender(const net::Headers& headers, const Identity& identity);
-// False: a server of this version cannot serve streams to us (`headers` of its answer).
+// Returns true if the server that sent the response `headers` is new enough to serve rafthttp
+// streams.
 bool ServesStreams(const net::Headers& headers, const Identity& identity);
 
-// An id as unpadded hex; kNoMember for anything else.
+// Parses a hexadecimal member ID. Returns kNoMember if `text` is malformed.
 MemberId ParseMemberId(std::string_view text);
-// X-Server-From and X-PeerURLs; empty where they are missing or of no use.
+// Returns the member ID in the X-Server-From header, or kNoMember if it is missing or malformed.
 MemberId SenderOf(const net::Headers& headers);
+// Returns the valid URLs in the X-PeerURLs header, at most 16.
 std::vector<std::string> PeerUrlsOf(const net::Headers& headers);
 
 }  // namespace mainstay::transport

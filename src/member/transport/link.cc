@@ -133,7 +133,8 @@ void Link::Beat() {
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
-  // The member has reached us, so the cause of our failed dials has probably been repaired.
+  // The peer has reached this member, so whatever made the outgoing connections fail has probably
+  // been fixed.
   for (const net::Url& url : picker_.InOrder()) {
     context_.streams.ResetBackoff(url);
     context_.posts.ResetBackoff(url);
@@ -165,8 +166,9 @@ void Link::OnStreamDown(const char* what, const std::string& reason) {
   UpdateActive(reason);
 }
 
-// Only the streams that we read show that the member is alive, because they end when it falls
-// silent. The kernel of a frozen process keeps the streams that we write open for hours.
+// Updates whether the peer counts as active. Only incoming streams prove that it is alive, because
+// they time out when it goes silent. The kernel of a frozen peer keeps outgoing streams open for
+// hours.
 void Link::UpdateActive(const std::string& reason) {
   const bool active = message_reader_->up() || app_reader_->up();
   if (std::exchange(active_, active) == active) {
@@ -218,10 +220,12 @@ void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
 }
 
 void Link::OnRefused(const net::Url&) {
-  // Only once no stream is left: a member that ends closes its listener before its streams.
+  // Report the peer as down only if every URL refuses connections and no stream is left. A member
+  // that is shutting down closes its listener before its streams.
   if (++refused_ >= picker_.size() && streams_up_ == 0 &&
       std::exchange(reported_connected_, false)) {
-    MS_LOG(kWarn, "the member's process is gone").Hex("remote-peer-id", id_.value());
+    MS_LOG(kWarn, "peer is down: its streams are closed and it refuses connections")
+        .Hex("remote-peer-id", id_.value());
     context_.host.OnDisconnected(id_);
   }
 }

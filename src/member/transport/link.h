@@ -1,7 +1,10 @@
-// Link: everything between this member and one other: two streams each way, POSTs beside them, a
-// prober. A remote is a sender that is not a known member yet: it only gets POSTs.
+// Link manages all connections between this member and one peer. It corresponds to `peer` and
+// `remote` in etcd's rafthttp.
 //
-// Threads  The loop's.
+// Role        The link to a cluster member has two streams in each direction, a Pipeline of POST
+//             requests as a fallback, and a Prober. A "remote" is a sender that is not a known
+//             member yet. Its link has only the Pipeline.
+// Threads     All methods run on the "peer" event loop.
 #pragma once
 
 #include <map>
@@ -32,15 +35,18 @@ class Link : private StreamEvents, private ReaderEvents {
   const std::vector<std::string>& urls() const { return urls_; }
   void SetUrls(std::vector<std::string> urls);
 
-  // Uses the fastest open channel. A message that does not fit is dropped and reported.
+  // Queues `message` on the best open channel: the msgappv2 stream (for appends only), then the
+  // message stream, then the Pipeline. If that queue is full, drops the message and calls
+  // Host::OnUnreachable().
   void Send(raft::Message message);
-  // After a batch of Send()s.
+  // Writes the queued messages to the streams. Call it after a batch of Send() calls.
   void Flush();
-  // Host::OnSnapshotSent() follows.
+  // Starts sending a snapshot. Host::OnSnapshotSent() reports the result.
   void SendSnapshot(raft::Message message, OutgoingImage image);
-  // Every LinkTimes::heartbeat.
+  // Sends a link heartbeat on each idle outgoing stream. Call it every LinkTimes::heartbeat.
   void Beat();
-  // The member dialled one of its streams. REQUIRES: kind() == kMember.
+  // Handles the peer's request to open a stream, on which this member then writes. Returns the sink
+  // for that request. REQUIRES: kind() == kMember.
   std::unique_ptr<net::StreamSink> Attach(StreamType type, net::Stream& stream);
   UrlPicker& picker() { return picker_; }
 
@@ -61,17 +67,18 @@ class Link : private StreamEvents, private ReaderEvents {
   UrlPicker picker_;
   const std::unique_ptr<Metrics> metrics_;
   int streams_up_ = 0;
-  bool active_ = false;                // as Peers::ActiveSince() reports it
-  size_t refused_ = 0;                 // consecutive URLs that refused the connection
-  bool reported_connected_ = false;    // the host believes that the member lives
-  bool reported_unreachable_ = false;  // since the last Flush()
-  size_t dropped_inbound_ = 0;  // messages that the host had no room for, since the last log line
+  bool active_ = false;  // True while at least one incoming stream is up.
+  size_t refused_ = 0;  // Number of consecutive connection attempts that were refused.
+  bool reported_connected_ = false;  // True between Host::OnConnected() and Host::OnDisconnected().
+  bool reported_unreachable_ = false;  // Limits Host::OnUnreachable() to one call per Flush().
+  // Total incoming messages dropped because the Host's queue was full.
+  size_t dropped_inbound_ = 0;
 
   uint64_t last_snapshot_ = 0;
   std::map<uint64_t, std::unique_ptr<SnapshotSender>> snapshots_;
   Pipeline pipeline_;
   StreamWriter message_writer_, app_writer_;
-  // Members only.
+  // The readers and the prober exist only for Kind::kMember.
   std::optional<StreamReader> message_reader_, app_reader_;
   std::optional<Prober> prober_;
 };

@@ -1,4 +1,5 @@
-// What the links to all other members share. Everything here lives on the loop "peer".
+// The limits, timeouts and dependencies that the links to all peers share. Except for ActiveTable,
+// everything here is used only on the "peer" event loop.
 #pragma once
 
 #include <chrono>
@@ -17,32 +18,34 @@
 
 namespace mainstay::transport {
 
-// ---- numbers that no flag sets; etcd's where it has them
-inline constexpr size_t kStreamQueueMax = 4096;    // messages that wait for one stream
-inline constexpr size_t kPipelineQueueMax = 64;    // messages that wait for a POST
-inline constexpr size_t kPipelinePostsMax = 4;     // POSTs under way to one member
-inline constexpr size_t kSnapshotsMax = 4;         // under way to one member, and from all
-inline constexpr size_t kRemotesMax = 64;          // senders that are no members yet
-inline constexpr size_t kCallsMax = 1024;          // calls under way, each direction
-inline constexpr size_t kCallBytesMax = 64 << 10;  // of a call's body
+// Fixed limits. Where etcd has an equivalent limit, the value is the same.
+inline constexpr size_t kStreamQueueMax = 4096;  // Messages queued for one stream.
+inline constexpr size_t kPipelineQueueMax = 64;  // Messages queued for one Pipeline.
+inline constexpr size_t kPipelinePostsMax = 4;  // Concurrent POST requests to one member.
+// Concurrent snapshot transfers to each member, and from all members together.
+inline constexpr size_t kSnapshotsMax = 4;
+inline constexpr size_t kRemotesMax = 64;  // Links to senders that are not members yet.
+inline constexpr size_t kCallsMax = 1024;  // Concurrent calls in each direction.
+inline constexpr size_t kCallBytesMax = 64 << 10;  // Body size of an incoming call.
 inline constexpr size_t kCallAnswerMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
 struct LinkTimes {
-  // Each of our streams sends something at least this often.
+  // The longest interval between two frames on an outgoing stream.
   std::chrono::nanoseconds heartbeat;
   // The read timeout for a member that announces its heartbeat interval.
   std::chrono::nanoseconds silence;
-  // The read timeout for members that do not, such as etcd's.
+  // The read timeout for a member that does not announce a heartbeat interval, such as etcd.
   std::chrono::nanoseconds read;
+  // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
 };
 
-// Since when links are up, for all threads.
+// Records since when each peer has been continuously active. It is thread-safe.
 class ActiveTable {
  public:
-  // kNever: it is down.
+  // Records that `peer` has been active since `since`. kNever marks it as inactive.
   void Set(MemberId peer, MonoTime since) {
     MutexLock lock(mu_);
     if (since == kNever) {
@@ -71,8 +74,8 @@ struct LinkContext {
   }
 
   net::Loop& loop;
-  net::Client& streams;  // gives a silent server up soon
-  net::Client& posts;    // for requests with a body that may take its time
+  net::Client& streams;  // For streams and probes. It detects a dead server quickly.
+  net::Client& posts;  // For messages, snapshots and calls. It tolerates slow transfers.
   WorkPool& pool;
   Host& host;
   MetricRegistry& metrics;
@@ -82,7 +85,8 @@ struct LinkContext {
   const size_t queue_bytes_max;
 };
 
-// etcd's metrics of one snapshot transfer, which counts as in flight while this object lives.
+// Updates etcd's metrics for one snapshot transfer. The transfer counts as in flight while this
+// object exists.
 struct SnapshotMetrics {
   // `verb` is "send" or "receive".
   SnapshotMetrics(MetricRegistry& r, const std::string& verb, const MetricLabels& peer)

@@ -1,6 +1,7 @@
-// Links: the links to all others, by member.
+// Links holds the Link to each peer, keeps that set in step with the cluster membership, and routes
+// outgoing messages to the right link.
 //
-// Threads  The loop's.
+// Threads     All methods run on the "peer" event loop.
 #pragma once
 
 #include <map>
@@ -17,14 +18,17 @@ class Links {
  public:
   explicit Links(const LinkContext& context);
 
+  // Creates, updates and destroys links to match `members`.
   void SetMembers(const Members& members);
-  // A member, or null.
+  // Returns the link to the cluster member `id`, or null if there is none.
   Link* FindMember(MemberId id);
-  // A member or a remote, or null.
+  // Like FindMember(), but also returns the link to a sender that is not a member yet.
   Link* Find(MemberId id);
   bool IsRemoved(MemberId id) const { return removed_.contains(id); }
-  // A sender that says how to reach it. Nothing happens if it is known, removed, or one too many.
+  // Creates a link to a sender that is not a member yet, so that it can get responses. Does nothing
+  // if `id` already has a link, has been removed, or would exceed kRemotesMax.
   void AddRemote(MemberId id, std::vector<std::string> urls);
+  // Sends each message on the link to its recipient. Messages for unknown recipients are dropped.
   void Send(std::vector<raft::Message> messages);
   const LinkContext& context() const { return context_; }
 

@@ -18,10 +18,10 @@
 namespace mainstay::transport {
 namespace {
 
-// Messages between the raft thread and the loop. The loop takes all at once; it is that far behind
-// only when the machine is.
+// Maximum number of messages queued from the Raft thread to the "peer" loop. The loop takes the
+// whole queue at once, so this fills up only on an overloaded machine.
 constexpr size_t kOutboxMax = 16384;
-// A peer whose kernel acknowledges nothing for so long during a transfer is gone.
+// A POST or snapshot transfer is aborted if the peer acknowledges no data for this long.
 constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
 
 LinkTimes TimesOf(const NetworkOptions& options) {
@@ -55,7 +55,7 @@ class NetworkImpl : public Network {
   MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
 
  private:
-  // What lives on the loop between Start() and Stop().
+  // The state that exists between Start() and Stop(). It is used only on the "peer" loop.
   struct Running {
     Running(NetworkImpl& network, net::Loop& loop, Host& host, Identity who);
     const Identity identity;
@@ -66,7 +66,7 @@ class NetworkImpl : public Network {
   };
   static net::ServerOptions ServerSettings(const NetworkOptions& options);
   void Drain();
-  // Runs `work` on the loop between Start() and Stop().
+  // Posts `work` to the "peer" loop. Does nothing before Start() or after Stop().
   void OnLoop(absl::AnyInvocable<void(Running&)> work);
 
   const NetworkOptions options_;
@@ -78,12 +78,13 @@ class NetworkImpl : public Network {
   ActiveTable active_;
   Acceptor acceptor_;
   net::Server server_;
-  std::unique_ptr<Running> running_;  // the loop's
+  std::unique_ptr<Running> running_;  // Accessed only on the "peer" loop.
 
   Mutex mu_;
-  std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);  // null: not started, or stopped
+  std::shared_ptr<net::LoopGate> gate_ ABSL_GUARDED_BY(mu_);  // Null unless running.
   std::vector<raft::Message> outbox_ ABSL_GUARDED_BY(mu_);
-  std::set<MemberId> undelivered_ ABSL_GUARDED_BY(mu_);  // some of the outbox's were dropped
+  // Peers whose messages were dropped from outbox_.
+  std::set<MemberId> undelivered_ ABSL_GUARDED_BY(mu_);
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
 };
 
@@ -95,9 +96,10 @@ net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   out.kind = net::ConnectionKind::kPeer;
   out.connections = options.connections;
   out.memory_bytes_max = options.memory_bytes_max;
-  out.idle_timeout = std::chrono::minutes(5);  // as etcd's peer port
-  out.body_bytes_max = SIZE_MAX;               // a snapshot's; every sink has its own limit
-  // Not sooner: a busy member takes its time, and it is the reader of a stream that replaces it.
+  out.idle_timeout = std::chrono::minutes(5);  // The same as on etcd's peer port.
+  out.body_bytes_max = SIZE_MAX;  // Snapshots can be of any size. Each sink enforces its own limit.
+  // Use the generous write timeout, because a busy peer may read slowly. A dead stream is detected
+  // sooner by its reader, which then reconnects.
   out.unacked_timeout = options.write_timeout;
   out.reuse_port = options.reuse_port;
   return out;
@@ -135,14 +137,15 @@ Status NetworkImpl::Listen() {
   for (const std::string& text : options_.listen_urls) {
     MS_ASSIGN_OR_RETURN(const net::Url url, net::ParseUrl(text));
     if (url.tls && server_tls_ == nullptr) {
-      return InvalidArgument(fmt::format("{}: no certificate for the peer port", text));
+      return InvalidArgument(fmt::format(
+          "{}: no certificate for the peer port; set --peer-cert-file and --peer-key-file", text));
     }
     net::ListenerOptions listener;
     listener.address = url.unix_socket ? url.host : url.authority();
     listener.unix_socket = url.unix_socket;
     listener.plaintext = !url.tls;
     listener.tls = url.tls ? server_tls_.get() : nullptr;
-    // The client of a unix socket has no address.
+    // Skip the address check on Unix sockets, whose clients have no IP address.
     listener.address_check =
         options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
     listener.protocols = net::Protocols::kHttpOnly;
@@ -219,9 +222,10 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
   }
   const bool first = outbox_.empty();
   if (outbox_.size() + messages.size() > kOutboxMax) {
-    // Drop the oldest messages; Raft retransmits.
+    // Drop the oldest messages. Raft tolerates lost messages.
     const size_t surplus = std::min(outbox_.size(), outbox_.size() + messages.size() - kOutboxMax);
-    MS_LOG(kWarn, "the peer loop is behind: dropped Raft messages").Unsigned("count", surplus);
+    MS_LOG(kWarn, "dropped outgoing Raft messages because the peer event loop is overloaded")
+        .Unsigned("count", surplus);
     for (size_t i = 0; i < surplus; ++i) {
       undelivered_.insert(outbox_[i].to);
     }
@@ -271,9 +275,9 @@ void NetworkImpl::Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, 
     }
   }
   const auto shared = std::make_shared<CallDone>(std::move(done));
-  const auto refuse = [shared] { (*shared)(Unavailable("the member does not run")); };
+  const auto refuse = [shared] { (*shared)(Unavailable("the member is not running")); };
   if (!params_.pool.TrySubmit(refuse)) {
-    refuse();  // better from inside this call than never
+    refuse();  // The pool is full. Calling `done` synchronously is better than never calling it.
   }
 }
 

@@ -1,14 +1,16 @@
-// transport::Network: the links between members over the machine's network, as etcd's rafthttp
-// speaks: HTTP/1.1 on the peer port, with or without TLS.
+// transport::Network is the production implementation of Peers (peers.h). It speaks etcd's rafthttp
+// protocol, which is HTTP/1.1 on the peer port with optional TLS, so etcd and Mainstay members can
+// form one cluster. See docs/internals/peer-protocol.md.
 //
-// Role        main binds it before the member exists and hands it to server::Member as its Peers.
-//             docs/peer-protocol.md says what goes over which connection.
-// Threads     As Peers says. All links live on one event loop, "peer": load of clients never delays
-//             a heartbeat. Host is called there and never blocks it.
-// Ownership   Borrows what NetworkParams names; all of it outlives the Network. Destruction stops.
-// Errors      A listen URL that cannot be bound, a certificate that cannot be read: NewNetwork()'s
-//             Status, in etcd's words. Later errors concern one link and are logged.
-// Limits      NetworkOptions; links.h for what no flag sets.
+// Role        The process creates the Network first, which binds the peer port, and then passes it
+//             to server::Member.
+// Threads     The thread-safety rules are those of Peers. All links run on a dedicated event loop,
+//             "peer", so client load never delays a heartbeat. Host methods are called on that loop
+//             and must not block.
+// Ownership   Everything in NetworkParams must outlive the Network. The destructor calls Stop().
+// Errors      NewNetwork() fails, with etcd's error text, if a URL cannot be bound or a certificate
+//             cannot be read. Later errors affect only one link and are logged.
+// Limits      See NetworkOptions, and link_context.h for the fixed limits.
 #pragma once
 
 #include <chrono>
@@ -31,52 +33,58 @@
 namespace mainstay::transport {
 
 struct NetworkOptions {
-  std::vector<std::string> listen_urls{};     // --listen-peer-urls; http(s) or unix(s)
-  std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls: told to others
-  std::string version = kEtcdVersion;         // X-Server-Version; strict semver
+  std::vector<std::string> listen_urls{};  // --listen-peer-urls: http(s) or unix(s) URLs.
+  std::vector<std::string> advertise_urls{};  // --initial-advertise-peer-urls, sent to peers.
+  std::string version = kEtcdVersion;  // Sent as X-Server-Version. Must be strict semver.
 
-  // For listen URLs that are https: the peer certificate, --peer-client-cert-auth and its CA file,
-  // CRL, allow-lists (etcd's peer port requires client certificates when a CA file is set).
+  // TLS settings for https listen URLs, from the --peer-* flags. As in etcd, setting a CA file
+  // makes client certificates mandatory.
   std::optional<net::TlsOptions> server_tls{};
-  // Refuse clients whose certificate does not name the address that they come from
-  // (--peer-skip-client-san-verification turns it off). Only with client certificates.
+  // Rejects a client whose certificate does not match the address that it connects from.
+  // --peer-skip-client-san-verification turns this off. It has no effect without client
+  // certificates.
   bool check_client_san = true;
-  // For peer URLs that are https.
+  // TLS settings for connecting to https peer URLs.
   net::ClientTlsOptions client_tls{};
 
-  std::chrono::nanoseconds election_timeout =
-      std::chrono::seconds(1);                                       // a dead link is noticed in it
+  // Raft's election timeout. The link timeouts are chosen to detect a dead link within this time.
+  std::chrono::nanoseconds election_timeout = std::chrono::seconds(1);
   std::chrono::nanoseconds read_timeout = std::chrono::seconds(5);   // --raft-read-timeout
   std::chrono::nanoseconds write_timeout = std::chrono::seconds(5);  // --raft-write-timeout
   bool reuse_port = false;                                           // --socket-reuse-port
-  size_t queue_bytes_max = 64 << 20;            // messages that wait for one peer; more are dropped
-  size_t memory_bytes_max = 256 << 20;          // for the requests on the peer port
-  net::ConnectionLimit* connections = nullptr;  // outlives the network; null means no limit
+  // Maximum bytes of messages queued for one stream. Further messages are dropped.
+  size_t queue_bytes_max = 64 << 20;
+  size_t memory_bytes_max = 256 << 20;  // Memory budget for requests on the peer port.
+  net::ConnectionLimit* connections = nullptr;  // Must outlive the Network. Null means no limit.
 };
 
 struct NetworkParams {
   Clock& clock;
-  WorkPool& pool;  // disk work of snapshots on their way
+  WorkPool& pool;  // Reads outgoing snapshots from disk.
   MetricRegistry& metrics;
   FileSystem& files;
 };
 
 class Network : public Peers {
  public:
-  // Ports of the listeners, in the order of listen_urls; 0 for unix sockets.
+  // Returns the bound ports in the order of listen_urls. A Unix socket has port 0.
   virtual std::vector<int> ports() const = 0;
 };
 
-// Binds and listens: from here on connections wait in the kernel; Start() lets them in.
+// Creates a Network and binds its listeners. Connections wait in the kernel's backlog until Start()
+// is called.
 StatusOr<std::unique_ptr<Network>> NewNetwork(NetworkOptions options, NetworkParams params);
 
 struct UrlResponse {
   CallResponse answer{};
-  ClusterId cluster{};  // X-Etcd-Cluster-ID; 0 without one
+  ClusterId cluster{};  // From X-Etcd-Cluster-ID, or 0 if that header is missing.
 };
-// One request to the server at `url` ("https://10.0.0.1:2380"), for the time before there
-// is a member (GET /members, GET /version). Blocks up to `timeout`; any thread. Any HTTP status is
-// an answer. Unavailable: not reached; DeadlineExceeded; InvalidArgument: no such URL or bad files.
+// Sends one request to the server at `url`, such as "https://10.0.0.1:2380", and blocks until the
+// response or `timeout`. It needs no running member, so startup uses it for GET /members and GET
+// /version. It is thread-safe.
+//
+// Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
+// be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.
 StatusOr<UrlResponse> CallUrl(const std::string& url,
                             const Call& call,
                             const net::ClientTlsOptions& tls,

@@ -53,7 +53,7 @@ class Pipeline::Post : public net::ResponseSink {
     } else {
       pipeline_.urls_.Failed(url_);
     }
-    pipeline_.Done(this, failure, ended.ok());  // destroys this
+    pipeline_.Done(this, failure, ended.ok());  // This call destroys the Post.
   }
 
  private:
@@ -92,7 +92,7 @@ void Pipeline::StartSome() {
 }
 
 void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
-  MS_CHECK(posts_.erase(post) == 1);  // I1
+  MS_CHECK(posts_.erase(post) == 1);  // Invariant I1.
   if (!failure.empty()) {
     if (reached && failure != logged_) {
       logged_ = failure;

@@ -1,9 +1,10 @@
-// Pipeline: sends each message to a member as one POST /raft, while its stream is down.
+// Pipeline sends Raft messages to one peer as individual POST /raft requests. As in etcd's
+// rafthttp, it is the fallback while no stream to that peer is open.
 //
-// Invariants  I1 each POST ends exactly once.
-// Threads     The loop's.
-// Limits      kPipelinePostsMax at a time, kPipelineQueueMax wait; Offer() refuses more. An answer is
-//             awaited for LinkTimes::write.
+// Invariants  I1 Each POST request completes exactly once.
+// Threads     All methods run on the "peer" event loop.
+// Limits      At most kPipelinePostsMax requests run at once, and kPipelineQueueMax messages wait.
+//             A request times out after LinkTimes::write.
 #pragma once
 
 #include <deque>
@@ -25,7 +26,8 @@ class Pipeline {
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
-  // False if the queue is full or the member is in back-off. The message is then unchanged.
+  // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
+  // full or the peer is in backoff.
   bool Offer(raft::Message& message);
 
  private:
@@ -39,12 +41,14 @@ class Pipeline {
   StreamEvents& events_;
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
-  net::Backoff mismatches_;  // answers that name another cluster or version
-  std::string logged_;       // the last refusal logged, to avoid repeats
+  // Backs off while the peer responds with status 412, as for a cluster ID mismatch.
+  net::Backoff mismatches_;
+  std::string logged_;  // The last error that was logged, to avoid repeating it.
 };
 
-// True if an answer says that this member was removed from the cluster. etcd's members answer 403
-// also to a message that was meant for another member.
+// Returns true if a response says that this member has been removed from the cluster. The status
+// alone is not enough, because etcd also responds with 403 to a message addressed to another
+// member.
 bool SaysRemoved(int status, std::string_view body);
 
 }  // namespace mainstay::transport

@@ -1,8 +1,9 @@
-// PoolRunner: pieces of disk work, one after the other, off the loop.
+// PoolRunner runs blocking disk work on a WorkPool, one job at a time, and then continues on the
+// event loop.
 //
-// Threads  The loop's; the work runs on the pool. Work in flight at destruction finishes without
-//          its callback, so it must own what it touches.
-// Limits   One piece at a time. While the pool is full it is offered again.
+// Threads     Use it only on the loop's thread. If it is destroyed while a job runs, the job
+//             finishes but its callback is skipped, so a job must own everything that it accesses.
+// Limits      If the pool's queue is full, the job is submitted again every 20 ms.
 #pragma once
 
 #include <memory>

@@ -89,7 +89,7 @@ void Prober::OnEnd(const net::Ended& ended) {
       ended.ok() && status_ == kHttpOk ? ParseProbeAnswer(body_) : std::nullopt;
   if (theirs) {
     const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - asked_at_;
-    // As TCP estimates it (RFC 6298), and etcd.
+    // Smooth the round-trip time as etcd and TCP (RFC 6298) do.
     smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
     round_trips_.Observe(Seconds(smoothed_));
     healthy_ = true;

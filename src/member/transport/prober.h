@@ -1,6 +1,7 @@
-// Prober: probes a member every kProbeInterval, to measure round-trip time and clock difference.
+// Prober sends GET /raft/probing to one peer every kProbeInterval, to measure the round-trip time
+// and to warn about clock drift.
 //
-// Threads  The loop's.
+// Threads     All methods run on the "peer" event loop.
 #pragma once
 
 #include <memory>
@@ -38,14 +39,16 @@ class Prober : public net::ResponseSink {
   int status_ = 0;
   std::string body_;
   MonoTime asked_at_{};
-  std::chrono::nanoseconds smoothed_{};  // 0: no answer yet
-  bool healthy_ = true;                  // as the log has it
+  // Smoothed round-trip time, or 0 before the first response.
+  std::chrono::nanoseconds smoothed_{};
+  bool healthy_ = true;  // False after a failure has been logged, until a probe succeeds.
   net::LoopTimer timer_;
 };
 
-// GET /raft/probing: {"OK":true,"Now":"2026-01-02T03:04:05.678901234Z"}.
+// Returns the response body for GET /raft/probing, such as
+// {"OK":true,"Now":"2026-01-02T03:04:05.678901234Z"}.
 std::string ProbeAnswer(WallTime now);
-// Its time; nullopt if the answer is no such thing.
+// Returns the time in a probe response, or nullopt if the response is malformed or not OK.
 std::optional<WallTime> ParseProbeAnswer(std::string_view json);
 
 }  // namespace mainstay::transport

@@ -159,7 +159,7 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
   }
   waiting_.clear();
   sink_.reset();
-  // The rest of the image is not needed.
+  // Respond now, without waiting for the rest of the snapshot.
   RespondError(stream_, status, text, cluster_);
 }
 

@@ -1,9 +1,10 @@
-// SnapshotReceiver: the other end of SnapshotSender's POST: the message, then an image that goes to
-// the member's ImageSink as it comes.
+// SnapshotReceiver handles the POST request in which a peer sends a snapshot. It decodes the Raft
+// message at the start of the body, and streams the rest to the member's SnapshotSink.
 //
-// Threads  The loop's.
-// Limits   The message: kSnapshotMessageMax. In memory: kSnapshotHeld bytes of the image, and as
-//          many at the sink; beyond that the sender waits.
+// Threads     All methods run on the "peer" event loop.
+// Limits      The Raft message may have kSnapshotMessageMax bytes. The receiver stops reading when
+//             it has buffered kSnapshotBufferBytes, in addition to the data that the sink is
+//             writing.
 #pragma once
 
 #include <functional>
@@ -23,13 +24,14 @@ inline constexpr size_t kSnapshotHeld = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {
  public:
-  // `check` says whether the message may be taken: nothing, or an HTTP status and text. `context`
-  // is asked for each time: null once the links are gone.
+  // An HTTP error with which to reject a request. Status 0 means that the request is accepted.
   struct Refusal {
     int status = 0;
     std::string text{};
   };
+  // Decides whether to accept the snapshot's Raft message.
   using Check = std::function<Refusal(const raft::Message&)>;
+  // Returns the current LinkContext, or null once the network has stopped.
   using Context = std::function<const LinkContext*()>;
   SnapshotReceiver(net::Stream& stream, ImageForm form, Context context, Check check);
   ~SnapshotReceiver() override;
@@ -60,9 +62,9 @@ class SnapshotReceiver : public net::StreamSink {
   bool writing_ = false;
   uint64_t image_bytes_ = 0;
   std::unique_ptr<SnapshotMetrics> metrics_;
-  std::vector<Buffer> waiting_;  // for the sink
+  std::vector<Buffer> waiting_;  // Data that has not been passed to the sink yet.
   size_t waiting_bytes_ = 0;
-  bool complete_ = false;  // the request has ended
+  bool complete_ = false;  // True once the whole request has arrived.
   const std::shared_ptr<net::LoopGate> gate_;
 };
 

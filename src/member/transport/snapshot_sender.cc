@@ -13,7 +13,8 @@
 
 namespace mainstay::transport {
 
-// The pool owns it while disk_ is busy, and the loop otherwise.
+// The snapshot being read. The pool's thread accesses it while disk_ is busy, and the event loop at
+// all other times.
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> image;
   uint64_t size = 0;
@@ -39,13 +40,14 @@ SnapshotSender::SnapshotSender(const LinkContext& context,
       start_(context.loop),
       answer_deadline_(context.loop),
       disk_(context.loop, context.pool) {
-  start_.Set(std::chrono::nanoseconds(0),
-             [this] { AskForForm(); });  // `done` must not come from here
+  // Start from a timer, so that `done` is never called from inside the constructor.
+  start_.Set(std::chrono::nanoseconds(0), [this] { AskForForm(); });
 }
 
 SnapshotSender::~SnapshotSender() = default;
 
-// Each time anew, since the member may have been replaced by another program.
+// Queries the peer before every snapshot, because it may have switched between etcd and Mainstay
+// since the last one.
 void SnapshotSender::AskForForm() {
   if (urls_.size() == 0) {
     return Finish("the member has no URL");
@@ -87,7 +89,7 @@ void SnapshotSender::OnDrained() {
   if (offset_ < source_->size && !disk_.busy()) {
     ReadNext();
   } else if (offset_ == source_->size && !answer_deadline_.armed()) {
-    answer_deadline_.Set(kSnapshotAnswerMax, [this] { Finish("no answer"); });
+    answer_deadline_.Set(kSnapshotAnswerMax, [this] { Finish("the peer did not respond"); });
   }
 }
 
@@ -98,7 +100,7 @@ void SnapshotSender::ReadNext() {
             static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source->size - offset));
         source->status = source->image->Read(n, &source->read);
         if (source->status.ok() && source->read.size() != n) {
-          source->status = Internal("the image is shorter than it announced");
+          source->status = Internal("the snapshot is shorter than its announced size");
         }
         source->chunk = Buffer::Copy(source->read);
       },
@@ -107,7 +109,7 @@ void SnapshotSender::ReadNext() {
           return Finish(std::string(Message(source_->status)));
         }
         offset_ += source_->chunk.size();
-        MS_CHECK_LE(offset_, source_->size);  // I1
+        MS_CHECK_LE(offset_, source_->size);  // Invariant I1.
         exchange_->Write(std::exchange(source_->chunk, {}));
       });
 }
@@ -121,7 +123,8 @@ void SnapshotSender::OnBody(std::string_view bytes) {
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
-  // Members say 404, but a proxy in between may refuse the path in another way.
+  // A peer without the entry stream format responds with 404, but a proxy in between may use any
+  // 4xx status.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->image == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? ImageForm::kRows : ImageForm::kDatabase);
@@ -138,7 +141,7 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
 }
 
 void SnapshotSender::Finish(std::string failure) {
-  MS_CHECK(done_ != nullptr);  // The outcome is reported once.
+  MS_CHECK(done_ != nullptr);  // The result must be reported only once.
   if (failure.empty()) {
     metrics_->success.Add();
     metrics_->seconds.Observe(Seconds(context_.loop.clock().Now() - began_));

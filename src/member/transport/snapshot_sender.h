@@ -1,11 +1,14 @@
-// SnapshotSender: one snapshot on its way to a member: a GET that asks whether it takes rows, then a
-// POST with the message and the image's bytes.
+// SnapshotSender sends one snapshot to a peer. It first sends a GET request to find out whether the
+// peer accepts Mainstay's entry stream format. It then POSTs the Raft message, followed by the
+// snapshot's data.
 //
-// Invariants  I1 the body never exceeds the announced length.
-// Threads     The loop's; the image is read on the pool.
-// Errors      Reported once, as text: a refusal, a broken connection or a disk failure.
-// Limits      kSnapshotChunk bytes are read at a time, and the next ones once the socket took them.
-//             kSnapshotAnswerMax for the answer after the last byte: the member may install it first.
+// Invariants  I1 The request body never exceeds its announced length.
+// Threads     All methods run on the "peer" event loop. The snapshot is read on the work pool.
+// Errors      A rejection, a broken connection or a disk error is reported once, as text, to the
+//             Done callback.
+// Limits      The sender reads kSnapshotChunk bytes at a time, after the socket has accepted the
+//             previous chunk. After the last byte it waits up to kSnapshotResponseTimeout, because
+//             the peer may install the snapshot before it responds.
 #pragma once
 
 #include <memory>
@@ -27,9 +30,9 @@ inline constexpr std::chrono::nanoseconds kSnapshotAnswerMax = std::chrono::hour
 
 class SnapshotSender : public net::ResponseSink {
  public:
-  // `done` is called once, with what went wrong or nothing, and may destroy this. `urls` outlives
-  // this.
+  // Called once, with the error text or an empty string on success. It may destroy the sender.
   using Done = absl::AnyInvocable<void(const std::string& failure)>;
+  // Starts the transfer. `urls` must outlive the sender.
   SnapshotSender(const LinkContext& context,
                  raft::Message message,
                  OutgoingImage image,
@@ -53,11 +56,11 @@ class SnapshotSender : public net::ResponseSink {
   const raft::Message message_;
   UrlPicker& urls_;
   Done done_;
-  OutgoingImage offered_;  // until the form is known
+  OutgoingImage offered_;  // Holds both formats until the peer's format is known.
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;
-  uint64_t offset_ = 0;  // of the image: all before it was written to the exchange
+  uint64_t offset_ = 0;  // Snapshot bytes written to the request so far.
   net::Url url_;
   int status_ = 0;
   std::string answer_;

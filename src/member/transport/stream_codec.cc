@@ -18,7 +18,7 @@ namespace {
 
 constexpr uint64_t kFirstBlock = 1 << 20;
 
-// First byte of a frame on a msgappv2 stream.
+// The frame types of a msgappv2 stream. The type is the first byte of each frame.
 constexpr char kLinkHeartbeat = 0;
 constexpr char kAppEntries = 1;
 constexpr char kApp = 2;
@@ -59,7 +59,8 @@ class MsgAppV2Encoder : public StreamEncoder {
         raft::AppendEntry(&text, entry);
         continue;
       }
-      // The payload is an entry's last field. It is referenced; the fields before it are copied.
+      // Avoid copying a large payload. It is the entry's last field, so encode the other fields and
+      // then append the payload by reference.
       raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
       AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
       AppendVarint(&text, entry.data.size());
@@ -220,7 +221,7 @@ class MsgAppV2Decoder : public StreamDecoder {
   Index index_{};
   State state_ = State::kType;
   ByteCollector bytes_;
-  raft::Message app_;  // a kAppEntries frame under way
+  raft::Message app_;  // The message being assembled from a kAppEntries frame.
   uint64_t entries_left_ = 0;
   uint64_t frame_bytes_ = 0;
 };
@@ -236,7 +237,8 @@ ByteCollector::~ByteCollector() {
 bool ByteCollector::Feed(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
   if (n > 0 && !is_small() && (block_ == nullptr || block_->size() < got_ + n)) {
-    // Large frames are allocated in steps, so that an announced length alone costs no memory.
+    // Grow the buffer in steps, so that a peer cannot consume memory just by announcing a large
+    // frame.
     const uint64_t size = std::min(want_, std::max<uint64_t>({kFirstBlock, 2 * got_, got_ + n}));
     BufferOwner* const bigger = BufferOwner::Allocate(static_cast<size_t>(size));
     if (block_ != nullptr) {

@@ -1,17 +1,18 @@
-// The two framings in which Raft messages travel on streams between members, as etcd's rafthttp has
-// them (docs/peer-protocol.md).
+// Encoders and decoders for the two stream formats of etcd's rafthttp (see
+// docs/internals/peer-protocol.md):
 //
-//   message    { u64 big-endian length, raftpb.Message }; a link heartbeat is a kHeartbeat from and
-//              to member 0
-//   msgappv2   kApp only. Entries that follow the previous ones in the same term are sent without
-//              the message around them
+// - "message" carries any Raft message. Each frame is a big-endian 64-bit length followed by a
+//   raftpb.Message. A kHeartbeat from and to member 0 is a link heartbeat, which only shows that
+//   the connection is alive.
+// - "msgappv2" carries only append messages (kApp). If the entries directly follow the previous
+//   ones in the same term, they are sent without the surrounding message.
 //
-// Threads    One encoder and one decoder for each stream, each on one thread.
-// Ownership  Entries and snapshot data share their bytes: encoding references big ones, decoded
-//            ones are slices of what came.
-// Errors     DataLoss for malformed bytes; the stream cannot be used afterwards.
-// Limits     kFrameBytesMax for one message. Memory grows with the bytes received, not with the
-//            announced length.
+// Threads     Each stream has its own encoder and decoder. They are not thread-safe.
+// Ownership   Large payloads are not copied. Encoded frames refer to the entries' buffers, and
+//             decoded entries are slices of the frame's buffer.
+// Errors      Malformed input causes DataLoss, after which the stream must be closed.
+// Limits      A message may have kFrameBytesMax bytes. Memory grows with the bytes received, not
+//             with the announced length.
 #pragma once
 
 #include <cstddef>
@@ -28,13 +29,15 @@ namespace mainstay::transport {
 
 enum class StreamType : uint8_t { kMessage, kMsgAppV2 };
 
-inline constexpr uint64_t kFrameBytesMax = 512 << 20;  // etcd's
+inline constexpr uint64_t kFrameBytesMax = 512 << 20;  // The same limit as in etcd.
 
 class StreamEncoder {
  public:
   virtual ~StreamEncoder() = default;
-  // Appends the frame. REQUIRES: a kApp on a kMsgAppV2 stream.
+  // Appends the frame for `message` to `out`. REQUIRES: On a kMsgAppV2 stream, `message` has the
+  // type kApp.
   virtual void Encode(const raft::Message& message, BufferChain* out) = 0;
+  // Appends a link heartbeat to `out`.
   virtual void EncodeHeartbeat(BufferChain* out) = 0;
 };
 std::unique_ptr<StreamEncoder> NewStreamEncoder(StreamType type);
@@ -42,16 +45,19 @@ std::unique_ptr<StreamEncoder> NewStreamEncoder(StreamType type);
 class StreamDecoder {
  public:
   virtual ~StreamDecoder() = default;
-  // Takes all of `bytes` and appends the messages that are complete. Link heartbeats are left out.
+  // Consumes all of `bytes` and appends each completed message to `out`. Link heartbeats are
+  // skipped.
   virtual Status Feed(std::string_view bytes, std::vector<raft::Message>* out) = 0;
 };
-// `local` and `remote` are the receiver and sender of messages whose frame omits them.
+// Returns a decoder. Compact msgappv2 frames omit the receiver and the sender, so the decoder fills
+// in `local` and `remote`.
 std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
 
-// { u64 big-endian length, raftpb.Message }: also the head of a snapshot's body.
+// Appends a big-endian 64-bit length and the encoded `message` to `out`. The body of a snapshot
+// request also starts with such a frame.
 void AppendFrame(const raft::Message& message, BufferChain* out);
 
-// Collects a known number of bytes out of pieces.
+// Accumulates a known number of bytes from input that arrives in arbitrary parts.
 class ByteCollector {
  public:
   ByteCollector() = default;
@@ -59,14 +65,15 @@ class ByteCollector {
   ByteCollector& operator=(const ByteCollector&) = delete;
   ~ByteCollector();
 
-  // The next `count` bytes are wanted.
+  // Starts collecting the next `count` bytes.
   void Want(uint64_t count) {
     want_ = count;
     got_ = 0;
   }
-  // Takes from the front of `in`. True once all are there.
+  // Consumes bytes from the front of `in`. Returns true once all wanted bytes have been collected.
   bool Feed(std::string_view* in);
-  // REQUIRES for the rest: Feed() said true. A first byte, a big-endian number, or everything.
+  // The next three methods return the collected data as a single byte, a big-endian 64-bit number,
+  // or a buffer. REQUIRES: Feed() has returned true.
   char first() const { return small_[0]; }
   uint64_t number() const;
   Buffer Finish();
@@ -77,7 +84,7 @@ class ByteCollector {
   uint64_t want_ = 0;
   uint64_t got_ = 0;
   char small_[kSmall] = {};
-  BufferOwner* block_ = nullptr;  // null until some bytes beyond kSmall were kept
+  BufferOwner* block_ = nullptr;  // Holds the data if more than kSmall bytes are wanted.
 };
 
 }  // namespace mainstay::transport

@@ -15,7 +15,7 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::chrono::nanoseconds kFirstStep = std::chrono::milliseconds(5);
-// The shortest pause after an HTTP error. A failed connection is retried sooner.
+// The minimum delay before retrying after an HTTP error. A failed connection is retried sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
 
@@ -55,7 +55,8 @@ void StreamReader::Dial() {
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   exchange_ = context_.streams.Start(url_, std::move(request), *this);
-  // For the head; connecting has its own limit.
+  // Use the read timeout while waiting for the response headers. The HTTP client has its own
+  // timeout for connecting.
   silence_max_ = context_.times.read;
   last_received_ = context_.loop.clock().Now();
   Watch();
@@ -90,7 +91,8 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return;
   }
   if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // The host has logged why. The response would never end, so the exchange is dropped.
+    // The Host has already logged the reason. Cancel the request, because a stream's response never
+    // ends.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
@@ -166,7 +168,8 @@ void StreamReader::Refused(const std::string& text) {
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
         .Error(reason);
   }
-  // 404 means that the member does not know us yet, which usually passes soon.
+  // Retry sooner after status 404. It means that the peer does not know this member yet, which is
+  // usually temporary.
   refusals_.Failed(context_.loop.clock().Now());
   DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }

@@ -1,8 +1,10 @@
-// StreamReader: dials one of the two streams on which a member's messages come, and keeps it up.
+// StreamReader opens one of the two streams on which a peer's messages arrive, and reconnects
+// whenever it breaks. In rafthttp the reading member opens the stream, with a GET request whose
+// response never ends.
 //
-// Threads  The loop's.
-// Errors   A stream that broke is dialled again at once, then in steps up to every kRedialMax. One
-//          that is silent for longer than its member promised is dead, and replaced.
+// Threads     All methods run on the "peer" event loop.
+// Errors      A broken stream is reopened immediately, and then with delays that grow up to
+//             kRedialMax. A stream that stays silent beyond its read timeout is treated as broken.
 #pragma once
 
 #include <memory>
@@ -17,18 +19,19 @@
 
 namespace mainstay::transport {
 
-// What a reader tells its link, besides StreamEvents.
+// The events that a StreamReader reports to its Link, in addition to StreamEvents.
 class ReaderEvents {
  public:
   virtual ~ReaderEvents() = default;
+  // Delivers the messages that were completed by `bytes` bytes of input.
   virtual void OnMessages(std::vector<raft::Message> messages, size_t bytes) = 0;
-  // The connection to `url` was refused.
+  // Reports that the connection to `url` was refused.
   virtual void OnRefused(const net::Url& url) = 0;
 };
 
 class StreamReader : public net::ResponseSink {
  public:
-  // `urls` is the link's, and changes under us.
+  // Starts connecting. `urls` belongs to the Link, which may change it at any time.
   StreamReader(const LinkContext& context,
                MemberId remote,
                StreamType type,
@@ -36,11 +39,12 @@ class StreamReader : public net::ResponseSink {
                StreamEvents& events,
                ReaderEvents& reader_events);
   ~StreamReader() override = default;
-  // Dials now; a stream that is up stays. For when there are other URLs.
+  // Connects immediately, unless the stream is already up. The Link calls this when the peer's URLs
+  // change.
   void Dial();
-  // Ends the pause between two dials, if there is one.
+  // Resets the backoff, and reconnects immediately if a retry is pending.
   void ResetBackoff();
-  // True while the stream is open and the member has sent something within its time limit.
+  // Returns true while the stream is open and has not timed out.
   bool up() const { return decoder_ != nullptr; }
 
   void OnHead(int status, const net::Headers& headers) override;
@@ -61,16 +65,17 @@ class StreamReader : public net::ResponseSink {
   StreamEvents& events_;
   ReaderEvents& reader_events_;
 
-  net::Url url_;  // of the present exchange
+  net::Url url_;  // The URL of the current request.
   std::unique_ptr<net::Exchange> exchange_;
-  int status_ = 0;                          // of its answer; 0: none yet
-  std::string refusal_;                     // body of an answer that is no stream
-  std::unique_ptr<StreamDecoder> decoder_;  // null while the stream is down
+  int status_ = 0;  // HTTP status of the response, or 0 before it arrives.
+  std::string refusal_;  // The body of an error response.
+  std::unique_ptr<StreamDecoder> decoder_;  // Null while the stream is down.
   std::chrono::nanoseconds silence_max_{};
   MonoTime last_received_{};
   MonoTime up_since_{};
-  std::chrono::nanoseconds next_step_{};  // until the next dial, if this one fails
-  std::string logged_;                    // the last refusal logged, to avoid repeats
+  // The delay before the next attempt, if the current one fails.
+  std::chrono::nanoseconds next_step_{};
+  std::string logged_;  // The last error that was logged, to avoid repeating it.
   net::Backoff refusals_;
   net::LoopTimer redial_;
   net::LoopTimer watch_;

@@ -9,7 +9,7 @@
 namespace mainstay::transport {
 namespace {
 
-// Handed to the connection at a time. The next part follows once it has taken all of that.
+// Flush() stops encoding messages while the connection has this many bytes unsent.
 constexpr size_t kWindowBytes = 1 << 20;
 
 }  // namespace
@@ -26,7 +26,8 @@ const char* NameOf(StreamType type) {
   return type == StreamType::kMessage ? "stream Message" : "stream MsgApp v2";
 }
 
-// The request's side of a stream. Lives until the exchange is over, with or without its writer.
+// Forwards the events of the stream's HTTP request to the writer. The connection owns the sink, so
+// the sink may outlive the writer.
 class StreamWriter::Sink : public net::StreamSink {
  public:
   explicit Sink(StreamWriter& writer) : writer_(&writer) {}
@@ -69,7 +70,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
   const std::string claim = context_.host.HistoryClaimFor(reader);
-  stream.Exempt();  // kWindowBytes limits it, and a stranger must not be able to crowd it out.
+  // kWindowBytes already limits the output, and other connections must not be able to starve Raft
+  // of memory.
+  stream.Exempt();
   stream.SendHead(kHttpOk, {{"X-Server-Version", context_.identity.version},
                             {"X-Etcd-Cluster-ID", cluster},
                             {kHistoryHeader, claim},
@@ -80,9 +83,9 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   encoder_ = NewStreamEncoder(type_);
   events_.OnStreamUp(NameOf(type_));
   if (replaced) {
-    // What waits goes on the new stream; what is in the old one's buffers is lost.
+    // Queued messages go out on the new stream, but those in the old stream's buffers may be lost.
     events_.OnDropped(0);
-    events_.OnStreamDown(NameOf(type_), "the member has dialled again");
+    events_.OnStreamDown(NameOf(type_), "the peer has opened a new stream");
   }
   Flush();
   return sink;
@@ -109,7 +112,7 @@ void StreamWriter::Flush() {
     encoder_->Encode(queue_.front(), &out);
     queue_.pop_front();
   }
-  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // I1
+  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // Invariant I1.
   events_.OnSent(out.size());
   spoke_ = true;
   stream_->SendBody(std::move(out));
@@ -130,9 +133,10 @@ void StreamWriter::Lost() {
   const size_t lost = queue_.size();
   queue_.clear();
   queue_bytes_ = 0;
-  // Also with an empty queue: what is in the socket's buffers may not have arrived.
+  // Report a loss even if the queue was empty, because messages in the socket's buffers may not
+  // have arrived.
   events_.OnDropped(lost);
-  events_.OnStreamDown(NameOf(type_), "the member closed it, or the connection broke");
+  events_.OnStreamDown(NameOf(type_), "the peer closed the stream, or the connection broke");
 }
 
 }  // namespace mainstay::transport

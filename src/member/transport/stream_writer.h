@@ -1,9 +1,10 @@
-// StreamWriter: one of the two streams on which messages go to a member. The member dials it, so it
-// may be down at any time. Messages then use the other stream or a POST.
+// StreamWriter writes Raft messages to one of the two streams that go to a peer. The peer opens the
+// stream, so it can be down at any time. The Link then uses the other stream or the Pipeline.
 //
-// Invariants  I1 queue_bytes_ is the cost of the queued messages.
-// Threads     The loop's.
-// Limits      kStreamQueueMax messages and LinkContext::queue_bytes_max wait; Offer() refuses more.
+// Invariants  I1 queue_bytes_ is the sum of CostOf() over the queued messages.
+// Threads     All methods run on the "peer" event loop.
+// Limits      The queue holds at most kStreamQueueMax messages and LinkContext::queue_bytes_max
+//             bytes.
 #pragma once
 
 #include <cstddef>
@@ -22,11 +23,13 @@ namespace mainstay::transport {
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
+  // Reports that a stream has been established. `what` names the stream type for the log.
   virtual void OnStreamUp(const char* what) = 0;
-  // Once for each OnStreamUp().
+  // Reports that a stream has ended. It is called once for each OnStreamUp().
   virtual void OnStreamDown(const char* what, const std::string& reason) = 0;
   virtual void OnSent(size_t bytes) = 0;
-  // Messages for the stream were dropped.
+  // Reports that `count` queued messages were dropped. `count` may be 0 if only messages already in
+  // the socket's buffers may have been lost.
   virtual void OnDropped(size_t count) = 0;
 };
 
@@ -37,13 +40,15 @@ class StreamWriter {
   StreamWriter& operator=(const StreamWriter&) = delete;
   ~StreamWriter();
 
-  // The member has dialled: answers the request and writes from here on. A stream that was there
-  // before is closed. The sink is the request's.
+  // Accepts the stream request of the member `reader`, and writes to that stream from now on.
+  // Closes the previous stream, if any. Returns the sink for the request.
   std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
-  // False: too much waits, and the message is unchanged. REQUIRES: up().
+  // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
+  // full. REQUIRES: up().
   bool Offer(raft::Message& message);
-  // Hands to the socket what fits. After a batch of Offer()s.
+  // Writes as many queued messages as the connection accepts. Call it after a batch of Offer()
+  // calls.
   void Flush();
   // Sends a link heartbeat, unless something was sent since the last call.
   void Beat();
@@ -63,8 +68,9 @@ class StreamWriter {
   bool spoke_ = false;
 };
 
-// What a message costs in the byte limits.
+// Returns the approximate memory that `message` uses, for the queue's byte limit.
 size_t CostOf(const raft::Message& message);
+// Returns etcd's name for the stream type, for log lines.
 const char* NameOf(StreamType type);
 
 }  // namespace mainstay::transport

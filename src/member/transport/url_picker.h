@@ -1,4 +1,5 @@
-// UrlPicker: several URLs lead to a member; the one that worked last is tried first.
+// UrlPicker chooses among the URLs of one peer. It keeps using the same URL until that fails, and
+// then moves to the next.
 #pragma once
 
 #include <cstddef>
@@ -12,7 +13,7 @@ namespace mainstay::transport {
 
 class UrlPicker {
  public:
-  // Texts that are no URLs are left out.
+  // Replaces the URLs and selects the first. Malformed URLs are skipped.
   void Set(const std::vector<std::string>& urls) {
     urls_.clear();
     picked_ = 0;
@@ -23,15 +24,15 @@ class UrlPicker {
     }
   }
   size_t size() const { return urls_.size(); }
-  // REQUIRES: size() > 0.
+  // Returns the current URL. REQUIRES: size() > 0.
   const net::Url& Pick() const { return urls_[picked_]; }
-  // All of them, in the order in which they are to be tried.
+  // Returns all URLs in the order in which to try them, starting with the current one.
   std::vector<net::Url> InOrder() const {
     std::vector<net::Url> out(urls_.begin() + static_cast<std::ptrdiff_t>(picked_), urls_.end());
     out.insert(out.end(), urls_.begin(), urls_.begin() + static_cast<std::ptrdiff_t>(picked_));
     return out;
   }
-  // Moves on to the next URL, if `url` is still the current one.
+  // Records that `url` has failed. Moves to the next URL if `url` is still the current one.
   void Failed(const net::Url& url) {
     if (!urls_.empty() && urls_[picked_].text == url.text) {
       picked_ = (picked_ + 1) % urls_.size();
