@@ -17,6 +17,23 @@ install(FILES systemd/mainstay.sysusers DESTINATION lib/sysusers.d RENAME mainst
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/ TYPE DOC)
 install(DIRECTORY compose kubernetes monitoring systemd DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS)
 
+# The client library, its headers and its CMake package. `--component client` installs only these.
+include(CMakePackageConfigHelpers)
+set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/Mainstay)
+set(generated_dir ${CMAKE_INSTALL_INCLUDEDIR}/mainstay/generated)
+set_target_properties(ms_client PROPERTIES EXPORT_NAME client)
+target_compile_features(ms_client INTERFACE cxx_std_20)
+install(TARGETS ms_client ms_common ms_x509 ms_proto ms_proto_grpc EXPORT MainstayTargets
+  ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}/mainstay COMPONENT client
+  INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} ${generated_dir})
+install(DIRECTORY ${CMAKE_SOURCE_DIR}/include/mainstay TYPE INCLUDE COMPONENT client)
+install(DIRECTORY ${CMAKE_BINARY_DIR}/generated/proto DESTINATION ${generated_dir} COMPONENT client
+  FILES_MATCHING PATTERN "*.pb.h")
+install(EXPORT MainstayTargets NAMESPACE Mainstay:: DESTINATION ${package_dir} COMPONENT client)
+write_basic_package_version_file(MainstayConfigVersion.cmake COMPATIBILITY SameMinorVersion)
+install(FILES MainstayConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/MainstayConfigVersion.cmake
+  DESTINATION ${package_dir} COMPONENT client)
+
 # Links all four commands into one binary, reusing their object files. Each main() is renamed to
 # <command>_main, and portable/main.cc chooses which of them to call.
 add_executable(mainstay-portable EXCLUDE_FROM_ALL portable/main.cc portable/header_libraries.cc)

@@ -31,7 +31,7 @@ set_target_properties(ms_proto PROPERTIES UNITY_BUILD_UNIQUE_ID MS_FILE_ID UNITY
 #define MS_SUFFIXED(name, id) MS_PASTE(name, id)
 #define schemas MS_SUFFIXED(schemas, MS_FILE_ID)
 #define file_default_instances MS_SUFFIXED(file_default_instances, MS_FILE_ID)]])
-target_include_directories(ms_proto SYSTEM PUBLIC ${out})
+target_include_directories(ms_proto SYSTEM PUBLIC $<BUILD_INTERFACE:${out}>)
 target_link_libraries(ms_proto PUBLIC protobuf::libprotobuf)
 
 set(service_sources)

@@ -1,0 +1,8 @@
+# Builds the example against an installed client library. See docs/getting-started/client-library.md.
+cmake_minimum_required(VERSION 3.25)
+project(mainstay_client_example LANGUAGES C CXX)
+
+find_package(Mainstay REQUIRED CONFIG)
+
+add_executable(client_example main.cc)
+target_link_libraries(client_example PRIVATE Mainstay::client)

@@ -1,0 +1,28 @@
+"""Usage: client_test.py BIN_DIR
+
+Installs the client library, builds the documented example against that installation, and runs the example.
+"""
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+from harness import ROOT, TestCase, binary, check_output, main  # noqa: E402
+
+
+class ClientPackageTest(TestCase):
+    def test_the_example_prints_what_its_page_shows(self):
+        member = self.member()
+        prefix, build = member.cluster.work / 'prefix', member.cluster.work / 'build'
+        for arguments in (['--install', binary('mainstay').parents[1], '--component', 'client', '--prefix', prefix],
+                          ['-S', ROOT / 'docs/examples/client', '-B', build, f'-DCMAKE_PREFIX_PATH={prefix}'],
+                          ['--build', build]):
+            check_output(shutil.which('cmake'), *arguments, timeout=500)
+
+        output = check_output(build / 'client_example', member.address)
+        self.assertEqual(output, '/services/web/1 = 10.0.0.5:8080\nDELETE /services/web/1\n')
+        self.assertIn(output, (ROOT / 'docs/getting-started/client-library.md').read_text())
+
+
+if __name__ == '__main__':
+    main()
