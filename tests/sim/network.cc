@@ -71,8 +71,8 @@ class Network::Links : public transport::Peers {
       Post(to, std::move(batch));
     }
   }
-  void SendSnapshot(raft::Message message, transport::OutgoingImage image) override;
-  void Ask(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
+  void SendSnapshot(raft::Message message, transport::SnapshotSource image) override;
+  void SendCall(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
 
   MonoTime ActiveSince(MemberId peer) const override {
     const Links* to = network_.Find(peer);
@@ -116,7 +116,7 @@ class Network::Links : public transport::Peers {
   std::map<uint64_t, transport::CallDone> asks_;
   // The two ends of transfers, which go with their processes.
   std::map<uint64_t, std::unique_ptr<ByteStream>> images_;
-  std::map<uint64_t, std::unique_ptr<transport::ImageSink>> sinks_;
+  std::map<uint64_t, std::unique_ptr<transport::SnapshotSink>> sinks_;
 };
 
 // ---- messages
@@ -222,7 +222,7 @@ void Network::Links::Settle(uint64_t number, StatusOr<transport::CallResponse> a
   }
 }
 
-void Network::Links::Ask(MemberId to,
+void Network::Links::SendCall(MemberId to,
                          transport::Call call,
                          Span timeout,
                          transport::CallDone done) {
@@ -296,11 +296,11 @@ struct Network::Links::Transfer {
   int from = 0, to = 0;
   Life from_life = 0, to_life = 0;
   raft::Message message;
-  transport::ImageForm form = transport::ImageForm::kRows;
+  transport::SnapshotFormat form = transport::SnapshotFormat::kEntryStream;
   bool ok = false;
 };
 
-void Network::Links::SendSnapshot(raft::Message message, transport::OutgoingImage image) {
+void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSource image) {
   if (host == nullptr) {
     return;
   }
@@ -317,9 +317,9 @@ void Network::Links::SendSnapshot(raft::Message message, transport::OutgoingImag
   }
   transfer->to = peer->node;
   transfer->to_life = peer->life;
-  const bool rows = !network_.world_.Chance(kDatabasePercent);
-  transfer->form = rows ? transport::ImageForm::kRows : transport::ImageForm::kDatabase;
-  images_[transfer->number] = std::move(rows ? image.rows : image.database);
+  const bool entry_stream = !network_.world_.Chance(kDatabasePercent);
+  transfer->form = entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
+  images_[transfer->number] = std::move(entry_stream ? image.entry_stream : image.database);
   SendPiece(transfer);
 }
 
@@ -330,7 +330,7 @@ void Network::Links::SendPiece(const std::shared_ptr<Transfer>& transfer) {
   if (!powered_() || !image.Read(image.size() / kImagePieces + 1, &piece).ok()) {
     return;
   }
-  if (transfer->form == transport::ImageForm::kRows && !piece.empty() &&
+  if (transfer->form == transport::SnapshotFormat::kEntryStream && !piece.empty() &&
       network_.quality_.lost_percent > 0 && network_.world_.Chance(kDamagedPercent)) {
     piece[piece.size() / 2] ^= 1;
   }
@@ -347,7 +347,7 @@ void Network::Links::SendPiece(const std::shared_ptr<Transfer>& transfer) {
 
 void Network::Links::TakePiece(const std::shared_ptr<Transfer>& transfer,
                                const std::string& piece) {
-  std::unique_ptr<transport::ImageSink>& sink = sinks_[transfer->number];
+  std::unique_ptr<transport::SnapshotSink>& sink = sinks_[transfer->number];
   if (sink == nullptr) {
     auto begun = host->OnSnapshot(transfer->message, transfer->form);
     if (!begun.ok()) {

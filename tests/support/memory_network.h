@@ -131,10 +131,10 @@ class MemoryNetwork {
         network_.messages_.push_back(std::move(message));
       }
     }
-    void SendSnapshot(raft::Message, transport::OutgoingImage) override {
+    void SendSnapshot(raft::Message, transport::SnapshotSource) override {
       MS_CHECK_MSG(false, "no test of this network needs snapshots");
     }
-    void Ask(MemberId to,
+    void SendCall(MemberId to,
              transport::Call call,
              std::chrono::nanoseconds timeout,
              transport::CallDone done) override {

@@ -18,8 +18,8 @@ class SilentPeers : public transport::Peers {
   void Stop() override {}
   void SetMembers(transport::Members members) override { known = std::move(members); }
   void Send(std::vector<raft::Message> messages) override { sent += messages.size(); }
-  void SendSnapshot(raft::Message, transport::OutgoingImage) override {}
-  void Ask(MemberId, transport::Call, std::chrono::nanoseconds, transport::CallDone) override {}
+  void SendSnapshot(raft::Message, transport::SnapshotSource) override {}
+  void SendCall(MemberId, transport::Call, std::chrono::nanoseconds, transport::CallDone) override {}
   MonoTime ActiveSince(MemberId) const override { return kNever; }
 
   ClusterId cluster;

@@ -45,8 +45,8 @@ StatusOr<etcdserverpb::RangeResponse> MigrationSource::ReadAt(int64_t revision) 
 }
 
 StatusOr<int64_t> MigrationSource::Head() {
-  MS_ASSIGN_OR_RETURN(const etcdserverpb::RangeResponse answer, ReadAt(0));
-  return answer.header().revision();
+  MS_ASSIGN_OR_RETURN(const etcdserverpb::RangeResponse response, ReadAt(0));
+  return response.header().revision();
 }
 
 // Only HashKV tells it, and that reads the whole database. So this searches for the first revision
@@ -82,7 +82,7 @@ StatusOr<uint64_t> MigrationSource::AuthRevisionFromMetrics() {
                                           .server_name = tls.server_name,
                                           .skip_verify = tls.skip_verify},
                                          *budget_->Next().timeout));
-  const std::string_view body = page.answer.body;
+  const std::string_view body = page.response.body;
   const size_t at = body.find(kName);
   const std::string_view rest = at == std::string_view::npos ? "" : body.substr(at + kName.size());
   double revision = 0;
@@ -135,9 +135,9 @@ StatusOr<std::unique_ptr<File>> MigrationSource::Snapshot(client::Client& member
 }
 
 StatusOr<std::vector<etcdserverpb::AlarmMember>> MigrationSource::Alarms() {
-  MS_ASSIGN_OR_RETURN(const etcdserverpb::AlarmResponse answer,
+  MS_ASSIGN_OR_RETURN(const etcdserverpb::AlarmResponse response,
                       client_->Alarm({}, budget_->Next()));
-  return std::vector(answer.alarms().begin(), answer.alarms().end());
+  return std::vector(response.alarms().begin(), response.alarms().end());
 }
 
 Status MigrationSource::ChangeAlarm(uint64_t id, etcdserverpb::AlarmRequest::AlarmAction action) {

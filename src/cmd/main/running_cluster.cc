@@ -41,7 +41,7 @@ StatusOr<RunningCluster> MembersFrom(const std::string& url,
                                      std::chrono::nanoseconds timeout) {
   MS_ASSIGN_OR_RETURN(const transport::UrlResponse got, ask(url, {.path = "/members"}, timeout));
   RunningCluster out{got.cluster, {}};
-  MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.answer.body));
+  MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.response.body));
   if (out.id == ClusterId(0)) {
     return FailedPrecondition("the answer names no cluster id");
   }
@@ -116,10 +116,10 @@ StatusOr<std::string> AskMember(const membership::Member& member,
   Status last = Unavailable("the member has no URL");
   for (const std::string& url : member.peer_urls) {
     StatusOr<transport::UrlResponse> got = ask(url, {.path = path}, timeout);
-    if (got.ok() && got->answer.status == kHttpOk) {
-      return std::move(got->answer.body);
+    if (got.ok() && got->response.status == kHttpOk) {
+      return std::move(got->response.body);
     }
-    last = got.ok() ? Unavailable(fmt::format("HTTP status {}", got->answer.status)) : got.status();
+    last = got.ok() ? Unavailable(fmt::format("HTTP status {}", got->response.status)) : got.status();
     MS_LOG(kWarn, "failed to reach the peer URL")
         .Str("address", url + path)
         .Hex("remote-member-id", member.id.value())

@@ -84,12 +84,12 @@ class Discovery {
   Status ReadSize() {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/_config/size");
-    etcdserverpb::RangeResponse answer;
-    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &answer));
-    if (answer.kvs().empty()) {
+    etcdserverpb::RangeResponse response;
+    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
+    if (response.kvs().empty()) {
       return FailedPrecondition("discovery: size key not found");
     }
-    size_ = ToInteger<size_t>(answer.kvs(0).value()).value_or(0);
+    size_ = ToInteger<size_t>(response.kvs(0).value()).value_or(0);
     if (size_ == 0) {
       return FailedPrecondition("discovery: size key is bad");
     }
@@ -100,10 +100,10 @@ class Discovery {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/members/");
     request.set_range_end(prefix_ + "/members0");  // '0' comes after '/'
-    etcdserverpb::RangeResponse answer;
-    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &answer));
+    etcdserverpb::RangeResponse response;
+    MS_RETURN_IF_ERROR(Call("/v3/kv/range", request, &response));
     members_.clear();
-    for (const mvccpb::KeyValue& kv : answer.kvs()) {
+    for (const mvccpb::KeyValue& kv : response.kvs()) {
       if (kv.value().find('=') == std::string::npos) {
         MS_LOG(kWarn, "invalid peer info returned from discovery service")
             .Str("memberKey", kv.key())
@@ -123,8 +123,8 @@ class Discovery {
     etcdserverpb::PutRequest request;
     request.set_key(own_key_);
     request.set_value(member);
-    etcdserverpb::PutResponse answer;
-    return Call("/v3/kv/put", request, &answer);
+    etcdserverpb::PutResponse response;
+    return Call("/v3/kv/put", request, &response);
   }
 
   // A token lives for minutes, these calls for seconds: a new one each time.
@@ -135,17 +135,17 @@ class Discovery {
     etcdserverpb::AuthenticateRequest request;
     request.set_name(params_.user);
     request.set_password(params_.password);
-    etcdserverpb::AuthenticateResponse answer;
-    MS_RETURN_IF_ERROR(Exchange("/v3/auth/authenticate", request, {}, &answer));
-    *token = answer.token();
+    etcdserverpb::AuthenticateResponse response;
+    MS_RETURN_IF_ERROR(Exchange("/v3/auth/authenticate", request, {}, &response));
+    *token = response.token();
     return absl::OkStatus();
   }
 
   template <class Request, class Answer>
-  Status Call(const std::string& path, const Request& request, Answer* answer) {
+  Status Call(const std::string& path, const Request& request, Answer* response) {
     std::string token;
     MS_RETURN_IF_ERROR(Login(&token));
-    return Exchange(path, request, token, answer);
+    return Exchange(path, request, token, response);
   }
 
   // The first endpoint that answers.
@@ -153,7 +153,7 @@ class Discovery {
   Status Exchange(const std::string& path,
                   const Request& request,
                   const std::string& token,
-                  Answer* answer) {
+                  Answer* response) {
     MS_ASSIGN_OR_RETURN(std::string json, http::BytesToJson(Request::descriptor()->full_name(),
                                                             request.SerializeAsString()));
     transport::Call call{.method = "POST",
@@ -168,14 +168,14 @@ class Discovery {
         last = got.status();
         continue;
       }
-      if (got->answer.status != kHttpOk) {
+      if (got->response.status != kHttpOk) {
         last = Unavailable(fmt::format("{}{}: HTTP status {}: {}", endpoint, path,
-                                       got->answer.status, got->answer.body));
+                                       got->response.status, got->response.body));
         continue;
       }
       MS_ASSIGN_OR_RETURN(const std::string bytes,
-                          http::JsonToBytes(Answer::descriptor()->full_name(), got->answer.body));
-      return answer->ParseFromString(bytes) ? absl::OkStatus()
+                          http::JsonToBytes(Answer::descriptor()->full_name(), got->response.body));
+      return response->ParseFromString(bytes) ? absl::OkStatus()
                                             : Unavailable(endpoint + path + ": no such answer");
     }
     return last;

@@ -21,8 +21,8 @@ UpstreamHead OwnCall(const std::string& method) {
 }
 
 template <class Response>
-Status ReadAnswer(const StatusOr<Buffer>& answer, Response* out) {
-  return answer.ok() && !wire::Parse(answer->view(), out) ? MalformedResponse() : answer.status();
+Status ParseResponse(const StatusOr<Buffer>& response, Response* out) {
+  return response.ok() && !wire::Parse(response->view(), out) ? MalformedResponse() : response.status();
 }
 
 std::string OwnHostName() {
@@ -47,9 +47,9 @@ class ProxyListCall : public SingleRequestCall {
     request.set_key(in().context.key_prefix + options_.resolver_prefix + "/");
     request.set_range_end(client::PrefixEnd(request.key()));
     upstream_ = in().context.upstream.Unary(OwnCall("KV/Range"), wire::Serialize(request),
-                                            [this](const StatusOr<Buffer>& answer) {
+                                            [this](const StatusOr<Buffer>& response) {
                                               etcdserverpb::RangeResponse registered;
-                                              const Status status = ReadAnswer(answer, &registered);
+                                              const Status status = ParseResponse(response, &registered);
                                               status.ok() ? List(registered) : Finish(status);
                                             });
   }
@@ -71,7 +71,7 @@ class ProxyListCall : public SingleRequestCall {
     if (response.members().empty()) {
       add(OwnHostName(), options_.advertised);
     }
-    Answer(wire::Serialize(response));
+    Respond(wire::Serialize(response));
   }
 
   const DirectoryOptions& options_;
@@ -116,7 +116,7 @@ void ProxyDirectory::ScheduleSync() {
 
 Status ProxyDirectory::UseMembers(const StatusOr<Buffer>& list) {
   etcdserverpb::MemberListResponse response;
-  MS_RETURN_IF_ERROR(ReadAnswer(list, &response));
+  MS_RETURN_IF_ERROR(ParseResponse(list, &response));
   std::vector<std::string> endpoints;
   for (const etcdserverpb::Member& member : response.members()) {
     if (!member.islearner()) {
@@ -139,9 +139,9 @@ void ProxyDirectory::Register() {
   request.set_ttl(options_.resolver_ttl_s);
   registration_call_ =
       context_.upstream.Unary(OwnCall("Lease/LeaseGrant"), wire::Serialize(request),
-                              [this](const StatusOr<Buffer>& answer) {
+                              [this](const StatusOr<Buffer>& response) {
                                 etcdserverpb::LeaseGrantResponse lease;
-                                const Status status = ReadAnswer(answer, &lease);
+                                const Status status = ParseResponse(response, &lease);
                                 status.ok() ? PutRegistration(lease.id()) : RegisterAgain(status);
                               });
 }
@@ -156,9 +156,9 @@ void ProxyDirectory::PutRegistration(int64_t lease) {
   request.set_value(value + "}");
   request.set_lease(lease);
   registration_call_ = context_.upstream.Unary(OwnCall("KV/Put"), wire::Serialize(request),
-                                               [this, lease](const StatusOr<Buffer>& answer) {
-                                                 if (!answer.ok()) {
-                                                   return RegisterAgain(answer.status());
+                                               [this, lease](const StatusOr<Buffer>& response) {
+                                                 if (!response.ok()) {
+                                                   return RegisterAgain(response.status());
                                                  }
                                                  MS_LOG(kInfo, "registered session with lease")
                                                      .Str("addr", options_.advertised)
@@ -170,9 +170,9 @@ void ProxyDirectory::PutRegistration(int64_t lease) {
 // Schedules the next renewal of the registration's lease. LeaseKeepAlive is a streaming method, but
 // with one request and one response it can be sent as a unary call.
 void ProxyDirectory::ScheduleRenewal(int64_t lease) {
-  const auto done = [this, lease](const StatusOr<Buffer>& answer) {
+  const auto done = [this, lease](const StatusOr<Buffer>& response) {
     etcdserverpb::LeaseKeepAliveResponse renewed;
-    if (const Status status = ReadAnswer(answer, &renewed); !status.ok()) {
+    if (const Status status = ParseResponse(response, &renewed); !status.ok()) {
       return RegisterAgain(status);
     }
     renewed.ttl() > 0 ? ScheduleRenewal(lease) : RegisterAgain(NotFound("the lease has expired"));

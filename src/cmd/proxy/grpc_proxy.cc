@@ -171,16 +171,16 @@ StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags
     if (!flags.Bool("auto-tls")) {
       return nullptr;
     }
-    const std::string folder = flags.String("data-dir") + "/fixtures/proxy";
+    const std::string fixtures_dir = flags.String("data-dir") + "/fixtures/proxy";
     tls.watch.check_own_certificate = false;
-    tls.cert_file = folder + "/cert.pem";
-    tls.key_file = folder + "/key.pem";
+    tls.cert_file = fixtures_dir + "/cert.pem";
+    tls.key_file = fixtures_dir + "/key.pem";
     if (!PosixFileSystem().Exists(tls.cert_file) || !PosixFileSystem().Exists(tls.key_file)) {
       MS_ASSIGN_OR_RETURN(const net::Url url,
                           net::ParseUrl("https://" + flags.String("listen-addr")));
       const auto years =
           static_cast<int>(std::min<uint64_t>(flags.Uint("self-signed-cert-validity"), 1000));
-      MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(folder));
+      MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(fixtures_dir));
       MS_RETURN_IF_ERROR(net::WriteSelfSigned(tls.cert_file, tls.key_file, {url.host}, years));
     }
   }
@@ -277,7 +277,7 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   const auto grpc =
       net::NewGrpcHandler(router, {std::max(net::GrpcOptions().receive_bytes_max,
                                             static_cast<size_t>(members.send_bytes_max))});
-  ProxyPages pages(context, *dialer, members.tls.enabled);
+  ProxyHttpHandler pages(context, *dialer, members.tls.enabled);
   MS_RETURN_IF_ERROR(ListenAll(flags,
                                {.address = flags.String("listen-addr"),
                                 .plaintext = tls == nullptr,

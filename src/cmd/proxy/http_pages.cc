@@ -20,10 +20,10 @@ constexpr std::string_view kMetricsType = "text/plain; version=0.0.4";
 
 }  // namespace
 
-class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink {
+class ProxyHttpHandler::HttpRequest : public net::StreamSink, public net::ResponseSink {
  public:
-  PageRequest(ProxyPages& pages, net::Stream& stream) : pages_(pages), stream_(&stream) {}
-  ~PageRequest() override { pages_.scrapes_ -= scrape_ != nullptr ? 1 : 0; }
+  HttpRequest(ProxyHttpHandler& pages, net::Stream& stream) : pages_(pages), stream_(&stream) {}
+  ~HttpRequest() override { pages_.scrapes_ -= scrape_ != nullptr ? 1 : 0; }
 
   // ---- StreamSink: the request from the client
   void OnBody(Buffer) override {}
@@ -79,10 +79,10 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
   }
 
   void CheckHealth() {
-    const auto done = [this](const StatusOr<Buffer>& answer) {
-      const std::string error(Message(answer.status()));
+    const auto done = [this](const StatusOr<Buffer>& response) {
+      const std::string error(Message(response.status()));
       // An authentication error also proves that the member is working.
-      if (answer.ok() || absl::IsPermissionDenied(answer.status()) ||
+      if (response.ok() || absl::IsPermissionDenied(response.status()) ||
           error == "etcdserver: user name is empty") {
         return Respond(kHttpOk, R"({"health":"true","reason":""})");
       }
@@ -98,7 +98,7 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
         wire::Serialize(request), done);
   }
 
-  ProxyPages& pages_;
+  ProxyHttpHandler& pages_;
   net::Stream* stream_;  // Null once the response was sent or the client has gone.
   std::unique_ptr<UpstreamCall> probe_;
   std::unique_ptr<net::Exchange> scrape_;
@@ -106,8 +106,8 @@ class ProxyPages::PageRequest : public net::StreamSink, public net::ResponseSink
   std::string body_;
 };
 
-std::unique_ptr<net::StreamSink> ProxyPages::OnRequest(net::Stream& stream) {
-  return std::make_unique<PageRequest>(*this, stream);
+std::unique_ptr<net::StreamSink> ProxyHttpHandler::OnRequest(net::Stream& stream) {
+  return std::make_unique<HttpRequest>(*this, stream);
 }
 
 }  // namespace mainstay::proxy

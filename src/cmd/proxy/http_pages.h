@@ -1,4 +1,4 @@
-// ProxyPages serves the gRPC proxy's HTTP endpoints. /health and /proxy/health check that a member
+// ProxyHttpHandler serves the gRPC proxy's HTTP endpoints. /health and /proxy/health check that a member
 // can read a key. /metrics returns a member's metrics, and /proxy/metrics returns the proxy's own.
 //
 // Threads     All methods run on the proxy's event loop.
@@ -14,15 +14,15 @@
 
 namespace mainstay::proxy {
 
-class ProxyPages : public net::Handler {
+class ProxyHttpHandler : public net::Handler {
  public:
   // If `secure` is true, endpoints without a scheme are reached over https.
-  ProxyPages(const ProxyContext& context, net::TlsDialer& tls, bool secure)
+  ProxyHttpHandler(const ProxyContext& context, net::TlsDialer& tls, bool secure)
       : context_(context), secure_(secure), client_(context.loop, {.tls = &tls}) {}
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 
  private:
-  class PageRequest;
+  class HttpRequest;
   const ProxyContext& context_;
   const bool secure_;
   net::Client client_;

@@ -65,26 +65,26 @@ class RenewalCall : public ServedCall {
     }
     shared_.waiting.emplace(request.id(), id_);
     shared_.upstream->Write(wire::Serialize(request));
-    SetInputPaused(++unanswered_ >= kClientRenewalsMax);
+    SetInputPaused(++pending_ >= kClientRenewalsMax);
   }
   void OnHalfClose() override {
     half_closed_ = true;
-    if (unanswered_ == 0) {
+    if (pending_ == 0) {
       Finish(absl::OkStatus());
     }
   }
   void OnRenewed(const Buffer& response) {
     Send(BufferChain(response));
-    --unanswered_;
+    --pending_;
     half_closed_ ? OnHalfClose() : SetInputPaused(false);
   }
-  bool waits() const { return unanswered_ > 0; }
+  bool waits() const { return pending_ > 0; }
 
  private:
   RenewalStreams& streams_;
   RenewalStream& shared_;
   const uint64_t id_;
-  size_t unanswered_ = 0;
+  size_t pending_ = 0;
   bool half_closed_ = false;
 };
 

@@ -20,22 +20,22 @@ RangeCache::RangeCache(MetricRegistry& metrics)
       misses_(metrics.AddGauge("etcd_grpc_proxy_cache_misses_total",
                                "Serializable ranges sent to a member.")) {}
 
-std::optional<Buffer> RangeCache::Find(std::string_view question,
+std::optional<Buffer> RangeCache::Find(std::string_view cache_key,
                                        int64_t revision_min,
                                        MonoTime now) {
-  if (const auto found = tickets_.find(question); found != tickets_.end()) {
+  if (const auto found = tickets_.find(cache_key); found != tickets_.end()) {
     const CachedRange& range = ranges_.at(found->second);
     if (range.revision > 0 && range.revision >= revision_min && now < range.expires) {
       hits_.Add(1);
-      return range.answer;
+      return range.response;
     }
   }
   misses_.Add(1);
   return std::nullopt;
 }
 
-uint64_t RangeCache::Reserve(std::string question, KeyInterval keys, MonoTime now) {
-  if (const auto found = tickets_.find(question); found != tickets_.end()) {
+uint64_t RangeCache::Reserve(std::string cache_key, KeyInterval keys, MonoTime now) {
+  if (const auto found = tickets_.find(cache_key); found != tickets_.end()) {
     // Concurrent reads share one ticket. If each replaced the previous one, a frequently read key
     // would never be cached.
     if (const CachedRange& range = ranges_.at(found->second);
@@ -45,21 +45,21 @@ uint64_t RangeCache::Reserve(std::string question, KeyInterval keys, MonoTime no
     Erase(found->second);
   }
   CachedRange& range = ranges_[++last_ticket_];
-  range = {std::move(question), std::move(keys), now + kCacheAgeMax};
-  tickets_[range.question] = last_ticket_;
+  range = {std::move(cache_key), std::move(keys), now + kCacheAgeMax};
+  tickets_[range.cache_key] = last_ticket_;
   bytes_ += range.bytes();
   Trim();
   return last_ticket_;
 }
 
-void RangeCache::Fill(uint64_t ticket, Buffer answer, int64_t revision) {
+void RangeCache::Fill(uint64_t ticket, Buffer response, int64_t revision) {
   const auto found = ranges_.find(ticket);
   if (found == ranges_.end() || revision < found->second.revision ||
-      answer.size() > kCacheBytesMax / 4) {
+      response.size() > kCacheBytesMax / 4) {
     return;
   }
-  bytes_ += answer.size() - found->second.answer.size();
-  found->second.answer = std::move(answer);
+  bytes_ += response.size() - found->second.response.size();
+  found->second.response = std::move(response);
   found->second.revision = revision;
   Trim();
 }
@@ -80,7 +80,7 @@ void RangeCache::Invalidate(const std::vector<KeyInterval>& changed) {
 void RangeCache::Erase(uint64_t ticket) {
   const auto node = ranges_.extract(ticket);
   bytes_ -= node.mapped().bytes();
-  tickets_.erase(node.mapped().question);
+  tickets_.erase(node.mapped().cache_key);
 }
 
 void RangeCache::Trim() {

@@ -27,25 +27,25 @@ class RangeCache {
 
   // Returns the cached response for `cache_key` if it has not expired and its revision is at least
   // `revision_min`. A cache key consists of the request and the caller's metadata.
-  std::optional<Buffer> Find(std::string_view question, int64_t revision_min, MonoTime now);
-  bool Has(std::string_view question) const { return tickets_.contains(question); }
+  std::optional<Buffer> Find(std::string_view cache_key, int64_t revision_min, MonoTime now);
+  bool Has(std::string_view cache_key) const { return tickets_.contains(cache_key); }
   // Creates an empty entry before a read is sent to a member, and discards any cached response for
   // that key. Returns a ticket for Fill().
-  uint64_t Reserve(std::string question, KeyInterval keys, MonoTime now);
+  uint64_t Reserve(std::string cache_key, KeyInterval keys, MonoTime now);
   // Stores the response to a reserved read, unless the entry has been invalidated or evicted since.
-  void Fill(uint64_t ticket, Buffer answer, int64_t revision);
+  void Fill(uint64_t ticket, Buffer response, int64_t revision);
   // Removes all entries, filled or not, whose keys overlap any of the `changed` ranges.
   void Invalidate(const std::vector<KeyInterval>& changed);
 
  private:
   struct CachedRange {
-    std::string question;
+    std::string cache_key;
     KeyInterval keys;
     MonoTime expires;
-    Buffer answer{};
+    Buffer response{};
     int64_t revision = 0;  // 0 until Fill() is called.
     size_t bytes() const {
-      return question.size() + keys.key.size() + keys.end.size() + answer.size();
+      return cache_key.size() + keys.key.size() + keys.end.size() + response.size();
     }
   };
   void Erase(uint64_t ticket);

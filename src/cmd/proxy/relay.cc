@@ -20,7 +20,7 @@ namespace mainstay::proxy {
 namespace {
 
 // The size to assume for a response, for the memory budget, until it has arrived.
-constexpr size_t kExpectedAnswerBytes = 512 << 10;
+constexpr size_t kExpectedResponseBytes = 512 << 10;
 // Limits the open RangeStream calls of one client connection. All clients share the proxy's
 // connection to a member, and the member delays all reads on it once 32 MiB of responses are
 // unread.
@@ -123,15 +123,15 @@ class RelayedCall : public SingleRequestCall {
     serializable_ = cacheable && !(reads_.ordered && revision_before_ == 0);
     request.set_serializable(false);
     Buffer linearizable = wire::Serialize(request);
-    std::string question = in().caller.key().append(linearizable.view());
+    std::string cache_key = in().caller.key().append(linearizable.view());
     if (serializable_) {
-      if (const auto answer =
-              reads_.cache.Find(question, reads_.ordered ? revision_before_ : 0, now)) {
-        return Answer(*answer);
+      if (const auto response =
+              reads_.cache.Find(cache_key, reads_.ordered ? revision_before_ : 0, now)) {
+        return Respond(*response);
       }
     }
-    if (cacheable || reads_.cache.Has(question)) {
-      ticket_ = reads_.cache.Reserve(std::move(question), std::move(keys), now);
+    if (cacheable || reads_.cache.Has(cache_key)) {
+      ticket_ = reads_.cache.Reserve(std::move(cache_key), std::move(keys), now);
     }
     if (serializable_ && reads_.ordered) {
       linearizable_request_ = std::move(linearizable);
@@ -152,7 +152,7 @@ class RelayedCall : public SingleRequestCall {
     }
     const auto read = [this, &memory, request] {
       if (!ended()) {
-        memory.Expect(kExpectedAnswerBytes);
+        memory.Expect(kExpectedResponseBytes);
         CallMember(request);
       }
     };
@@ -162,9 +162,9 @@ class RelayedCall : public SingleRequestCall {
   void CallMember(Buffer request) {
     if (!in().method.server_streaming()) {
       Upstream& upstream = in().context.upstream;
-      upstream_ = upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> answer) {
+      upstream_ = upstream.Unary(head(), std::move(request), [this](StatusOr<Buffer> response) {
         reads_.cache.Invalidate(std::exchange(changed_, {}));
-        answer.ok() ? OnAnswer(ForClient(*answer)) : Finish(answer.status());
+        response.ok() ? OnUnaryResponse(ForClient(*response)) : Finish(response.status());
       });
       return;
     }
@@ -224,27 +224,27 @@ class RelayedCall : public SingleRequestCall {
     return wire::Serialize(*response);
   }
 
-  void OnAnswer(const StatusOr<Buffer>& answer) {
+  void OnUnaryResponse(const StatusOr<Buffer>& response) {
     // Release the saved request. The call lives until the client has read the response, but the
     // request is no longer charged to the memory budget.
     Buffer linearizable = std::exchange(linearizable_request_, {});
     // Parse only the header. It has the same field number in every response, and CompactionResponse
     // has no other fields.
     etcdserverpb::CompactionResponse any;
-    if (!answer.ok() || !wire::Parse(answer->view(), &any)) {
+    if (!response.ok() || !wire::Parse(response->view(), &any)) {
       return Finish(MalformedResponse());
     }
     const int64_t revision = any.header().revision();
     if (revision >= revision_before_) {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
-      reads_.cache.Fill(ticket_, *answer, revision);
+      reads_.cache.Fill(ticket_, *response, revision);
     } else if (!serializable_) {
       reads_.revision_seen = revision;  // The cluster was restored from a snapshot.
     } else if (reads_.ordered) {
       serializable_ = false;  // The member is stale, so repeat the read as linearizable.
       return CallMember(std::move(linearizable));
     }
-    Answer(answer);
+    Respond(response);
   }
 
   ReadState& reads_;

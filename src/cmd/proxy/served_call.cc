@@ -27,11 +27,11 @@ void ServedCall::Finish(const Status& status) {
   }
 }
 
-void ServedCall::Answer(const StatusOr<Buffer>& answer) {
-  if (answer.ok()) {
-    Send(BufferChain(*answer));
+void ServedCall::Respond(const StatusOr<Buffer>& response) {
+  if (response.ok()) {
+    Send(BufferChain(*response));
   }
-  Finish(answer.status());
+  Finish(response.status());
 }
 
 void ServedCall::SetInputPaused(bool paused) {

@@ -47,7 +47,7 @@ class ServedCall : public net::GrpcSink {
   // Ends the call with `status`.
   void Finish(const Status& status);
   // Completes a unary call with either its response or its error.
-  void Answer(const StatusOr<Buffer>& answer);
+  void Respond(const StatusOr<Buffer>& response);
   void SetInputPaused(bool paused);
   bool ended() const { return ended_; }
   // Returns true while the client has so much unread output that no more should be sent.

@@ -163,7 +163,7 @@ class Tunnel {
     }
     const int error =
         ::connect(fd, address.get(), address.length) == 0 || errno == EINPROGRESS ? 0 : errno;
-    member_ = GatewaySocket::Add(gateway_.loop, fd, [this] { connected_ ? Copy() : OnDialled(); });
+    member_ = GatewaySocket::Add(gateway_.loop, fd, [this] { connected_ ? Copy() : OnConnectResult(); });
     if (error != 0 || member_ == nullptr) {
       return DialNextAddress(ErrnoStatus("connect", error != 0 ? error : ENOMEM));
     }
@@ -171,7 +171,7 @@ class Tunnel {
                  [this] { DialNextAddress(ErrnoStatus("connect", ETIMEDOUT)); });
   }
 
-  void OnDialled() {
+  void OnConnectResult() {
     int error = 0;
     socklen_t length = sizeof error;
     MS_CHECK(::getsockopt(member_->fd(), SOL_SOCKET, SO_ERROR, &error, &length) == 0);

@@ -50,7 +50,7 @@ struct FeedRegistry {
 
   // Returns true if the connection from `address` may create another watcher. One connection may
   // use half of each limit.
-  bool HasRoomFor(const std::string& address) const {
+  bool HasCapacityFor(const std::string& address) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
     return watcher_bytes <= kWatcherBytesMax && own.bytes <= kWatcherBytesMax / 2 &&
@@ -259,7 +259,7 @@ class ProxiedWatchCall : public ServedCall {
     if (id != 0 && watchers_.contains(id)) {
       return Refuse("mvcc: duplicate watch ID provided on the WatchStream");
     }
-    if (!registry_.HasRoomFor(address())) {
+    if (!registry_.HasCapacityFor(address())) {
       return Refuse("grpc-proxy: the memory budget for watchers is used up");
     }
     if (id == 0) {

@@ -132,7 +132,7 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
     return "is a peer port; use the member's client URL, usually on port 2379";
   }
   // A TLS port of a Go server answers plaintext with status 400.
-  if (page.ok() && (secure || page->answer.status != kHttpBadRequest)) {
+  if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
     return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
   }
   const StatusOr<transport::UrlResponse> other = GetMembersPage(other_url, tls);
@@ -140,7 +140,7 @@ std::string ExplainFailedHandshake(const std::string& url, const client::TlsOpti
                   Mentions(other.status(), "read: ") || Mentions(other.status(), "write: "))) {
     return "expects TLS; use https:// with --cacert, and --cert and --key if it requires them";
   }
-  if (secure && other.ok() && other->answer.status != kHttpBadRequest) {
+  if (secure && other.ok() && other->response.status != kHttpBadRequest) {
     return "does not use TLS; use http://";
   }
   if (secure && tls.cert_file.empty()) {

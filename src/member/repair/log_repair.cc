@@ -72,7 +72,7 @@ bool LogRepair::Admit(const raft::Message& message) {
     return true;
   }
   if (!asking_.exchange(true)) {
-    p_.peers->Ask(message.from, {.path = "/members"}, kMembersTimeout,
+    p_.peers->SendCall(message.from, {.path = "/members"}, kMembersTimeout,
                   [this, from = message.from](const StatusOr<transport::CallResponse>& answer) {
                     OnMembers(from, answer);
                   });

@@ -33,7 +33,7 @@ void QueryMembers(transport::Peers& peers,
     gather->open = members.size();
   }
   for (const MemberId member : members) {
-    peers.Ask(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> answer) {
+    peers.SendCall(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> answer) {
       std::vector<MemberResponse> all;
       {
         MutexLock lock(gather->mu);

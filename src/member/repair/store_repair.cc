@@ -407,7 +407,7 @@ void StoreRepair::AskForStore(MonoTime now) {
   transport::Call call{.method = "POST", .path = kStorePath};
   call.content_type = "application/protobuf";
   call.body = EncodeStoreRequest({p_.self, Index(p_.shared.applied_index.load())});
-  p_.peers->Ask(helper, std::move(call), kAskTimeout,
+  p_.peers->SendCall(helper, std::move(call), kAskTimeout,
                 [this, helper](const StatusOr<transport::CallResponse>& answer) {
                   OnStoreAnswer(helper, answer);
                 });

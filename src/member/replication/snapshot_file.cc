@@ -80,19 +80,19 @@ StatusOr<snapshot::BucketEntries> SideRows(const PinnedState& state) {
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control) {
-  MS_ASSIGN_OR_RETURN(transport::OutgoingImage image,
+  MS_ASSIGN_OR_RETURN(transport::SnapshotSource image,
                       OpenSnapshotForPeer(std::move(state), control, [] { return Status(); }));
   return std::move(image.database);
 }
 
-StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
+StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows, SideRows(state));
   state.rows.reset();
   MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
                       snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), control));
-  return transport::OutgoingImage{
+  return transport::SnapshotSource{
       std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
       std::make_unique<PinnedImage>(state.backend, std::move(forms.entries), on_read)};
 }
@@ -127,7 +127,7 @@ ArrivingStore::~ArrivingStore() {
   }
 }
 
-Status ArrivingStore::Begin(transport::ImageForm form) {
+Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   MS_ASSIGN_OR_RETURN(made_->dir,
                       NewStoreDir(params_.files, params_.member_dir, made_->meta.index));
   MS_ASSIGN_OR_RETURN(made_->backend, params_.open_backend(made_->dir));
@@ -143,7 +143,7 @@ Status ArrivingStore::Begin(transport::ImageForm form) {
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
-  if (form == transport::ImageForm::kRows) {
+  if (form == transport::SnapshotFormat::kEntryStream) {
     MS_ASSIGN_OR_RETURN(import_, snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
     return absl::OkStatus();
   }

@@ -41,7 +41,7 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
 // Like OpenSnapshot(), but returns the snapshot in both formats that a peer may accept. `on_read`
 // is called before each read and can fail that read. The returned streams keep a copy of `on_read`
 // until they are destroyed.
-StatusOr<transport::OutgoingImage> OpenSnapshotForPeer(PinnedState state,
+StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read);
 // Returns the data field of the Raft snapshot message. This is etcd's v2 store while the cluster
@@ -83,7 +83,7 @@ class ArrivingStore {
   ~ArrivingStore();
 
   // Creates the store's directory and prepares to import snapshot data in the given format.
-  Status Begin(transport::ImageForm form);
+  Status Begin(transport::SnapshotFormat form);
   // Imports the next chunk of snapshot data.
   Status Feed(std::string_view bytes) { return import_->Feed(bytes); }
   // Completes the import and loads the store. The store is durable when this returns.

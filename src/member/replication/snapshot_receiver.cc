@@ -19,7 +19,7 @@ Status GaveWay() {
 
 }  // namespace
 
-class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
+class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
  public:
   ArrivalSink(SnapshotReceiver& to, Arrival arrival)
       : to_(to), arrival_(std::make_shared<Arrival>(std::move(arrival))) {}
@@ -79,8 +79,8 @@ class SnapshotReceiver::ArrivalSink : public transport::ImageSink {
   bool finished_ = false;
 };
 
-StatusOr<std::unique_ptr<transport::ImageSink>> SnapshotReceiver::Begin(raft::Message message,
-                                                                        transport::ImageForm form) {
+StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(raft::Message message,
+                                                                        transport::SnapshotFormat form) {
   if (!message.snapshot || message.snapshot->meta.index == Index(0)) {
     return InvalidArgument("the message holds no snapshot");
   }
@@ -169,7 +169,7 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
   } else if (store_) {
     // A snapshot in etcd's database format has only been written to a temporary file so far.
     // Importing it needs the same amount of space again.
-    const Status room = MakeRoom(arrival.form == transport::ImageForm::kRows ? 0 : stored_bytes_);
+    const Status room = MakeRoom(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
     out = room.ok() ? store_->Finish() : room;
   }
   store_.reset();

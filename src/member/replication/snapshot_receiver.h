@@ -52,18 +52,18 @@ class SnapshotReceiver {
 
   // Starts receiving the snapshot that `message` describes, and returns the sink for its data.
   // Returns Unavailable if another snapshot is in progress.
-  StatusOr<std::unique_ptr<transport::ImageSink>> Begin(raft::Message message,
-                                                        transport::ImageForm form);
+  StatusOr<std::unique_ptr<transport::SnapshotSink>> Begin(raft::Message message,
+                                                        transport::SnapshotFormat form);
   // Returns true while a snapshot is being received or loaded.
   bool busy() const { return arriving_.load() != 0 || loading_.load(); }
 
  private:
   class ArrivalSink;
-  using Done = transport::ImageSink::Done;
+  using Done = transport::SnapshotSink::Done;
   struct Arrival {
     uint64_t number = 0;
     raft::Message message;
-    transport::ImageForm form{};
+    transport::SnapshotFormat form{};
   };
   bool Wanted(const Arrival& arrival) const;
   // ---- Jobs that run on the pool

@@ -142,7 +142,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
                : Unavailable("the snapshot was canceled because its source store has diverged");
   };
   MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.control, on_read));
-  out.need->image_bytes.store(out.image.rows->size());
+  out.need->image_bytes.store(out.image.entry_stream->size());
   MS_LOG(kInfo, "created a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())
       .Unsigned("snapshot-term", out.meta.term.value())

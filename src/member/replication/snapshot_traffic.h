@@ -46,7 +46,7 @@ struct OutgoingSnapshot {
   // the Raft protocol, and replication to the receiver continues meanwhile.
   bool store_only = false;
   std::shared_ptr<FollowerNeed> need;
-  transport::OutgoingImage image{};
+  transport::SnapshotSource image{};
   Buffer data{};  // The data field of the Raft snapshot message.
 };
 
@@ -103,7 +103,7 @@ class SnapshotTraffic {
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
   std::vector<OutgoingSnapshot> early_;  // Snapshots that are ahead of the core's applied index.
-  std::map<MemberId, transport::OutgoingImage> images_;
+  std::map<MemberId, transport::SnapshotSource> images_;
   std::map<MemberId, std::shared_ptr<FollowerNeed>> catching_up_;
   Index commit_at_last_tick_{};
   std::set<MemberId> unreadable_for_;

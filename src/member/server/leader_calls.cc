@@ -15,7 +15,7 @@ constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
 
-void LeaderCalls::Ask(Question question, Responder responder) {
+void LeaderCalls::SendCall(Question question, Responder responder) {
   if (!p_.shared.accepting.load() || p_.peers == nullptr) {
     return responder.Send(p_.shared.accepting.load() ? Error::kNoLeader : Error::kStopped);
   }
@@ -51,7 +51,7 @@ LeaderCalls::Due LeaderCalls::MarkAsked(uint64_t id, Open& open, MemberId leader
 }
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
-  p_.peers->Ask(leader, due.question->call, kApplyWaitMax + p_.options.election_timeout,
+  p_.peers->SendCall(leader, due.question->call, kApplyWaitMax + p_.options.election_timeout,
                 [this, id = due.id, leader](const StatusOr<transport::CallResponse>& answer) {
                   OnAnswer(id, leader, answer);
                 });

@@ -5,7 +5,7 @@
 //             that is known, and again after a moment where no answer came; the first usable answer
 //             counts. So all of them may be carried out twice.
 // Invariants  Each question that was taken is answered once.
-// Threads     Ask(): any. Run(), NextWake(): "timer". FailAll(): the owner, after the links
+// Threads     SendCall(): any. Run(), NextWake(): "timer". FailAll(): the owner, after the links
 //             stopped.
 // Errors      At its deadline: kNoLeader where none is known, else kTimeout.
 //             kLeaderChanged: this member leads by now, so the caller must answer the question itself.
@@ -44,7 +44,7 @@ class LeaderCalls {
     // What an answer of the leader means; nullopt: ask again. Pure; any thread.
     std::function<std::optional<Reply>(const transport::CallResponse&)> read;
   };
-  void Ask(Question question, Responder responder);
+  void SendCall(Question question, Responder responder);
   bool Run(MonoTime now);
   MonoTime NextWake() const;
   void FailAll(Error error);

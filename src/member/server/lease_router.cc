@@ -80,7 +80,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
-      p_.leader_calls.Ask(RenewQuestion(p_.shared, id), step.responder());
+      p_.leader_calls.SendCall(RenewQuestion(p_.shared, id), step.responder());
       Reply answer = co_await step;
       if (answer.error != Error::kLeaderChanged) {
         co_return responder.Send(std::move(answer));
@@ -135,7 +135,7 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
-    p_.leader_calls.Ask(TimeToLiveQuestion(p_.shared, id, keys), step.responder());
+    p_.leader_calls.SendCall(TimeToLiveQuestion(p_.shared, id, keys), step.responder());
     Reply answer = co_await step;
     if (answer.error != Error::kLeaderChanged) {
       co_return responder.Send(std::move(answer));

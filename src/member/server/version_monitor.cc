@@ -51,7 +51,7 @@ void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
     open_ = std::move(round);
   }
   for (const MemberId id : others) {
-    p_.peers->Ask(id, {"GET", "/version"}, kAnswerTimeMax,
+    p_.peers->SendCall(id, {"GET", "/version"}, kAnswerTimeMax,
                   [this, number, id](const StatusOr<transport::CallResponse>& answer) {
                     OnAnswer(number, id, answer);
                   });

@@ -15,7 +15,7 @@ namespace {
 constexpr std::string_view kStreams = "/raft/stream/";
 
 // Discards the body of a request whose response has already been sent.
-class DeafSink : public net::StreamSink {
+class DiscardingSink : public net::StreamSink {
  public:
   void OnBody(Buffer) override {}
   void OnEnd() override {}
@@ -37,10 +37,10 @@ class Acceptor::MessageSink : public net::StreamSink {
  public:
   MessageSink(Acceptor& acceptor, net::Stream& stream) : acceptor_(acceptor), stream_(stream) {}
   void OnBody(Buffer data) override {
-    if (!answered_ && body_.size() + data.size() > kFrameBytesMax) {
+    if (!responded_ && body_.size() + data.size() > kFrameBytesMax) {
       Fail(kHttpBadRequest, "error reading raft message");
     }
-    if (!answered_) {
+    if (!responded_) {
       body_.Append(std::move(data));
     }
   }
@@ -49,7 +49,7 @@ class Acceptor::MessageSink : public net::StreamSink {
     return 2 * (body_.size() + body_.part_count() * net::kBufferOverheadBytes);
   }
   void OnEnd() override {
-    if (answered_) {
+    if (responded_) {
       return;
     }
     if (acceptor_.links_ == nullptr) {
@@ -75,14 +75,14 @@ class Acceptor::MessageSink : public net::StreamSink {
 
  private:
   void Fail(int status, std::string_view text) {
-    answered_ = true;
+    responded_ = true;
     body_.clear();
     RespondError(stream_, status, text, acceptor_.cluster_);
   }
   Acceptor& acceptor_;
   net::Stream& stream_;
   BufferChain body_;
-  bool answered_ = false;
+  bool responded_ = false;
 };
 
 // Collects a request that is not part of rafthttp, passes it to Host::OnCall(), and sends the
@@ -101,7 +101,7 @@ class Acceptor::CallSink : public net::StreamSink {
     --acceptor_.calls_;
   }
   void OnBody(Buffer data) override {
-    if (answered_) {
+    if (responded_) {
       return;
     }
     if (call_.body.size() + data.size() > kCallBytesMax) {
@@ -111,8 +111,8 @@ class Acceptor::CallSink : public net::StreamSink {
   }
   size_t held_bytes() const override { return call_.body.capacity(); }
   void OnEnd() override {
-    if (answered_ || acceptor_.links_ == nullptr) {
-      return answered_ ? void() : Fail(kHttpUnavailable, "stopped");
+    if (responded_ || acceptor_.links_ == nullptr) {
+      return responded_ ? void() : Fail(kHttpUnavailable, "stopped");
     }
     const net::RequestHead& head = stream_.head();
     call_.method = head.method;
@@ -122,32 +122,32 @@ class Acceptor::CallSink : public net::StreamSink {
     deadline_.Set(head.path == kHashKvPath ? kHashCallTimeout : kCallTimeout,
                   [this] { Fail(kHttpUnavailable, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
-        SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallResponse answer) {
-          gate->Post([this, answer = std::move(answer)] { Answer(answer); });
+        SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallResponse response) {
+          gate->Post([this, response = std::move(response)] { Respond(response); });
         });
   }
   // Cancel the callbacks here, because the sink may outlive the stream for a moment.
   void OnClosed() override {
-    answered_ = true;
+    responded_ = true;
     gate_->Close();
     deadline_.Cancel();
   }
 
  private:
-  void Answer(const CallResponse& answer) {
-    if (std::exchange(answered_, true)) {
+  void Respond(const CallResponse& response) {
+    if (std::exchange(responded_, true)) {
       return;
     }
     deadline_.Cancel();
     const std::string id = HexId(acceptor_.cluster_.value());
     net::FieldList fields{{"X-Etcd-Cluster-ID", id}};
-    if (!answer.content_type.empty()) {
-      fields.emplace_back("Content-Type", answer.content_type);
+    if (!response.content_type.empty()) {
+      fields.emplace_back("Content-Type", response.content_type);
     }
-    stream_.Respond(answer.status, fields, Buffer::Copy(answer.body));
+    stream_.Respond(response.status, fields, Buffer::Copy(response.body));
   }
   void Fail(int status, std::string_view text) {
-    if (!std::exchange(answered_, true)) {
+    if (!std::exchange(responded_, true)) {
       RespondError(stream_, status, text, acceptor_.cluster_);
     }
   }
@@ -156,39 +156,39 @@ class Acceptor::CallSink : public net::StreamSink {
   const std::shared_ptr<net::LoopGate> gate_;
   net::LoopTimer deadline_;
   Call call_;
-  bool answered_ = false;
+  bool responded_ = false;
 };
 
 std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   const net::RequestHead& head = stream.head();
-  const auto deaf = [] { return std::make_unique<DeafSink>(); };
+  const auto discard = [] { return std::make_unique<DiscardingSink>(); };
   if (links_ == nullptr) {
     RespondError(stream, kHttpUnavailable, "not serving", {});
-    return deaf();
+    return discard();
   }
   const LinkContext& context = links_->context();
   if (head.path == "/raft/probing") {
     stream.Respond(kHttpOk, {{"Content-Type", "text/plain; charset=utf-8"}},
-                   Buffer::Copy(ProbeAnswer(context.loop.clock().WallNow())));
-    return deaf();
+                   Buffer::Copy(ProbeResponse(context.loop.clock().WallNow())));
+    return discard();
   }
-  if (head.path == kSnapshotRowsPath && head.method == "GET") {
+  if (head.path == kEntryStreamPath && head.method == "GET") {
     stream.SendHead(kHttpNoContent, {});
     stream.End();
-    return deaf();
+    return discard();
   }
   const bool is_stream = head.path.starts_with(kStreams);
-  const bool is_snapshot = head.path == kSnapshotPath || head.path == kSnapshotRowsPath;
+  const bool is_snapshot = head.path == kSnapshotPath || head.path == kEntryStreamPath;
   if (is_stream || is_snapshot || head.path == "/raft") {
     const std::string_view method = is_stream ? "GET" : "POST";
     if (head.method != method) {
       stream.Respond(kHttpMethodNotAllowed,
                      {{"Allow", method}, {"Content-Type", "text/plain; charset=utf-8"}},
                      Buffer::Static("Method Not Allowed\n"));
-      return deaf();
+      return discard();
     }
     if (!Admit(stream)) {
-      return deaf();
+      return discard();
     }
     if (is_stream) {
       return OpenStream(stream);
@@ -201,17 +201,17 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
-    return deaf();
+    return discard();
   }
   // Check the history only if the request has the header. etcd does not send it, and neither does a
   // member that is about to join.
   if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
       !AdmitHistory(stream)) {
-    return deaf();
+    return discard();
   }
   if (calls_ >= kCallsMax) {
     RespondError(stream, kHttpUnavailable, "too many requests", cluster_);
-    return deaf();
+    return discard();
   }
   return std::make_unique<CallSink>(*this, stream);
 }
@@ -236,10 +236,10 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
 std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
   if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
     RespondError(stream, kHttpUnavailable, "too many snapshots", cluster_);
-    return std::make_unique<DeafSink>();
+    return std::make_unique<DiscardingSink>();
   }
   return std::make_unique<SnapshotReceiver>(
-      stream, stream.head().path == kSnapshotRowsPath ? ImageForm::kRows : ImageForm::kDatabase,
+      stream, stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase,
       [this, share = snapshots_] { return links_ != nullptr ? &links_->context() : nullptr; },
       [this](const raft::Message& message) { return CheckMessage(message); });
 }
@@ -282,7 +282,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
                     {"X-Server-Version", identity.version},
                     {"X-Etcd-Cluster-ID", id}},
                    Buffer::Copy(std::string(text) + "\n"));
-    return std::make_unique<DeafSink>();
+    return std::make_unique<DiscardingSink>();
   };
   if (name != "message" && name != "msgapp") {
     return refuse(kHttpNotFound, "invalid path");

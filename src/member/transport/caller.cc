@@ -39,19 +39,19 @@ void OutgoingCall::TryNext() {
   request.body.Append(Buffer::Copy(call_.body));
   request.timeout = std::max<std::chrono::nanoseconds>(deadline_ - loop_.clock().Now(), {});
   request.reuse = true;
-  answer_ = {};
+  response_ = {};
   exchange_ = client_.Start(urls_[next_url_++], std::move(request), *this);
 }
 
 void OutgoingCall::OnHead(int status, const net::Headers& headers) {
-  answer_.answer.status = status;
-  answer_.answer.content_type = headers.Get("content-type");
-  answer_.cluster = ClusterId(ParseMemberId(headers.Get("x-etcd-cluster-id")).value());
+  response_.response.status = status;
+  response_.response.content_type = headers.Get("content-type");
+  response_.cluster = ClusterId(ParseMemberId(headers.Get("x-etcd-cluster-id")).value());
 }
 
 void OutgoingCall::OnBody(std::string_view bytes) {
-  if (answer_.answer.body.size() + bytes.size() <= kCallAnswerMax) {
-    answer_.answer.body.append(bytes);
+  if (response_.response.body.size() + bytes.size() <= kCallResponseBytesMax) {
+    response_.response.body.append(bytes);
     return;
   }
   exchange_ = nullptr;
@@ -60,7 +60,7 @@ void OutgoingCall::OnBody(std::string_view bytes) {
 
 void OutgoingCall::OnEnd(const net::Ended& ended) {
   if (ended.ok()) {
-    return std::exchange(done_, nullptr)(std::move(answer_));
+    return std::exchange(done_, nullptr)(std::move(response_));
   }
   if (ended.never_sent() && next_url_ < urls_.size()) {
     return TryNext();
@@ -77,7 +77,7 @@ Caller::~Caller() {
   }
 }
 
-void Caller::Ask(MemberId to,
+void Caller::SendCall(MemberId to,
                  std::vector<net::Url> urls,
                  Call call,
                  std::chrono::nanoseconds timeout,
@@ -100,15 +100,15 @@ void Caller::Ask(MemberId to,
       context_.loop, context_.posts, std::move(urls), std::move(call), context_.HeadersFor(to),
       timeout,
       [this, id, slot = std::move(slot),
-       done = std::move(done)](StatusOr<UrlResponse> answer) mutable {
+       done = std::move(done)](StatusOr<UrlResponse> response) mutable {
         // Remove the call from the map first, because `done` may start another call. The object
         // itself is destroyed after `done` returns.
         const std::unique_ptr<OutgoingCall> call_over = std::move(calls_[id]);
         calls_.erase(id);
-        if (answer.ok()) {
-          done(std::move(answer->answer));
+        if (response.ok()) {
+          done(std::move(response->response));
         } else {
-          done(answer.status());
+          done(response.status());
         }
       });
 }
@@ -128,7 +128,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   } work;
   Mutex mu;
   CondVar changed;
-  std::optional<StatusOr<UrlResponse>> answer;
+  std::optional<StatusOr<UrlResponse>> response;
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
   const auto finish = [&](StatusOr<UrlResponse> result) {
@@ -137,7 +137,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
       work.call = nullptr;
       work.client = nullptr;
       MutexLock lock(mu);
-      answer = std::move(result);
+      response = std::move(result);
       changed.notify_all();
     });
   };
@@ -148,8 +148,8 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
                                                RequestHeaders{}, timeout, finish);
   });
   MutexLock lock(mu);
-  changed.wait(mu, [&] { return answer.has_value(); });
-  return *std::move(answer);
+  changed.wait(mu, [&] { return response.has_value(); });
+  return *std::move(response);
 }
 
 }  // namespace mainstay::transport

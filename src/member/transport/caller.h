@@ -47,7 +47,7 @@ class OutgoingCall : public net::ResponseSink {
   const MonoTime deadline_;
   Done done_;
   size_t next_url_ = 0;
-  UrlResponse answer_;
+  UrlResponse response_;
   std::unique_ptr<net::Exchange> exchange_;
 };
 
@@ -63,7 +63,7 @@ class Caller {
   ~Caller();
   // Sends `call` to the member `to` at `urls`, and passes the result to `done`. Fails with
   // Unavailable if a limit is reached or the member belongs to another history.
-  void Ask(MemberId to,
+  void SendCall(MemberId to,
            std::vector<net::Url> urls,
            Call call,
            std::chrono::nanoseconds timeout,

@@ -110,13 +110,13 @@ void Link::Flush() {
   app_writer_.Flush();
 }
 
-void Link::SendSnapshot(raft::Message message, OutgoingImage image) {
+void Link::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
   if (snapshots_.size() >= kSnapshotsMax || context_.host.Refuses(id_)) {
     return context_.host.OnSnapshotSent(id_, false);
   }
   const uint64_t number = ++last_snapshot_;
   snapshots_[number] = std::make_unique<SnapshotSender>(
-      context_, std::move(message), std::move(image), picker_,
+      context_, std::move(message), std::move(snapshot), picker_,
       [this, number](const std::string& failure) {
         const std::unique_ptr<SnapshotSender> over = std::move(snapshots_[number]);
         snapshots_.erase(number);
@@ -127,9 +127,9 @@ void Link::SendSnapshot(raft::Message message, OutgoingImage image) {
       });
 }
 
-void Link::Beat() {
-  message_writer_.Beat();
-  app_writer_.Beat();
+void Link::SendHeartbeat() {
+  message_writer_.SendHeartbeat();
+  app_writer_.SendHeartbeat();
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {

@@ -42,9 +42,9 @@ class Link : private StreamEvents, private ReaderEvents {
   // Writes the queued messages to the streams. Call it after a batch of Send() calls.
   void Flush();
   // Starts sending a snapshot. Host::OnSnapshotSent() reports the result.
-  void SendSnapshot(raft::Message message, OutgoingImage image);
+  void SendSnapshot(raft::Message message, SnapshotSource snapshot);
   // Sends a link heartbeat on each idle outgoing stream. Call it every LinkTimes::heartbeat.
-  void Beat();
+  void SendHeartbeat();
   // Handles the peer's request to open a stream, on which this member then writes. Returns the sink
   // for that request. REQUIRES: kind() == kMember.
   std::unique_ptr<net::StreamSink> Attach(StreamType type, net::Stream& stream);

@@ -27,7 +27,7 @@ inline constexpr size_t kSnapshotsMax = 4;
 inline constexpr size_t kRemotesMax = 64;  // Links to senders that are not members yet.
 inline constexpr size_t kCallsMax = 1024;  // Concurrent calls in each direction.
 inline constexpr size_t kCallBytesMax = 64 << 10;  // Body size of an incoming call.
-inline constexpr size_t kCallAnswerMax = 64 << 20;
+inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 

@@ -8,14 +8,14 @@
 namespace mainstay::transport {
 
 Links::Links(const LinkContext& context) : context_(context), beat_(context.loop) {
-  BeatLater();
+  ScheduleHeartbeat();
 }
 
-void Links::BeatLater() {
+void Links::ScheduleHeartbeat() {
   beat_.Set(context_.times.heartbeat, [this] {
-    BeatLater();
+    ScheduleHeartbeat();
     for (const auto& [id, link] : links_) {
-      link->Beat();
+      link->SendHeartbeat();
     }
   });
 }

@@ -33,7 +33,7 @@ class Links {
   const LinkContext& context() const { return context_; }
 
  private:
-  void BeatLater();
+  void ScheduleHeartbeat();
 
   const LinkContext& context_;
   std::set<MemberId> removed_;

@@ -50,8 +50,8 @@ class NetworkImpl : public Network {
   void Stop() override;
   void SetMembers(Members members) override;
   void Send(std::vector<raft::Message> messages) override;
-  void SendSnapshot(raft::Message message, OutgoingImage image) override;
-  void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
+  void SendSnapshot(raft::Message message, SnapshotSource snapshot) override;
+  void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
   MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
 
  private:
@@ -251,24 +251,24 @@ void NetworkImpl::Drain() {
   running_->links.Send(std::move(messages));
 }
 
-void NetworkImpl::SendSnapshot(raft::Message message, OutgoingImage image) {
-  OnLoop([message = std::move(message), image = std::move(image)](Running& running) mutable {
+void NetworkImpl::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
+  OnLoop([message = std::move(message), snapshot = std::move(snapshot)](Running& running) mutable {
     if (Link* const link = running.links.FindMember(message.to); link != nullptr) {
-      link->SendSnapshot(std::move(message), std::move(image));
+      link->SendSnapshot(std::move(message), std::move(snapshot));
     } else {
       running.context.host.OnSnapshotSent(message.to, false);
     }
   });
 }
 
-void NetworkImpl::Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
+void NetworkImpl::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
   {
     MutexLock lock(mu_);
     if (gate_ != nullptr) {
       return gate_->Post([this, to, call = std::move(call), timeout,
                           done = std::move(done)]() mutable {
         Link* const link = running_->links.Find(to);
-        running_->caller.Ask(to,
+        running_->caller.SendCall(to,
                              link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),
                              std::move(call), timeout, std::move(done));
       });

@@ -76,7 +76,7 @@ class Network : public Peers {
 StatusOr<std::unique_ptr<Network>> NewNetwork(NetworkOptions options, NetworkParams params);
 
 struct UrlResponse {
-  CallResponse answer{};
+  CallResponse response{};
   ClusterId cluster{};  // From X-Etcd-Cluster-ID, or 0 if that header is missing.
 };
 // Sends one request to the server at `url`, such as "https://10.0.0.1:2380", and blocks until the

@@ -71,25 +71,25 @@ using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 // The format in which a snapshot is sent. kDatabase is etcd's bbolt file, which every member
 // accepts. kEntryStream is Mainstay's own format (store/snapshot/entry_stream.h), which the
 // receiver can import as it arrives.
-enum class ImageForm : uint8_t { kDatabase, kRows };
+enum class SnapshotFormat : uint8_t { kDatabase, kEntryStream };
 
 // A snapshot to send, in both formats. The network reads the one that the peer supports, and keeps
 // it until the peer has responded. Reading may block on the disk.
-struct OutgoingImage {
+struct SnapshotSource {
   std::unique_ptr<ByteStream> database;
-  std::unique_ptr<ByteStream> rows;
+  std::unique_ptr<ByteStream> entry_stream;
 };
 
 // Receives the data of an incoming snapshot. Its methods are called on the "peer" event loop, one
 // at a time: the next call comes only after `done` has reported success. `done` may be called on
 // any thread. Destroying the sink before Finish() abandons the snapshot. The sink must not outlive
 // Peers::Stop().
-class ImageSink {
+class SnapshotSink {
  public:
   using Done = absl::AnyInvocable<void(Status)>;
-  virtual ~ImageSink() = default;
+  virtual ~SnapshotSink() = default;
   // Appends the next part of the snapshot.
-  virtual void Write(std::vector<Buffer> pieces, Done done) = 0;
+  virtual void Write(std::vector<Buffer> chunks, Done done) = 0;
   // Called after the last Write(). `done` reports whether the store accepted the snapshot, and that
   // result is returned to the sender.
   virtual void Finish(Done done) = 0;
@@ -116,8 +116,8 @@ class Host {
   virtual bool OnMessage(raft::Message message) = 0;
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the sink for the
   // snapshot's data, or an error to reject the snapshot.
-  virtual StatusOr<std::unique_ptr<ImageSink>> OnSnapshot(raft::Message message,
-                                                          ImageForm form) = 0;
+  virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
+                                                          SnapshotFormat format) = 0;
   // Reports the result of Peers::SendSnapshot().
   virtual void OnSnapshotSent(MemberId to, bool ok) = 0;
   // Reports that messages to `peer` were dropped or may have been lost.
@@ -166,9 +166,9 @@ class Peers {
   virtual void Send(std::vector<raft::Message> messages) = 0;
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
   // result once.
-  virtual void SendSnapshot(raft::Message message, OutgoingImage image) = 0;
+  virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
   // Sends `call` to the member `to`, and passes the result to `done` asynchronously.
-  virtual void Ask(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
+  virtual void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) = 0;
   // Returns since when `peer` has been continuously active, or kNever if it is silent or is this
   // member. Silence is detected within an election timeout, or within 5 s if the peer is etcd.
   virtual MonoTime ActiveSince(MemberId peer) const = 0;

@@ -16,20 +16,20 @@ namespace {
 
 constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
 constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
-constexpr size_t kAnswerBytesMax = 1024;
+constexpr size_t kProbeResponseBytesMax = 1024;
 
 }  // namespace
 
-std::string ProbeAnswer(WallTime now) {
+std::string ProbeResponse(WallTime now) {
   return absl::FormatTime("{\"OK\":true,\"Now\":\"%Y-%m-%dT%H:%M:%E9SZ\"}\n",
                           absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
 }
 
-std::optional<WallTime> ParseProbeAnswer(std::string_view json) {
-  const Json answer(json);
+std::optional<WallTime> ParseProbeResponse(std::string_view json) {
+  const Json response(json);
   absl::Time now;
-  if (!answer["OK"].Bool() ||
-      !absl::ParseTime(absl::RFC3339_full, answer["Now"].String(), &now, nullptr)) {
+  if (!response["OK"].Bool() ||
+      !absl::ParseTime(absl::RFC3339_full, response["Now"].String(), &now, nullptr)) {
     return std::nullopt;
   }
   // The clamp keeps the caller's arithmetic from overflowing.
@@ -46,16 +46,16 @@ Prober::Prober(const LinkContext& context, MemberId remote, UrlPicker& urls)
                                                 labels_)),
       urls_(urls),
       timer_(context.loop) {
-  Later();
+  ScheduleProbe();
 }
 
 Prober::~Prober() {
   context_.metrics.Remove(kRoundTrips, labels_);
 }
 
-void Prober::Later() {
+void Prober::ScheduleProbe() {
   timer_.Set(kProbeInterval, [this] {
-    Later();
+    ScheduleProbe();
     Probe();
   });
 }
@@ -67,7 +67,7 @@ void Prober::Probe() {
   url_ = urls_.Pick();
   status_ = 0;
   body_.clear();
-  asked_at_ = context_.loop.clock().Now();
+  sent_at_ = context_.loop.clock().Now();
   net::ClientRequest request;
   request.path = "/raft/probing";
   request.headers = HeadersOf(context_.identity);
@@ -81,14 +81,14 @@ void Prober::OnHead(int status, const net::Headers&) {
 }
 
 void Prober::OnBody(std::string_view bytes) {
-  body_.append(bytes.substr(0, kAnswerBytesMax - std::min(kAnswerBytesMax, body_.size())));
+  body_.append(bytes.substr(0, kProbeResponseBytesMax - std::min(kProbeResponseBytesMax, body_.size())));
 }
 
 void Prober::OnEnd(const net::Ended& ended) {
   const std::optional<WallTime> theirs =
-      ended.ok() && status_ == kHttpOk ? ParseProbeAnswer(body_) : std::nullopt;
+      ended.ok() && status_ == kHttpOk ? ParseProbeResponse(body_) : std::nullopt;
   if (theirs) {
-    const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - asked_at_;
+    const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - sent_at_;
     // Smooth the round-trip time as etcd and TCP (RFC 6298) do.
     smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
     round_trips_.Observe(Seconds(smoothed_));

@@ -25,9 +25,9 @@ class Prober : public net::ResponseSink {
   void OnEnd(const net::Ended& ended) override;
 
  private:
-  void Later();
+  void ScheduleProbe();
   void Probe();
-  void Answered();
+  void OnInstallResult();
 
   const LinkContext& context_;
   const MemberId remote_;
@@ -38,7 +38,7 @@ class Prober : public net::ResponseSink {
   std::unique_ptr<net::Exchange> exchange_;
   int status_ = 0;
   std::string body_;
-  MonoTime asked_at_{};
+  MonoTime sent_at_{};
   // Smoothed round-trip time, or 0 before the first response.
   std::chrono::nanoseconds smoothed_{};
   bool healthy_ = true;  // False after a failure has been logged, until a probe succeeds.
@@ -47,8 +47,8 @@ class Prober : public net::ResponseSink {
 
 // Returns the response body for GET /raft/probing, such as
 // {"OK":true,"Now":"2026-01-02T03:04:05.678901234Z"}.
-std::string ProbeAnswer(WallTime now);
+std::string ProbeResponse(WallTime now);
 // Returns the time in a probe response, or nullopt if the response is malformed or not OK.
-std::optional<WallTime> ParseProbeAnswer(std::string_view json);
+std::optional<WallTime> ParseProbeResponse(std::string_view json);
 
 }  // namespace mainstay::transport

@@ -13,11 +13,11 @@
 namespace mainstay::transport {
 
 SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
-                                   ImageForm form,
+                                   SnapshotFormat format,
                                    Context context,
                                    Check check)
     : stream_(stream),
-      form_(form),
+      format_(format),
       find_context_(std::move(context)),
       check_(std::move(check)),
       cluster_(find_context_()->identity.cluster),
@@ -43,12 +43,12 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ == State::kMessage && head_.Feed(&in)) {
     ReadMessage();
   }
-  if (state_ != State::kImage || in.empty()) {
+  if (state_ != State::kSnapshotData || in.empty()) {
     return;
   }
   waiting_.push_back(data.Within(in));
   waiting_bytes_ += in.size();
-  if (waiting_bytes_ >= kSnapshotHeld) {
+  if (waiting_bytes_ >= kSnapshotBufferBytes) {
     stream_.SetInputPaused(true);
   }
   WriteNext();
@@ -73,15 +73,15 @@ void SnapshotReceiver::ReadMessage() {
   }
   metrics_ = std::make_unique<SnapshotMetrics>(
       context->metrics, "receive", MetricLabels{{"From", HexId(message_.from.value())}});
-  StatusOr<std::unique_ptr<ImageSink>> sink = context->host.OnSnapshot(message_, form_);
+  StatusOr<std::unique_ptr<SnapshotSink>> sink = context->host.OnSnapshot(message_, format_);
   if (!sink.ok()) {
-    return Answered(sink.status());
+    return OnInstallResult(sink.status());
   }
   sink_ = *std::move(sink);
   MS_LOG(kInfo, "receiving database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value());
-  state_ = State::kImage;
+  state_ = State::kSnapshotData;
 }
 
 void SnapshotReceiver::WriteNext() {
@@ -95,7 +95,7 @@ void SnapshotReceiver::WriteNext() {
     return complete_ ? Complete() : void();
   }
   writing_ = true;
-  image_bytes_ += std::exchange(waiting_bytes_, 0);
+  snapshot_bytes_ += std::exchange(waiting_bytes_, 0);
   sink_->Write(std::exchange(waiting_, {}), [this, gate = gate_](const Status& status) {
     gate->Post([this, status] { Written(status); });
   });
@@ -115,7 +115,7 @@ void SnapshotReceiver::Written(const Status& status) {
 
 void SnapshotReceiver::OnEnd() {
   complete_ = true;
-  if (state_ == State::kImage) {
+  if (state_ == State::kSnapshotData) {
     WriteNext();
   } else if (state_ != State::kOver) {
     Fail(kHttpBadRequest, "failed to decode raft message (unexpected EOF)");
@@ -126,15 +126,15 @@ void SnapshotReceiver::Complete() {
   MS_LOG(kInfo, "received and saved database snapshot")
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value())
-      .Unsigned("incoming-snapshot-size-bytes", image_bytes_)
+      .Unsigned("incoming-snapshot-size-bytes", snapshot_bytes_)
       .Duration("download-took", stream_.loop().clock().Now() - began_);
   state_ = State::kInstalling;
   sink_->Finish([this, gate = gate_](const Status& status) {
-    gate->Post([this, status] { Answered(status); });
+    gate->Post([this, status] { OnInstallResult(status); });
   });
 }
 
-void SnapshotReceiver::Answered(const Status& status) {
+void SnapshotReceiver::OnInstallResult(const Status& status) {
   if (!status.ok()) {
     return Fail(kHttpInternalError,
                 fmt::format("failed to process raft message ({})", Message(status)));

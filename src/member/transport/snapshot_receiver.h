@@ -20,7 +20,7 @@
 namespace mainstay::transport {
 
 inline constexpr uint64_t kSnapshotMessageMax = 64 << 20;
-inline constexpr size_t kSnapshotHeld = 1 << 20;
+inline constexpr size_t kSnapshotBufferBytes = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {
  public:
@@ -33,7 +33,7 @@ class SnapshotReceiver : public net::StreamSink {
   using Check = std::function<Refusal(const raft::Message&)>;
   // Returns the current LinkContext, or null once the network has stopped.
   using Context = std::function<const LinkContext*()>;
-  SnapshotReceiver(net::Stream& stream, ImageForm form, Context context, Check check);
+  SnapshotReceiver(net::Stream& stream, SnapshotFormat format, Context context, Check check);
   ~SnapshotReceiver() override;
 
   void OnBody(Buffer data) override;
@@ -45,22 +45,22 @@ class SnapshotReceiver : public net::StreamSink {
   void WriteNext();
   void Written(const Status& status);
   void Complete();
-  void Answered(const Status& status);
+  void OnInstallResult(const Status& status);
   void Fail(int status, std::string_view text);
 
   net::Stream& stream_;
-  const ImageForm form_;
+  const SnapshotFormat format_;
   const Context find_context_;
   const Check check_;
   const ClusterId cluster_;
   const MonoTime began_;
-  enum class State : uint8_t { kLength, kMessage, kImage, kInstalling, kOver };
+  enum class State : uint8_t { kLength, kMessage, kSnapshotData, kInstalling, kOver };
   State state_ = State::kLength;
   ByteCollector head_;
   raft::Message message_;
-  std::unique_ptr<ImageSink> sink_;
+  std::unique_ptr<SnapshotSink> sink_;
   bool writing_ = false;
-  uint64_t image_bytes_ = 0;
+  uint64_t snapshot_bytes_ = 0;
   std::unique_ptr<SnapshotMetrics> metrics_;
   std::vector<Buffer> waiting_;  // Data that has not been passed to the sink yet.
   size_t waiting_bytes_ = 0;

@@ -16,7 +16,7 @@ namespace mainstay::transport {
 // The snapshot being read. The pool's thread accesses it while disk_ is busy, and the event loop at
 // all other times.
 struct SnapshotSender::Source {
-  std::unique_ptr<ByteStream> image;
+  std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
   std::string read;
   Buffer chunk;
@@ -25,56 +25,56 @@ struct SnapshotSender::Source {
 
 SnapshotSender::SnapshotSender(const LinkContext& context,
                                raft::Message message,
-                               OutgoingImage image,
+                               SnapshotSource snapshot,
                                UrlPicker& urls,
                                Done done)
     : context_(context),
       message_(std::move(message)),
       urls_(urls),
       done_(std::move(done)),
-      offered_(std::move(image)),
+      offered_(std::move(snapshot)),
       source_(std::make_shared<Source>()),
       metrics_(std::make_unique<SnapshotMetrics>(
           context.metrics, "send", MetricLabels{{"To", HexId(message_.to.value())}})),
       began_(context.loop.clock().Now()),
       start_(context.loop),
-      answer_deadline_(context.loop),
+      response_deadline_(context.loop),
       disk_(context.loop, context.pool) {
   // Start from a timer, so that `done` is never called from inside the constructor.
-  start_.Set(std::chrono::nanoseconds(0), [this] { AskForForm(); });
+  start_.Set(std::chrono::nanoseconds(0), [this] { QueryFormat(); });
 }
 
 SnapshotSender::~SnapshotSender() = default;
 
 // Queries the peer before every snapshot, because it may have switched between etcd and Mainstay
 // since the last one.
-void SnapshotSender::AskForForm() {
+void SnapshotSender::QueryFormat() {
   if (urls_.size() == 0) {
     return Finish("the member has no URL");
   }
   url_ = urls_.Pick();
   exchange_ = context_.posts.Start(url_,
-                                   {.path = kSnapshotRowsPath,
+                                   {.path = kEntryStreamPath,
                                     .headers = HeadersOf(context_.identity),
-                                    .timeout = kSnapshotFormAnswerMax},
+                                    .timeout = kFormatQueryTimeout},
                                    *this);
 }
 
-void SnapshotSender::Begin(ImageForm form) {
-  const bool rows = form == ImageForm::kRows;
-  source_->image = std::move(rows ? offered_.rows : offered_.database);
-  source_->size = source_->image->size();
+void SnapshotSender::Begin(SnapshotFormat format) {
+  const bool entry_stream = format == SnapshotFormat::kEntryStream;
+  source_->snapshot = std::move(entry_stream ? offered_.entry_stream : offered_.database);
+  source_->size = source_->snapshot->size();
   offered_ = {};
   status_ = 0;
-  answer_.clear();
+  response_.clear();
   MS_LOG(kInfo, "sending database snapshot")
       .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
       .Hex("remote-peer-id", message_.to.value())
-      .Str("form", rows ? "rows" : "database")
+      .Str("form", entry_stream ? "rows" : "database")
       .Unsigned("bytes", source_->size);
   net::ClientRequest request;
   request.method = "POST";
-  request.path = rows ? kSnapshotRowsPath : kSnapshotPath;
+  request.path = entry_stream ? kEntryStreamPath : kSnapshotPath;
   request.headers = context_.HeadersFor(message_.to);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
   AppendFrame(message_, &request.body);
@@ -83,13 +83,13 @@ void SnapshotSender::Begin(ImageForm form) {
 }
 
 void SnapshotSender::OnDrained() {
-  if (source_->image == nullptr) {
+  if (source_->snapshot == nullptr) {
     return;
   }
   if (offset_ < source_->size && !disk_.busy()) {
     ReadNext();
-  } else if (offset_ == source_->size && !answer_deadline_.armed()) {
-    answer_deadline_.Set(kSnapshotAnswerMax, [this] { Finish("the peer did not respond"); });
+  } else if (offset_ == source_->size && !response_deadline_.armed()) {
+    response_deadline_.Set(kSnapshotResponseTimeout, [this] { Finish("the peer did not respond"); });
   }
 }
 
@@ -98,7 +98,7 @@ void SnapshotSender::ReadNext() {
       [source = source_, offset = offset_] {
         const size_t n =
             static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source->size - offset));
-        source->status = source->image->Read(n, &source->read);
+        source->status = source->snapshot->Read(n, &source->read);
         if (source->status.ok() && source->read.size() != n) {
           source->status = Internal("the snapshot is shorter than its announced size");
         }
@@ -119,24 +119,24 @@ void SnapshotSender::OnHead(int status, const net::Headers&) {
 }
 
 void SnapshotSender::OnBody(std::string_view bytes) {
-  answer_.append(bytes.substr(0, 512 - answer_.size()));
+  response_.append(bytes.substr(0, 512 - response_.size()));
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
   // A peer without the entry stream format responds with 404, but a proxy in between may use any
   // 4xx status.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
-  if (ended.ok() && source_->image == nullptr && (status_ == kHttpNoContent || unknown)) {
-    return Begin(status_ == kHttpNoContent ? ImageForm::kRows : ImageForm::kDatabase);
+  if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
+    return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream : SnapshotFormat::kDatabase);
   }
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
   }
   urls_.Failed(url_);
-  if (SaysRemoved(status_, answer_)) {
+  if (SaysRemoved(status_, response_)) {
     context_.host.OnRemoved(message_.to);
   }
-  Finish(ended.ok() ? fmt::format("{} ({})", answer_.substr(0, answer_.find('\n')), status_)
+  Finish(ended.ok() ? fmt::format("{} ({})", response_.substr(0, response_.find('\n')), status_)
                     : ended.reason);
 }
 

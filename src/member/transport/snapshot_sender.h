@@ -23,10 +23,10 @@
 namespace mainstay::transport {
 
 inline constexpr char kSnapshotPath[] = "/raft/snapshot";
-inline constexpr char kSnapshotRowsPath[] = "/mainstay/snapshot";
-inline constexpr std::chrono::nanoseconds kSnapshotFormAnswerMax = std::chrono::seconds(10);
+inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
+inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
 inline constexpr size_t kSnapshotChunk = 256 << 10;
-inline constexpr std::chrono::nanoseconds kSnapshotAnswerMax = std::chrono::hours(1);
+inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
 
 class SnapshotSender : public net::ResponseSink {
  public:
@@ -35,7 +35,7 @@ class SnapshotSender : public net::ResponseSink {
   // Starts the transfer. `urls` must outlive the sender.
   SnapshotSender(const LinkContext& context,
                  raft::Message message,
-                 OutgoingImage image,
+                 SnapshotSource snapshot,
                  UrlPicker& urls,
                  Done done);
   ~SnapshotSender() override;
@@ -47,8 +47,8 @@ class SnapshotSender : public net::ResponseSink {
 
  private:
   struct Source;
-  void AskForForm();
-  void Begin(ImageForm form);
+  void QueryFormat();
+  void Begin(SnapshotFormat format);
   void ReadNext();
   void Finish(std::string failure);
 
@@ -56,17 +56,17 @@ class SnapshotSender : public net::ResponseSink {
   const raft::Message message_;
   UrlPicker& urls_;
   Done done_;
-  OutgoingImage offered_;  // Holds both formats until the peer's format is known.
+  SnapshotSource offered_;  // Holds both formats until the peer's format is known.
   const std::shared_ptr<Source> source_;
   const std::unique_ptr<SnapshotMetrics> metrics_;
   const MonoTime began_;
   uint64_t offset_ = 0;  // Snapshot bytes written to the request so far.
   net::Url url_;
   int status_ = 0;
-  std::string answer_;
+  std::string response_;
   std::unique_ptr<net::Exchange> exchange_;
   net::LoopTimer start_;
-  net::LoopTimer answer_deadline_;
+  net::LoopTimer response_deadline_;
   PoolRunner disk_;
 };
 

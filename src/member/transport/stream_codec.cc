@@ -121,7 +121,7 @@ class MsgAppV2Decoder : public StreamDecoder {
 
   Status Feed(std::string_view in, std::vector<raft::Message>* out) override {
     while (bytes_.Feed(&in)) {
-      MS_RETURN_IF_ERROR(Piece(out));
+      MS_RETURN_IF_ERROR(DecodeStep(out));
     }
     return absl::OkStatus();
   }
@@ -142,7 +142,7 @@ class MsgAppV2Decoder : public StreamDecoder {
     bytes_.Want(bytes);
   }
 
-  Status Piece(std::vector<raft::Message>* out) {
+  Status DecodeStep(std::vector<raft::Message>* out) {
     switch (state_) {
       case State::kType:
         return ReadType(bytes_.first());

@@ -38,7 +38,7 @@ StreamReader::StreamReader(const LinkContext& context,
       events_(events),
       reader_events_(reader_events),
       redial_(context.loop),
-      watch_(context.loop) {
+      read_timer_(context.loop) {
   Dial();
 }
 
@@ -59,7 +59,7 @@ void StreamReader::Dial() {
   // timeout for connecting.
   silence_max_ = context_.times.read;
   last_received_ = context_.loop.clock().Now();
-  Watch();
+  ArmReadTimeout();
 }
 
 void StreamReader::ResetBackoff() {
@@ -69,10 +69,10 @@ void StreamReader::ResetBackoff() {
   }
 }
 
-void StreamReader::Watch() {
-  watch_.Set(silence_max_ / 8, [this] {
+void StreamReader::ArmReadTimeout() {
+  read_timer_.Set(silence_max_ / 8, [this] {
     if (context_.loop.now() - last_received_ <= silence_max_) {
-      return Watch();
+      return ArmReadTimeout();
     }
     urls_.Failed(url_);
     Lost(fmt::format("silent for {}", GoDuration(context_.loop.now() - last_received_)));
@@ -107,7 +107,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   up_since_ = last_received_;
   logged_.clear();
   refusals_.Reset();
-  Watch();
+  ArmReadTimeout();
   events_.OnStreamUp(NameOf(type_));
 }
 
@@ -191,7 +191,7 @@ void StreamReader::DialStepwise() {
 }
 
 void StreamReader::DialAfter(std::chrono::nanoseconds delay) {
-  watch_.Cancel();
+  read_timer_.Cancel();
   redial_.Set(delay, [this] { Dial(); });
 }
 

@@ -56,7 +56,7 @@ class StreamReader : public net::ResponseSink {
   void Lost(const std::string& reason);
   void DialStepwise();
   void DialAfter(std::chrono::nanoseconds delay);
-  void Watch();
+  void ArmReadTimeout();
 
   const LinkContext& context_;
   const MemberId remote_;
@@ -78,7 +78,7 @@ class StreamReader : public net::ResponseSink {
   std::string logged_;  // The last error that was logged, to avoid repeating it.
   net::Backoff refusals_;
   net::LoopTimer redial_;
-  net::LoopTimer watch_;
+  net::LoopTimer read_timer_;
 };
 
 }  // namespace mainstay::transport

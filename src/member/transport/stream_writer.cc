@@ -114,12 +114,12 @@ void StreamWriter::Flush() {
   }
   MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // Invariant I1.
   events_.OnSent(out.size());
-  spoke_ = true;
+  sent_since_heartbeat_ = true;
   stream_->SendBody(std::move(out));
 }
 
-void StreamWriter::Beat() {
-  if (up() && !std::exchange(spoke_, false) && stream_->unsent_bytes() == 0) {
+void StreamWriter::SendHeartbeat() {
+  if (up() && !std::exchange(sent_since_heartbeat_, false) && stream_->unsent_bytes() == 0) {
     BufferChain out;
     encoder_->EncodeHeartbeat(&out);
     events_.OnSent(out.size());

@@ -51,7 +51,7 @@ class StreamWriter {
   // calls.
   void Flush();
   // Sends a link heartbeat, unless something was sent since the last call.
-  void Beat();
+  void SendHeartbeat();
 
  private:
   class Sink;
@@ -65,7 +65,7 @@ class StreamWriter {
   std::unique_ptr<StreamEncoder> encoder_;
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
-  bool spoke_ = false;
+  bool sent_since_heartbeat_ = false;
 };
 
 // Returns the approximate memory that `message` uses, for the queue's byte limit.

@@ -130,7 +130,7 @@ class EtcdTest : public ::testing::Test {
     ASSERT_TRUE(made.ok()) << made.status();
     network_ = *std::move(made);
     host_->network = network_.get();
-    host_->answer = [](const Call&) {
+    host_->response = [](const Call&) {
       return CallResponse{
           .content_type = "application/json",
           .body = R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})"};
@@ -192,13 +192,13 @@ class EtcdTest : public ::testing::Test {
   }
   // A write through the real member: it needs our follower's acknowledgement.
   bool Put() {
-    const auto answer = CallUrl(client_url_,
+    const auto response = CallUrl(client_url_,
                                 {.method = "POST",
                                  .path = "/v3/kv/put",
                                  .content_type = "application/json",
                                  .body = R"({"key":"YQ==","value":"Yg=="})"},
                                 {}, seconds(20));
-    return answer.ok() && answer->answer.status == 200;
+    return response.ok() && response->response.status == 200;
   }
 
   const char* const bin_ = std::getenv("MAINSTAY_ETCD_BIN");
@@ -223,10 +223,10 @@ TEST_F(EtcdTest, TakesUsForOneOfItsOwn) {
   const auto members = CallUrl(etcd_url_, {.path = "/members"}, {}, seconds(10));
   ASSERT_TRUE(members.ok()) << members.status();
   EXPECT_EQ(members->cluster, cluster_);
-  EXPECT_NE(members->answer.body.find(our_url_), std::string::npos);
+  EXPECT_NE(members->response.body.find(our_url_), std::string::npos);
   std::promise<StatusOr<CallResponse>> version;
-  network_->Ask(etcds_, {.path = "/version"}, seconds(10),
-                [&](StatusOr<CallResponse> answer) { version.set_value(std::move(answer)); });
+  network_->SendCall(etcds_, {.path = "/version"}, seconds(10),
+                [&](StatusOr<CallResponse> response) { version.set_value(std::move(response)); });
   const StatusOr<CallResponse> said = version.get_future().get();
   ASSERT_TRUE(said.ok()) << said.status();
   EXPECT_NE(said->body.find("\"etcdserver\":\"3.7."), std::string::npos) << said->body;

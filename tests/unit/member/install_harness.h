@@ -54,12 +54,12 @@ class TestNet {
         net_.queue_.push_back({self_, std::move(message)});
       }
     }
-    void SendSnapshot(raft::Message message, transport::OutgoingImage image) override {
-      const bool rows = net_.form == transport::ImageForm::kRows;
+    void SendSnapshot(raft::Message message, transport::SnapshotSource image) override {
+      const bool entry_stream = net_.form == transport::SnapshotFormat::kEntryStream;
       net_.transfers_.push_back(
-          {self_, std::move(message), std::move(rows ? image.rows : image.database)});
+          {self_, std::move(message), std::move(entry_stream ? image.entry_stream : image.database)});
     }
-    void Ask(MemberId to,
+    void SendCall(MemberId to,
              transport::Call call,
              std::chrono::nanoseconds,
              transport::CallDone done) override {
@@ -90,7 +90,7 @@ class TestNet {
   int snapshots() const { return snapshots_; }
   // Images stay on their way while it is set.
   bool hold_images = false;
-  transport::ImageForm form = transport::ImageForm::kRows;
+  transport::SnapshotFormat form = transport::SnapshotFormat::kEntryStream;
   // Called with each image that is about to be handed over.
   std::function<void(MemberId to)> on_snapshot;
   // Called with each piece of an image, which it may change.
@@ -181,7 +181,7 @@ class TestNet {
     MemberId from;
     raft::Message message;
     std::unique_ptr<ByteStream> image;
-    std::unique_ptr<transport::ImageSink> sink = nullptr;
+    std::unique_ptr<transport::SnapshotSink> sink = nullptr;
     // Whether the last call of the sink went well; nothing while it runs.
     std::shared_ptr<std::optional<bool>> answer = std::make_shared<std::optional<bool>>(true);
     bool whole = false;

@@ -31,9 +31,9 @@ class FakePeers : public transport::Peers {
   void Stop() override {}
   void SetMembers(transport::Members) override {}
   void Send(std::vector<raft::Message>) override {}
-  void SendSnapshot(raft::Message, transport::OutgoingImage) override {}
+  void SendSnapshot(raft::Message, transport::SnapshotSource) override {}
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
-  void Ask(MemberId to,
+  void SendCall(MemberId to,
            transport::Call call,
            std::chrono::nanoseconds timeout,
            transport::CallDone done) override {

@@ -219,7 +219,7 @@ TEST_F(StoreRepairTest, AnImageOfAStoreThatTurnsOutDivergedIsNotSentToItsEnd) {
   transport::Call call{.method = "POST", .path = kStorePath};
   call.body = EncodeStoreRequest({Id(asker), Index(0)});
   int status = 0;
-  nodes_[asker]->links->Ask(Id(bad), call, seconds(1),
+  nodes_[asker]->links->SendCall(Id(bad), call, seconds(1),
                             [&](const StatusOr<transport::CallResponse>& answer) {
                               status = answer.ok() ? answer->status : -1;
                             });

@@ -332,7 +332,7 @@ TEST_F(InstallTest, AnImageGivesWayIfItTricklesButNotIfOurDiskIsSlow) {
       .type = raft::MessageType::kSnap, .to = Id(to), .from = Id(*Leader()), .term = Term(2)};
   message.snapshot = raft::Snapshot{.meta = {At(to).PinState().conf_state, Index(1000), Term(2)}};
   const auto begin = [&] {
-    return nodes_[to]->links->host().OnSnapshot(message, transport::ImageForm::kDatabase);
+    return nodes_[to]->links->host().OnSnapshot(message, transport::SnapshotFormat::kDatabase);
   };
   const auto sink = begin().value();
   for (const size_t bytes : {100'000u, 1u}) {
@@ -350,12 +350,12 @@ TEST_F(InstallTest, AnImageThatBreaksOffLeavesNothing) {
   const size_t lagging = Follower();
   LeaveBehind(lagging);
   net_.on_piece = [&](std::string*) { net_.hold_images = true; };
-  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+  for (const auto form : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     net_.form = form;
     net_.Heal();
     Pass(seconds(5));
     EXPECT_EQ(Stores(lagging), 2);
-    EXPECT_EQ(Spooled(lagging), form == transport::ImageForm::kRows ? 0u : 1u);
+    EXPECT_EQ(Spooled(lagging), form == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
     net_.Cut(Id(lagging));
     net_.hold_images = false;
     Run();
@@ -392,14 +392,14 @@ TEST_F(InstallTest, AnImageThatWouldTakeTheLastOfTheDiskIsRefused) {
 TEST_F(InstallTest, ABrokenImageIsRefusedAndTheNextOneTaken) {
   StartAll();
   const size_t lagging = Follower();
-  for (const auto form : {transport::ImageForm::kRows, transport::ImageForm::kDatabase}) {
+  for (const auto form : {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
     LeaveBehind(lagging);
     int images = 0;
     int pieces = 0;
     net_.form = form;
     net_.on_snapshot = [&](MemberId) { ++images; };
     net_.on_piece = [&](std::string* piece) {
-      if (++pieces == 1 && form == transport::ImageForm::kRows) {
+      if (++pieces == 1 && form == transport::SnapshotFormat::kEntryStream) {
         piece->at(piece->find("aaaa")) = 'b';  // only the checksum can tell
       } else if (pieces == 1) {
         piece->at(16 + 16) ^= 8;  // the root page's number, in both meta pages

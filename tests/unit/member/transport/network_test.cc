@@ -189,14 +189,14 @@ TEST(NetworkTest, AnUnknownSenderIsAnswered) {
 
 TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
   Node a(1), b(2);
-  a.host->answer = [](const Call& call) {
+  a.host->response = [](const Call& call) {
     return CallResponse{.status = 200, .content_type = "text/x", .body = call.path + call.body};
   };
   StartAll({&a, &b});
   const auto ask = [](Node& from, MemberId to, Call call, std::chrono::nanoseconds timeout) {
     auto promise = std::make_shared<std::promise<StatusOr<CallResponse>>>();
-    from.network->Ask(to, std::move(call), timeout, [promise](StatusOr<CallResponse> answer) {
-      promise->set_value(std::move(answer));
+    from.network->SendCall(to, std::move(call), timeout, [promise](StatusOr<CallResponse> response) {
+      promise->set_value(std::move(response));
     });
     return promise->get_future();
   };
@@ -223,7 +223,7 @@ TEST(NetworkTest, CallsAreAnsweredOrEndWithAnError) {
 
   const auto from_outside = CallUrl(b.url(), {.path = "/raft/probing"}, {}, seconds(20));
   ASSERT_TRUE(from_outside.ok()) << from_outside.status();
-  EXPECT_TRUE(from_outside->answer.body.starts_with(R"({"OK":true,"Now":")"));
+  EXPECT_TRUE(from_outside->response.body.starts_with(R"({"OK":true,"Now":")"));
   EXPECT_TRUE(absl::IsUnavailable(CallUrl(a.url(), {}, {}, seconds(20)).status()));
   EXPECT_TRUE(absl::IsInvalidArgument(CallUrl("ftp://x", {}, {}, seconds(20)).status()));
 }
@@ -396,11 +396,11 @@ TEST(NetworkTest, GarbageOnAStreamEndsTheStreamOnly) {
   for (int i = 0; i < 40; ++i) {
     const int fd = ::accept(listener, nullptr, nullptr);
     ASSERT_GE(fd, 0);
-    std::string answer = i % 4 == 0 ? "" : head;
+    std::string response = i % 4 == 0 ? "" : head;
     for (int k = 0; k < 200; ++k) {
-      answer.push_back(static_cast<char>(random.Next64()));
+      response.push_back(static_cast<char>(random.Next64()));
     }
-    ::send(fd, answer.data(), answer.size(), MSG_NOSIGNAL);
+    ::send(fd, response.data(), response.size(), MSG_NOSIGNAL);
     ::close(fd);
   }
   ::close(listener);

@@ -17,7 +17,7 @@
 namespace mainstay::transport {
 
 // The file's bytes in both forms, announced as `missing` bytes more than there are.
-inline OutgoingImage ImageOf(const SpooledFile& file, uint64_t missing = 0) {
+inline SnapshotSource ImageOf(const SpooledFile& file, uint64_t missing = 0) {
   struct FileBytes : ByteStream {
     FileBytes(const SpooledFile& of, uint64_t more)
         : from(of.files().Open(of.path(), OpenMode::kRead).value()),
@@ -48,8 +48,8 @@ class RecordingHost : public Host {
       return true;
     });
   }
-  StatusOr<std::unique_ptr<ImageSink>> OnSnapshot(raft::Message message, ImageForm form) override {
-    Event(message.from, form == ImageForm::kRows ? "rows" : "database");
+  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message, SnapshotFormat form) override {
+    Event(message.from, form == SnapshotFormat::kEntryStream ? "rows" : "database");
     return std::make_unique<RecordingSink>(*this, std::move(message));
   }
   virtual void OnWholeSnapshot(raft::Message message, std::shared_ptr<SpooledFile> image) {
@@ -65,8 +65,8 @@ class RecordingHost : public Host {
   void OnRemoved(MemberId) override { Event({}, "removed"); }
   void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) override {
     Event(from, call.method + " " + call.path + " " + call.body);
-    if (answer) {
-      done(answer(call));
+    if (response) {
+      done(response(call));
     }
   }
 
@@ -105,10 +105,10 @@ class RecordingHost : public Host {
 
   // Set before the links start.
   Status snapshot_answer;
-  std::function<CallResponse(const Call&)> answer;  // none: calls stay open
+  std::function<CallResponse(const Call&)> response;  // none: calls stay open
 
  private:
-  class RecordingSink : public ImageSink {
+  class RecordingSink : public SnapshotSink {
    public:
     RecordingSink(RecordingHost& host, raft::Message message)
         : host_(host),

@@ -47,8 +47,8 @@ class PeerTlsTest : public ::testing::Test {
     }
     ASSERT_TRUE(a_->host->WaitForEvent(b_->id, "connected", 2));
     // b hears nothing from a on streams that it cannot dial: that goes by POST.
-    b_->network->Ask(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& answer) {
-      EXPECT_TRUE(absl::IsUnavailable(answer.status())) << answer.status();
+    b_->network->SendCall(a_->id, {}, seconds(20), [&](const StatusOr<CallResponse>& response) {
+      EXPECT_TRUE(absl::IsUnavailable(response.status())) << response.status();
       b_->host->OnUnreachable(MemberId(99));
     });
     ASSERT_TRUE(b_->host->WaitForEvent(MemberId(99), "unreachable"));
@@ -67,10 +67,10 @@ TEST_F(PeerTlsTest, MembersOfOneAuthorityTalk) {
   Run(false);
   a_->network->Send({Numbered(raft::MessageType::kApp, *a_, *b_, 1)});
   ASSERT_TRUE(b_->host->WaitForMessages(1));
-  const auto answer =
+  const auto response =
       CallUrl(b_->url(), {.path = "/raft/probing"}, a_options_.client_tls, seconds(20));
-  ASSERT_TRUE(answer.ok()) << answer.status();
-  EXPECT_EQ(answer->answer.status, 200);
+  ASSERT_TRUE(response.ok()) << response.status();
+  EXPECT_EQ(response->response.status, 200);
   // Without a certificate; at a server of an unknown authority; by a name that it does not have.
   net::ClientTlsOptions other = a_options_.client_tls;
   other.cert_file = other.key_file = "";
@@ -167,8 +167,8 @@ TEST_F(PeerTlsTest, M06RefusedCertificatesAreRetriedEverLessOften) {
     StartAll({&b});
     a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
     for (size_t calls = 1; calls <= 300; ++calls) {
-      a.network->Ask(b.id, {}, seconds(20), [&](const StatusOr<CallResponse>& answer) {
-        EXPECT_FALSE(answer.ok());
+      a.network->SendCall(b.id, {}, seconds(20), [&](const StatusOr<CallResponse>& response) {
+        EXPECT_FALSE(response.ok());
         a.host->OnUnreachable(MemberId(99));
       });
       ASSERT_TRUE(a.host->WaitForEvent(MemberId(99), "unreachable", calls));
