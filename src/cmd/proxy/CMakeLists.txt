@@ -1,5 +1,5 @@
 mainstay_library(proxy
-  SRCS commands.cc directory.cc grpc_proxy.cc http_pages.cc keep_alive.cc key_space.cc range_cache.cc relay.cc served_call.cc
+  SRCS commands.cc directory.cc grpc_proxy.cc http_handler.cc keep_alive.cc key_space.cc range_cache.cc relay.cc served_call.cc
        tcp_gateway.cc upstream.cc watch_feeds.cc
   DEPS common wire env x509 net client cli)
 

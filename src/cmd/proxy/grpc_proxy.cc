@@ -16,7 +16,7 @@
 #include "base/x509/names.h"
 #include "cmd/proxy/commands.h"
 #include "cmd/proxy/directory.h"
-#include "cmd/proxy/http_pages.h"
+#include "cmd/proxy/http_handler.h"
 #include "cmd/proxy/served_call.h"
 #include "mainstay/client.h"
 #include "net/server/server.h"

@@ -1,4 +1,4 @@
-#include "cmd/proxy/http_pages.h"
+#include "cmd/proxy/http_handler.h"
 
 #include <chrono>
 #include <string>
