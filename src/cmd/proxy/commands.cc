@@ -27,150 +27,150 @@ namespace {
 constexpr cli::FlagSpec kCommonFlags[] = {
     {.name = "listen-addr",
      .initial = "127.0.0.1:23790",
-     .usage = "Address (host:port) on which to accept client connections."},
+     .usage = "address (host:port) on which to accept client connections"},
     {.name = "endpoints",
      .type = cli::FlagType::kStrings,
      .initial = "127.0.0.1:2379",
-     .usage = "Comma-separated client endpoints of the cluster's members. Ignored if "
-              "--discovery-srv finds a usable member."},
+     .usage = "comma-separated client endpoints of the cluster's members; ignored if "
+              "--discovery-srv finds a usable member"},
     {.name = "discovery-srv",
-     .usage = "DNS domain whose SRV records list the members' client endpoints."},
+     .usage = "DNS domain whose SRV records list the members' client endpoints"},
     {.name = "discovery-srv-name",
-     .usage = "Suffix of the SRV service name, to select one of several clusters in the "
-              "--discovery-srv domain."},
+     .usage = "suffix of the SRV service name, to select one of several clusters in the "
+              "--discovery-srv domain"},
     {.name = "insecure-discovery",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Use members from SRV records even if they have no valid TLS certificate for the "
-              "--discovery-srv domain."},
+     .usage = "use members from SRV records even if they have no valid TLS certificate for the "
+              "--discovery-srv domain"},
 };
 
 constexpr cli::FlagSpec kGatewayFlags[] = {
     {.name = "trusted-ca-file",
-     .usage = "CA file for verifying the members that --discovery-srv finds. Client traffic "
-              "passes through the gateway without being decrypted."},
+     .usage = "CA file for verifying the members that --discovery-srv finds; client traffic "
+              "passes through the gateway without being decrypted"},
     {.name = "retry-delay",
      .type = cli::FlagType::kDuration,
      .initial = "1m0s",
-     .usage = "How long to avoid a member after a connection to it has failed. The member is "
-              "still tried if no other member is reachable."},
+     .usage = "how long to avoid a member after a connection to it has failed; the member is "
+              "still tried if no other member is reachable"},
 };
 
 constexpr cli::FlagSpec kGrpcProxyFlags[] = {
     {.name = "metrics-addr",
-     .usage = "Additional URL on which to serve only the metrics and health endpoints."},
+     .usage = "additional URL on which to serve only the metrics and health endpoints"},
     {.name = "endpoints-auto-sync-interval",
      .type = cli::FlagType::kDuration,
      .initial = "0s",
-     .usage = "How often to replace the endpoints with the client URLs of the cluster's voting "
-              "members. 0 disables this."},
+     .usage = "how often to replace the endpoints with the client URLs of the cluster's voting "
+              "members; 0 disables this"},
     {.name = "dial-keepalive-time",
      .type = cli::FlagType::kDuration,
      .initial = "0s",
-     .usage = "How long a connection to a member may be idle before the proxy pings it. 0 disables "
-              "pings. Values below 10s are raised to 10s."},
+     .usage = "how long a connection to a member may be idle before the proxy pings it; 0 "
+              "disables pings; values below 10s are raised to 10s"},
     {.name = "dial-keepalive-timeout",
      .type = cli::FlagType::kDuration,
      .initial = "20s",
-     .usage = "How long to wait for a member's response to a ping before closing the connection."},
+     .usage = "how long to wait for a member's response to a ping before closing the connection"},
     {.name = "permit-without-stream",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Ping members even on connections that have no open calls."},
+     .usage = "ping members even on connections that have no open calls"},
     {.name = "advertise-client-url",
      .initial = "127.0.0.1:23790",
-     .usage = "Address under which this proxy appears in member lists. If empty, clients see the "
-              "cluster's real members instead."},
+     .usage = "address under which this proxy appears in member lists; if empty, clients see "
+              "the cluster's real members instead"},
     {.name = "resolver-prefix",
-     .usage = "Key prefix under which this proxy registers itself. Member lists then show all "
-              "proxies with the same prefix. Requires --resolver-ttl."},
+     .usage = "key prefix under which this proxy registers itself; member lists then show all "
+              "proxies with the same prefix; requires --resolver-ttl"},
     {.name = "resolver-ttl",
      .type = cli::FlagType::kInt,
      .initial = "0",
-     .usage = "TTL in seconds of the lease on this proxy's registration. Requires "
-              "--resolver-prefix."},
+     .usage = "TTL in seconds of the lease on this proxy's registration; requires "
+              "--resolver-prefix"},
     {.name = "namespace",
-     .usage = "Prefix to add to the keys in KV and Watch requests and to remove from responses."},
+     .usage = "prefix to add to the keys in KV and Watch requests and to remove from responses"},
     {.name = "enable-pprof",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Accepted for compatibility with etcd, but has no effect."},
+     .usage = "accepted for compatibility with etcd, but has no effect"},
     {.name = "data-dir",
      .initial = "default.proxy",
-     .usage = "Directory in which --auto-tls stores its certificate and key."},
+     .usage = "directory in which --auto-tls stores its certificate and key"},
     {.name = "max-send-bytes",
      .type = cli::FlagType::kInt,
      .initial = "2097152",
-     .usage = "Maximum size in bytes of a request that the proxy sends to a member."},
+     .usage = "maximum size in bytes of a request that the proxy sends to a member"},
     {.name = "max-recv-bytes",
      .type = cli::FlagType::kInt,
      .initial = "2147483647",
-     .usage = "Maximum size in bytes of a response that the proxy accepts from a member."},
+     .usage = "maximum size in bytes of a response that the proxy accepts from a member"},
     {.name = "grpc-keepalive-min-time",
      .type = cli::FlagType::kDuration,
      .initial = "5s",
-     .usage = "Minimum interval between a client's pings. A client that pings more often is "
-              "disconnected."},
+     .usage = "minimum interval between a client's pings; a client that pings more often is "
+              "disconnected"},
     {.name = "grpc-keepalive-interval",
      .type = cli::FlagType::kDuration,
      .initial = "2h0m0s",
-     .usage = "How long a client connection may be idle before the proxy pings it. 0 disables "
-              "pings."},
+     .usage = "how long a client connection may be idle before the proxy pings it; 0 disables "
+              "pings"},
     {.name = "grpc-keepalive-timeout",
      .type = cli::FlagType::kDuration,
      .initial = "20s",
-     .usage = "How long to wait for a client's response to a ping before closing the connection."},
+     .usage = "how long to wait for a client's response to a ping before closing the connection"},
     {.name = "cert",
-     .usage = "Client certificate file that the proxy presents to members. It must have no common "
-              "name, because members would treat that name as the user of every client."},
-    {.name = "key", .usage = "Private key file for --cert."},
-    {.name = "cacert", .usage = "CA file for verifying the members' certificates."},
+     .usage = "client certificate file that the proxy presents to members; it must have no "
+              "common name, because members would treat that name as the user of every client"},
+    {.name = "key", .usage = "private key file for --cert"},
+    {.name = "cacert", .usage = "CA file for verifying the members' certificates"},
     {.name = "insecure-skip-tls-verify",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Connect to members over TLS without verifying their certificates. Insecure."},
-    {.name = "cert-file", .usage = "Server certificate file that the proxy presents to clients."},
-    {.name = "key-file", .usage = "Private key file for --cert-file."},
+     .usage = "connect to members over TLS without verifying their certificates; insecure"},
+    {.name = "cert-file", .usage = "server certificate file that the proxy presents to clients"},
+    {.name = "key-file", .usage = "private key file for --cert-file"},
     {.name = "trusted-ca-file",
-     .usage = "CA file for verifying client certificates. If set, every client must present one."},
+     .usage = "CA file for verifying client certificates; if set, every client must present one"},
     {.name = "listen-cipher-suites",
      .type = cli::FlagType::kStrings,
-     .usage = "Comma-separated TLS 1.2 cipher suites to allow for clients, by their Go names."},
+     .usage = "comma-separated TLS 1.2 cipher suites to allow for clients, by their Go names"},
     {.name = "auto-tls",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Serve clients over TLS with a generated, self-signed certificate. Ignored if "
-              "--cert-file is set."},
+     .usage = "serve clients over TLS with a generated, self-signed certificate; ignored if "
+              "--cert-file is set"},
     {.name = "client-crl-file",
-     .usage = "Certificate revocation list for client certificates. Requires --trusted-ca-file."},
+     .usage = "certificate revocation list for client certificates; requires --trusted-ca-file"},
     {.name = "self-signed-cert-validity",
      .type = cli::FlagType::kUint,
      .initial = "1",
-     .usage = "Validity period in years of the certificate that --auto-tls generates."},
+     .usage = "validity period in years of the certificate that --auto-tls generates"},
     {.name = "tls-min-version",
      .initial = "TLS1.2",
-     .usage = "Lowest TLS version to accept from clients: TLS1.2 or TLS1.3."},
+     .usage = "lowest TLS version to accept from clients: TLS1.2 or TLS1.3"},
     {.name = "tls-max-version",
-     .usage = "Highest TLS version to accept from clients: TLS1.2 or TLS1.3. Empty means TLS1.3."},
+     .usage = "highest TLS version to accept from clients: TLS1.2 or TLS1.3; empty means TLS1.3"},
     {.name = "experimental-serializable-ordering",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Never serve a serializable read at a lower revision than an earlier response. A "
-              "stale read is repeated as a linearizable read."},
+     .usage = "never serve a serializable read at a lower revision than an earlier response; a "
+              "stale read is repeated as a linearizable read"},
     {.name = "experimental-leasing-prefix",
-     .usage = "Not supported. The proxy fails to start if this flag is set."},
+     .usage = "not supported; the proxy fails to start if this flag is set"},
     {.name = "experimental-enable-grpc-logging",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Log the method, client address, status code and duration of every call."},
+     .usage = "log the method, client address, status code and duration of every call"},
     {.name = "debug",
      .type = cli::FlagType::kBool,
      .initial = "false",
-     .usage = "Enable debug logging."},
+     .usage = "enable debug logging"},
     {.name = "max-concurrent-streams",
      .type = cli::FlagType::kUint,
      .initial = "4294967295",
-     .usage = "Maximum number of concurrent gRPC calls on each client connection."},
+     .usage = "maximum number of concurrent gRPC calls on each client connection"},
 };
 
 // Checks whether a TLS handshake with a server succeeds.

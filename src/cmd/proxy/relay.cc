@@ -239,7 +239,8 @@ class RelayedCall : public SingleRequestCall {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
       reads_.cache.Fill(ticket_, *response, revision);
     } else if (!serializable_) {
-      reads_.revision_seen = revision;  // The cluster was restored from a snapshot.
+      // A linearizable read went backward, so the cluster must have been restored from a snapshot.
+      reads_.revision_seen = revision;
     } else if (reads_.ordered) {
       serializable_ = false;  // The member is stale, so repeat the read as linearizable.
       return CallMember(std::move(linearizable));

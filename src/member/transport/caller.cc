@@ -132,7 +132,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
   const auto finish = [&](StatusOr<UrlResponse> result) {
-    // Not from inside the call's own callback.
+    // Clean up in posted work, because the client cannot be destroyed inside its own callback.
     loop.Post([&, result = std::move(result)]() mutable {
       work.call = nullptr;
       work.client = nullptr;

@@ -27,7 +27,6 @@ class Prober : public net::ResponseSink {
  private:
   void ScheduleProbe();
   void Probe();
-  void OnInstallResult();
 
   const LinkContext& context_;
   const MemberId remote_;

@@ -53,7 +53,7 @@ class Exchange::Connection : public Pollable {
     user.connection_ = this;
     deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
   }
-  // Sends the request of `user`.
+  // Attaches the exchange `user` to this connection and sends its request.
   void Serve(Exchange& user);
   // Closes the connection without a further call to the sink.
   void Close();

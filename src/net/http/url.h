@@ -1,4 +1,4 @@
-// Url: where a server can be reached, as far as dialling needs it.
+// Url holds the parts of a server's URL that are needed to connect to it or to listen on it.
 #pragma once
 
 #include <cstdint>
@@ -10,23 +10,24 @@
 namespace mainstay::net {
 
 struct Url {
-  std::string host;  // a name or an address without brackets; for unix sockets the path
+  std::string host;  // A host name, an IP address without brackets, or the path of a Unix socket.
   uint16_t port = 0;
-  std::string path;  // "" or "/..."
+  std::string path;  // Either empty or starting with '/'.
   bool tls = false;
   bool unix_socket = false;
-  std::string text;  // as it was given, for logs
+  std::string text;  // The original URL, for log lines.
 
-  // "host:port" as a Host header has it.
+  // Returns "host:port" in the form used by the Host header.
   std::string authority() const;
-  // The name that the server's certificate must have.
+  // Returns the name that the server's certificate must contain.
   std::string server_name() const;
-  // Equal for URLs that lead to the same socket.
+  // Returns a key that is equal for all URLs with the same scheme, host and port.
   std::string target() const;
 };
 
-// Accepts http and https (ports 80 and 443 by default), unix and unixs. "unix://name" and
-// "unix:name" are relative to the working directory. InvalidArgument for everything else.
+// Parses an http, https, unix or unixs URL, and returns InvalidArgument for anything else. The
+// default ports are 80 and 443. The socket paths in "unix://name" and "unix:name" are relative to
+// the working directory.
 StatusOr<Url> ParseUrl(std::string_view text);
 
 }  // namespace mainstay::net

@@ -410,8 +410,8 @@ class Http2Session : public Session {
     }
     return last_found_;
   }
-// Returns the limit on unsent and expected response bytes, above which no new disk read starts.
-  // Reads from disk begin while the answers that are unsent or expected stay below this.
+
+  // Returns the limit on unsent and expected response bytes, above which no new disk read starts.
   size_t ResponseBytesMax() const {
     const MemoryAccount& memory = host_.memory();
     return memory.bytes_max() / (memory.budget_half_used() ? 256 : 8);

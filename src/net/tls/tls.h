@@ -36,7 +36,7 @@ struct TlsWatch {
   // Whether to monitor the validity of this process's own certificate. Set it to false if nobody
   // verifies that certificate, as with --auto-tls.
   bool check_own_certificate = true;
-  // Called on the monitor's thread after a change. The argument is true if the authorities or the
+  // Called on the monitor's thread after a change. The argument is true if the CA file or the
   // revocation list have changed, and false if only the key pair has.
   std::function<void(bool trust_changed)> on_change = {};
 };
