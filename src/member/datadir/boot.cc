@@ -11,7 +11,6 @@
 #include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/first_entries.h"
-#include "member/datadir/format_upgrade.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/side_state.h"
 #include "member/request/request_kinds.h"
@@ -21,9 +20,10 @@
 namespace mainstay::server {
 namespace {
 
-// A log without a hard state: of a first boot that was cut off before its first entries were down, or
-// of a member that joined a running cluster and was not reached yet. The founders of the former are
-// those that the log's identity was made of; the latter has none.
+// Returns the initial members for a WAL that has no hard state. Either the bootstrap has not
+// written its first entries yet, or the member is joining a running cluster and has not heard from
+// it. In the first case, the flags must produce the IDs stored in the WAL. Otherwise the result is
+// empty.
 std::vector<membership::Member> FoundersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
@@ -51,8 +51,9 @@ Status LoadSideState(BootResult& out,
       .status();
 }
 
-// A leader's snapshot became the store, and the power went before the log was restarted behind it:
-// that is done now (docs/on-disk-format.md).
+// Completes the installation of a leader's snapshot after a crash. If the snapshot had become the
+// current store but the WAL was not yet restarted after it, this restarts the WAL. See
+// docs/internals/on-disk-format.md.
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
   if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
       CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
@@ -71,16 +72,17 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
                           log.hard_state);
 }
 
-// What the steps of a start work with.
+// The inputs that all steps of one boot attempt share.
 struct BootContext {
   const Options& options;
   const Environment& env;
   const LogOpener& open_log;
-  // False in the first attempt, which only reports damage. See Boot().
+  // False in the first attempt, which reports damage but does not start a repair. See Boot().
   bool acts_on_damage;
 };
 
-// A store that cannot be read is faulty, whatever the reason. A full disk is not the store's fault.
+// Records `status` as a store fault if it means that the store is damaged or unreadable, and
+// returns it. A full disk does not count as a store fault.
 Status RecordStoreFault(Status status, BootResult& out) {
   if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
     out.store_fault = Message(status);
@@ -107,14 +109,15 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
   return Index(0);
 }
 
-// Two copies of a data directory that were both started reach the same indexes and terms with
-// different requests. So the store of one copy seems to fit the WAL of the other.
+// Checks that the last Raft entry which the store applied has the same contents in the WAL. Two
+// copies of a data directory that were both started can reach the same index and term with
+// different requests, so comparing positions is not enough.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
   if (!last || !out.log_fault.empty()) {
     return absl::OkStatus();
   }
-  // There is nothing to compare if recovery did not need the segment with that entry.
+  // If the entry can no longer be read from the WAL, there is nothing to compare.
   const auto entries = log.log->Read(last->index, last->index.Next(), 0);
   if (!entries.ok() || Crc32c(entries->front().data.view()) == last->crc) {
     return absl::OkStatus();
@@ -127,10 +130,10 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
 
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
-  MS_RETURN_IF_ERROR(UpgradeFormat(boot.env.files, out.dir, *out.backend));
   const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
-    // The check of the files does not cover the checkpoint, so the index is built from the rows.
+    // The file verification does not cover the index checkpoint, so delete it and rebuild the key
+    // index from the backend.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   MS_ASSIGN_OR_RETURN(
@@ -157,18 +160,20 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(const bool has_history,
                       CheckExists(boot.env.files, dir.member + kHistoryFile));
   if (has_history) {
-    // The directory was emptied only in part.
+    // A history file survived when the directory was emptied. Reset it.
     MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
   }
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
 
-// DataLoss without a store fault: the log is damaged.
+// Opens the existing WAL and checks it against the store. If this returns DataLoss and has not set
+// `out.store_fault`, the WAL is damaged.
 StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
-  // Replay is no help here: the log of a restored member begins at 1 and lacks the restored data.
+  // A store that went backward is faulty. Replaying the WAL would not fix it, because the WAL of a
+  // restored member starts at index 1 but does not contain the restored data.
   if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
       out.applied.index < stored) {
     return RecordStoreFault(
@@ -182,9 +187,10 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   return log;
 }
 
-// An empty log behind the store, in the place of a damaged one. The core's first write comes when
-// the others have proved to be a majority with a leader (raft/recovery.cc). Until then no file
-// changes, so a mistake that hit all members, such as a wrong owner, can be mended.
+// Substitutes an empty WAL that starts at the store's applied index for a damaged WAL. No file
+// changes until the Raft core's first write, which happens only after the other members have formed
+// a majority with a leader (raft/recovery.cc). Until then the operator can still fix a mistake that
+// affects all members, such as a wrong file owner.
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
@@ -215,8 +221,9 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   return log;
 }
 
-// Opening the store writes files, and so does replay. On a nearly full disk the space for that comes
-// from the WAL. If this fails, the following steps report what is wrong with the WAL or the disk.
+// Frees WAL space if the disk is nearly full, because opening the store and replaying the WAL both
+// write files. A failure is only logged. The later steps report what is wrong with the WAL or the
+// disk.
 void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
   FileSystem& files = boot.env.files;
   const Status room = CheckRoom(files, out.dir.wal);
@@ -233,7 +240,7 @@ void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
 }
 
 StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out) {
-  if (out.dir.is_new) {  // the log comes first (data_dir.h, I1)
+  if (out.dir.is_new) {  // Create the WAL before the store (invariant I1 in data_dir.h).
     MS_ASSIGN_OR_RETURN(RecoveredLog log, CreateLog(boot, out.dir));
     MS_RETURN_IF_ERROR(OpenBackend(boot, out));
     return log;
@@ -250,8 +257,8 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
 
 void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.hard_state = log.hard_state;
-  // What the store holds was committed, also where the last move of the commit index was not
-  // synced.
+  // Everything that the store has applied was committed, even if the last update of the commit
+  // index was not synced.
   out.initial.hard_state.commit = std::max(log.hard_state.commit, out.applied.index);
   out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
@@ -261,22 +268,22 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Reads the history file, or describes a directory of etcd or of an older version, which has none.
-// `elected` says whether the WAL shows that a leader has ever been elected.
+// Loads the history file. A directory written by etcd or by an older version has none, so its
+// history is inferred. `elected` is true if the WAL shows that a leader has ever been elected.
 Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
   const auto stored = ReadHistory(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.history = **stored;
-    // Version 0.1.0 may have served from this directory without clearing the flag.
+    // Version 0.1.0 may have served from this directory without clearing `unused`.
     out.history.unused = out.history.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
-      // No peer can supply the ID, and a new one would be permanent.
+      // There is no peer to supply the history ID, and generating a new ID could not be undone.
       return FailedPrecondition(fmt::format(
           "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
           "snapshot",
@@ -298,8 +305,8 @@ Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
   return WriteHistory(files, out.dir.member, out.history);
 }
 
-// Begins a new history for --force-new-cluster. It comes before the entries that remove the other
-// members, so that no crash leaves a forced member with the old ID.
+// Starts a new history for --force-new-cluster. This must precede the entries that remove the other
+// members, so that a crash cannot leave a forced cluster with the old history ID.
 Status ForceNewHistory(const BootContext& boot, BootResult& out) {
   out.history = {{.id = boot.env.random.Next64() | 1,
                   .parent = out.history.history.id,
@@ -341,8 +348,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// A member may be renamed. But with the name and the URLs of another one, its directory is a copy,
-// and two processes would share one id.
+// Fails if the data directory is a copy of another member's. A member may be renamed, but if its
+// flags have both the name and the peer URLs of a different member, two processes would share one
+// member ID.
 Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   const Options& options = boot.options;
   if (options.force_new_cluster || out.dir.is_new) {
@@ -384,7 +392,8 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Keeps only the entries behind the commit index in memory; the next store holds the others.
+// Opens the WAL for a member that has no usable store. Only the entries after the commit index stay
+// in memory, because the replacement store will contain the earlier entries.
 StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& open_log) {
   Index commit;
   {
@@ -406,9 +415,10 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
   return log;
 }
 
-// The configuration stays unknown, so that this member cannot lead; a leader finds it all the same.
-// Nothing is noted on disk until a leader can give another store (member/repair/store_repair.cc), so a
-// mistake that hit all members can be mended.
+// Boots with an empty placeholder in place of a faulty store. The Raft configuration stays unknown,
+// so this member cannot lead, but a leader still reaches it. The fault is not marked on disk until
+// a leader can supply another store (member/repair/store_repair.cc). Until then the operator can
+// still fix a mistake that affects all members.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
@@ -481,7 +491,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
     again.dir = std::move(out.dir);
     again.was_initialised = out.was_initialised;
     again.store_fault = out.store_fault;
-    out.store.reset();  // before the backend that it borrows
+    out.store.reset();  // Destroy the store before the backend that it borrows.
     out = std::move(again);
     MS_RETURN_IF_ERROR(BootWithoutStore(boot, out));
   }
@@ -499,7 +509,8 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
 
 }  // namespace
 
-// A read can return wrong bytes once. So damage counts only if a second attempt finds it too.
+// A disk read can transiently return wrong bytes, so damage is acted on only if a second attempt
+// also finds it.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
                           const LogOpener& open_log) {

@@ -1,8 +1,9 @@
-// From a data directory to the parts of a member: made on first boot, recovered afterwards. A
-// damaged store or log does not keep a member of several from starting.
+// Boot() loads a member's state from its data directory. It creates the store and the WAL at the
+// first startup and recovers them at later startups. A member of a multi-member cluster starts even
+// if its store or its WAL is damaged, and is then repaired from its peers (see member/repair).
 //
-// Errors   As Server::Open().
-// Threads  The caller's; touches the disk, may take seconds.
+// Threads     Boot() runs on the caller's thread, does disk I/O and may take seconds.
+// Errors      See Server::Open().
 #pragma once
 
 #include <memory>
@@ -21,6 +22,7 @@
 
 namespace mainstay::server {
 
+// Everything that Boot() loaded, from which the Server is assembled.
 struct BootResult {
   DataDir dir;
   std::shared_ptr<backend::Backend> backend;
@@ -32,24 +34,27 @@ struct BootResult {
   std::unique_ptr<DurableLog> log;
   MemberId self;
   StoredHistory history;
-  raft::EntryId applied;  // in the store
+  raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
-  bool was_initialised = false;  // there was a log before this start
-  // Not empty: what is wrong with the store in `dir`. `backend` and all that came of it then stand
-  // in for it, at the log's commit index and without content, until another member has sent its
-  // own.
+  bool was_initialised = false;  // True if the member had a WAL before this startup.
+  // If not empty, describes why the store in `dir` is unusable. `backend` and the objects loaded
+  // from it are then empty placeholders at the WAL's commit index, until another member sends a
+  // copy of its store.
   std::string store_fault;
-  // Not empty: why the log lacks entries that this member has acknowledged. It must not vote.
+  // If not empty, describes why the Raft log lacks entries that this member has acknowledged. The
+  // member must not vote then.
   std::string log_fault;
-  // Members that the store may not know of yet, and members that it may not know to be forced out.
+  // Peers to connect to although the store may not list them yet.
   std::vector<JoinedCluster::Peer> expected_peers;
+  // Members that --force-new-cluster removed, although the store may still list them.
   std::vector<MemberId> forced_out;
-  // The WAL is to get a snapshot record and be released at once. Otherwise a member that restarts
-  // often might never write enough in one run to reach a release.
+  // If true, the member writes a snapshot record and releases old WAL segments right after startup.
+  // Otherwise a member that restarts often might never write enough in one run to release any.
   bool release_log_at_start = false;
   raft::InitialState initial;
 };
 
+// Opens the data directory and loads the member's state. `open_log` opens or creates the WAL.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
                           const LogOpener& open_log);

@@ -10,7 +10,7 @@
 namespace mainstay::server {
 namespace {
 
-// The lists of a ConfState, in the order in which Go writes them.
+// The lists of a ConfState, in the order in which etcd writes them.
 constexpr std::pair<const char*, std::vector<MemberId> raft::ConfState::*> kConfLists[] = {
     {"voters", &raft::ConfState::voters},
     {"learners", &raft::ConfState::learners},

@@ -1,5 +1,5 @@
-// Bucket "meta", key "confState": raftpb.ConfState as etcd 3.7.1 stores it, JSON with empty lists
-// left out and the flag always there.
+// Converts a Raft configuration to and from the JSON that etcd 3.7.1 stores in bucket "meta" under
+// the key "confState". Empty lists are omitted, and "auto_leave" is always present.
 #pragma once
 
 #include <string>
@@ -14,9 +14,10 @@ inline constexpr std::string_view kMetaBucket = "meta";
 inline constexpr std::string_view kConfStateKey = "confState";
 inline constexpr std::string_view kStorageVersionKey = "storageVersion";
 
+// Returns `state` as JSON.
 std::string ConfStateToJson(const raft::ConfState& state);
-// DataLoss for anything else than such an object; unknown keys are refused, since they could hide a
-// voter.
+// Parses the JSON form. Returns DataLoss if it is malformed or has an unknown field, because such a
+// field could hide a voter.
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json);
 
 }  // namespace mainstay::server

@@ -13,25 +13,27 @@
 #include "member/datadir/etcd_guard.h"
 #include "store/backend/value_log_segment.h"
 #include "store/membership/member.h"
+#include "store/mvcc/store.h"
 #include "store/wal/wal.h"
 
 namespace mainstay::server {
 namespace {
 
-// One line: the directory's name, index and term, with single spaces.
+// This file holds one line with the current store's directory name, index and term, separated by
+// single spaces.
 constexpr char kCurrentFile[] = "/store.current";
 constexpr uint64_t kCurrentBytesMax = 4096;
-// The directory's name, a space, and what is wrong with it.
+// This file holds the faulty store's directory name, a space, and a description of the fault.
 constexpr char kFaultyFile[] = "/store.faulty";
-// A line for each member: "members", its id in hex and its JSON, or "members_removed" and the id;
-// single spaces.
+// This file has one line per member: "members <hex ID> <JSON>", or "members_removed <hex ID>" for a
+// removed member.
 constexpr char kMembersFile[] = "/members.copy";
 constexpr uint64_t kMembersBytesMax = 16 << 20;
 constexpr char kIncompleteFile[] = "/log.incomplete";
 
 using Names = std::vector<std::string>;
 
-// A folder that does not exist is empty. One that cannot be listed is not.
+// Lists `dir`. A missing directory counts as empty, but any other failure is an error.
 StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
   StatusOr<Names> names = files.List(dir);
   if (absl::IsNotFound(names.status())) {
@@ -44,7 +46,8 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
   return names;
 }
 
-// The paths of the files that hold a store's values, which are nearly all of it; oldest first.
+// Returns the paths of a store's value log segments, oldest first. They make up nearly all of the
+// store's size.
 StatusOr<Names> RecordFilesIn(FileSystem& files, const std::string& store_dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
   Names paths;
@@ -64,7 +67,8 @@ std::string StoreDirName(uint64_t index, unsigned number) {
   return fmt::format("store-{:016x}-{}", index, number);
 }
 
-// Only the names that are made here, since such folders are removed: an operator's copy has another.
+// Returns true only for the exact store names that Mainstay generates. Unused stores are deleted,
+// and an operator's copy under a similar name must not be.
 bool IsStoreName(std::string_view name) {
   const std::vector<std::string> parts = Split(name, '-');
   return name == "store" ||
@@ -78,7 +82,8 @@ std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
   if (error != std::errc() || end == text->data() + text->size()) {
     return std::nullopt;
   }
-  text->remove_prefix(static_cast<size_t>(end - text->data()) + 1);  // with the space or newline
+  // Also skip the space or newline.
+  text->remove_prefix(static_cast<size_t>(end - text->data()) + 1);
   return out;
 }
 
@@ -103,11 +108,12 @@ Status ReadCurrentStore(FileSystem& files, DataDir* dir) {
 }
 
 struct FaultyStore {
-  std::string name;  // empty: there is none
+  std::string name;  // Empty if no store is marked as faulty.
   std::string fault{};
-  Status disk_error{};  // not OK: it is not known whether there is one
+  Status disk_error{};  // If not OK, the marker file could not be read.
 };
-// Without this note a fault is found again the way it was found the first time.
+// Reads store.faulty. A damaged file is ignored, because the fault will be detected again in the
+// same way as the first time.
 FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kFaultyFile;
   const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
@@ -119,14 +125,15 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   }
   const size_t space = content.ok() ? content->find(' ') : std::string::npos;
   if (space == std::string::npos || !IsStoreName(content->substr(0, space))) {
-    MS_LOG(kWarn, "ignoring a damaged note about a faulty store").Str("path", path);
+    MS_LOG(kWarn, "ignoring a damaged store.faulty file").Str("path", path);
     return {};
   }
   return {content->substr(0, space), content->substr(space + 1)};
 }
 
-// A store with an identity was once in use. It may be the right one until the one that
-// store.current names is `confirmed`.
+// Deletes all stores except the current store and the faulty store. A store that has a member.id
+// was once in use and may still be needed, so it is deleted only once the current store is
+// `confirmed`.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
   const FaultyStore kept = ReadFaultyStore(files, dir.member);
   MS_RETURN_IF_ERROR(kept.disk_error);
@@ -142,12 +149,12 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
   return absl::OkStatus();
 }
 
-// Comes before the first write of a start, since the disk may be full. Unlike Remove(), RemoveTree()
-// gives the space back at once.
+// Deletes temporary files and unfinished stores. This runs before startup writes anything, because
+// the disk may be full. It uses RemoveTree(), which frees the space immediately, unlike Remove().
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   for (const std::string& folder : {dir.wal, dir.member, dir.store}) {
     const StatusOr<Names> names = NamesIn(files, folder);
-    if (!names.ok() && folder != dir.store) {  // which is reported when it is opened
+    if (!names.ok() && folder != dir.store) {  // An unreadable store is reported when it is opened.
       return names.status();
     }
     for (const std::string& name : names.value_or(Names())) {
@@ -163,7 +170,8 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
 }
 
-// NFS cannot lock a folder. That must not keep a member from starting.
+// Locks the WAL directory. If locking is not supported, as for directories on NFS, this only logs a
+// warning.
 Status LockLog(FileSystem& files, DataDir* dir) {
   if (!CheckExists(files, dir->wal).value_or(true)) {
     return absl::OkStatus();
@@ -176,7 +184,7 @@ Status LockLog(FileSystem& files, DataDir* dir) {
   if (lock.ok()) {
     dir->log_lock = *std::move(lock);
   } else {
-    MS_LOG(kWarn, "failed to lock the log's folder").Error(Message(lock.status()));
+    MS_LOG(kWarn, "failed to lock the WAL directory").Error(Message(lock.status()));
   }
   return absl::OkStatus();
 }
@@ -206,13 +214,14 @@ void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
   }
 }
 
-// Whether the log is that of a first start that ended before it made its store.
+// Returns true if the WAL is intact and empty, as left by a first startup that stopped before it
+// created the store.
 bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(0), {});
   return log.ok() && log->damage.empty() && log->entries.empty() && log->hard_state.term == Term(0);
 }
 
-// Which store is in use, whose it is, and whether it may be opened.
+// Determines the current store, the member's identity, and whether the store may be opened.
 Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
   if (const Status named = ReadCurrentStore(files, dir); !named.ok()) {
@@ -226,7 +235,8 @@ Status FindStore(FileSystem& files, DataDir* dir) {
       return absl::OkStatus();
     }
     dir->fault = "database file (" + dir->store + ") of the backend is missing";
-    // Without an identity the log may be that of another member, which may be running.
+    // Without member.id, the WAL could belong to another member that is still running, so refuse to
+    // start.
     return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
   }
   const FaultyStore faulty = ReadFaultyStore(files, dir->member);
@@ -243,9 +253,28 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   return absl::OkStatus();
 }
 
+// Returns true if `member_dir`, which contains `names`, has data format 1 or 2.
+bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const Names& names) {
+  // Only this copy of member.id shows the format. In a directory that a development build upgraded
+  // to format 3, the copy in the store still says 2.
+  if (HasFile(names, kMemberIdFile)) {
+    return HasOldMemberId(files, member_dir);
+  }
+  // Format 1 had the copy of the membership, but none of the files below. A directory of format 3
+  // that has only lost its member.id still has the other files.
+  const auto is_from_later_format = [&](const std::string& name) {
+    const std::string path = "/" + name;
+    return path == wal::kNewestMarkFile || path == wal::kSyncedMarkFile || path == kSnapDir ||
+           (IsStoreName(name) && files.Exists(member_dir + path + kMemberIdFile));
+  };
+  return HasFile(names, kMembersFile) && std::any_of(names.begin(), names.end(), IsStoreName) &&
+         std::none_of(names.begin(), names.end(), is_from_later_format);
+}
+
 }  // namespace
 
-// Starting empty beside anything that is refused here would look like losing everything (I1).
+// Each directory that is rejected here holds data or may hold data. Treating it as new would start
+// an empty member, which would look like total data loss (invariant I1).
 StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   const std::string& root = options.data_dir;
   DataDir dir;
@@ -278,6 +307,9 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
                               " is the folder `member` of a data directory; point "
                               "--data-dir at the directory above it");
   }
+  if (HasUnreleasedFormat(files, dir.member, names)) {
+    return mvcc::UnreleasedFormatError();
+  }
   dir.has_log = std::any_of(log.begin(), log.end(),
                             [](const std::string& name) { return name.ends_with(".wal"); });
   dir.log_incomplete = HasFile(names, kIncompleteFile);
@@ -293,11 +325,12 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
 
 bool HasMember(FileSystem& files, const Options& options) {
   const StatusOr<DataDir> dir = SurveyDataDir(files, options);
-  return !dir.ok() || !dir->is_new;  // OpenDataDir() reports the error
+  return !dir.ok() || !dir->is_new;  // OpenDataDir() will report the error.
 }
 
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
-  // Once so that a refused directory stays as it is, and again when no process can change it.
+  // Survey twice: before locking, so that a rejected directory is left untouched, and again under
+  // the lock, when no other process can change it.
   MS_ASSIGN_OR_RETURN(const DataDir unlocked, SurveyDataDir(files, options));
   if (unlocked.made_by_etcd || unlocked.in_takeover) {
     return FailedPrecondition(
@@ -379,7 +412,8 @@ Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
   return files.SyncDir(member_dir);
 }
 
-// Truncation frees the space although the engine may still have the files open.
+// The segments are truncated instead of deleted, because that frees their space even while the
+// backend has them open.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
                                      const std::string& spared_dir,
@@ -402,10 +436,10 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (sizes[i] > 0 && !met()) {
-      MS_LOG(kWarn, "emptying a file of the faulty store to make room").Str("path", paths[i]);
+      MS_LOG(kWarn, "truncating a file of the faulty store to free space").Str("path", paths[i]);
       MS_ASSIGN_OR_RETURN(const auto file, files.Open(paths[i], OpenMode::kReadWrite));
       MS_RETURN_IF_ERROR(file->Truncate(0));
-      MS_RETURN_IF_ERROR(file->DataSync());  // some file systems count the blocks as free only then
+      MS_RETURN_IF_ERROR(file->DataSync());  // Some file systems free the blocks only after a sync.
       kept -= sizes[i];
     }
   }
@@ -430,7 +464,7 @@ std::string HowToMendStore(FileSystem& files, const DataDir& dir) {
                          dir.member, kCurrentFile);
     }
   }
-  // A start removes store.faulty by itself if the files turn out to be intact.
+  // Startup removes store.faulty by itself if the files are intact, except for a diverged store.
   const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
   return fmt::format("make {} whole and readable again{}", dir.store,
                      diverged ? " and remove " + dir.member + kFaultyFile : "");
@@ -475,7 +509,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
   for (unsigned n = 1;; ++n) {
     const std::string name = StoreDirName(index.value(), n);
     std::string path = member_dir + "/" + name;
-    // The caller removes the directory if it fails, so this must never be the store in use.
+    // The caller deletes this directory if building the store fails, so it must not be an existing
+    // store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
     if (!exists && name != faulty.name) {
       return path;

@@ -33,7 +33,8 @@ class WalLog : public DurableLog {
   Status Release(Index index) override { return writer_->Release(index); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
     StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
-    // A read can return wrong bytes once. Zeros look like the end of the WAL.
+    // Retry once, because a disk read can transiently return wrong bytes. NotFound is retried too,
+    // because spurious zeros look like the end of the WAL.
     if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
       return writer_->Read(from, to, bytes_max);
     }
@@ -45,24 +46,27 @@ class WalLog : public DurableLog {
   }
 
  private:
-  // Zeroing the next segment takes long: elsewhere, and not before the member has started, which
-  // needs the cores.
+  // Preallocates the next segment on the pool, because zeroing it is slow. This first happens after
+  // a sync, so that it does not compete with startup for CPU time.
   void Prepare() {
     if (writer_->wants_next()) {
-      // Not taken: the next sync asks again, and the cut makes the file itself if it must.
+      // If the pool is full, the next sync tries again. The writer can also create the segment
+      // itself when it needs it.
       (void)pool_.TrySubmit([this] { writer_->PrepareNext(); });
     }
   }
+  // Drops an old segment from the page cache, on the pool.
   void Evict() {
     if (std::string path = writer_->TakeColdSegment(); !path.empty()) {
-      // Not taken: the kernel drops these pages when it needs them.
+      // If the pool is full, the kernel evicts these pages later when it needs the memory.
       (void)pool_.TrySubmit([this, path = std::move(path)] { files_.Evict(path); });
     }
   }
 
   const std::unique_ptr<wal::Writer> writer_;
   FileSystem& files_;
-  TrackedPool pool_;  // last: its jobs end before what they use
+  // Declared last, so that its jobs finish before the other members are destroyed.
+  TrackedPool pool_;
 };
 
 class LazyLog : public DurableLog {
@@ -84,7 +88,7 @@ class LazyLog : public DurableLog {
   }
   Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
-    MS_CHECK(log_ != nullptr);  // only synced entries are asked for
+    MS_CHECK(log_ != nullptr);  // Only synced entries are read, so the log has been opened.
     return log_->Read(from, to, bytes_max);
   }
   Status Close() override { return log_ ? log_->Close() : Status(); }

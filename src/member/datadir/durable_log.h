@@ -1,5 +1,5 @@
-// The log on disk as the server needs it: what WalTask writes and what boot finds. Implemented over
-// wal.
+// DurableLog is the member's interface to the Raft log on disk. Boot() recovers it and WalTask
+// writes to it. The production implementation wraps store/wal.
 #pragma once
 
 #include <functional>
@@ -20,48 +20,56 @@ namespace mainstay::server {
 class DurableLog {
  public:
   virtual ~DurableLog() = default;
-  // Entries in order; one whose index is already there replaces it and all behind it. Not durable
-  // before Sync().
+  // Appends `entries` in order, and `state` if it is set. An entry whose index already exists
+  // replaces that entry and all later entries. The data is not durable until Sync().
   virtual Status Append(std::span<const raft::Entry> entries,
                         const std::optional<raft::HardState>& state) = 0;
-  // Everything appended survives the end of the process, though not a power cut.
+  // Passes all appended data to the operating system. It then survives a process crash, but not a
+  // power failure.
   virtual Status Write() = 0;
-  // Everything appended is durable. A failure must not be retried.
+  // Makes all appended data durable. A failed sync must not be retried.
   virtual Status Sync() = 0;
-  // The store holds everything up to `meta.index`, durably: replay may begin behind it.
+  // Writes a snapshot record, which states that the store durably holds all entries up to
+  // `meta.index`. Recovery may then start after that index.
   virtual Status MarkSnapshot(const raft::SnapshotMeta& meta) = 0;
-  // Restarts the log behind `meta`, which the store holds durably; older entries are void. Syncs.
+  // Restarts the Raft log after the snapshot `meta`, discards all existing entries, and syncs. The
+  // store must already hold the snapshot durably.
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
-  // Files wholly below `index` may go.
+  // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
-  // Synced entries of [from, to), at most `bytes_max` of payload but at least one. Any thread.
+  // Returns synced entries from the range [from, to), with at most `bytes_max` bytes of payload but
+  // at least one entry. Unlike the other methods, it may be called from any thread.
   virtual StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const = 0;
+  // Stops background work and syncs.
   virtual Status Close() = 0;
 };
 
+// An open WAL and the Raft state that was recovered from it.
 struct RecoveredLog {
   std::unique_ptr<DurableLog> log;
   LogIdentity identity;
-  Index stored;  // by its snapshot marks the store held at least this index
+  Index stored;  // Index of the newest snapshot record. The store once held at least this index.
   raft::HardState hard_state;
-  raft::EntryId compacted;            // the entry before the first of `entries`
-  std::vector<raft::Entry> entries;   // contiguous
-  bool has_surplus_segments = false;  // more than --max-wals
+  raft::EntryId compacted;  // The entry just before the first element of `entries`.
+  std::vector<raft::Entry> entries;  // The recovered entries, with consecutive indexes.
+  bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
 };
 
-// Opens the log in `dir`, or makes it there, with that identity, when there is none. `applied` is
-// what the store holds: entries up to it need not be given back. DataLoss: the log is damaged or gone.
+// Opens the WAL in `dir`, or creates a new WAL with the identity `create` if that is set. `applied`
+// is the store's applied position, and entries up to it need not be returned. Returns DataLoss if
+// the WAL is damaged or missing.
 using LogOpener = std::function<StatusOr<RecoveredLog>(
     const std::string& dir, std::optional<LogIdentity> create, raft::EntryId applied)>;
 
-// The log of production, over wal. Borrows the environment's files and pool.
+// Returns the production LogOpener. It borrows the file system and the pool of `env`.
 LogOpener WalOpener(const Options& options, const Environment& env);
 
-// Frees what the WAL in `dir` does not need, given a store that is flushed up to `flushed`. See
-// wal::Shrink().
+// Frees the parts of the WAL in `dir` that are not needed by a store that is flushed up to index
+// `flushed`. See wal::Shrink().
 Status ShrinkWal(FileSystem& files, const Options& options, const std::string& dir, Index flushed);
 
-// A log without entries that calls `open` at its first write, and from then on is what that returns.
+// Returns an empty log that touches no file until its first Append() or Restart(). It then calls
+// `open` and forwards all calls to the log that `open` returns.
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);
 
 }  // namespace mainstay::server

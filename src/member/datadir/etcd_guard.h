@@ -1,6 +1,7 @@
-// Keeps etcd from starting on a directory of Mainstay, and Mainstay from one that is handed back.
+// Marker files that keep etcd from starting on a Mainstay data directory, and keep Mainstay from
+// starting on a directory that is being exported to etcd.
 //
-// Threads  The caller's; touches the disk.
+// Threads     KeepEtcdOut() runs on the caller's thread and does disk I/O.
 #pragma once
 
 #include <string>
@@ -10,11 +11,12 @@
 
 namespace mainstay::server {
 
-// In member/: an export in place that is committed and not finished.
+// This directory exists in member/ while an in-place export is committed but not finished.
 inline constexpr char kExportedDir[] = "/export.ready";
 
-// Puts a file where etcd needs its folder `snap`, unless it is there. A missing database
-// does not stop etcd: as long as the log reaches back to index 1, it makes a new one and serves.
+// Creates a regular file where etcd needs its directory `snap`, unless the file exists. A missing
+// database alone would not stop etcd: if the WAL reaches back to index 1, etcd creates a new
+// database and serves clients. Returns FailedPrecondition if `snap` is a directory.
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

@@ -26,12 +26,13 @@ constexpr char kV2Removed[] = "/0/removed_members";
 constexpr char kV2Version[] = "/0/version";
 constexpr char kV2Attributes[] = "/attributes";
 constexpr char kV2RaftAttributes[] = "/raftAttributes";
-// The v2 auth API leaves this switch behind when its last user and role have been deleted.
+// The v2 auth API leaves this key behind after its last user and role have been deleted.
 constexpr char kV2AuthEnabled[] = "/2/enabled";
-// Parsed, JSON can take twelve times its size.
+// The size is limited because parsed JSON can take twelve times as much memory as its text.
 constexpr size_t kV2StoreBytesMax = 16 << 20;
 
-// etcdserverpb.Request, which etcd 3.7 no longer has. The fields that are not named are varints.
+// Field numbers of etcdserverpb.Request, the v2 request that etcd 3.7 no longer defines. The fields
+// that are not listed here are varints.
 constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2ValueField = 4,
                    kV2DirField = 5, kV2PrevValueField = 6, kV2PrevIndexField = 7,
                    kV2RecursiveField = 12, kV2LastField = 17;
@@ -43,7 +44,7 @@ std::string V2Strings(std::vector<std::string> list) {
   return fmt::format("[{}]", fmt::join(list, ","));
 }
 
-// A node as it stands among its parent's children.
+// Returns the JSON of one node, in the form in which it appears among its parent's children.
 std::string V2Node(std::string_view path, std::string_view content) {
   return fmt::format(R"("{}":{{"Path":"{}",{}}})",
                      path == "/" ? "Root" : path.substr(path.rfind('/') + 1), path, content);
@@ -57,7 +58,8 @@ std::string V2Folder(std::string_view path, const std::vector<std::string>& chil
   return V2Node(path, fmt::format(R"("Children":{{{}}})", fmt::join(children, ",")));
 }
 
-// The id in "<folder>/<hex id><suffix>"; nothing for any other path.
+// Returns the member ID from a path of the form "<directory>/<hex ID><suffix>", or nullopt for any
+// other path.
 std::optional<MemberId> IdInV2Path(std::string_view path,
                                    const std::string& folder,
                                    std::string_view suffix) {
@@ -72,7 +74,8 @@ std::optional<MemberId> IdInV2Path(std::string_view path,
              : std::nullopt;
 }
 
-// The JSON parser has bounded the depth.
+// Adds the path and value of every key below `node` to `keys`. The recursion is safe, because the
+// JSON parser limits the nesting depth.
 void CollectV2Keys(const Json& node,
                    const std::string& path,
                    std::map<std::string, std::string>* keys) {
@@ -86,7 +89,7 @@ void CollectV2Keys(const Json& node,
   }
 }
 
-// Everything below /0 is etcd's own bookkeeping.
+// Returns true for a key that a v2 client stored. Everything below /0 is etcd's own metadata.
 bool IsV2ClientKey(std::string_view path) {
   return !path.starts_with("/0/") && path != kV2AuthEnabled;
 }
@@ -165,7 +168,8 @@ std::string EncodeV2Store(const membership::View& cluster) {
   if (!cluster.cluster_version.empty()) {
     parts.push_back(V2Key(kV2Version, cluster.cluster_version));
   }
-  // etcd decodes this over its store, so the statistics and the event history may be left out.
+  // etcd decodes this JSON into its existing store, so the statistics and the event history can be
+  // omitted.
   return fmt::format(R"({{{},"CurrentVersion":2}})",
                      V2Folder("/", {V2Folder("/0", parts), V2Folder("/1", {})}));
 }
@@ -238,11 +242,12 @@ V2Request ReadV2Request(std::string_view data) {
     return TranslateV2Put(id, path, value);
   }
   if (method == "POST") {
-    // The key's name is an index of the v2 store, which is not known here.
+    // POST names the new key after the v2 store's current index, which is not known here.
     return {.kind = V2Request::Kind::kClientData, .path = std::string(path) + "/*"};
   }
-  // With --enable-v2 each health check is a QGET. A read in the log has no effect either, and an
-  // empty directory holds no data.
+  // The remaining requests store no data and are translated to a no-op Range. QGET occurs because,
+  // with --enable-v2, etcd proposes one for each health check. A PUT here only creates an empty
+  // directory.
   if (method != "QGET" && method != "SYNC" && method != "DELETE" && method != "PUT") {
     return {};
   }
@@ -266,7 +271,8 @@ bool DecodeAnyEntry(std::string_view data, DecodedEntry* out) {
   }
   const bool decoded = DecodeEntry(v2.translation.view(), out);
   if (out->rewritten.empty()) {
-    out->rewritten = std::move(v2.translation);  // the request points into it
+    // Keep the buffer alive, because `out->request` points into it.
+    out->rewritten = std::move(v2.translation);
   }
   return decoded;
 }

@@ -1,8 +1,10 @@
-// What etcd 3.5 and 3.6 still use of the v2 API: the members and the cluster version as a JSON tree
-// in each Raft snapshot, and two kinds of request that 3.5 writes into the log.
+// Supports the remnants of the v2 API that etcd 3.5 and 3.6 still use internally. Each of their
+// Raft snapshots contains the "v2 store", a JSON tree with the members and the cluster version.
+// etcd 3.5 also writes member attributes and the cluster version to the Raft log as v2 requests.
 //
-// Threads  Pure functions; any.
-// Sources  etcd 3.5: server/etcdserver/apply_v2.go, server/etcdserver/api/membership/store.go.
+// Threads     All functions are thread-safe.
+// Sources     etcd 3.5, server/etcdserver/apply_v2.go and
+//             server/etcdserver/api/membership/store.go.
 #pragma once
 
 #include <cstdint>
@@ -18,31 +20,36 @@
 
 namespace mainstay::server {
 
-inline constexpr Version kEtcd35{3, 5};  // the last one that writes v2 requests
-inline constexpr Version kEtcd36{3, 6};  // the last one that reads them, and the v2 store
+inline constexpr Version kEtcd35{3, 5};  // The last version that writes v2 requests.
+// The last version that reads v2 requests and the v2 store.
+inline constexpr Version kEtcd36{3, 6};
 
-// The data of a Raft snapshot. etcd 3.5 takes its members from it, and not from the database.
+// Encodes `cluster` as a v2 store, for the data field of a Raft snapshot. etcd 3.5 reads its
+// membership from there and not from the database.
 std::string EncodeV2Store(const membership::View& cluster);
-// Returns the members, the removed members and the cluster version. Adds the paths of the keys that
-// v2 clients have stored to `client_keys`. FailedPrecondition if the tree is larger than 16 MiB;
-// DataLoss if it is malformed.
+// Parses a v2 store and returns its members, removed members and cluster version. Adds the paths of
+// all keys stored by v2 clients to `client_keys`. Returns FailedPrecondition if the JSON is larger
+// than 16 MiB, and DataLoss if it is malformed.
 StatusOr<membership::View> DecodeV2Store(std::string_view json, std::set<std::string>* client_keys);
 
+// The meaning of a v2 request in the Raft log.
 struct V2Request {
   enum class Kind : uint8_t {
-    kNone,        // not a well-formed v2 request
-    kTranslated,  // member attributes, the cluster version, or a request that stores nothing
-    kClientData,  // stores a key of a v2 client
+    kNone,  // The entry is not a well-formed v2 request.
+    kTranslated,  // It sets member attributes or the cluster version, or stores nothing.
+    kClientData,  // It stores a key for a v2 client.
   };
   Kind kind = Kind::kNone;
-  Buffer translation{};  // kTranslated: an InternalRaftRequest with the same id and effect
-  std::string path{};    // kClientData: the key. Otherwise what `removes` refers to.
-  // What a DELETE removes for certain. One with a condition may have failed, so it removes nothing.
+  Buffer translation{};  // For kTranslated, an InternalRaftRequest with the same ID and effect.
+  std::string path{};  // The key that is stored (kClientData) or removed (see `removes`).
+  // What a DELETE request is certain to remove. A conditional DELETE may have failed, so it counts
+  // as kNothing.
   enum class Removes : uint8_t { kNothing, kKey, kTree } removes = Removes::kNothing;
 };
-// `data` is the payload of a normal entry. Any other request is recognised by its first byte.
+// Classifies `data`, the payload of a normal entry. This is cheap for v3 requests, which are
+// recognized by their first byte.
 V2Request ReadV2Request(std::string_view data);
-// DecodeEntry() that also translates v2 requests. False for the write of a v2 client.
+// Like DecodeEntry(), but also translates v2 requests. Returns false for a write by a v2 client.
 bool DecodeAnyEntry(std::string_view data, DecodedEntry* out);
 
 }  // namespace mainstay::server

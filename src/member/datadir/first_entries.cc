@@ -11,7 +11,7 @@
 namespace mainstay::server {
 namespace {
 
-// What etcd gives a member that its own log does not know.
+// The peer URL that etcd assigns to this member if it is missing from its own membership.
 constexpr char kDefaultPeerUrl[] = "http://localhost:2380";
 
 raft::Entry ConfEntry(raft::EntryId at,
@@ -32,7 +32,8 @@ raft::Entry ConfEntry(raft::EntryId at,
 
 enum class Standing : uint8_t { kVoter, kLearner, kRemoved };
 
-// Who belongs to the cluster once the committed entries are applied.
+// Returns the status of every member after the configuration changes in `entries` are applied to
+// `members`.
 StatusOr<std::map<MemberId, Standing>> StandingsAfter(const membership::View& members,
                                                       const std::vector<raft::Entry>& entries) {
   std::map<MemberId, Standing> out;
@@ -126,7 +127,8 @@ Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log) {
-  // A move of the commit index alone is not synced: the store may know better.
+  // The store may be ahead of the WAL's commit index, because an update of that index alone is not
+  // synced.
   const Index commit = std::max(log.hard_state.commit, applied);
   std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
@@ -136,12 +138,13 @@ Status WriteLastMember(const membership::View& members,
         "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
         "instead");
   }
-  // The others may still run and hold other entries at these indexes in the present term.
+  // Start a new term. The other members may still be running, and may have different entries at
+  // these indexes in the current term.
   log.hard_state.term = log.hard_state.term.Next();
   log.hard_state.vote = log.identity.member;
   std::vector<raft::Entry> entries;
   const auto next = [&] { return raft::EntryId{log.hard_state.term, commit + entries.size() + 1}; };
-  // Itself first: there is always a voter.
+  // Add or promote this member first, so that the cluster always has a voter.
   if (self == standings.end() || self->second == Standing::kLearner) {
     entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.identity.member,
                                 OwnContext(log.identity.member, self != standings.end(), options)));
@@ -152,7 +155,8 @@ Status WriteLastMember(const membership::View& members,
     }
   }
   if (entries.empty()) {
-    // Stands where a dropped entry may still be on disk, which a later start would take up again.
+    // Write an empty entry to overwrite any dropped entries that are still on disk. A later startup
+    // would otherwise recover them.
     raft::Entry& blank = entries.emplace_back();
     blank.term = log.hard_state.term;
     blank.index = commit.Next();
@@ -176,7 +180,8 @@ std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index c
     if (entry.type != raft::EntryType::kConfChange || entry.index > commit) {
       continue;
     }
-    // A removal that was proposed has a request id. Apply reports an entry that does not decode.
+    // A removal that went through Raft has a request ID, whereas a forced removal has none. Entries
+    // that fail to decode are skipped here and reported by the applier.
     const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
     if (change.ok() && change->type == raft::ConfChangeType::kRemoveNode && change->id == 0) {
       out.push_back(change->node_id);

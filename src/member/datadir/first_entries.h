@@ -1,10 +1,11 @@
-// The entries of a log that no leader proposed: those with which a cluster begins, and those with
-// which a member leaves all others behind (--force-new-cluster).
+// Writes the Raft entries that no leader proposes: the entries that bootstrap a cluster, and the
+// entries with which --force-new-cluster removes all other members.
 //
-// Threads  The caller's, before the member starts.
-// Errors   InvalidArgument: the options name no such member. FailedPrecondition: this member was
-//          removed from its cluster. Status of the disk.
-// Sources  etcd: server/etcdserver/bootstrap.go.
+// Threads     The functions run on the caller's thread before the member starts.
+// Errors      InvalidArgument means that --initial-cluster does not contain this member.
+//             FailedPrecondition means that this member was removed from its cluster. Disk errors
+//             are passed on.
+// Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 
 #include <vector>
@@ -17,26 +18,30 @@
 
 namespace mainstay::server {
 
-// Who a member without a log is.
+// The identity of a member that has no WAL yet.
 struct NewMember {
   LogIdentity ids;
-  // The founders of a new cluster; none when it joins one that runs.
+  // The initial members of a new cluster. Empty if the member joins a running cluster.
   std::vector<membership::Member> founders;
 };
+// Computes the member ID, the cluster ID and the initial members from `options`.
 StatusOr<NewMember> NewMemberFrom(const Options& options);
 
-// As etcd writes a cluster's first moment: each founder as a committed entry of term 1.
+// Returns the entries that bootstrap a cluster. As in etcd, there is one configuration change in
+// term 1 for each initial member.
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders);
+// Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Drops entries that are not known to be committed, then writes committed entries that leave this
-// member as the only one, a voter. `members` is what the store holds, up to `applied`.
+// Implements --force-new-cluster. Drops the entries that are not known to be committed, and appends
+// committed entries that leave this member as the only member, and as a voter. `members` is the
+// membership in the store as of index `applied`.
 Status WriteLastMember(const membership::View& members,
                        Index applied,
                        const Options& options,
                        RecoveredLog& log);
 
-// The members that WriteLastMember() removed by these entries.
+// Returns the members that WriteLastMember() removed, judging by `entries` up to index `commit`.
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
 }  // namespace mainstay::server

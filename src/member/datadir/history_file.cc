@@ -1,7 +1,5 @@
 #include "member/datadir/history_file.h"
 
-#include <openssl/sha.h>
-
 #include <algorithm>
 
 #include "fmt/format.h"
@@ -9,6 +7,7 @@
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
+#include "base/common/sha256.h"
 #include "base/common/text.h"
 #include "member/datadir/member_id.h"
 
@@ -40,9 +39,7 @@ History BootstrappedHistory() {
 }
 
 uint64_t HistoryIdOfEntry(std::string_view entry) {
-  unsigned char digest[SHA256_DIGEST_LENGTH];
-  SHA256(reinterpret_cast<const unsigned char*>(entry.data()), entry.size(), digest);
-  return std::max<uint64_t>(LoadBE64(reinterpret_cast<const char*>(digest)), 1);
+  return std::max<uint64_t>(LoadBE64(Sha256Of(entry).data()), 1);
 }
 
 std::string HistoryToJson(const History& history) {

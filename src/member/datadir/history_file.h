@@ -1,7 +1,9 @@
-// The file member/history, which records the history that a data directory belongs to.
+// Reads and writes the file member/history, which records the history that a data directory belongs
+// to. A history is one unbroken sequence of committed writes, and a restore starts a new one. See
+// member/repair/history_guard.h.
 //
-// Threads  The caller's. Reading and writing wait for the disk.
-// Sources  docs/on-disk-format.md, "History".
+// Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O.
+// Sources     "History" in docs/internals/on-disk-format.md.
 #pragma once
 
 #include <cstdint>
@@ -17,19 +19,19 @@
 namespace mainstay::server {
 
 inline constexpr char kHistoryFile[] = "/history";
-// Version 0.1.0 wrote History::origin into this file. It is only read.
+// Version 0.1.0 wrote History::origin into this file. Later versions only read it.
 inline constexpr char kOriginFile[] = "/origin";
 
 struct StoredHistory {
   History history;
-  // True for a restored member that has never proposed its client URLs. No member of its own
-  // history can have seen it serve.
+  // True for a restored member that has never proposed its client URLs. A peer that has seen this
+  // member serve clients must therefore belong to another history.
   bool unused = false;
 
   friend bool operator==(const StoredHistory&, const StoredHistory&) = default;
 };
 
-// The history of an initial member of a new, empty cluster. It has no ID yet.
+// Returns the history of an initial member of a new, empty cluster. The history has no ID yet.
 History BootstrappedHistory();
 
 // Returns the ID of a bootstrapped or restored history. `entry` is the payload of the first Raft
@@ -37,17 +39,18 @@ History BootstrappedHistory();
 // unique because it contains the proposer's member ID and wall time. The result is never 0.
 uint64_t HistoryIdOfEntry(std::string_view entry);
 
-// Returns one line of JSON, for the file and for the peer protocol.
+// Encodes `history` as one line of JSON, for the history file and for the peer protocol.
 std::string HistoryToJson(const History& history);
-// Returns nullopt if `json` is not what HistoryToJson() writes. Unknown fields are ignored.
+// Parses the result of HistoryToJson(), ignoring unknown fields. Returns nullopt if it is
+// malformed.
 std::optional<History> HistoryFromJson(const Json& json);
 
-// Returns nullopt if the file is absent. A file with a wrong checksum is logged and counts as
-// absent, because the other members know the history too. Returns the file system's error if the
-// file cannot be read.
+// Reads the history file, or returns nullopt if it is absent. A file with a wrong checksum is
+// logged and treated as absent, because the other members know the history too. Returns the file
+// system's error if the file cannot be read.
 StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
                                                    const std::string& member_dir);
-// Replaces the file atomically. It is durable when the call returns OK.
+// Replaces the history file atomically. The file is durable when this returns OK.
 Status WriteHistory(FileSystem& files, const std::string& member_dir, const StoredHistory& stored);
 
 // Returns the text of kOriginFile, or an empty string if that file is absent or unusable.

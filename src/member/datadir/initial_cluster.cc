@@ -8,33 +8,32 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "base/common/url.h"
+
 namespace mainstay::server {
 namespace {
 
-// A member may start before its name is in DNS.
+// How long to retry a DNS lookup. A member may start before its name is registered.
 constexpr std::chrono::nanoseconds kResolveTimeout = std::chrono::seconds(30);
 
-// ["a" "b"], as Go prints a list.
+// Formats `urls` in the way that Go's %q prints a list: ["a" "b"].
 std::string Quoted(const std::vector<std::string>& urls) {
   return urls.empty() ? "[]" : fmt::format("[\"{}\"]", fmt::join(urls, "\" \""));
 }
 
-// The URL with its host as an address. Sockets and "localhost" stay as they are.
+// Returns `url` with its host name replaced by an IP address. Unix sockets and "localhost" are left
+// unchanged.
 StatusOr<std::string> Resolve(const std::string& url, NameService& names) {
-  const size_t mark = url.find("://");
-  if (url.starts_with("unix") || mark == std::string::npos) {
+  const UrlParts parts = SplitUrl(url);
+  if (parts.is_unix() || !parts.has_authority || parts.location.starts_with("localhost:")) {
     return url;
   }
-  const std::string host_port = url.substr(mark + 3);
-  if (host_port.starts_with("localhost:")) {
-    return url;
-  }
-  const StatusOr<std::string> address = names.Address(host_port, kResolveTimeout);
+  const StatusOr<std::string> address = names.Address(std::string(parts.location), kResolveTimeout);
   if (!address.ok()) {
     return InvalidArgument(
         fmt::format("failed to resolve \"{}\" ({})", url, Message(address.status())));
   }
-  return url.substr(0, mark + 3) + *address;
+  return parts.scheme + "://" + *address;
 }
 
 StatusOr<std::vector<std::string>> ResolveAll(const std::vector<std::string>& urls,

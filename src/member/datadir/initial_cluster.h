@@ -1,9 +1,10 @@
-// The initial cluster as operators name it, and what must hold of it before a member is made: by a
-// first boot, or by restoring a snapshot.
+// Validates --initial-cluster and related flags before a member is created, either by its first
+// startup or by a snapshot restore.
 //
-// Threads  Any; names are looked up, which may take half a minute.
-// Errors   InvalidArgument in etcd's words.
-// Sources  etcd-io/etcd:server/config/config.go for the texts.
+// Threads     All functions are thread-safe. Those that take a NameService may block for 30 seconds
+//             on a DNS lookup.
+// Errors      Failures are InvalidArgument with etcd's error texts.
+// Sources     The error texts are from etcd, server/config/config.go.
 #pragma once
 
 #include <map>
@@ -16,15 +17,16 @@
 
 namespace mainstay::server {
 
-// Peer URLs by member name: membership::ParseInitialCluster().
+// The peer URLs of each member by name, as membership::ParseInitialCluster() returns them.
 using UrlsByName = std::map<std::string, std::vector<std::string>>;
 
-// "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380".
+// Formats `cluster` in flag syntax, such as "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380".
 std::string InitialClusterText(const UrlsByName& cluster);
+// Converts `cluster` to the form that Options::initial_cluster uses.
 std::vector<InitialMember> InitialMembers(const UrlsByName& cluster);
 
-// Of a cluster that is about to begin: it has `name`, whose URLs are those that it will advertise,
-// and no URL twice.
+// Checks the flags for a new cluster. `cluster` must contain `name`, that member's URLs must match
+// `advertised`, and no URL may appear twice.
 Status CheckNewCluster(const std::string& name,
                        const std::vector<std::string>& advertised,
                        const UrlsByName& cluster,
@@ -32,7 +34,8 @@ Status CheckNewCluster(const std::string& name,
 // Checks the flags with which a new member joins a running cluster.
 Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 
-// OK if both lists lead to the same addresses; else how they differ.
+// Returns OK if both lists of URLs resolve to the same addresses, and otherwise an error that
+// describes the difference.
 Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameService& names);
 
 }  // namespace mainstay::server

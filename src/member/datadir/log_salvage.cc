@@ -73,7 +73,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   }
   kept.metadata = dir.identity.value_or(log.metadata);
   plan.damage = log.damage;
-  if (plan.damage.empty() &&  // a start finishes an installation
+  // An interrupted snapshot installation is not damage. Startup completes it.
+  if (plan.damage.empty() &&
       !PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)) {
     plan.damage =
         Message(CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied));
@@ -82,7 +83,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   kept.snapshot.index = applied.index;
   kept.snapshot.term = applied.term;
   const Index commit = std::max(log.hard_state.commit, applied.index);
-  // Entries that found a cluster count only together with the hard state that commits them.
+  // Bootstrap entries are valid only together with the hard state that commits them, so drop them
+  // if nothing is committed.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
   }
@@ -97,7 +99,9 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   const std::vector<MemberId> voters = plan.members->Voters();
   plan.has_other_voters = std::any_of(voters.begin(), voters.end(),
                                       [&](MemberId id) { return id != kept.metadata.member; });
-  // The vote is lost, so it counts as given. With no state at all a start founds the cluster again.
+  // The vote may be lost, so record a vote for this member to prevent a second vote in this term.
+  // If no state is left at all, the hard state stays empty and startup bootstraps the cluster
+  // again.
   if (plan.has_other_voters || last.index > Index(0)) {
     kept.hard_state = {term, kept.metadata.member, std::min(commit, last.index)};
   }

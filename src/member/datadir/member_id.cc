@@ -31,7 +31,8 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
-  // If the checksum is that of this format, the number is what was damaged.
+  // If the checksum matches the line with the current format number, the format is not really
+  // newer. Only the number is damaged.
   const std::string own = MemberIdText(identity);
   if (newer && !text->ends_with(own.substr(own.rfind(' ')))) {
     return FailedPrecondition(
@@ -48,14 +49,11 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   return std::nullopt;
 }
 
-Status RaiseFormat(FileSystem& files,
-                   const std::string& dir,
-                   const std::optional<LogIdentity>& identity) {
-  // A copy that is missing or damaged is written by ConfirmDataDir().
-  const std::string text =
+bool HasOldMemberId(FileSystem& files, const std::string& dir) {
+  const std::string line =
       ReadWholeFile(files, dir + kMemberIdFile, kMemberIdBytesMax).value_or("");
-  return identity && text == MemberIdText(*identity, 2) ? WriteMemberId(files, dir, *identity)
-                                                        : absl::OkStatus();
+  return (line.starts_with("format 1 ") || line.starts_with("format 2 ")) &&
+         line == LineWithChecksum(line.substr(0, line.rfind(" crc ")));
 }
 
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {

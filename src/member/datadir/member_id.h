@@ -1,10 +1,12 @@
-// The file member.id: the format of a data directory, and whose it is. One copy lies in member/ and
-// one in each store that was put to use; the log has the same identity in every segment.
+// Reads and writes the file member.id, which records the format of a data directory and the member
+// that it belongs to. There is one copy in member/ and one in each store that has been in use.
+// Every WAL segment carries the same identity.
 //
-// Threads  The caller's; touches the disk.
-// Errors   FailedPrecondition for a newer format. A copy that cannot be read or fails its checksum
-//          is logged and counts as absent, since there are others.
-// Sources  docs/on-disk-format.md, "Identity and format".
+// Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O.
+// Errors      FailedPrecondition means that the format is newer than this version supports. A copy
+//             that is unreadable or fails its checksum is logged and treated as absent, because
+//             other copies exist.
+// Sources     "Identity and format" in docs/internals/on-disk-format.md.
 #pragma once
 
 #include <optional>
@@ -18,17 +20,16 @@
 namespace mainstay::server {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
-// Format 1 had no member.id and no sync marks, format 2 no record files.
+// The only format that this version reads and writes. Formats 1 and 2 were never released.
 inline constexpr unsigned kDataDirFormat = 3;
 
 using LogIdentity = wal::Metadata;
 
+// Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
-// Brings a copy of an earlier format up to date, so that earlier versions refuse the directory.
-Status RaiseFormat(FileSystem& files,
-                   const std::string& dir,
-                   const std::optional<LogIdentity>& identity);
-// Durable when it returns.
+// Returns true if the member.id in `dir` is intact and names a format before kDataDirFormat.
+bool HasOldMemberId(FileSystem& files, const std::string& dir);
+// Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
 
 // Returns `text` followed by " crc ", its CRC-32C in hex and a newline.

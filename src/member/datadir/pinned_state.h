@@ -1,6 +1,8 @@
-// PinnedState: a member's whole state at one applied index, which is what a snapshot writes out.
+// PinnedState is a consistent view of a member's complete state at one applied index. Snapshots are
+// created from it.
 //
-// Ownership  Holds resources of the engine until it is destroyed: release it soon.
+// Ownership   It pins backend resources until it is destroyed, so do not hold it longer than
+//             needed.
 #pragma once
 
 #include <memory>
@@ -18,7 +20,8 @@ struct PinnedState {
   Term applied_term;
   raft::ConfState conf_state;
   std::shared_ptr<const membership::View> members;
-  // The engine's content at the same moment: the buckets beside `key`.
+  // The backend, and a snapshot of it taken at the same moment as `view`. The snapshot is used to
+  // read all buckets other than "key".
   std::shared_ptr<const backend::Backend> backend;
   std::shared_ptr<const backend::Snapshot> rows;
 };

@@ -25,17 +25,19 @@ namespace {
 
 constexpr Term kFirstTerm{1};
 
+// The directories that a restore uses.
 struct EntryOffsets {
   std::string data_dir;
-  std::string member;  // appears whole, at the end
+  std::string member;  // Created in the last step, by renaming `part`.
   std::string part;
-  std::string wal;  // where the log is written
+  std::string wal;  // The directory in which the WAL is written.
   bool own_wal_dir = false;
   wal::LogOptions log_options;
-  std::vector<std::string> new_dirs;  // that this restore makes, deepest first
+  std::vector<std::string> new_dirs;  // The directories that this restore creates, deepest first.
 };
 
-// True if `dir` is absent or holds nothing but what a new volume does, and perhaps `allowed`.
+// Returns true if `dir` is absent, or contains nothing except lost+found and the paths in
+// `allowed`.
 bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::string>& allowed) {
   const StatusOr<std::vector<std::string>> names = files.List(dir);
   if (!names.ok()) {
@@ -46,7 +48,8 @@ bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::st
   });
 }
 
-// Whether the log folder holds only what an interrupted restore into `places.part` wrote.
+// Returns true if the WAL directory contains only files from an interrupted restore into the same
+// data directory.
 bool HoldsOwnLog(FileSystem& files, const EntryOffsets& places) {
   const auto own = ReadMemberId(files, places.part);
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, places.wal, Index(0), {});
@@ -78,7 +81,8 @@ StatusOr<EntryOffsets> FindPlaces(FileSystem& files, const Options& member) {
   return out;
 }
 
-// member.part itself stays, so that no server takes the directory for a new one meanwhile.
+// Removes the WAL and the store of an earlier attempt. member.part itself stays, so that no server
+// mistakes the directory for a new one in the meantime.
 Status ClearAttempt(FileSystem& files, const EntryOffsets& places) {
   if (files.Exists(places.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(places.wal));
@@ -92,7 +96,7 @@ Status ClearAttempt(FileSystem& files, const EntryOffsets& places) {
   return files.RemoveTree(places.part + "/store");
 }
 
-// Leaves the places as they were before the first attempt.
+// Removes everything that the restore created.
 Status UndoRestore(FileSystem& files, const EntryOffsets& places) {
   MS_RETURN_IF_ERROR(ClearAttempt(files, places));
   MS_RETURN_IF_ERROR(files.RemoveTree(places.part));
@@ -156,7 +160,8 @@ Status MakeLog(FileSystem& files,
                const EntryOffsets& places) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, places.wal, who.ids, places.log_options));
-  // All have voted for the same member in term 1, so that none of them wins it twice.
+  // Every restored member records the same vote for term 1, so that no other member can be elected
+  // in that term.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
@@ -226,7 +231,7 @@ Status RestoreMember(FileSystem& files,
   LogPlaces("restoring snapshot", options, places);
   if (Status made = MakeMember(files, open_backend, options, who, places); !made.ok()) {
     if (const Status removed = UndoRestore(files, places); !removed.ok()) {
-      MS_LOG(kWarn, "failed to remove what was restored in part").Error(Message(removed));
+      MS_LOG(kWarn, "failed to remove the files of the incomplete restore").Error(Message(removed));
     }
     return made;
   }

@@ -1,13 +1,15 @@
-// A data directory from a snapshot file: `snapshot restore`. Each member of a new cluster gets one
-// from the same file; started, they find each other as if they had always been that cluster.
+// Implements `snapshot restore`, which creates a data directory from a snapshot file. Each member
+// of the new cluster is restored from the same file. When they start, they form that cluster.
 //
-// Role        Imports the image under a new membership and writes the log that belongs to it.
-// Invariants  I1 a directory whose restore was cut off starts no member, and can be restored again.
-//             I2 what was made is on disk when OK is returned; a failure leaves nothing.
-// Threads     The caller's; minutes for a big file.
-// Errors      In etcdutl's words: FailedPrecondition where something is in the way, InvalidArgument
-//             for a cluster that does not fit, as snapshot::ImportSnapshotFile() for the file.
-// Sources     etcd: etcdutl/snapshot/v3_snapshot.go.
+// Role        It imports the snapshot file with the new membership and writes a matching WAL.
+// Invariants  I1 No member starts on a directory whose restore was interrupted. The restore can be
+//                run again on that directory.
+//             I2 On success, all files are durable. On failure, they are removed.
+// Threads     It runs on the caller's thread and can take minutes for a large file.
+// Errors      The error texts are etcdutl's. FailedPrecondition means that a target directory is
+//             not empty, and InvalidArgument means that the initial cluster is invalid. Errors in
+//             the file are reported as by snapshot::ImportSnapshotFile().
+// Sources     etcd, etcdutl/snapshot/v3_snapshot.go.
 #pragma once
 
 #include <cstdint>
@@ -22,16 +24,21 @@ namespace mainstay::server {
 
 struct RestoreOptions {
   std::string snapshot;
-  // Writes that file, if it is not there yet. It runs when I1 already holds.
+  // If set, called to create the file `snapshot`. It runs after the directory is marked as an
+  // unfinished restore (invariant I1).
   std::function<Status()> make_snapshot = nullptr;
-  // name, data_dir, wal_dir, initial_cluster, initial_cluster_token count.
+  // Describes the new member: its name, data_dir, wal_dir, initial_cluster and
+  // initial_cluster_token.
   Options member;
   bool skip_hash_check = false;
-  uint64_t bump_revision = 0;   // not 0: everything up to the new revision is marked as compacted
-  uint64_t parent_history = 0;  // The ID of the history that the snapshot is of; 0 if unknown.
-  bool disable_auth = false;    // for a drill, which has no password
+  // If nonzero, the revision is raised by this amount and marked as compacted.
+  uint64_t bump_revision = 0;
+  // ID of the history that the snapshot was taken from, or 0 if unknown.
+  uint64_t parent_history = 0;
+  bool disable_auth = false;  // Turns authentication off, for a test restore that has no password.
 };
 
+// Creates the data directory that `options` describes.
 Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options);

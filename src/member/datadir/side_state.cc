@@ -51,7 +51,7 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
 
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend) {
   std::vector<std::string> out;
-  // They are checked here, while a store that has just arrived can still be refused.
+  // Validate the keys now, while a store built from a received snapshot can still be rejected.
   MetricRegistry unused;
   Alarms checked(unused);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
@@ -103,7 +103,7 @@ StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
   AppendBE64(&term, applied.term.value());
   rows["meta"]["consistent_index"] = index;
   rows["meta"]["term"] = term;
-  // Mainstay's own marks are nothing that etcd's tools know.
+  // Omit Mainstay's own metadata keys, which etcd's tools do not know.
   std::erase_if(rows["meta"], [](const auto& row) { return row.first.starts_with("mainstay"); });
   return rows;
 }

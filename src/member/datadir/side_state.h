@@ -1,8 +1,8 @@
-// What a store holds beside the keys, read into its owners: at boot, and when a leader's snapshot
-// replaces the store.
+// Loads the state that a store holds in addition to the keys: membership, leases, alarms, auth
+// state and the Raft configuration. It is loaded at startup and when a snapshot replaces the store.
 //
-// Errors   DataLoss for rows that make no sense.
-// Threads  The caller's; touches the disk.
+// Threads     All functions run on the caller's thread and do disk I/O.
+// Errors      DataLoss means that a backend entry is invalid.
 #pragma once
 
 #include <memory>
@@ -22,26 +22,30 @@
 
 namespace mainstay::server {
 
+// Loads the membership from the backend snapshot `at`, or from the current state if `at` is null.
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
                                                            ClusterId cluster,
                                                            const Options& options,
                                                            const backend::Snapshot* at = nullptr);
+// Loads the leases and attaches the leased keys of `store` to them.
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
                                                     const mvcc::Store& store,
                                                     const Options& options,
                                                     MetricRegistry& metrics);
-// The keys of bucket `alarm`, for Alarms::Load().
+// Validates and returns the keys of the bucket "alarm", for Alarms::Load().
 StatusOr<std::vector<std::string>> LoadAlarmKeys(const backend::Backend& backend);
+// Loads the users, the roles and the auth settings.
 StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
-// The configuration is empty if the store is at index 0.
+// Loads the Raft configuration. It is empty for a store that has applied no entry.
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
-// What a database image has beside the keys. `applied` is where the store stands at `at`.
+// Returns the contents of all buckets of a snapshot file except "key", read from the backend
+// snapshot `at`. `applied` is the applied position of that backend snapshot.
 StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied);
 
-// Gives a store that is not in use yet the members of `cluster`, and its version if it has one.
-// Flushes.
+// Replaces the membership in `backend` with that of `cluster`, sets the cluster version if
+// `cluster` has one, and flushes. The store must not be in use yet.
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
 
 }  // namespace mainstay::server

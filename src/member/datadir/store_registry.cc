@@ -9,7 +9,8 @@
 namespace mainstay::server {
 namespace {
 
-// A retired store gets no new references, so the counts only fall.
+// Returns true if only the registry refers to the store. A retired store gets no new references, so
+// it then stays unused.
 bool IsUnused(const StoreRegistry::Engine& engine) {
   return engine.backend.use_count() == 1 &&
          (engine.store == nullptr || engine.store->open_views() == 1);
@@ -24,7 +25,7 @@ void CloseAndRemove(FileSystem& files, StoreRegistry::Engine engine, bool keep) 
   }
   MS_LOG(kInfo, "removing a store that is not in use any more").Str("path", engine.dir);
   if (const Status status = RemoveStore(files, engine.dir); !status.ok()) {
-    MS_LOG(kWarn, "failed to remove a store; the next start tries again")
+    MS_LOG(kWarn, "failed to remove a store; the next startup will try again")
         .Str("path", engine.dir)
         .Error(Message(status));
   }
@@ -74,7 +75,8 @@ void StoreRegistry::Reap(WorkPool& pool) {
     kept = kept_;
   }
   for (Engine& engine : unused) {
-    // Kept by reference until the pool has taken it: a refusal must not close it here.
+    // Share the store with the job, so that it is not closed on this thread if the pool rejects the
+    // job.
     auto shared = std::make_shared<Engine>(std::move(engine));
     const bool keep = shared->dir == kept;
     if (!pool.TrySubmit(

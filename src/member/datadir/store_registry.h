@@ -1,10 +1,11 @@
-// server::StoreRegistry: the engine of the store in use, and the stores that are no longer needed:
-// replaced by a leader's snapshot, or made from one that was not wanted.
+// StoreRegistry owns the backend of the current store and disposes of retired stores. A store is
+// retired when a snapshot replaces it, or when it was built from a snapshot that turned out not to
+// be needed.
 //
-// Invariants  A replaced store stays open and on disk while a view, a snapshot or a job uses it.
-// Threads     backend(), Retire(), Reap(): any. Replace(): "apply".
-// Limits      What is retired is bounded by the snapshots that come (SnapshotReceiver: one at a
-//             time) and by how long views live.
+// Invariants  A retired store stays open and on disk while any view, snapshot or job uses it.
+// Threads     Replace() runs on the apply thread. The other methods are thread-safe.
+// Limits      The number of retired stores is bounded by the rate of incoming snapshots, which are
+//             received one at a time, and by the lifetime of views.
 #pragma once
 
 #include <memory>
@@ -22,26 +23,33 @@ namespace mainstay::server {
 
 class StoreRegistry {
  public:
+  // A store's directory and the open objects that belong to it.
   struct Engine {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
-    std::unique_ptr<mvcc::Store> store;  // null for the one in use: it stands in mvcc::Store
-    std::unique_ptr<lease::Lessor> lessor = nullptr;  // of a retired one; only to be freed with it
+    // Null for the current store, whose mvcc::Store the member owns.
+    std::unique_ptr<mvcc::Store> store;
+    // Set only for a retired store, so that it is freed with the store.
+    std::unique_ptr<lease::Lessor> lessor = nullptr;
   };
   StoreRegistry(FileSystem& files, Engine current) : files_(files), current_(std::move(current)) {}
 
-  // The store stays open while the pointer is held.
+  // Returns the current backend. It stays open as long as the pointer is held.
   std::shared_ptr<backend::Backend> backend() const;
   std::string dir() const;
-  // The engine in use is `next` from now on; what views still read of the old one is `old`.
+  // Makes `next`, which is stored in `dir`, the current backend and retires the previous backend.
+  // `old` and `old_leases` are the previous store's in-memory state, which views may still read.
   void Replace(std::string dir,
                std::shared_ptr<backend::Backend> next,
                std::unique_ptr<mvcc::Store> old,
                std::unique_ptr<lease::Lessor> old_leases);
+  // Queues a store for removal by Reap().
   void Retire(Engine engine);
-  // The store in `dir` is not removed when it is closed. Of the last such call.
+  // Keeps the store in `dir` on disk when it is closed. Only the directory of the latest call is
+  // kept.
   void Keep(std::string dir);
-  // Closes and removes unused stores on `pool`. Call it periodically.
+  // Closes and deletes, on `pool`, the retired stores that are no longer in use. Call it
+  // periodically.
   void Reap(WorkPool& pool);
 
  private:

@@ -30,10 +30,11 @@ namespace {
 using server::RequestKind;
 using server::V2Request;
 
+// The metadata and the membership stored in an etcd database.
 struct DatabaseHead {
   std::string path;
   raft::EntryId applied;
-  bool has_storage_version = false;  // since 3.6
+  bool has_storage_version = false;  // True if etcd 3.6 or later wrote the database.
   membership::View cluster;
 };
 
@@ -50,7 +51,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
     if (bucket != server::kMetaBucket) {
       return absl::OkStatus();
     }
-    // The import refuses numbers of another length.
+    // Values of the wrong length are ignored here. The import rejects them later.
     if (key == "consistent_index" && value.size() == sizeof(uint64_t)) {
       head.applied.index = Index(LoadBE64(value.data()));
     } else if (key == "term" && value.size() == sizeof(uint64_t)) {
@@ -98,14 +99,15 @@ bool ConcernsCluster(const raft::Entry& entry) {
   return false;
 }
 
-// Does to `cluster` what the entry does. Fails if Mainstay could not apply the entry.
+// Applies the membership or version change in `entry`, if any, to `cluster`. Fails if Mainstay
+// could not apply the entry.
 Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   backend::WriteBatch unused;
   if (entry.type == raft::EntryType::kConfChange) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChange logged, raft::DecodeConfChange(entry.data));
     const membership::Change change{static_cast<membership::ChangeType>(logged.type),
                                     logged.node_id, logged.context.view()};
-    if (cluster.Validate(change) == Error::kOk) {  // refused changes are in the log too
+    if (cluster.Validate(change) == Error::kOk) {  // The Raft log also contains rejected changes.
       cluster.Apply(change, unused);
     }
     return absl::OkStatus();
@@ -114,7 +116,7 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
     return absl::OkStatus();
   }
   if (server::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
-    return absl::OkStatus();  // CheckV2Data() decides about it.
+    return absl::OkStatus();  // CheckV2Data() handles v2 writes.
   }
   server::DecodedEntry request;
   if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
@@ -148,8 +150,8 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
-// `keys` are the v2 keys before `entries`. Fails if any are left after them, unless `policy` allows
-// it.
+// Replays `entries` on `keys`, the set of v2 keys that existed before them. Fails if any v2 key
+// remains, unless `policy` allows that.
 Status CheckV2Data(std::set<std::string> keys,
                    std::span<const raft::Entry> entries,
                    Index commit,
@@ -175,13 +177,14 @@ Status CheckV2Data(std::set<std::string> keys,
         "etcd, or leave them behind with --v2-deprecation=write-only-skip-check",
         *keys.begin()));
   }
-  MS_LOG(kWarn, "v2 keys are not taken over; they stay only in the kept files of etcd")
+  MS_LOG(kWarn, "v2 keys are not taken over; they remain only in etcd's preserved files")
       .Unsigned("count", keys.size())
       .Str("first-key", *keys.begin());
   return absl::OkStatus();
 }
 
-// A member that counts other voters than its peers do could split the cluster.
+// Checks that the membership in the database matches the Raft configuration in the WAL. A member
+// that disagrees with its peers about the voters could split the cluster.
 Status CheckMembers(const membership::View& cluster,
                     const raft::ConfState& at_snapshot,
                     std::span<const raft::Entry> since) {
@@ -211,10 +214,11 @@ Status CheckMembers(const membership::View& cluster,
   return absl::OkStatus();
 }
 
-// `cluster` is what it will be at the end of the log.
+// Checks that Mainstay supports the cluster's version and that the WAL belongs to this etcd member.
+// `cluster` is the membership after all entries in the WAL.
 Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const std::string& name) {
   const std::optional<Version> version = ParseServerVersion(cluster.cluster_version);
-  // The lowest version stands for "not all members have been seen yet".
+  // kClusterVersionMin is only a placeholder until the versions of all members are known.
   if (version && cluster.cluster_version != server::kClusterVersionMin &&
       (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion))) {
     return FailedPrecondition(
@@ -225,7 +229,8 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
     return FailedPrecondition("the log in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
   }
-  // The database does not say whose it is, so only the name can give away a neighbour's log.
+  // The database does not record its member ID, so only the name can reveal that the WAL belongs to
+  // another member.
   const membership::Member* const self = cluster.Find(log.identity.member);
   for (const auto& [id, member] : cluster.members) {
     if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
@@ -261,7 +266,8 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   out.cluster = head.cluster;
   std::set<std::string> v2_keys;
   if (!head.has_storage_version) {
-    // etcd 3.5 goes by its v2 store. Its database may keep removed members and miss promotions.
+    // In etcd 3.5 the v2 store is the authority on membership. Its database may still list removed
+    // members or miss promotions.
     membership::View at_snapshot;
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
@@ -269,10 +275,11 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
   }
-  // Since etcd 3.6, nothing can read the v2 keys that were applied before.
+  // Since etcd 3.6, v2 keys that were already applied are unreadable, so only the pending entries
+  // are checked.
   MS_RETURN_IF_ERROR(CheckV2Data(std::move(v2_keys), head.has_storage_version ? pending : entries,
                                  std::max(log.hard_state.commit, applied.index), v2_data));
-  // A snapshot record that etcd 3.4 left has no configuration.
+  // A snapshot record written by etcd 3.4 has no configuration to compare with.
   if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
     MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));
   }
@@ -280,16 +287,19 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   MS_RETURN_IF_ERROR(CheckCanServe(at_end, log, options.name));
 
   out.log.metadata = log.identity;
-  // Not the database's own confState: after `etcdutl snapshot restore` that names the old cluster.
+  // Derive the configuration from the membership. After `etcdutl snapshot restore`, the confState
+  // in the database still describes the old cluster.
   out.log.snapshot = {{out.cluster.Voters(), out.cluster.Learners()}, applied.index, applied.term};
   out.log.entries.assign(pending.begin(), pending.end());
   out.log.hard_state = log.hard_state;
-  // etcd does not sync a commit index that moves alone.
+  // The commit index in the WAL may be stale, because etcd does not sync when only that index
+  // changes.
   out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // It writes entries before the hard state of their term, and answers only after both.
+  // etcd writes entries before the hard state of their term, so a crash can leave entries with a
+  // newer term than the hard state. etcd has not acknowledged such entries yet.
   if (!entries.empty() && entries.back().term > log.hard_state.term) {
     if (out.log.hard_state.commit == Index(0)) {
-      out.log.entries.clear();  // a first start, which is made again
+      out.log.entries.clear();  // The bootstrap was interrupted and will be repeated.
     } else {
       out.log.hard_state.term = entries.back().term;
       out.log.hard_state.vote = raft::kNoMember;

@@ -1,10 +1,13 @@
-// What the data directory of a stopped etcd 3.5, 3.6 or 3.7 holds, as etcd itself would recover it.
+// Reads the data directory of a stopped etcd 3.5, 3.6 or 3.7 and determines the state that etcd
+// itself would recover from it. This is the first step of a takeover (takeover.h).
 //
-// Threads  The caller's. Reads the log, and the database except for its keys; changes nothing.
-// Errors   DataLoss if a file is damaged or the files do not belong together. FailedPrecondition
-//          for another version of etcd, and for v2 data.
-// Limits   Memory: the entries that the database lacks, and the ids of those since the snapshot.
-// Sources  etcd: server/etcdserver/bootstrap.go.
+// Threads     ReadEtcdDir() runs on the caller's thread. It reads the WAL and every bucket of the
+//             database except "key", and changes nothing.
+// Errors      DataLoss means that a file is damaged or that the files do not belong together.
+//             FailedPrecondition is returned for an unsupported etcd version and for v2 data.
+// Limits      It keeps in memory the Raft entries that the database has not applied, and the index
+//             and term of every entry since the last snapshot.
+// Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 
 #include <string>
@@ -18,20 +21,24 @@
 
 namespace mainstay::takeover {
 
-// In member/snap.
+// The name of etcd's database file in member/snap.
 inline constexpr char kEtcdDatabase[] = "/db";
 
-// What to do if the directory holds keys of v2 clients, which Mainstay cannot serve.
+// What to do if the directory holds keys of etcd's v2 API, which Mainstay does not serve.
 enum class V2Data : uint8_t { kRefuse, kLeaveBehind };
 
+// The state recovered from etcd's data directory.
 struct EtcdMember {
-  // snap/db, or a leader's snapshot that etcd had accepted and not yet put in its place.
+  // Path of the database. This is snap/db, or a snapshot file that etcd had received from its
+  // leader but not yet moved into place.
   std::string database;
-  // `snapshot` is where the database stands. The entries behind it need not be committed.
+  // The contents of the new WAL. `log.snapshot` is the applied position of the database. The
+  // entries after that position may be uncommitted.
   wal::Contents log;
-  membership::View cluster;  // at the same index
+  membership::View cluster;  // The membership as of `log.snapshot`.
 };
 
+// Reads and validates the etcd data in `dir`.
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                                  const server::DataDir& dir,
                                  const server::Options& options,

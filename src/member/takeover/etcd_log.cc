@@ -20,7 +20,7 @@ constexpr uint64_t kSnapFileBytesMax = 256 << 20;
 
 using RecordVisitor = std::function<Status(const wal::FrameView&)>;
 
-// Where the frame at `offset` would end if it were whole.
+// Returns the offset at which the torn frame at `offset` would end if it were complete.
 StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
   constexpr uint64_t kLengthMask = (uint64_t{1} << 56) - 1;
   std::string word;
@@ -29,7 +29,8 @@ StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
   return offset + word.size() + (LoadLE<uint64_t>(word.data()) & kLengthMask);
 }
 
-// etcd cuts its log at the first sector of zeros, even if acknowledged entries follow.
+// Checks that a segment ends cleanly at `offset` and that no data follows. etcd itself truncates
+// its WAL at the first zeroed sector, even if acknowledged entries follow it.
 Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, bool is_last) {
   if (end == wal::FrameResult::kBad || (end == wal::FrameResult::kTorn && !is_last)) {
     return DataLoss("walpb: crc mismatch");
@@ -133,7 +134,7 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(const raft::SnapshotMeta meta, wal::DecodeSnapshotRecord(record.data));
       if (meta.id() == base && std::exchange(term_at_base, base.term) != base.term) {
-        entries.clear();  // the leader's snapshot has replaced a log that disagreed with it
+        entries.clear();  // The leader's snapshot replaced a conflicting Raft log.
       }
     }
     if (record.type != wal::kEntry) {
@@ -142,7 +143,7 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Static(record.data)));
     if (entry.index <= base.index) {
       term_at_base = entry.term;
-      entries.clear();  // an entry replaces all that were behind it
+      entries.clear();  // An entry overwrites all previously written entries with higher indexes.
       return absl::OkStatus();
     }
     if (entry.index - base.index > entries.size() + 1) {

@@ -1,11 +1,13 @@
-// The log of a stock etcd, which is only read, and its .snap files.
+// Reads etcd's WAL without modifying it, and reads and writes etcd's .snap files.
 //
-// Role     wal::Recover() does not fit here. etcd writes a leader's snapshot record before the hard
-//          state that makes it count, so a crash leaves records that must be ignored. And it has
-//          no sync marks that tell a torn end from a hole.
-// Threads  The caller's.
-// Errors   DataLoss naming file and offset. Only the very last record may be torn.
-// Sources  etcd: server/storage/wal/wal.go, server/etcdserver/api/snap/snapshotter.go.
+// Role        wal::Recover() cannot be used on etcd's WAL for two reasons. First, etcd writes the
+//             record of a leader's snapshot before the hard state that commits it, so a crash can
+//             leave snapshot records that must be ignored. Second, etcd has no sync marks to
+//             distinguish a torn last write from a hole.
+// Threads     All functions run on the caller's thread and do disk I/O.
+// Errors      Damage is reported as DataLoss with the file and offset. Only the very last WAL
+//             record may be torn.
+// Sources     etcd, server/storage/wal/wal.go and server/etcdserver/api/snap/snapshotter.go.
 #pragma once
 
 #include <functional>
@@ -19,27 +21,29 @@
 
 namespace mainstay::takeover {
 
+// A summary of etcd's WAL, without the entries.
 struct EtcdLog {
   std::string dir;
   std::vector<wal::Segment> segments;
   wal::Metadata identity;
   raft::HardState hard_state;
-  raft::SnapshotMeta snapshot;  // the newest one that the commit index covers; zero if none
+  // The newest snapshot at or below the commit index, or zero if none.
+  raft::SnapshotMeta snapshot;
 };
 
-// Checks every segment in `dir`.
+// Verifies every WAL segment in `dir` and returns the summary.
 StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir);
 
-// All entries behind the snapshot. To save memory, only those for which `needs_data` says so keep
-// their payload.
+// Returns all Raft entries after `log.snapshot`. To save memory, an entry keeps its payload only if
+// `needs_data` returns true for it.
 StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     FileSystem& files,
     const EtcdLog& log,
     const std::function<bool(const raft::Entry&)>& needs_data);
 
-// The data of the snapshot `id` in the folder `dir`.
+// Returns the data field of the .snap file for snapshot `id` in `dir`.
 StatusOr<Buffer> ReadSnapFile(FileSystem& files, const std::string& dir, raft::EntryId id);
-// Durable when it returns.
+// Writes `snapshot` as a .snap file in `dir`. The file is durable when this returns.
 Status WriteSnapFile(FileSystem& files, const std::string& dir, const raft::Snapshot& snapshot);
 
 }  // namespace mainstay::takeover

@@ -14,7 +14,6 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/format_upgrade.h"
 #include "member/datadir/history_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/side_state.h"
@@ -31,18 +30,20 @@
 namespace mainstay::takeover {
 namespace {
 
-// Mainstay's files after an export in place: in member/, and in the folder of the log.
+// An in-place export moves Mainstay's files into these subdirectories of member/ and of the WAL
+// directory.
 constexpr char kOwnFilesDir[] = "/files.mainstay";
 constexpr char kOwnLogDir[] = "/wal.mainstay";
 
-// Everything that is exported but the keys.
+// All data to export, except for the keys.
 struct ExportPlan {
   wal::Contents log;
   membership::View cluster;
   snapshot::BucketEntries rows;
 };
 
-// Makes the checks of a start. etcd could not tell that something is missing, and would vote.
+// Returns the part of the WAL that follows the store's applied index. It runs the same checks as
+// startup, because etcd would not notice missing entries and would vote anyway.
 StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
                                        const server::DataDir& dir,
                                        const backend::Backend& store) {
@@ -75,17 +76,18 @@ StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
   return log;
 }
 
-// Rewrites a normal entry at which etcd `version` would panic, or which it would read otherwise.
-// Returns true if that lowers the cluster version.
+// Rewrites a normal entry if etcd `version` would panic on it or interpret it differently. Returns
+// true if the rewrite lowers the cluster version.
 bool AdaptEntry(Version version, raft::Entry* entry) {
-  // A 3.5 member that waits for its own request needs it back as it was.
+  // Keep a v2 request unchanged for etcd 3.5, because a 3.5 member that waits for its own request
+  // needs the original form.
   if (version == server::kEtcd35 &&
       server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
     return false;
   }
   server::DecodedEntry request;
   if (!server::DecodeAnyEntry(entry->data.view(), &request)) {
-    entry->data = {};  // it has no effect here either (decision D41)
+    entry->data = {};  // Mainstay skips a malformed entry too (decision D41).
     return false;
   }
   if (membershippb::ClusterVersionSetRequest set;
@@ -99,7 +101,7 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    entry->data = {};  // etcd does not start below the target of a downgrade either
+    entry->data = {};  // etcd refuses to start if it is older than the downgrade target.
     return true;
   }
   if (!request.rewritten.empty()) {
@@ -108,13 +110,14 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   return false;
 }
 
-// etcd does not start below the cluster version. Returns true if that had to be lowered.
+// Adapts the plan to etcd `version`, which refuses to start if the cluster version is higher.
+// Returns true if the cluster version had to be lowered.
 bool AdaptPlan(Version version, ExportPlan* plan) {
   std::string& cluster_version = plan->cluster.cluster_version;
   bool lowered = ParseServerVersion(cluster_version) > version;
   if (lowered) {
     cluster_version = version.Full();
-    // This also ends a downgrade that was under way.
+    // Replacing the whole bucket also cancels any downgrade in progress.
     plan->rows[std::string(membership::kClusterBucket)] = {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
@@ -166,7 +169,7 @@ Status WriteEtcdMember(FileSystem& files,
         files, snap_dir, {plan.log.snapshot, Buffer::Copy(server::EncodeV2Store(plan.cluster))}));
   }
   MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
-  // The segment is as long as its records. etcd lets it grow.
+  // A segment size of 1 avoids preallocation. etcd extends the file as it appends.
   MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, wal_dir, plan.log, {.segment_bytes = 1}));
   return files.SyncDir(member_dir);
 }
@@ -185,7 +188,7 @@ Status WriteOrRemove(FileSystem& files,
   Status written = WriteEtcdMember(files, store, plan, part, wal_dir);
   if (const Status removed = written.ok() ? Status() : RemoveParts(files, part, wal_dir);
       !removed.ok()) {
-    MS_LOG(kWarn, "failed to remove what was exported in part").Error(Message(removed));
+    MS_LOG(kWarn, "failed to remove the files of the incomplete export").Error(Message(removed));
   }
   return written;
 }
@@ -201,7 +204,8 @@ Status ExportTo(FileSystem& files,
   return files.SyncDir(output_dir);
 }
 
-// The mirror of a takeover. Neither member/ nor the log's folder moves: they may be mount points.
+// Writes and commits an in-place export, the reverse of a takeover. member/ and the WAL directory
+// are never renamed, because they may be mount points.
 Status ExportInPlace(FileSystem& files,
                      backend::Backend& store,
                      const ExportPlan& plan,
@@ -217,7 +221,8 @@ Status ExportInPlace(FileSystem& files,
   return files.Rename(part, dir.member + server::kExportedDir);
 }
 
-// What an earlier takeover kept goes with them, so that the next one finds its places free.
+// Moves Mainstay's files aside. The etcd files that an earlier takeover preserved are moved too, so
+// that a later takeover can reuse their names.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {
@@ -268,7 +273,6 @@ Status ExportEtcdDir(FileSystem& files,
       .Bool("lowers-cluster-version", lowered)
       .Unsigned("applied-index", plan.log.snapshot.index.value())
       .Unsigned("entries-only-in-log", plan.log.entries.size());
-  MS_RETURN_IF_ERROR(server::UpgradeFormat(files, dir, store));
   return options.output_dir.empty() ? ExportInPlace(files, store, plan, dir)
                                     : ExportTo(files, store, plan, options.output_dir);
 }

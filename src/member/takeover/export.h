@@ -1,16 +1,19 @@
-// Writes the data of a stopped member as a data directory of etcd: `mainstayutl export`.
+// Implements `mainstayutl export`, which converts the data of a stopped member into an etcd data
+// directory.
 //
-// Invariants  I1 it is the same member to Raft: ids, term, vote and every entry behind the store,
-//                committed or not. So it may return to a cluster that has kept running.
-//             I2 <output>/member appears whole and durable, or not at all.
-//             I3 the member's own store and log keep their content.
-//             I4 in place, Mainstay can start until the commit, etcd after FinishExport(), and
-//                neither in between.
-// Threads     The caller's; takes as long as the store is large.
-// Errors      DataLoss for a member that is damaged or has lost entries. FailedPrecondition if the
-//             output is not empty, or the other members run a newer cluster version.
-// Limits      Memory: the key index, and the entries that the store lacks.
-// Sources     docs/migration.md.
+// Invariants  I1 The result is the same Raft member. It has the same IDs, term and vote, and every
+//                entry after the store's applied index, whether committed or not. It can therefore
+//                rejoin a cluster that kept running.
+//             I2 <output>/member appears complete and durable, or not at all.
+//             I3 The contents of the member's own store and WAL do not change.
+//             I4 An in-place export commits with one rename. Mainstay can start before the commit,
+//                etcd can start after FinishExport(), and neither can start in between.
+// Threads     The functions run on the caller's thread and take time proportional to the store's
+//             size.
+// Errors      DataLoss means that the member is damaged or has lost entries. FailedPrecondition
+//             means that the output directory is not empty or the cluster version is too new.
+// Limits      The key index and the entries that the store has not applied are kept in memory.
+// Sources     docs/migration/rollback.md.
 #pragma once
 
 #include <string>
@@ -24,20 +27,22 @@
 namespace mainstay::takeover {
 
 struct ExportOptions {
-  std::string output_dir;  // empty: in place, and FinishExport() must follow
-  Version version;         // of the etcd that will run on it
-  // All members are stopped and exported alike, so the cluster version may be lowered.
+  std::string output_dir;  // If empty, the export is in place and FinishExport() must follow.
+  Version version;  // The etcd version that will run on the result.
+  // True if all members are stopped and exported in the same way. The cluster version may then be
+  // lowered.
   bool whole_cluster = false;
 };
 
-// `store` is that of `dir`, which is open and locked.
+// Exports the member in `dir`, which must be open and locked. `store` is that member's backend.
 Status ExportEtcdDir(FileSystem& files,
                      const server::DataDir& dir,
                      backend::Backend& store,
                      const ExportOptions& options);
 
-// Puts a committed export in the place of the member's files, which are kept. May be repeated.
-// REQUIRES: the store and the directory are closed.
+// Completes a committed in-place export: it moves Mainstay's files aside, where they are kept, and
+// moves the exported files into their place. It can be repeated after a crash. REQUIRES: the store
+// and the directory are closed.
 Status FinishExport(FileSystem& files, const server::Options& member);
 
 }  // namespace mainstay::takeover

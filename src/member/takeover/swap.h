@@ -1,6 +1,6 @@
-// The renames that finish a takeover or an export in place. They may be repeated after a crash.
+// The renames that complete a takeover or an in-place export. They can be repeated after a crash.
 //
-// Threads  The caller's; touches the disk.
+// Threads     All functions run on the caller's thread and do disk I/O.
 #pragma once
 
 #include <string>
@@ -11,17 +11,20 @@
 
 namespace mainstay::takeover {
 
-// In the log's folder: holds the one segment of the new log until SwapLogs().
+// A subdirectory of the WAL directory. It holds the single segment of the new WAL until SwapLogs()
+// moves it.
 inline constexpr char kWaitingLogDir[] = "/wal.part";
 
-// Moves `name`, which begins with a slash, between two folders and syncs both.
+// Moves `name`, which begins with a slash, from directory `from` to directory `to`, and syncs both
+// directories.
 Status MoveDurably(FileSystem& files,
                    const std::string& name,
                    const std::string& from,
                    const std::string& to);
-// Whose the new log is, before or after SwapLogs().
+// Returns the member and cluster IDs in the new WAL. Works both before and after SwapLogs().
 StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir);
-// Moves the old segments into the folder `kept`, and then the waiting one into their place.
+// Moves the old WAL segments into the directory `kept`, and then moves the new segment into their
+// place.
 Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string& kept);
 
 }  // namespace mainstay::takeover

@@ -35,7 +35,7 @@ class Takeover {
     return converted ? CheckExists(files_, kept_snap_) : false;
   }
 
-  // Everything up to the commit.
+  // Performs all steps up to and including the commit.
   Status Convert(V2Data v2_data) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
     MS_RETURN_IF_ERROR(CheckNothingIsKept());
@@ -45,7 +45,8 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd); !status.ok()) {
-      // A rename that reports an error may have happened all the same.
+      // The committing rename may have succeeded despite an error. Clean up only if etcd's snap
+      // directory is still in place.
       if (const Status cleared = files_.Exists(snap_) ? Clear() : Status(); !cleared.ok()) {
         MS_LOG(kWarn, "failed to remove the files of the takeover").Error(Message(cleared));
       }
@@ -62,19 +63,20 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Everything after the commit. Each step sees from the names whether it is done.
+  // Performs all steps after the commit. Each step can tell from the file names whether it has
+  // already run.
   Status Finish() {
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
     if (!committed) {
-      return absl::OkStatus();  // another process was faster
+      return absl::OkStatus();  // Another process has already finished the takeover.
     }
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(CheckLogFolder());
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
                         CheckExists(files_, new_member_ + server::kSnapDir));
     if (guard_waits) {
-      // An etcd that failed to start since the commit has left an empty database here.
+      // If etcd tried to start after the commit, it left an empty database here.
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
     }
@@ -92,10 +94,11 @@ class Takeover {
   }
 
  private:
-  // Does not wait for the lock: the takeover would then happen at etcd's next restart, unattended.
+  // Locks etcd's database, and fails if etcd is running. It does not wait for the lock, because the
+  // takeover would then happen unattended at etcd's next restart.
   StatusOr<std::unique_ptr<FileLock>> LockOutEtcd() {
     const std::string database = snap_ + kEtcdDatabase;
-    // Lock() would create the file.
+    // Check that the file exists, because Lock() would create it.
     if (const Status found = files_.Open(database, OpenMode::kRead).status(); !found.ok()) {
       return absl::IsNotFound(found)
                  ? DataLoss("database file (" + database + ") of the backend is missing")
@@ -105,7 +108,8 @@ class Takeover {
     if (absl::IsUnavailable(lock.status())) {
       return InUse(database);
     }
-    // A running etcd unlocks its database for a moment when it defragments, but keeps its log.
+    // A running etcd briefly unlocks its database during defragmentation, but it keeps its WAL
+    // locked.
     MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, dir_.wal));
     for (const wal::Segment& segment : segments) {
       const std::string path = dir_.wal + "/" + segment.name;
@@ -131,7 +135,7 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // REQUIRES: CheckNothingIsKept().
+  // Removes the files of an uncommitted takeover. REQUIRES: CheckNothingIsKept() has succeeded.
   Status Clear() {
     for (const std::string& path : {fence_, kept_log_, new_log_, new_member_}) {
       MS_RETURN_IF_ERROR(files_.RemoveTree(path));
@@ -140,7 +144,8 @@ class Takeover {
     return files_.SyncDir(dir_.member);
   }
 
-  // All that needs space comes before the commit.
+  // Builds the new WAL and store, and commits by renaming etcd's snap directory. Every step that
+  // needs disk space comes before the commit.
   Status MakeAndCommit(const EtcdMember& etcd) {
     MS_RETURN_IF_ERROR(Clear());
     MS_RETURN_IF_ERROR(files_.MakeDirs(new_member_));
@@ -182,8 +187,9 @@ class Takeover {
     return TryStore(*backend);
   }
 
-  // The import follows the tree, whose pages lie anywhere in the file. Reading the file in order
-  // first fills the page cache at the disk's full speed. etcd does the same when it starts.
+  // Reads the database file sequentially to fill the page cache at the disk's full speed. The
+  // import walks the B+tree, whose pages are scattered across the file. etcd does the same at
+  // startup.
   Status Prefetch(const std::string& path) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files_.Open(path, OpenMode::kRead));
     MS_ASSIGN_OR_RETURN(const snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
@@ -196,8 +202,8 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  // Loads the store as the boot will, so that rows that make no sense are refused before the
-  // commit.
+  // Loads the store in the same way as startup, so that invalid backend entries are rejected before
+  // the commit.
   Status TryStore(backend::Backend& backend) {
     MetricRegistry unused;
     MS_ASSIGN_OR_RETURN(
@@ -211,8 +217,8 @@ class Takeover {
     for (const std::string& key : keys) {
       MS_RETURN_IF_ERROR(alarms.Load(key));
     }
-    // This saves the boot from reading all rows again.
-    return store->WriteIndexCheckpoint([] { return true; });
+    // With this checkpoint, startup does not have to scan the store again to build the key index.
+    return store->WriteIndexCheckpoint();
   }
 
   void Report(std::string_view step, uint64_t bytes) {
@@ -225,8 +231,9 @@ class Takeover {
     }
   }
 
-  // The start that goes on with a takeover may have been given another --wal-dir. And without the
-  // fence, etcd may have written to its log since the conversion.
+  // Checks that the WAL directory is as the conversion left it. The process that resumes a takeover
+  // may have a different --wal-dir. If the fence is missing, etcd may have written to its WAL since
+  // the conversion.
   Status CheckLogFolder() {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
@@ -246,7 +253,7 @@ class Takeover {
   const std::string kept_snap_ = dir_.member + kKeptSnapDir;
   const std::string new_member_ = dir_.member + server::kTakeoverDir;
   const std::string new_store_ = new_member_ + "/store";
-  // The log's folder may be a mount point, so these three lie inside it.
+  // The WAL directory may be a mount point, so these three paths are inside it.
   const std::string new_log_ = dir_.wal + kWaitingLogDir;
   const std::string kept_log_ = dir_.wal + kKeptLogDir;
   const std::string fence_ = dir_.wal + kLogFence;

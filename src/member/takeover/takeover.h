@@ -1,17 +1,20 @@
-// Turns the data directory of a stopped etcd into that of the same member of Mainstay, in place.
+// Converts the data directory of a stopped etcd member, in place, into the data directory of the
+// same member under Mainstay.
 //
-// Role        Runs before the member boots. It makes a store and a log beside etcd's, and commits
-//             by one rename. The boot then applies what the log holds beyond the database.
-// Invariants  I1 etcd's database, snapshots and log segments are moved, never changed or removed.
-//             I2 before the commit nothing counts: a failure removes what was made, and after a
-//                crash the takeover begins again, since etcd may have run in between.
-//             I3 from before the commit on, a stock etcd cannot start on the directory.
-//             I4 after the commit only renames are left, and each start goes on with them.
-// Threads     The caller's; takes as long as the database is large.
-// Errors      FailedPrecondition with a text for the operator. Unavailable: another Mainstay is
-//             finishing the takeover.
-// Limits      Memory: that of etcd_dir.h, and of a member with this store.
-// Sources     docs/migration.md; docs/on-disk-format.md, "Takeover".
+// Role        The takeover runs before the member boots. It builds a store and a WAL next to etcd's
+//             files and commits with a single rename. The member then applies the WAL entries that
+//             etcd's database did not contain.
+// Invariants  I1 etcd's database, snapshots and WAL segments are moved, but never changed or
+//                deleted.
+//             I2 Nothing takes effect before the commit. A failure removes the new files. After a
+//                crash the takeover starts over, because etcd may have run in between.
+//             I3 From just before the commit onward, etcd cannot start on the directory.
+//             I4 Only renames remain after the commit, and the next startup completes them.
+// Threads     It runs on the caller's thread and takes time proportional to the database's size.
+// Errors      FailedPrecondition carries a message for the operator. Unavailable means that another
+//             Mainstay process is finishing the takeover.
+// Limits      It needs the memory listed in etcd_dir.h plus that of a member running on this store.
+// Sources     docs/migration/takeover.md, and "Takeover" in docs/internals/on-disk-format.md.
 #pragma once
 
 #include <functional>
@@ -26,22 +29,26 @@
 
 namespace mainstay::takeover {
 
-// etcd's files after the takeover: in member/, and in the folder of the log.
+// A takeover preserves etcd's files in these subdirectories of member/ and of the WAL directory.
 inline constexpr char kKeptSnapDir[] = "/snap.etcd";
 inline constexpr char kKeptLogDir[] = "/wal.etcd";
-// A folder beside the segments. etcd takes it for the newest segment and fails to read it.
+// A directory placed next to the WAL segments to keep etcd from starting. etcd mistakes it for the
+// newest segment and fails to read it.
 inline constexpr char kLogFence[] =
     "/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal";
 
+// The dependencies of a takeover.
 struct TakeoverTools {
   FileSystem& files;
   const Clock& clock;
   Random& random;
   server::BackendFactory open_backend;
-  std::function<StatusOr<bool>(const std::string& path)> has_record_lock;  // base/env/record_lock.h
+  // Returns true if another process holds a record lock on the file. See base/env/record_lock.h.
+  std::function<StatusOr<bool>(const std::string& path)> has_record_lock;
 };
 
-// Does nothing to a directory that is new or Mainstay's.
+// Takes over `options.data_dir` if it belongs to etcd, or completes an interrupted takeover. Does
+// nothing if the directory is new or already belongs to Mainstay.
 Status TakeOverEtcdDir(const server::Options& options,
                        const TakeoverTools& tools,
                        V2Data v2_data = V2Data::kRefuse);
