@@ -31,7 +31,7 @@ void Faults::FailReads(Span length) {
   unreadable_ = true;
   static constexpr const char* kParts[] = {"", "/store", "/wal"};
   const char* const part = kParts[world_.random().Below(std::size(kParts))];
-  const Span span = world_.Chance(50) ? length : 3 * length + DiskRetry::kPatience;
+  const Span span = world_.Chance(50) ? length : 3 * length + DiskRetry::kRetryTimeout;
   const Node* const only = world_.Chance(50) ? &Any() : nullptr;
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (only != nullptr && node.get() != only) {

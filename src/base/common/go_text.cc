@@ -49,9 +49,9 @@ int StripNumberPrefix(std::string& digits) {
   const bool well_placed =
       !digits.starts_with('_') && !digits.ends_with('_') && digits.find("__") == std::string::npos;
   if (digits.size() > 1 && digits[0] == '0') {
-    const char mark = static_cast<char>(digits[1] | 0x20);
-    base = mark == 'x' ? 16 : mark == 'b' ? 2 : 8;
-    digits.erase(0, base != 8 || mark == 'o' ? 2 : 1);
+    const char prefix = static_cast<char>(digits[1] | 0x20);
+    base = prefix == 'x' ? 16 : prefix == 'b' ? 2 : 8;
+    digits.erase(0, base != 8 || prefix == 'o' ? 2 : 1);
   }
   if (well_placed) {
     std::erase(digits, '_');

@@ -46,8 +46,8 @@ class BoundedQueue {
   [[nodiscard]] size_t TryPushSome(std::span<T> items, bool* first) {
     MutexLock lock(mu_);
     *first = items_.empty();
-    const size_t room = count_max_ - std::min(count_max_, items_.size());
-    const size_t taken = std::min(room, items.size());
+    const size_t capacity = count_max_ - std::min(count_max_, items_.size());
+    const size_t taken = std::min(capacity, items.size());
     for (size_t i = 0; i < taken; ++i) {
       items_.push_back(std::move(items[i]));
     }

@@ -124,11 +124,11 @@ bool IsRestartNeeded(const Status& status) {
 }
 
 Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
-  const auto may_pass = [](const Status& status) {
+  const auto is_transient = [](const Status& status) {
     return !status.ok() && IsTransientDiskError(Message(status));
   };
   Status status = call();
-  if (!may_pass(status)) [[likely]] {
+  if (!is_transient(status)) [[likely]] {
     return status;
   }
   const MonoTime began = clock_.Now();
@@ -139,10 +139,10 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   }
   // The pauses are added up as well, because a simulated clock stands still during a call.
   std::chrono::nanoseconds slept{0};
-  for (auto pause = kRetryPauseMin; may_pass(status); pause = std::min(2 * pause, kRetryPauseMax)) {
+  for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();
-    if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kPatience) {
-      fail_fast_until_.store(now + kPatience);
+    if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kRetryTimeout) {
+      fail_fast_until_.store(now + kRetryTimeout);
       break;
     }
     sleep_(pause);

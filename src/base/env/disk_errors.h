@@ -40,15 +40,15 @@ bool IsRestartNeeded(const Status& status);
 class DiskRetry {
  public:
   // How long one call is repeated.
-  static constexpr std::chrono::seconds kPatience{10};
+  static constexpr std::chrono::seconds kRetryTimeout{10};
 
   // `sleep` blocks the calling thread for the given time. `clock` outlives this object.
   DiskRetry(const Clock& clock, std::function<void(std::chrono::nanoseconds)> sleep)
       : clock_(clock), sleep_(std::move(sleep)) {}
 
-  // Runs `call` until it returns anything but a transient disk error, for at most kPatience, and
+  // Runs `call` until it returns anything but a transient disk error, for at most kRetryTimeout, and
   // returns its last status. Once a call has used up that time, later calls are not repeated, so
-  // that a dead disk does not block every thread. That ends after kPatience without an error.
+  // that a dead disk does not block every thread. That ends after kRetryTimeout without an error.
   Status Run(absl::FunctionRef<Status()> call);
 
  private:

@@ -85,7 +85,7 @@ FileSystem& PosixFileSystem();
 
 // For work that can wait, and must not take the last of a disk. ResourceExhausted unless the disk
 // of `path` has room for `bytes` and for what a running member needs next: a log segment and a flush.
-Status CheckRoom(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
+Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
 // Reads a whole file. NotFound if absent; ResourceExhausted beyond `size_max`.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);
 // Writes `path` so that a crash leaves the old content or the new: temporary file, sync, rename,

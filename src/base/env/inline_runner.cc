@@ -44,21 +44,21 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       });
     };
     standby_ = start(&ThreadPair::RunStandby);
-    first_ = start(&ThreadPair::RunFirst);
+    primary_ = start(&ThreadPair::RunPrimary);
   }
   ~ThreadPair() override { ::close(standby_epoll_); }
 
   void Stop() override {
     stop_.store(true);
     body_.Wake();
-    first_.join();
+    primary_.join();
   }
 
  private:
   using Events = std::array<epoll_event, 256>;
   static constexpr int kStandbyWaitMs = 1000;
 
-  void RunFirst() {
+  void RunPrimary() {
     InlineRunner::SetStandby(this);
     Events events;
     int wait_ms = 0;
@@ -68,7 +68,7 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    SetOnDuty(true);  // This lets the next wake-up reach the standby thread.
+    SetStandbyActive(true);  // This lets the next wake-up reach the standby thread.
     body_.Wake();
     standby_.join();
     body_.Finish();
@@ -80,14 +80,14 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     while (!stop_.load()) {
       epoll_event ignored;
       ::epoll_wait(standby_epoll_, &ignored, 1, std::exchange(wait_ms, kStandbyWaitMs));
-      if (!on_duty_.load()) {
+      if (!standby_active_.load()) {
         continue;
       }
       const size_t n = Await(events, 0);
       const InlineRunner inline_runner;
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
-      if (!on_duty_.load()) {
+      if (!standby_active_.load()) {
         body_.Wake();  // The first thread may have planned its sleep before this turn.
       }
     }
@@ -117,18 +117,18 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       return false;
     }
     disturbed_.store(false);
-    SetOnDuty(true);
+    SetStandbyActive(true);
     return true;
   }
 
   void GiveBack() override {
-    SetOnDuty(false);
+    SetStandbyActive(false);
     budget_.Record(disturbed_.load());
     handed_off_ = true;
   }
 
-  void SetOnDuty(bool on) {
-    on_duty_.store(on);
+  void SetStandbyActive(bool on) {
+    standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
     // This also reports events that are already pending.
@@ -146,9 +146,9 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
   bool handed_off_ = false;
 
   std::atomic<bool> stop_{false};
-  std::atomic<bool> on_duty_{false};
+  std::atomic<bool> standby_active_{false};
   std::atomic<bool> disturbed_{false};  // The standby thread had work during this handoff.
-  std::thread standby_, first_;
+  std::thread standby_, primary_;
 };
 
 }  // namespace

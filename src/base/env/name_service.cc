@@ -21,17 +21,17 @@ namespace {
 constexpr std::chrono::nanoseconds kRetry = std::chrono::seconds(1);
 
 // The outcome of one SRV query.
-struct SrvAnswer {
+struct SrvResponse {
   std::optional<int> status;                                         // of c-ares
   std::vector<std::tuple<uint16_t, std::string, uint16_t>> records;  // priority, host, port
 };
 
-void OnSrvAnswer(void* argument, int status, int /*timeouts*/, unsigned char* bytes, int length) {
-  auto& answer = *static_cast<SrvAnswer*>(argument);
+void OnSrvResponse(void* argument, int status, int /*timeouts*/, unsigned char* bytes, int length) {
+  auto& response = *static_cast<SrvResponse*>(argument);
   ares_srv_reply* records = nullptr;
-  answer.status = status == ARES_SUCCESS ? ares_parse_srv_reply(bytes, length, &records) : status;
+  response.status = status == ARES_SUCCESS ? ares_parse_srv_reply(bytes, length, &records) : status;
   for (const ares_srv_reply* at = records; at != nullptr; at = at->next) {
-    answer.records.emplace_back(at->priority, at->host, at->port);
+    response.records.emplace_back(at->priority, at->host, at->port);
   }
   ares_free_data(records);
 }
@@ -77,7 +77,7 @@ class DnsNameService : public NameService {
   }
 
   StatusOr<std::vector<Service>> Services(const std::string& name) override {
-    SrvAnswer answer;
+    SrvResponse response;
     ares_options options{};
     options.tries = 2;  // as glibc; with no flags, every version of c-ares sends plain queries
     ares_channel channel = nullptr;
@@ -88,21 +88,21 @@ class DnsNameService : public NameService {
          ares_set_servers_ports_csv(channel, server_.c_str()) != ARES_SUCCESS)) {
       return Unavailable("lookup " + name + ": the resolver cannot be set up");
     }
-    ares_query(channel, name.c_str(), ns_c_in, ns_t_srv, OnSrvAnswer, &answer);
-    while (!answer.status) {
+    ares_query(channel, name.c_str(), ns_c_in, ns_t_srv, OnSrvResponse, &response);
+    while (!response.status) {
       PollChannel(channel);
     }
-    if (answer.status == ARES_ENOTFOUND || answer.status == ARES_ENODATA) {
+    if (response.status == ARES_ENOTFOUND || response.status == ARES_ENODATA) {
       return NotFound("lookup " + name + ": no such host");
     }
-    if (answer.status != ARES_SUCCESS) {
-      const std::string text = "lookup " + name + ": " + ares_strerror(*answer.status);
-      const bool malformed = answer.status == ARES_EBADRESP || answer.status == ARES_EBADNAME;
+    if (response.status != ARES_SUCCESS) {
+      const std::string text = "lookup " + name + ": " + ares_strerror(*response.status);
+      const bool malformed = response.status == ARES_EBADRESP || response.status == ARES_EBADNAME;
       return malformed ? DataLoss(text) : Unavailable(text);
     }
-    std::sort(answer.records.begin(), answer.records.end());
+    std::sort(response.records.begin(), response.records.end());
     std::vector<Service> out;
-    for (auto& [priority, host, port] : answer.records) {
+    for (auto& [priority, host, port] : response.records) {
       out.push_back({std::move(host), port});
     }
     return out;

@@ -59,7 +59,7 @@ class Closer {
     off_t bytes;
   };
   static constexpr size_t kWaitingMax = 200;
-  static constexpr off_t kPieceBytes = 1 << 20;
+  static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
   // Whatever waits is freed in about that time.
   static constexpr std::chrono::seconds kDelay{20};
@@ -82,7 +82,7 @@ class Closer {
         ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
         // The odd end goes first: a cut inside a block would have that block read and written.
-        const off_t freed = (left - 1) % kPieceBytes + 1;
+        const off_t freed = (left - 1) % kTruncateChunkBytes + 1;
         if (::ftruncate(file, left - freed) != 0) {
           break;
         }
@@ -107,9 +107,9 @@ class Closer {
         disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting)) {
       return;  // the room is needed
     }
-    const off_t pieces = std::max<off_t>(1, waiting / kPieceBytes);
+    const off_t chunks = std::max<off_t>(1, waiting / kTruncateChunkBytes);
     std::this_thread::sleep_for(
-        std::min<std::chrono::microseconds>(kPause, std::chrono::microseconds(kDelay) / pieces));
+        std::min<std::chrono::microseconds>(kPause, std::chrono::microseconds(kDelay) / chunks));
   }
   Waiting Next() {
     MutexLock lock(mu_);
@@ -361,7 +361,7 @@ FileSystem& PosixFileSystem() {
   return fs;
 }
 
-Status CheckRoom(FileSystem& fs, const std::string& path, uint64_t bytes) {
+Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes) {
   const uint64_t needed = bytes + (96 << 20);
   const uint64_t free = fs.FreeBytes(path).value_or(needed);
   if (free >= needed) {

@@ -21,12 +21,12 @@ struct SchedulingAttributes {
   uint64_t flags = 0;
   int32_t nice = 0;
   uint32_t priority = 0;
-  uint64_t turn_ns = 0;  // "runtime"
+  uint64_t runtime_ns = 0;  // "runtime"
   uint64_t deadline_ns = 0;
   uint64_t period_ns = 0;
 };
-constexpr uint64_t kShortTurnNs = 100 * 1000;  // the least that Linux knows
-constexpr std::chrono::milliseconds kCourtesyMax{20};
+constexpr uint64_t kShortTimeSliceNs = 100 * 1000;  // the least that Linux knows
+constexpr std::chrono::milliseconds kYieldMax{20};
 
 // How often this thread had to make room for another one.
 long Preemptions() {
@@ -51,7 +51,7 @@ void NameThisThread(const std::string& name) {
 void UseShortTimeSlice() {
   SchedulingAttributes wanted;
   wanted.nice = ::getpriority(PRIO_PROCESS, 0);  // of this thread, on Linux
-  wanted.turn_ns = kShortTurnNs;
+  wanted.runtime_ns = kShortTimeSliceNs;
   ::syscall(SYS_sched_setattr, 0, &wanted, 0);
 }
 
@@ -65,7 +65,7 @@ YieldWhenPreempted::YieldWhenPreempted()
 void YieldWhenPreempted::EndStep() {
   if (Preemptions() != preemptions_) {
     std::this_thread::sleep_for(
-        std::min<std::chrono::nanoseconds>(ProcessorTime() - used_before_, kCourtesyMax));
+        std::min<std::chrono::nanoseconds>(ProcessorTime() - used_before_, kYieldMax));
   }
   *this = YieldWhenPreempted();
 }

@@ -37,15 +37,15 @@ int AddCodeSegments(dl_phdr_info* object, size_t, void* into) {
 }
 
 // Returns no rows if the file does not hold them all.
-template <class Row>
-std::vector<Row> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t bytes) {
-  std::vector<Row> rows(bytes <= kElfTableBytesMax ? bytes / sizeof(Row) : 0);
+template <class Element>
+std::vector<Element> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t bytes) {
+  std::vector<Element> elements(bytes <= kElfTableBytesMax ? bytes / sizeof(Element) : 0);
   file.seekg(static_cast<std::streamoff>(offset));
-  if (!file.read(reinterpret_cast<char*>(rows.data()),
-                 static_cast<std::streamsize>(rows.size() * sizeof(Row)))) {
-    rows.clear();
+  if (!file.read(reinterpret_cast<char*>(elements.data()),
+                 static_cast<std::streamsize>(elements.size() * sizeof(Element)))) {
+    elements.clear();
   }
-  return rows;
+  return elements;
 }
 
 // One pass over the table names all addresses. absl::Symbolize() would take one for each.

@@ -220,7 +220,7 @@ StatusOr<std::vector<PackedFile>> ListPackedFiles(const File& file) {
 }
 
 Status CheckScratchSpace(const std::string& output, uint64_t bytes) {
-  const Status room = CheckRoom(PosixFileSystem(), output, bytes);
+  const Status room = CheckFreeSpace(PosixFileSystem(), output, bytes);
   return room.ok() ? room
                    : ResourceExhausted(
                          fmt::format("{}; choose another disk with --scratch-dir", Message(room)));

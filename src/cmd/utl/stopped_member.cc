@@ -48,7 +48,7 @@ Status CopyMemberFile(const std::string& from, const std::string& to) {
   MS_ASSIGN_OR_RETURN(const auto source, files.Open(from, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const auto copy, files.Open(to, OpenMode::kCreate));
   MS_ASSIGN_OR_RETURN(const uint64_t size, source->Size());
-  if (const Status room = CheckRoom(files, to, size); !room.ok()) {
+  if (const Status room = CheckFreeSpace(files, to, size); !room.ok()) {
     return ResourceExhausted(
         fmt::format("{}; choose another disk with --scratch-dir", Message(room)));
   }

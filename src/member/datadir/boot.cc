@@ -226,7 +226,7 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
 // disk.
 void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
   FileSystem& files = boot.env.files;
-  const Status room = CheckRoom(files, out.dir.wal);
+  const Status room = CheckFreeSpace(files, out.dir.wal);
   if (room.ok()) {
     return;
   }
@@ -471,7 +471,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   out.store_fault = out.dir.fault_may_have_passed ? "" : out.dir.fault;
   if (out.store_fault.empty()) {
     const Status status = BootFromStore(boot, out);
-    if (absl::IsResourceExhausted(status) && !CheckRoom(boot.env.files, out.dir.member).ok()) {
+    if (absl::IsResourceExhausted(status) && !CheckFreeSpace(boot.env.files, out.dir.member).ok()) {
       return ResourceExhausted(fmt::format(
           "{}; the disk is full: free some space outside {} or enlarge the disk, then start again",
           Message(status), out.dir.member));

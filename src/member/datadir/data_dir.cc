@@ -432,7 +432,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
     kept += sizes.back();
   }
   const auto met = [&] {
-    return kept <= goal.kept_bytes_max && CheckRoom(files, member_dir, goal.room_bytes).ok();
+    return kept <= goal.kept_bytes_max && CheckFreeSpace(files, member_dir, goal.room_bytes).ok();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (sizes[i] > 0 && !met()) {

@@ -157,7 +157,7 @@ Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   // Skip the check for a small store. It cannot take much space from the WAL, and installing it may
   // be what frees disk space.
   return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus()
-                                         : CheckRoom(p_.prepare.files, member_dir, bytes);
+                                         : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
 
 // Completes and returns the new store, or returns null if the snapshot is not needed.

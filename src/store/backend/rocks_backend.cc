@@ -692,7 +692,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
         job, *entries, end, flushed_applied_index(), [&](size_t written) -> Status {
           pace.EndStep();
           if (written > 0) {
-            MS_RETURN_IF_ERROR(CheckRoom(DataFileSystem(), db_->GetName()));
+            MS_RETURN_IF_ERROR(CheckFreeSpace(DataFileSystem(), db_->GetName()));
           }
           return job.canceled != nullptr && *job.canceled ? absl::CancelledError("store: canceled")
                                                           : absl::OkStatus();

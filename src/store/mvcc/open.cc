@@ -80,7 +80,7 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
-      const Status room = CheckRoom(files, unfinished);
+      const Status room = CheckFreeSpace(files, unfinished);
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());

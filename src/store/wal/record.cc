@@ -158,7 +158,7 @@ void AppendFrame(
 }
 
 Status PreallocateIfRoom(FileSystem& fs, File& file, uint64_t size) {
-  return CheckRoom(fs, file.path(), size).ok() ? file.Preallocate(size) : absl::OkStatus();
+  return CheckFreeSpace(fs, file.path(), size).ok() ? file.Preallocate(size) : absl::OkStatus();
 }
 
 Status Zero(File& file, uint64_t from, uint64_t to) {

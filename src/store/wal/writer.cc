@@ -328,7 +328,7 @@ void Writer::PrepareNext() {
   const auto prepare = [&]() -> StatusOr<std::unique_ptr<File>> {
     MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(path, OpenMode::kCreateOrOpen));
     MS_RETURN_IF_ERROR(file->Truncate(0));
-    MS_RETURN_IF_ERROR(CheckRoom(fs_, dir_, options_.segment_bytes));
+    MS_RETURN_IF_ERROR(CheckFreeSpace(fs_, dir_, options_.segment_bytes));
     MS_RETURN_IF_ERROR(Zero(*file, 0, options_.segment_bytes));
     MS_RETURN_IF_ERROR(file->DataSync());
     return file;
@@ -366,7 +366,7 @@ Status Writer::Release(Index index) {
 }
 
 uint64_t Writer::SegmentsKept() const {
-  const bool has_room = CheckRoom(fs_, dir_, options_.segment_bytes).ok();
+  const bool has_room = CheckFreeSpace(fs_, dir_, options_.segment_bytes).ok();
   return has_room ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
 }
 
