@@ -1,8 +1,9 @@
 set(Boost_USE_STATIC_LIBS ON)
 find_package(Boost 1.81 REQUIRED CONFIG COMPONENTS json)
+find_package(OpenSSL REQUIRED)
 find_path(UTFCPP_INCLUDE_DIR utf8.h PATH_SUFFIXES utf8cpp REQUIRED)
 mainstay_library(common
-  SRCS buffer.cc coding.cc crc32c.cc go_text.cc json.cc log.cc metrics.cc parallel.cc status.cc text.cc utf8.cc
+  SRCS buffer.cc coding.cc crc32c.cc go_text.cc json.cc log.cc metrics.cc parallel.cc sha256.cc status.cc text.cc url.cc utf8.cc
   LIBS absl::status absl::statusor absl::strings absl::inlined_vector absl::core_headers fmt::fmt)
-target_link_libraries(ms_common PRIVATE Boost::json)
+target_link_libraries(ms_common PRIVATE Boost::json OpenSSL::Crypto)
 target_include_directories(ms_common SYSTEM PRIVATE ${UTFCPP_INCLUDE_DIR})

@@ -1,11 +1,10 @@
-// Buffer: a slice of immutable bytes with a share in their owner. BufferChain: a few of them in a
-// row. A wire message's payload, a log entry's payload, a stored record, an encoded event and a
-// response body are all these (docs/architecture.md, "Bytes").
+// Buffer is a reference-counted view of immutable bytes, and BufferChain is a sequence of Buffers.
+// They let network messages, Raft entries, stored key-values and responses share the same memory
+// without copying it.
 //
-// Threads     Buffers that share an owner may be copied and dropped on different threads; one
-//             Buffer object is not itself thread-safe. The bytes never change once a Buffer shows
-//             them.
-// Limits      One owner holds at most 4 GiB - 1.
+// Threads     Buffers that share storage may be copied and destroyed on different threads. A single
+//             Buffer object is not thread-safe. Bytes never change once a Buffer refers to them.
+// Limits      One allocation must be smaller than 4 GiB.
 #pragma once
 
 #include <atomic>
@@ -21,11 +20,11 @@
 
 namespace mainstay {
 
-// Reference-counted storage behind Buffers. Made with Allocate(); its bytes follow the header in
-// one allocation.
+// The reference-counted storage behind Buffers. The data directly follows this object in the same
+// heap allocation.
 class BufferOwner {
  public:
-  // `size` bytes, uninitialised, with one reference held by the caller.
+  // Allocates `size` uninitialized bytes. The caller holds the only reference.
   static BufferOwner* Allocate(size_t size);
   char* data() { return reinterpret_cast<char*>(this + 1); }
   size_t size() const { return size_; }
@@ -46,18 +45,20 @@ class BufferOwner {
 class Buffer {
  public:
   Buffer() = default;
-  // Bytes with static storage duration (literals).
+  // Returns a Buffer that refers to `bytes` without owning them. The bytes must never be freed, as
+  // with a string literal.
   static Buffer Static(std::string_view bytes) {
     return Buffer(nullptr, bytes.data(), bytes.size());
   }
-  // A copy in an owner of its own.
+  // Returns a Buffer that holds a copy of `bytes` in a new allocation.
   static Buffer Copy(std::string_view bytes);
-  // A slice of `owner`, taking a new reference. REQUIRES: `bytes` lies inside the owner.
+  // Returns a Buffer for `bytes` and adds a reference to `owner`. REQUIRES: `bytes` lies within the
+  // owner's data.
   static Buffer Share(BufferOwner* owner, std::string_view bytes) {
     owner->Ref();
     return Buffer(owner, bytes.data(), bytes.size());
   }
-  // Takes over the caller's reference.
+  // Like Share(), but takes over the caller's reference to `owner` instead of adding one.
   static Buffer Adopt(BufferOwner* owner, std::string_view bytes) {
     return Buffer(owner, bytes.data(), bytes.size());
   }
@@ -87,7 +88,7 @@ class Buffer {
   size_t size() const { return size_; }
   bool empty() const { return size_ == 0; }
   std::string_view view() const { return {data_, size_}; }
-  // REQUIRES: offset + length <= size().
+  // Returns a Buffer for part of these bytes, without copying. REQUIRES: offset + length <= size().
   Buffer Slice(size_t offset, size_t length) const {
     MS_DCHECK(offset + length <= size_);
     Buffer out(*this);
@@ -95,8 +96,8 @@ class Buffer {
     out.size_ = length;
     return out;
   }
-  // The same owner seen through another view of it. REQUIRES: `bytes` lies inside this buffer's
-  // owner.
+  // Returns a Buffer for `bytes` that shares this buffer's storage. REQUIRES: `bytes` lies within
+  // that storage.
   Buffer Within(std::string_view bytes) const {
     Buffer out(*this);
     out.data_ = bytes.data();
@@ -113,7 +114,8 @@ class Buffer {
   size_t size_ = 0;
 };
 
-// A writable block that becomes a Buffer. For encoders that know the size beforehand.
+// A writable block of memory that is turned into a Buffer once it is filled. Used by encoders that
+// know their output size in advance.
 class MutableBuffer {
  public:
   explicit MutableBuffer(size_t size) : owner_(BufferOwner::Allocate(size)), size_(size) {}
@@ -126,7 +128,7 @@ class MutableBuffer {
   }
   char* data() { return owner_->data(); }
   size_t size() const { return size_; }
-  // The first `length` bytes as a Buffer; this object is empty afterwards.
+  // Returns the first `length` bytes as a Buffer. This object must not be used afterward.
   Buffer Finish(size_t length) && {
     BufferOwner* owner = std::exchange(owner_, nullptr);
     return Buffer::Adopt(owner, {owner->data(), length});
@@ -137,23 +139,23 @@ class MutableBuffer {
   size_t size_;
 };
 
-// Carves many small Buffers out of big blocks: one allocation a block. A block lives while one
-// slice of it does.
+// Allocates many small Buffers from large blocks, to save heap allocations. A block is freed when
+// the arena and all Buffers in the block have released it.
 class BufferArena {
  public:
   explicit BufferArena(size_t block_bytes = 64 << 10) : block_bytes_(block_bytes) {}
   BufferArena(const BufferArena&) = delete;
   BufferArena& operator=(const BufferArena&) = delete;
   ~BufferArena() { Reset(); }
-  // `size` writable bytes; valid until Commit() or the next Reserve().
+  // Returns space for `size` bytes, which is valid until Commit() or the next Reserve().
   char* Reserve(size_t size);
-  // The first `size` bytes of the last Reserve() as a Buffer.
+  // Returns the first `size` bytes of the last reserved space as a Buffer.
   Buffer Commit(size_t size);
   Buffer Copy(std::string_view bytes) {
     std::memcpy(Reserve(bytes.size()), bytes.data(), bytes.size());
     return Commit(bytes.size());
   }
-  // Starts a new block at the next Reserve().
+  // Releases the current block, so that the next Reserve() allocates a new one.
   void Reset();
 
  private:
@@ -162,6 +164,7 @@ class BufferArena {
   size_t used_ = 0;
 };
 
+// A sequence of Buffers that together form one byte string.
 class BufferChain {
  public:
   BufferChain() = default;
@@ -193,7 +196,7 @@ class BufferChain {
   auto begin() const { return parts_.begin(); }
   auto end() const { return parts_.end(); }
   size_t part_count() const { return parts_.size(); }
-  // One contiguous copy; the sole part itself when there is only one.
+  // Returns all bytes as one contiguous Buffer. Copies them unless the chain has a single part.
   Buffer Flatten() const;
   std::string ToString() const;
 

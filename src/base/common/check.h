@@ -1,5 +1,6 @@
-// MS_CHECK: our own bugs stop the process, in every build. External failures are values (status.h,
-// error.h).
+// Assertion macros. MS_CHECK and its variants abort the process if a condition is false, in all
+// build types. MS_DCHECK is only checked in debug builds. Use them for programming errors, and
+// report external failures with Status (status.h) or Error (error.h).
 #pragma once
 
 #include <sstream>
@@ -7,7 +8,7 @@
 
 namespace mainstay {
 
-// Logs the broken claim at level "fatal" through the log façade, flushes and aborts.
+// Logs the failed condition at level "fatal", flushes the server log and aborts the process.
 [[noreturn]] void CheckFailed(const char* file,
                               int line,
                               const char* claim,

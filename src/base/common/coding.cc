@@ -28,7 +28,7 @@ bool WireReader::SkipGroup() {
   std::vector<uint64_t> open{field()};
   bool ok = true;
   while (ok && !open.empty()) {
-    // Inside a group Go allows field numbers up to 2^31 - 1, not only up to 2^29 - 1.
+    // Inside a group, Go accepts field numbers up to 2^31 - 1 instead of the usual 2^29 - 1.
     uint64_t tag = 0;
     if (!ReadVarint(&tag) || tag >> 3 == 0 || tag >> 3 > INT32_MAX) {
       return false;

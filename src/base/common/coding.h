@@ -1,5 +1,6 @@
-// Byte coding: fixed-width integers in either order, and protobuf's varints and tags for the few
-// messages that we assemble by hand on hot paths.
+// Low-level encoding helpers: little-endian and big-endian integers, the protobuf wire format, and
+// hexadecimal text. The protobuf helpers are for the few messages that are encoded or decoded by
+// hand for speed.
 #pragma once
 
 #include <bit>
@@ -41,13 +42,14 @@ inline void AppendBE64(std::string* to, uint64_t v) {
   to->append(b, 8);
 }
 
-// ---- protobuf wire format
-// -------------------------------------------------------------------------------------
+// ---- Protobuf wire format
 inline constexpr size_t kVarintMax = 10;
 
+// Returns the number of bytes in the varint encoding of `v`.
 inline size_t VarintSize(uint64_t v) {
   return static_cast<size_t>((63 - __builtin_clzll(v | 1)) * 9 + 73) / 64;
 }
+// Writes `v` as a varint and returns a pointer just past it.
 inline char* PutVarint(char* to, uint64_t v) {
   while (v >= 0x80) {
     *to++ = static_cast<char>(v | 0x80);
@@ -61,7 +63,8 @@ inline void AppendVarint(std::string* to, uint64_t v) {
   to->append(b, static_cast<size_t>(PutVarint(b, v) - b));
 }
 
-// Takes a varint off the front of [*at, end); false if it is cut short or above 64 bits.
+// Reads a varint from [*at, end) into `*v` and advances `*at` past it. Returns false if the varint
+// is truncated or does not fit in 64 bits.
 inline bool ConsumeVarint(const char** at, const char* end, uint64_t* v) {
   uint64_t out = 0;
   for (unsigned shift = 0; shift < 64 && *at != end; shift += 7) {
@@ -93,7 +96,9 @@ constexpr uint32_t BytesTag(uint32_t field) {
   return WireTag(field, WireType::kBytes);
 }
 
-// proto3: a zero or empty field is left out.
+// The ...FieldSize() functions return the encoded size of a field, including its tag. The Put...()
+// functions write at `to` and return a pointer past the last byte written. As in proto3, a field
+// that is zero or empty is omitted.
 inline size_t VarintFieldSize(uint32_t field, uint64_t v) {
   return v == 0 ? 0 : VarintSize(WireTag(field, WireType::kVarint)) + VarintSize(v);
 }
@@ -104,6 +109,7 @@ inline size_t BytesFieldSize(uint32_t field, size_t length) {
 inline char* PutVarintField(char* to, uint32_t field, uint64_t v) {
   return v == 0 ? to : PutVarint(PutVarint(to, WireTag(field, WireType::kVarint)), v);
 }
+// Writes only the tag and length of a length-delimited field, even if the length is 0.
 inline char* PutBytesHead(char* to, uint32_t field, size_t length) {
   return PutVarint(PutVarint(to, WireTag(field, WireType::kBytes)), length);
 }
@@ -121,26 +127,30 @@ inline void AppendVarintField(std::string* to, uint32_t field, uint64_t v) {
     AppendVarint(to, v);
   }
 }
-// Also writes an empty field: for submessages, whose presence counts.
+// Appends a length-delimited field even if it is empty, because an empty submessage differs from an
+// absent one.
 inline void AppendBytesField(std::string* to, uint32_t field, std::string_view bytes) {
   AppendVarint(to, WireTag(field, WireType::kBytes));
   AppendVarint(to, bytes.size());
   to->append(bytes);
 }
 
-// Walks the fields of one encoded message. It accepts exactly what Go's protobuf does.
-// Switch on tag(), not on field(): a known number with another wire type is an unknown field.
+// Iterates over the fields of an encoded protobuf message. It accepts exactly the inputs that Go's
+// protobuf library accepts.
+//
+// Switch on tag() instead of field(), because a known field number with the wrong wire type must be
+// treated as an unknown field:
 //   WireReader r(bytes);
 //   while (r.Next()) switch (r.tag()) { case BytesTag(field::put::kKey): key = r.bytes(); ... }
-//   if (!r.ok()) -> malformed
+//   if (!r.ok()) { /* The message is malformed. */ }
 class WireReader {
  public:
-  // Go's limit for groups inside groups.
+  // The maximum nesting depth of groups, which matches Go's protobuf library.
   static constexpr size_t kGroupDepthMax = 10'001;
 
   explicit WireReader(std::string_view in) : at_(in.data()), end_(in.data() + in.size()) {}
-  // Moves to the next field; false at the end or at the first malformed byte. A group is one field
-  // without a value.
+  // Advances to the next field. Returns false at the end of the input or if the input is malformed,
+  // which ok() tells apart. A group is skipped and reported as one field without a value.
   bool Next() {
     if (at_ == end_) {
       return false;
@@ -158,17 +168,18 @@ class WireReader {
     return (type() == WireType::kVarint ? ReadVarint(&number_) : ReadFixedOrGroup()) || Fail();
   }
   bool ok() const { return ok_; }
-  // True if no tag, length or varint so far had more bytes than it needs.
+  // Returns true if every tag, length and varint read so far used its shortest encoding.
   bool minimal() const { return minimal_; }
   uint32_t tag() const { return tag_; }
   uint32_t field() const { return tag_ >> 3; }
   WireType type() const { return static_cast<WireType>(tag_ & 7); }
-  // The value as an integer; 0 for a length-delimited field.
+  // Returns the current field's integer value, or 0 for a length-delimited field.
   uint64_t varint() const { return number_; }
   int64_t i64() const { return static_cast<int64_t>(number_); }
-  // The value of an enum or int32 field: the low 32 bits.
+  // Returns the value of an enum or int32 field, which is the low 32 bits of the varint.
   int32_t i32() const { return static_cast<int32_t>(number_); }
-  // The value of a length-delimited field; empty otherwise. Points into the input.
+  // Returns the content of a length-delimited field as a view into the input. The result is empty
+  // for other wire types.
   std::string_view bytes() const { return bytes_; }
 
  private:
@@ -210,8 +221,9 @@ class WireReader {
   std::string_view bytes_;
 };
 
-// Calls `add(uint64_t)` for each value of a repeated varint field, packed or not, until it returns
-// false. False if it did, or if the field is malformed. Other wire types hold no values.
+// Calls `add(uint64_t)` for each value in the reader's current field, which is a packed or unpacked
+// repeated varint field. Returns false as soon as `add` returns false or a value is malformed. A
+// field with any other wire type has no values.
 template <class Add>
 bool ForEachVarint(const WireReader& field, Add add) {
   if (field.type() == WireType::kVarint) {
@@ -228,11 +240,13 @@ bool ForEachVarint(const WireReader& field, Add add) {
   return true;
 }
 
-// ---- text
-// ------------------------------------------------------------------------------------------------------
+// ---- Hexadecimal text
+
+// Returns `bytes` as lowercase hex, with two digits per byte.
 std::string Hex(std::string_view bytes);
+// Decodes the output of Hex(). Returns nullopt if `text` is not an even number of hex digits.
 std::optional<std::string> Unhex(std::string_view text);
-// Lower-case hex of a number without padding, as etcd prints ids.
+// Returns `id` in lowercase hex without leading zeros, the way etcd prints IDs.
 std::string HexId(uint64_t id);
 
 }  // namespace mainstay

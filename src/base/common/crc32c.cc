@@ -15,7 +15,7 @@
 namespace mainstay {
 namespace {
 
-constexpr uint32_t kPolynomial = 0x82F63B78;  // Castagnoli, bits reversed
+constexpr uint32_t kPolynomial = 0x82F63B78;  // The Castagnoli polynomial, in reversed bit order.
 
 constexpr std::array<uint32_t, 256> MakeTable() {
   std::array<uint32_t, 256> table{};
@@ -78,7 +78,8 @@ bool HaveHardware() {
 }
 #endif
 
-// a * b in GF(2)[x] modulo the polynomial, both with bits reversed: x^0 is the top bit.
+// Returns a * b in GF(2)[x], modulo kPolynomial. All values are in reversed bit order, so the top
+// bit is the coefficient of x^0.
 uint32_t MultiplySoftware(uint32_t a, uint32_t b) {
   uint32_t product = 0;
   for (uint32_t bit = 0x80000000; bit != 0; bit >>= 1) {
@@ -91,8 +92,9 @@ uint32_t MultiplySoftware(uint32_t a, uint32_t b) {
 }
 
 #if defined(__x86_64__)
-// The product has 63 bits. What its lower half stands for is too high a power of x: the checksum
-// instruction reduces it, as it does with bytes that 32 bits of others follow.
+// Computes the same result as MultiplySoftware() with a carry-less multiplication. In reversed bit
+// order, the low 32 bits of the product hold the terms x^32 and above. The CRC32 instruction
+// reduces those terms modulo the polynomial.
 __attribute__((target("sse4.2,pclmul"))) uint32_t MultiplyHardware(uint32_t a, uint32_t b) {
   const __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(static_cast<int64_t>(a)),
                                                _mm_cvtsi64_si128(static_cast<int64_t>(b)), 0);
@@ -116,7 +118,7 @@ uint32_t MultiplyModP(uint32_t a, uint32_t b) {
   return hardware ? MultiplyHardware(a, b) : MultiplySoftware(a, b);
 }
 
-// kPowers[i] = x^(8 * 2^i) modulo the polynomial.
+// Returns a table whose element i is x^(8 * 2^i) modulo kPolynomial.
 std::array<uint32_t, 64> MakePowers() {
   std::array<uint32_t, 64> powers{};
   powers[0] = 0x00800000;  // x^8
@@ -134,8 +136,8 @@ uint32_t Crc32cExtend(uint32_t crc, std::string_view bytes) {
 }
 
 uint32_t Crc32cCombine(uint32_t crc_a, uint32_t crc_b, uint64_t length_b) {
-  // Appending n zero bytes multiplies a checksum by x^(8n); the conditioning of init and final xor
-  // cancels out.
+  // Appending n bytes multiplies the first checksum by x^(8n), which is built from the powers for
+  // the set bits of n. The CRC's initial and final XOR cancel out, so they need no correction.
   static const std::array<uint32_t, 64> powers = MakePowers();
   for (size_t i = 0; length_b != 0; ++i, length_b >>= 1) {
     if (length_b & 1) {

@@ -1,5 +1,5 @@
-// Error: every failure that an API client can receive. Names follow etcd's (ErrGRPCxxx without
-// the prefix). The gRPC code and the exact text of each are in one table, src/api/rpc/errors.cc.
+// Error lists every error that an API client can receive. The names follow etcd's ErrGRPC...
+// constants. src/api/rpc/errors.cc maps each error to its gRPC code and exact text.
 #pragma once
 
 #include <cstdint>
@@ -70,29 +70,29 @@ enum class Error : uint8_t {
   kDowngradeInProcess,
   kCanceled,
   kDeadlineExceeded,
-  // Texts that etcd sends without a declared constant.
+  // Errors for which etcd has no named constant. Each comment gives the gRPC code and the text.
   kContextDeadlineExceeded,  // DeadlineExceeded "context deadline exceeded"
   kNotPrimaryLessor,         // Unknown "not a primary lessor"
   kLeaderTransferTimeout,  // Unknown "etcdserver: request timed out, leader transfer took too long"
   kUnknownMethod,          // Unknown "etcdserver: unknown method"
   kRangeStreamSortOrder,   // Unimplemented "RangeStream does not support custom sort orders"
   kRangeStreamFilters,     // Unimplemented "RangeStream does not support revision filters"
-  // Of Lock and Election.
+  // Errors of the Lock and Election services, with their gRPC codes and texts.
   kSessionExpired,     // Unknown "mutex: session is expired"
   kElectionNotLeader,  // Unknown "election: not leader"
   kElectionNoLeader,   // Unknown "election: no leader"
   kLeaderNotProvided,  // Unknown "\"leader\" field must be provided"
-  // Of Auth.
+  // Further errors of the Auth service, with their gRPC codes and texts.
   kNoPasswordUser,  // Unknown "auth: authentication failed, password was given for no password ..."
   kVerifyOnly,      // Unknown "auth: token signing attempted with verify-only key"
   kPasswordTooLong,  // Unknown "bcrypt: password length exceeds 72 bytes"
-  // Mainstay's own.
-  kInternal,     // Internal, the text goes with it in the log
-  kOverloaded,   // ResourceExhausted: a memory or queue budget is used up
-  kUnknownEnum,  // InvalidArgument: an enum value that no version defines
-  kStoreFault,   // Unavailable: this member is fetching a new store from the leader
-  kLastVoter,    // FailedPrecondition: the change would leave the cluster without a voter
-  kNameTooLong,  // InvalidArgument: etcd could not store a user or role of that name
+  // Errors that only Mainstay returns. Each comment gives the gRPC code and the cause.
+  kInternal,  // Internal: an unexpected failure, whose details are in the server log.
+  kOverloaded,  // ResourceExhausted: a memory or queue limit was reached.
+  kUnknownEnum,  // InvalidArgument: the request has an undefined enum value.
+  kStoreFault,  // Unavailable: this member is replacing its store with a snapshot from the leader.
+  kLastVoter,  // FailedPrecondition: the change would leave the cluster without a voter.
+  kNameTooLong,  // InvalidArgument: the user or role name is longer than etcd can store.
   kCount,
 };
 
@@ -101,13 +101,13 @@ enum class Error : uint8_t {
 // the same name.
 inline constexpr char kErrorDetailKey[] = "mainstay-error-detail-bin";
 
-// A value or the Error that kept it from being made.
+// Holds either a value or an Error, like absl::StatusOr.
 template <class T>
 class [[nodiscard]] ErrorOr {
  public:
-  ErrorOr(T value)
-      : state_(std::in_place_index<0>, std::move(value)) {}       // NOLINT: as absl::StatusOr
-  ErrorOr(Error error) : state_(std::in_place_index<1>, error) {  // NOLINT: as absl::StatusOr
+  // Both constructors are implicit, like those of absl::StatusOr.
+  ErrorOr(T value) : state_(std::in_place_index<0>, std::move(value)) {}  // NOLINT
+  ErrorOr(Error error) : state_(std::in_place_index<1>, error) {          // NOLINT
     MS_CHECK(error != Error::kOk);
   }
   bool ok() const { return state_.index() == 0; }

@@ -1,6 +1,8 @@
-// Fault injection for mutation tests. Each fault is a known bug of systems like this one, and the
-// simulator must find them all (docs/testing.md, "Mutation tests"). In all other builds MS_FAULT()
-// is the constant `false`.
+// Deliberate bugs for mutation testing. Each fault is a typical bug in a system like this one, and
+// the simulator must detect every one of them (see docs/internals/simulator.md).
+//
+// MS_FAULT(name) is true while that fault is enabled. It is the constant `false` unless the build
+// defines MAINSTAY_PLANTED_FAULTS. For example:
 //
 //   if (!MS_FAULT(kSkipSync)) { ...sync... }
 #pragma once
@@ -9,32 +11,32 @@
 
 #include <cstdint>
 
-// FAULT(name, what goes wrong)
+// Expands FAULT(name, description) once for each fault.
 #define MS_PLANTED_FAULTS(FAULT)                                                            \
-  FAULT(kSkipSync, "the log is written, but never synced")                                  \
-  FAULT(kSkipDirSync, "the name of a new log segment is not synced")                        \
-  FAULT(kCommitOldTerm, "entries of earlier terms commit by counting copies")               \
-  FAULT(kAckBeforeDurable, "followers acknowledge what is not on disk yet")                 \
-  FAULT(kVoteBeforeDurable, "a vote leaves before it is on disk")                           \
+  FAULT(kSkipSync, "the WAL is written but never synced")                                   \
+  FAULT(kSkipDirSync, "the directory is not synced after a WAL segment is created")         \
+  FAULT(kCommitOldTerm, "entries of earlier terms are committed by counting replicas")      \
+  FAULT(kAckBeforeDurable, "followers acknowledge entries that are not on disk yet")        \
+  FAULT(kVoteBeforeDurable, "a vote is sent before it is on disk")                          \
   FAULT(kCountOwnEarly, "the leader counts its own copy before it is on disk")              \
-  FAULT(kReuseReadId, "all rounds of reads have the same id")                               \
-  FAULT(kReadWithoutQuorum, "a leader answers reads without asking whether it still leads") \
-  FAULT(kReadOldTerm, "a new leader answers reads before it has committed anything")        \
-  FAULT(kIgnoreUpToDate, "candidates with a shorter log are elected")                       \
-  FAULT(kReadBeforeApply, "a read is answered before its index is applied")                 \
-  FAULT(kRevokeUnfenced, "a deposed leader ends a lease by way of its successor")           \
-  FAULT(kEarlyRevision, "a header names the revision after the newest")                     \
+  FAULT(kReuseReadId, "all ReadIndex rounds use the same ID")                               \
+  FAULT(kReadWithoutQuorum, "a leader serves reads without confirming its leadership")      \
+  FAULT(kReadOldTerm, "a new leader serves reads before it commits an entry of its term")   \
+  FAULT(kIgnoreUpToDate, "a candidate with an outdated log can be elected")                 \
+  FAULT(kReadBeforeApply, "a read is served before its read index is applied")              \
+  FAULT(kRevokeUnfenced, "a deposed leader revokes a lease through the new leader")         \
+  FAULT(kEarlyRevision, "a response header reports a revision that does not exist yet")     \
   FAULT(kHashOtherRevision, "members compare their hashes at different revisions")          \
   FAULT(kLoseTombstone, "compaction drops a delete at exactly the compacted revision")      \
-  FAULT(kLoseBoundary, "compaction drops what was newest at the compacted revision")        \
-  FAULT(kGuardSeesDeleted, "the guard of a transaction goes by the past of a deleted key")  \
-  FAULT(kNoExtension, "a new leader grants leases no time")                                 \
-  FAULT(kRenewExpired, "a lease can be renewed when its end has come")                      \
-  FAULT(kForgetAttachment, "after a restart a lease does not know its keys")                \
-  FAULT(kLeaveLastKey, "the end of a lease leaves one of its keys behind")                  \
-  FAULT(kJoinLate, "a watch joins the live ones one revision late")                         \
-  FAULT(kJoinEarly, "a watch joins the live ones one revision early")                       \
-  FAULT(kProgressAhead, "a watch is told of progress beyond what it was sent")              \
+  FAULT(kLoseBoundary, "compaction drops a key's newest version at the compacted revision") \
+  FAULT(kGuardSeesDeleted, "a transaction compares against an old version of a deleted key") \
+  FAULT(kNoExtension, "a new leader does not restart the TTLs of leases")                   \
+  FAULT(kRenewExpired, "an expired lease can be renewed")                                   \
+  FAULT(kForgetAttachment, "keys are not attached to their leases after a restart")         \
+  FAULT(kLeaveLastKey, "revoking a lease leaves one of its keys behind")                    \
+  FAULT(kJoinLate, "a watcher skips a revision when it becomes synced")                     \
+  FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                     \
+  FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")            \
   FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                       \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
@@ -47,7 +49,7 @@ enum class Planted : uint8_t {
 #undef MS_PLANTED_NAME
 };
 
-// Chosen before a run; constant while it lasts.
+// The enabled fault. It is set before a simulator run and does not change during the run.
 inline Planted planted = Planted::kNone;
 
 }  // namespace mainstay

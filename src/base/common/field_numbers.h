@@ -1,6 +1,7 @@
-// Field numbers of the protobuf messages that are read or written by hand: those on the hot path,
-// and raftpb's, because the Raft core does not link protobuf. All other messages use the generated
-// classes. tests/property/wire compares the decoders that use these numbers with protobuf's.
+// Field numbers of the protobuf messages that are encoded or decoded by hand. These are the
+// messages on the hot path, and the raftpb messages, because the Raft library does not link
+// protobuf. All other messages use the generated classes. The tests in tests/property/wire check
+// the handwritten decoders against the generated ones.
 #pragma once
 
 #include <cstdint>
@@ -45,7 +46,7 @@ namespace txn {  // etcdserverpb.TxnRequest
 inline constexpr uint32_t kCompare = 1, kSuccess = 2, kFailure = 3;
 }  // namespace txn
 
-namespace response {  // every response of etcdserverpb
+namespace response {  // Fields that all etcdserverpb responses have.
 inline constexpr uint32_t kHeader = 1;
 }  // namespace response
 
@@ -86,7 +87,8 @@ namespace request_header {  // etcdserverpb.RequestHeader
 inline constexpr uint32_t kId = 1, kUsername = 2, kAuthRevision = 3;
 }  // namespace request_header
 
-namespace log_request {  // etcdserverpb.InternalRaftRequest, without its requests
+// etcdserverpb.InternalRaftRequest, except for the fields that hold the request itself.
+namespace log_request {
 inline constexpr uint32_t kId = 1, kHeader = 100, kClientAddress = 20000, kWallTime = 20001,
                           kProposer = 20002;
 }  // namespace log_request
@@ -130,7 +132,7 @@ namespace conf_change_v2 {  // raftpb.ConfChangeV2
 inline constexpr uint32_t kTransition = 1, kChanges = 2, kContext = 3;
 }  // namespace conf_change_v2
 
-namespace map_entry {  // an entry of any map field
+namespace map_entry {  // The key-value message that protobuf uses to encode a map field.
 inline constexpr uint32_t kKey = 1, kValue = 2;
 }  // namespace map_entry
 

@@ -25,8 +25,8 @@ bool IsPrintable(char32_t c) {
   struct Span {
     char32_t first, last;
   };
-  // What strconv.IsPrint refuses: controls, blanks other than ' ', format marks, private use,
-  // non-characters.
+  // Code points that Go's strconv.IsPrint rejects: control characters, spaces other than ' ',
+  // format characters, private-use characters and noncharacters.
   static constexpr Span kNot[] = {
       {0x80, 0xa0},     {0xad, 0xad},     {0x61c, 0x61c},   {0x1680, 0x1680},   {0x180e, 0x180e},
       {0x2000, 0x200f}, {0x2028, 0x202f}, {0x205f, 0x206f}, {0x3000, 0x3000},   {0xd800, 0xf8ff},
@@ -43,7 +43,8 @@ std::string NumberError(std::string_view function, std::string_view text, std::s
   return fmt::format("strconv.{}: parsing {}: {}", function, GoQuote(text), why);
 }
 
-// Removes the base prefix and well-placed underscores from a number, and returns its base.
+// Removes the base prefix from `digits`, and also its underscores if they are validly placed.
+// Returns the base that the prefix indicates.
 int StripNumberPrefix(std::string& digits) {
   int base = 10;
   const bool well_placed =
@@ -59,7 +60,8 @@ int StripNumberPrefix(std::string& digits) {
   return base;
 }
 
-// The escape after a backslash. Returns false where Go calls it invalid.
+// Decodes the escape sequence at s[i], just after a backslash, appends it to `out` and advances
+// `i`. Returns false if Go would reject the sequence.
 bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
   const char c = s[i++];
   static constexpr std::string_view kNames = "abfnrtv\\\"";
@@ -214,7 +216,8 @@ std::string ToBase64(std::string_view bytes, Base64Form form) {
 std::optional<std::string> FromBase64(std::string_view text, Base64Form form) {
   std::string joined(text);
   std::erase_if(joined, [](char c) { return c == '\r' || c == '\n'; });
-  // Unlike Go, Abseil skips blanks, stops at a zero byte, takes '.' for '=' and needs no padding.
+  // Abseil is more lenient than Go: it skips whitespace, stops at a zero byte, accepts '.' as
+  // padding, and does not require padding. Reject those inputs first.
   constexpr std::string_view kRefusedByGo(" \t\v\f.\0", 6);
   std::string out;
   const bool ok = std::none_of(kRefusedByGo.begin(), kRefusedByGo.end(),

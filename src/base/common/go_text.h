@@ -1,7 +1,8 @@
-// Text as Go's standard library reads and writes it, since etcd and its tools are Go
-// programs: quoted strings, numbers and their error texts, durations, JSON, base64, sizes.
+// Parses and formats text the way Go's standard library does, so that Mainstay's flags, output and
+// error messages match etcd's. It covers quoted strings, numbers, durations, JSON strings, base64
+// and byte sizes.
 //
-// Threads  Any; all functions are pure.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <chrono>
@@ -12,53 +13,58 @@
 
 namespace mainstay {
 
-// Length in bytes of the UTF-8 sequence at the start of `s`, and its code point; length 1 and
-// U+FFFD with valid = false where the bytes are no UTF-8. REQUIRES: s is not empty.
+// A decoded UTF-8 character: its code point and its length in bytes.
 struct Rune {
   char32_t code;
   size_t size;
   bool valid;
 };
+// Decodes the first character of `s`. If `s` does not start with valid UTF-8, returns U+FFFD with
+// size 1 and valid = false. REQUIRES: `s` is not empty.
 Rune DecodeRune(std::string_view s);
 
-// strconv.Quote, that is %q.
+// Returns `s` in double quotes with escapes, like Go's strconv.Quote and the %q format verb.
 std::string GoQuote(std::string_view s);
-// Reverses it, for "…" and `…`; nullopt where Go says "invalid syntax".
+// Decodes a string in double quotes or backquotes, like Go's strconv.Unquote. Returns nullopt if
+// the syntax is invalid.
 std::optional<std::string> GoUnquote(std::string_view quoted);
 enum class JsonEscapes : uint8_t {
-  kMinimal,  // only what JSON requires, as in etcd's log
-  kMarshal,  // as encoding/json, which also escapes <, >, &, U+2028 and U+2029
+  kMinimal,  // Escape only what JSON requires, as etcd's server log does.
+  kMarshal,  // Also escape <, >, &, U+2028 and U+2029, as Go's encoding/json does.
 };
 // Appends `s` as a JSON string with quotes. Each byte that is not UTF-8 becomes U+FFFD.
 void AppendJsonString(std::string* out,
                       std::string_view s,
                       JsonEscapes escapes = JsonEscapes::kMinimal);
-// A JSON string with quotes, as encoding/json writes it.
+// Returns `s` as a quoted JSON string, escaped as Go's encoding/json does.
 std::string JsonString(std::string_view s);
-// "\x61\x62", as --hex prints keys and values.
+// Returns each byte as a \x escape, for example `\x61\x62`. This is the format of etcdctl's --hex.
 std::string HexEscaped(std::string_view bytes);
 
-// A parsed value, or Go's error text: `strconv.ParseInt: parsing "x": invalid syntax`.
+// The result of parsing: a value, or the error text that Go would give, such as `strconv.ParseInt:
+// parsing "x": invalid syntax`.
 template <class T>
 struct Parsed {
   T value{};
   std::string error;
   bool ok() const { return error.empty(); }
 };
-// Base 0 is what flags use: it allows the prefixes 0x, 0o, 0b and 0, and underscores.
+// These functions mirror Go's strconv.ParseInt, ParseUint and ParseBool, and time.ParseDuration.
+// Base 0, which flags use, accepts the prefixes 0x, 0o, 0b and 0, and underscores between digits.
 Parsed<int64_t> GoParseInt(std::string_view text, int base);
 Parsed<uint64_t> GoParseUint(std::string_view text, int base);
 Parsed<bool> GoParseBool(std::string_view text);
 Parsed<std::chrono::nanoseconds> GoParseDuration(std::string_view text);
 
-// Go's base64.StdEncoding and base64.RawURLEncoding.
+// Selects between Go's base64.StdEncoding and base64.RawURLEncoding.
 enum class Base64Form : uint8_t { kStandardPadded, kUrlBare };
 std::string ToBase64(std::string_view bytes, Base64Form form = Base64Form::kStandardPadded);
-// Skips line ends. Nullopt if the text is not in exactly that form.
+// Decodes base64, ignoring line breaks. Returns nullopt if `text` is not valid in the given form.
 std::optional<std::string> FromBase64(std::string_view text,
                                       Base64Form form = Base64Form::kStandardPadded);
 
-// "98 kB", "2.1 GB": base 1000, one decimal below 10.
+// Formats a size in decimal units, such as "98 kB" or "2.1 GB". Values below 10 get one decimal
+// place.
 std::string HumanBytes(uint64_t bytes);
 
 }  // namespace mainstay

@@ -1,10 +1,10 @@
-// The identity of a history: one unbroken sequence of committed writes.
+// Identifies a cluster's history, which is one unbroken sequence of committed writes.
 //
-// The cluster ID does not identify a history. It follows from the flags, so a restored cluster and
-// its old self share one, and so do all clusters that were started with default flags. Each
-// bootstrap, restore and start with --force-new-cluster therefore begins a history with a new ID.
+// The cluster ID cannot serve this purpose, because it is computed from the flags. A restored
+// cluster can have the same cluster ID as the original, and so do all clusters that use the default
+// flags. Every bootstrap, restore and --force-new-cluster therefore starts a history with a new ID.
 //
-// Sources  docs/histories.md; docs/decisions.md, D100.
+// Sources     docs/backups/histories.md, and decision D100.
 #pragma once
 
 #include <cstdint>
@@ -15,11 +15,11 @@ namespace mainstay {
 
 // How a history began.
 enum class HistoryStart : uint8_t {
-  // It began under etcd, or under a version of Mainstay without history IDs.
+  // The history began under etcd, or under a version of Mainstay without history IDs.
   kInherited,
   kBootstrapped,
   kRestored,
-  kForced,  // with --force-new-cluster
+  kForced,  // The history began with --force-new-cluster.
 };
 
 // Returns "inherited", "bootstrapped", "restored" or "forced". These names are stored on disk.
@@ -30,16 +30,18 @@ constexpr std::string_view NameOf(HistoryStart start) {
 
 // What a member knows about the history that it belongs to.
 struct History {
-  // Equal on all members, and shown as 16 hex digits. 0 means that the member does not know it yet.
+  // The history ID, which is the same on all members and is printed as 16 hex digits. It is 0 if
+  // the member does not know it yet.
   uint64_t id = 0;
   // The ID of the history that this one was restored or forced from. 0 means none or unknown.
   uint64_t parent = 0;
   HistoryStart start = HistoryStart::kInherited;
-  // No store of this history has a lower revision. For a restore, it includes --bump-revision.
-  // 0 means unknown.
+  // The revision at which this history began, including any --bump-revision of a restore. It is 0
+  // if unknown.
   int64_t first_revision = 0;
-  // Describes the state before the first Raft entry, such as a snapshot's revision and checksum.
-  // Members compare it until they have the ID. Empty means unknown.
+  // Describes the state before the first Raft entry, for example by a snapshot's revision and
+  // checksum. Members that do not know the history ID yet compare this text instead. It is empty if
+  // unknown.
   std::string origin{};
 
   friend bool operator==(const History&, const History&) = default;

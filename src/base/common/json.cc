@@ -13,7 +13,7 @@ Json::Json(std::string_view text)
     : document_(std::make_shared<Document>()), value_(&document_->root) {
   boost::json::parse_options options;
   options.max_depth = 32;
-  options.allow_invalid_utf8 = true;  // Go does not refuse it either.
+  options.allow_invalid_utf8 = true;  // Go's encoding/json also accepts invalid UTF-8.
   boost::system::error_code error;
   document_->root = boost::json::parse(text, error, {}, options);
   Expect(!error && !is_null());
@@ -62,7 +62,8 @@ int64_t Json::Signed() const {
 }
 
 uint64_t Json::Unsigned() const {
-  if (exists() && value_->is_uint64()) {  // Boost uses this type only from 2^63 on.
+  // Boost stores a number as uint64 only if it is at least 2^63.
+  if (exists() && value_->is_uint64()) {
     return value_->get_uint64();
   }
   return Expect(Signed() >= 0) ? static_cast<uint64_t>(Signed()) : 0;

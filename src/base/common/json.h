@@ -1,13 +1,15 @@
-// Json: reads the small JSON documents off the hot path: stored rows, tokens and answers of peers.
+// Json reads small JSON documents where speed does not matter, such as stored member entries, auth
+// tokens and responses from peers. A Json object refers to one value in a parsed document.
 //
 //   const Json json(text);
 //   member.name = json["name"].String();
 //   if (!json.ok()) { ... }
 //
-// Threads  One at a time for a document and all values in it.
-// Errors   An absent field reads as zero, as in Go. A syntax error, or reading a value as the wrong
-//          type, also gives zero and makes ok() false for the whole document.
-// Limits   32 levels of nesting. The caller bounds the size.
+// Threads     A document and all Json objects that refer to it must be used by one thread at a
+//             time.
+// Errors      As in Go, an absent field reads as zero or empty. After a syntax error, or after a
+//             value is read as the wrong type, ok() returns false for the whole document.
+// Limits      A document may be nested 32 levels deep. The caller must limit its size.
 #pragma once
 
 #include <cstdint>
@@ -27,6 +29,7 @@ class Json {
   explicit Json(std::string_view text);
   bool ok() const;
 
+  // Returns a field of this object. If the field is absent, the result's exists() is false.
   Json operator[](std::string_view field) const;
   std::vector<std::string> FieldNames() const;
   bool exists() const { return value_ != nullptr; }
@@ -37,18 +40,19 @@ class Json {
   uint64_t Unsigned() const;
   double Number() const;
   std::string String() const;
-  // Go writes an empty list as null, so these two accept it.
+  // These two methods read an array. They treat null as an empty array, because Go encodes a nil
+  // slice as null.
   std::vector<Json> Items() const;
   std::vector<std::string> Strings() const;
 
  private:
   struct Document;
   Json Child(const boost::json::value* value) const;
-  // Returns `right_type`, and fails the document if it is false.
+  // Returns `right_type`. If it is false, also marks the whole document as not ok().
   bool Expect(bool right_type) const;
 
   std::shared_ptr<Document> document_;
-  const boost::json::value* value_;  // null for an absent field
+  const boost::json::value* value_;  // Null if the field is absent.
 };
 
 }  // namespace mainstay

@@ -1,4 +1,4 @@
-// The limits that no flag sets. The code that uses a limit says what happens when it is reached.
+// Fixed limits that cannot be changed with a flag.
 #pragma once
 
 #include <chrono>
@@ -7,18 +7,21 @@
 
 namespace mainstay {
 
-// Proposals that the raft thread has not drained yet; beyond it Error::kTooManyRequests.
+// Maximum number of proposals that may wait for the Raft thread. Further proposals fail with
+// kTooManyRequests.
 inline constexpr size_t kProposalsPendingMax = 65536;
-// Committed entries that are not applied yet; beyond it proposals get Error::kTooManyRequests
-// (etcd's number).
+// Maximum number of Raft entries that may be committed but not yet applied. Beyond this, new
+// proposals fail with kTooManyRequests. etcd uses the same limit.
 inline constexpr uint64_t kApplyLagMax = 5000;
-// Read requests that wait for one read barrier; beyond it Error::kTooManyRequests.
+// Maximum number of linearizable reads that may wait for a read index. Further reads fail with
+// kTooManyRequests.
 inline constexpr size_t kReadsPendingMax = 262144;
-// How long a membership change waits for its turn and its commit; etcd has no limit.
+// Maximum time that a membership change may wait to be proposed and committed. etcd has no such
+// limit.
 inline constexpr std::chrono::nanoseconds kMemberChangeTimeMax = std::chrono::minutes(1);
 // etcd adds this to --max-request-bytes for gRPC's receive limit.
 inline constexpr size_t kGrpcOverheadBytes = 512 << 10;
-// Bytes at and above which a Buffer is referenced in an output queue instead of copied into it.
+// A Buffer of at least this size is added to an output queue by reference. Smaller ones are copied.
 inline constexpr size_t kReferenceBytesMin = 4096;
 
 }  // namespace mainstay

@@ -20,8 +20,8 @@
 namespace mainstay {
 namespace {
 
-// Clients choose some of the texts that are logged, and thousands of lines can wait for a slow
-// output. A longer field is truncated.
+// A longer field is truncated. This bounds memory usage, because clients control some logged
+// strings and thousands of lines can be queued for a slow output.
 constexpr size_t kLogFieldBytesMax = 8 << 10;
 
 class StderrSink : public LogSink {
@@ -29,8 +29,8 @@ class StderrSink : public LogSink {
   void Write(LogLevel, std::string_view line) override {
     std::string out(line);
     out.push_back('\n');
-    // One write a line keeps lines of several threads whole. There is nowhere to report a failure
-    // of standard error.
+    // Use a single write() per line, so that lines from different threads do not interleave. Errors
+    // are ignored because there is nowhere to report them.
     [[maybe_unused]] const ssize_t written = ::write(STDERR_FILENO, out.data(), out.size());
   }
   void Flush() override {}
@@ -55,7 +55,8 @@ struct NamedPeers {
 };
 
 NamedPeers& PeersInLog() {
-  static NamedPeers* const peers = new NamedPeers;  // Threads may log while the process exits.
+  // Never freed, because threads may still log while the process exits.
+  static NamedPeers* const peers = new NamedPeers;
   return *peers;
 }
 
@@ -71,12 +72,12 @@ std::string Timestamp() {
   std::array<char, 8> zone{};
   strftime(date.data(), date.size(), "%Y-%m-%dT%H:%M:%S", &local);
   strftime(zone.data(), zone.size(), "%z", &local);
-  // Go's "Z0700" writes a plain Z for UTC.
+  // etcd's timestamp format writes UTC as "Z" instead of "+0000".
   const std::string_view zone_text = std::string_view(zone.data()) == "+0000" ? "Z" : zone.data();
   return fmt::format("{}.{:06}{}", date.data(), now.tv_nsec / 1000, zone_text);
 }
 
-// "folder/file.cc:12", as zap's short caller.
+// Returns the source location as "directory/file.cc:12", like the `caller` field in etcd's log.
 std::string Caller(const char* file, int line) {
   std::string_view path(file);
   size_t cut = path.rfind('/');
@@ -177,7 +178,8 @@ void LogLine::Key(std::string_view key) {
 LogLine& LogLine::Str(std::string_view key, std::string_view value) {
   Key(key);
   const size_t start = fields_.size();
-  // Escapes make a text up to six times as long, so one cut may not be enough.
+  // JSON escaping can make a string six times longer, so halve the kept prefix until the escaped
+  // field fits.
   for (size_t kept = std::min(value.size(), kLogFieldBytesMax);; kept /= 2) {
     if (kept == value.size()) {
       AppendJsonString(&fields_, value);

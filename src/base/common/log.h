@@ -1,12 +1,12 @@
-// Log façade: one JSON object a line with etcd's keys, in etcd's order: level, ts, [logger],
-// caller, msg, fields.
+// The server log. Each line is a JSON object with the same keys as in etcd's log, in the same
+// order: level, ts, caller, msg, and then the fields of the message. For example:
 //
 //   MS_LOG(kInfo, "ready to serve client requests").Str("address", url).Num("members", 3);
 //
-// Message texts that tools wait for stay exactly etcd's (docs/operations.md lists them).
+// Messages that external tools wait for must keep etcd's exact text.
 //
-// Threads  Any. A line is handed to the sink whole. The production sink queues and never blocks the
-//          caller.
+// Threads     Logging is thread-safe. Each line is passed to the sink in one call. The server's
+//             sink queues the line and never blocks the caller.
 #pragma once
 
 #include <chrono>
@@ -18,25 +18,28 @@ namespace mainstay {
 
 enum class LogLevel : uint8_t { kDebug, kInfo, kWarn, kError, kDpanic, kPanic, kFatal };
 
-// Where finished lines go. Set once by main before threads start.
+// The destination of log lines. main() sets the sink before it starts any threads.
 class LogSink {
  public:
   virtual ~LogSink() = default;
-  // `line` ends without a newline.
+  // Writes one line. `line` has no trailing newline.
   virtual void Write(LogLevel level, std::string_view line) = 0;
-  // Returns when everything written before is out. Called before the process dies of its own bug.
+  // Blocks until all earlier lines have been written. Called before the process aborts.
   virtual void Flush() = 0;
 };
 
 enum class LogFormat : uint8_t { kJson, kConsole };
 
-// `sink` null = standard error, unbuffered. The sink must outlive all logging.
+// Sets the destination of log lines. Null selects unbuffered standard error. The sink must stay
+// valid as long as anything logs.
 void SetLogSink(LogSink* sink);
 void SetLogLevel(LogLevel level);
 void SetLogFormat(LogFormat format);
 bool LogEnabled(LogLevel level);
 void FlushLog();
 
+// Builds one log line, and writes it when destroyed. Use it through MS_LOG. Each method adds a
+// field and returns the object, so that calls can be chained.
 class LogLine {
  public:
   LogLine(LogLevel level, const char* file, int line, std::string_view message);
@@ -47,10 +50,12 @@ class LogLine {
   LogLine& Num(std::string_view key, int64_t value);
   LogLine& Unsigned(std::string_view key, uint64_t value);
   LogLine& Bool(std::string_view key, bool value);
-  LogLine& Hex(std::string_view key, uint64_t id);  // unpadded hex string, as etcd's ids
-  LogLine& Duration(std::string_view key,
-                    std::chrono::nanoseconds value);          // "1.5s", as Go prints it
-  LogLine& Raw(std::string_view key, std::string_view json);  // `json` is one valid JSON value
+  // Adds an ID as an unpadded hex string, as etcd prints IDs. See also log_peers.h.
+  LogLine& Hex(std::string_view key, uint64_t id);
+  // Adds a duration in Go's format, such as "1.5s".
+  LogLine& Duration(std::string_view key, std::chrono::nanoseconds value);
+  // Adds `json` without escaping. It must be one valid JSON value.
+  LogLine& Raw(std::string_view key, std::string_view json);
   LogLine& Error(std::string_view text) { return Str("error", text); }
 
  private:
@@ -62,7 +67,7 @@ class LogLine {
   int line_;
 };
 
-// As Go's time.Duration.String(): "0s", "1.5ms", "1h2m3s".
+// Formats a duration like Go's time.Duration.String(), for example "0s", "1.5ms" or "1h2m3s".
 std::string GoDuration(std::chrono::nanoseconds d);
 
 namespace internal {

@@ -1,4 +1,4 @@
-// The names and URLs of other members, for log lines that give a member's ID.
+// Lets log lines that contain a member ID also show that member's name and URLs.
 #pragma once
 
 #include <cstdint>
@@ -6,9 +6,9 @@
 
 namespace mainstay {
 
-// From now on, LogLine::Hex() adds two fields when it is given `id`. After the key
-// "remote-peer-id", for example, they are "remote-peer-name" and "remote-peer-urls". An empty name
-// is left out. A later call for the same ID replaces both texts. Thread-safe.
+// Registers the name and URLs of member `id`, replacing any earlier ones. LogLine::Hex() then adds
+// two fields whenever it logs this ID. For the key "remote-peer-id", for example, it adds
+// "remote-peer-name" (unless the name is empty) and "remote-peer-urls". Thread-safe.
 void NamePeerInLog(uint64_t id, std::string name, std::string urls);
 
 }  // namespace mainstay

@@ -34,8 +34,8 @@ std::string RenderLabels(const MetricLabels& labels) {
   return out;
 }
 
-// As Go's strconv 'g' with the shortest digits: plain from 1e-4 up to below 1e+06, with an exponent
-// elsewhere.
+// Formats a number as Prometheus's Go client does: with the fewest digits that represent it
+// exactly, and with an exponent if its magnitude is below 1e-4 or at least 1e6.
 std::string Number(double v) {
   if (std::isinf(v)) {
     return v > 0 ? "+Inf" : "-Inf";
@@ -164,7 +164,8 @@ std::string MetricRegistry::RenderText() const {
           out += fmt::format("{}_bucket{} {}\n", name,
                              Braced(labels, "le=\"" + Number(bound) + "\""), below);
         }
-        // The count of a scrape is its +Inf bucket, so that the two agree while others observe.
+        // Report the +Inf bucket as the count, so that the two agree even if other threads call
+        // Observe() during the scrape.
         out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
                            Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
                            below);

@@ -1,11 +1,10 @@
-// Metric façade: counters, gauges and histograms with relaxed atomics, and Prometheus' text format.
+// Counters, gauges and histograms, and a registry that exports them in the Prometheus text format.
 //
-// Role     Each member has one registry, made by main (or the simulator) and handed down; modules
-//          keep references to the instruments that they made at construction.
-// Threads  Instruments: any. Add...() and RenderText(): any.
-// Errors   The same name with another type or help is a bug and stops the process. The same name
-//          with other labels joins its family; the same name and labels give back the instrument
-//          that exists.
+// Role        Each member has one MetricRegistry, which main() or the simulator creates. A module
+//             registers its metrics in its constructor and keeps references to them.
+// Threads     All classes are thread-safe. Updating a metric uses relaxed atomics and takes no
+//             lock.
+// Errors      Registering an existing name with a different metric type aborts the process.
 #pragma once
 
 #include <atomic>
@@ -50,16 +49,17 @@ class Histogram {
 
  private:
   friend class MetricRegistry;
-  const std::vector<double> bounds_;  // ascending upper bounds, without +Inf
+  // Upper bounds of the buckets in ascending order, without +Inf.
+  const std::vector<double> bounds_;
   std::unique_ptr<std::atomic<uint64_t>[]> buckets_;
   std::atomic<uint64_t> count_{0};
   std::atomic<double> sum_{0};
 };
 
-// start, start * factor, ... : `count` bounds.
+// Returns `count` histogram bucket bounds: start, start * factor, start * factor^2, and so on.
 std::vector<double> ExponentialBuckets(double start, double factor, int count);
 
-// For instruments that count seconds.
+// Converts a duration to seconds, the unit of all time metrics.
 inline double Seconds(std::chrono::nanoseconds span) {
   return std::chrono::duration<double>(span).count();
 }
@@ -68,14 +68,17 @@ using MetricLabels = std::vector<std::pair<std::string, std::string>>;
 
 class MetricRegistry {
  public:
+  // Each Add...() method returns the metric with this name and these labels, and creates it if
+  // necessary. The reference stays valid until Remove(). Metrics that differ only in their labels
+  // form one family, which keeps the help text that was registered first.
   Counter& AddCounter(std::string_view name, std::string_view help, MetricLabels labels = {});
   Gauge& AddGauge(std::string_view name, std::string_view help, MetricLabels labels = {});
   Histogram& AddHistogram(std::string_view name,
                           std::string_view help,
                           std::vector<double> bounds,
                           MetricLabels labels = {});
-  // A gauge (or counter) whose value is asked for at each scrape. `read` may run on any thread and
-  // must not block.
+  // Registers a gauge or counter whose value is computed by calling `read` at each scrape. `read`
+  // may run on any thread and must not block.
   void AddGaugeFn(std::string_view name,
                   std::string_view help,
                   std::function<double()> read,
@@ -84,9 +87,10 @@ class MetricRegistry {
                     std::string_view help,
                     std::function<double()> read,
                     MetricLabels labels = {});
-  // Drops one labelled instrument; references to it must be gone. For peers that left.
+  // Removes the metric with this name and these labels, for example when a peer leaves the cluster.
+  // REQUIRES: no reference to the metric is still in use.
   void Remove(std::string_view name, const MetricLabels& labels);
-  // Text exposition format 0.0.4: families by name, # HELP and # TYPE once each.
+  // Returns all metrics in the Prometheus text format (version 0.0.4), sorted by name.
   std::string RenderText() const;
 
  private:
@@ -100,7 +104,8 @@ class MetricRegistry {
   struct Family {
     Type type;
     std::string help;
-    std::map<std::string, Instrument> by_labels;  // key: the rendered label list
+    // The key is the label list as it appears in the output.
+    std::map<std::string, Instrument> by_labels;
   };
   Instrument& Find(std::string_view name,
                    std::string_view help,

@@ -1,5 +1,5 @@
-// Mutex with thread-safety annotations over std::mutex: Debian's absl::Mutex is not instrumented
-// for ThreadSanitizer and reports false races.
+// A std::mutex wrapper with Clang's thread-safety annotations. absl::Mutex is not used because
+// Debian's build of it lacks ThreadSanitizer instrumentation, which causes false race reports.
 #pragma once
 
 #include <condition_variable>
@@ -13,7 +13,7 @@ class ABSL_LOCKABLE Mutex {
  public:
   void Lock() ABSL_EXCLUSIVE_LOCK_FUNCTION() { mu_.lock(); }
   void Unlock() ABSL_UNLOCK_FUNCTION() { mu_.unlock(); }
-  // For std::condition_variable_any.
+  // std::condition_variable_any requires these lowercase names.
   void lock() ABSL_EXCLUSIVE_LOCK_FUNCTION() { mu_.lock(); }
   void unlock() ABSL_UNLOCK_FUNCTION() { mu_.unlock(); }
 

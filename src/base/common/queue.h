@@ -1,5 +1,5 @@
-// BoundedQueue: many threads push, one drains all at once. Every border between threads is one of
-// these.
+// BoundedQueue passes work between threads. It has many producers and one consumer, which takes all
+// queued items at once.
 #pragma once
 
 #include <algorithm>
@@ -13,19 +13,22 @@
 
 namespace mainstay {
 
-// Threads  TryPush(): any. PopAll(): the one consumer.
-// Limits   `count_max` items. What a producer does when the queue is full is said where the queue
-// is declared.
+// The queue does not wake its consumer. Instead, the push methods tell the producer when it must do
+// so.
+//
+// Threads     All methods are thread-safe. Only the consumer calls PopAll().
+// Limits      TryPush() and TryPushSome() reject items once the queue holds `count_max`.
 template <class T>
 class BoundedQueue {
  public:
   enum class PushResult {
-    kFull,         // the item was not taken and is unchanged
-    kPushed,       // taken; the consumer has been told of earlier items that it has not drained yet
-    kPushedFirst,  // taken, and the queue was empty: wake the consumer
+    kFull,  // The queue is full. The item was not moved from.
+    kPushed,  // The item was added behind others, for which the consumer was already woken.
+    kPushedFirst,  // The item was added to an empty queue. The caller must wake the consumer.
   };
   explicit BoundedQueue(size_t count_max) : count_max_(count_max) {}
 
+  // Adds `item` unless the queue is full.
   [[nodiscard]] PushResult TryPush(T&& item) {
     MutexLock lock(mu_);
     if (items_.size() >= count_max_) {
@@ -34,15 +37,16 @@ class BoundedQueue {
     items_.push_back(std::move(item));
     return items_.size() == 1 ? PushResult::kPushedFirst : PushResult::kPushed;
   }
-  // For items whose number is bounded elsewhere (a reply to a request that was admitted): never
-  // refuses.
+  // Adds `item` even if the queue is full. Use this only for items whose number is limited
+  // elsewhere, such as the response to a request that was already admitted.
   PushResult Push(T&& item) {
     MutexLock lock(mu_);
     items_.push_back(std::move(item));
     return items_.size() == 1 ? PushResult::kPushedFirst : PushResult::kPushed;
   }
-  // Takes items from the front of `items` as long as they fit: one lock for what came together.
-  // Those not taken stay unchanged. `*first` says whether the queue was empty: wake the consumer.
+  // Moves as many items as fit from the front of `items` into the queue, and returns their number.
+  // The remaining items are unchanged. Sets `*first` to true if the queue was empty, in which case
+  // the caller must wake the consumer.
   [[nodiscard]] size_t TryPushSome(std::span<T> items, bool* first) {
     MutexLock lock(mu_);
     *first = items_.empty();
@@ -53,7 +57,7 @@ class BoundedQueue {
     }
     return taken;
   }
-  // Push() of all of them in one go; `items` is empty afterwards.
+  // Like Push(), but moves all of `*items` into the queue and leaves `*items` empty.
   PushResult PushAll(std::vector<T>* items) {
     MutexLock lock(mu_);
     const bool first = items_.empty();
@@ -67,15 +71,16 @@ class BoundedQueue {
     items->clear();
     return first ? PushResult::kPushedFirst : PushResult::kPushed;
   }
-  // Moves everything into `out`, whose old content is cleared and whose capacity is reused. True if
-  // any.
+  // Replaces the content of `*out` with all queued items. The queue reuses the old capacity of
+  // `*out`. Returns false if the queue was empty.
   bool PopAll(std::vector<T>* out) {
     out->clear();
     MutexLock lock(mu_);
     items_.swap(*out);
     return !out->empty();
   }
-  // From now on the queue counts as full, so that the consumer's next PopAll() can be its last.
+  // Makes TryPush() and TryPushSome() reject all further items, so that the consumer can drain the
+  // queue one last time.
   void Close() {
     MutexLock lock(mu_);
     count_max_ = 0;

@@ -1,4 +1,5 @@
-// Version: the major and minor number of an etcd version. Compatibility never depends on the patch.
+// Version holds the major and minor numbers of an etcd version. It omits the patch number, which
+// never affects compatibility.
 #pragma once
 
 #include <compare>
@@ -11,7 +12,7 @@
 
 namespace mainstay {
 
-// The etcd release whose API and peer protocol all of Mainstay's programs announce.
+// The etcd version that Mainstay's binaries report to clients and peers.
 inline constexpr char kEtcdVersion[] = "3.7.4";
 
 struct Version {
@@ -22,7 +23,8 @@ struct Version {
   friend auto operator<=>(const Version&, const Version&) = default;
 };
 
-// Reads "3.7.0" or "3.8.0-alpha.0": three numbers, then any suffix that begins with '-' or '+'.
+// Parses a version such as "3.7.0" or "3.8.0-alpha.0", ignoring any suffix that begins with '-' or
+// '+'. Returns nullopt unless the version has three numbers.
 inline std::optional<Version> ParseServerVersion(std::string_view text) {
   const std::vector<std::string> parts = Split(text.substr(0, text.find_first_of("-+")), '.');
   if (parts.size() != 3 || !ToInteger<int>(parts[2])) {

@@ -1,6 +1,8 @@
-// absl::Status for external failures (disk, network, invalid input), and the bridge over Debian's
-// Abseil, whose string_view is its own type. What an API client may see is an Error (error.h), not
-// a Status.
+// Helpers for absl::Status, which reports external failures such as disk errors, network errors and
+// invalid input. Errors that are returned to API clients use Error (error.h) instead.
+//
+// Debian builds Abseil with its own string_view type, so these helpers also convert to and from
+// std::string_view.
 #pragma once
 
 #include <string>
@@ -46,11 +48,12 @@ inline std::string_view Message(const Status& s) {
   return FromAbsl(s.message());
 }
 
-// The name of a gRPC code as Go spells it: "OK", "Canceled", "InvalidArgument".
+// Returns the name of a gRPC status code as Go spells it, such as "Canceled" or "InvalidArgument".
 std::string_view CodeName(absl::StatusCode code);
 
-// The failed system call as a Status: "open /x: Permission denied". ENOENT is NotFound, ENOSPC and
-// EDQUOT are ResourceExhausted, EEXIST is AlreadyExists, all else Internal.
+// Returns a Status for a failed system call, with a message such as "open /x: Permission denied".
+// ENOENT becomes NotFound, EEXIST becomes AlreadyExists, and ENOSPC and EDQUOT become
+// ResourceExhausted. All other errors become Internal.
 Status ErrnoStatus(std::string_view what, int errno_value);
 
 }  // namespace mainstay
@@ -58,6 +61,7 @@ Status ErrnoStatus(std::string_view what, int errno_value);
 #define MS_STATUS_CONCAT_INNER(a, b) a##b
 #define MS_STATUS_CONCAT(a, b) MS_STATUS_CONCAT_INNER(a, b)
 
+// Evaluates a Status, and returns it from the enclosing function if it is an error.
 #define MS_RETURN_IF_ERROR(expr)           \
   do {                                     \
     ::mainstay::Status ms_status = (expr); \
@@ -66,6 +70,8 @@ Status ErrnoStatus(std::string_view what, int errno_value);
     }                                      \
   } while (false)
 
+// Evaluates a StatusOr. Assigns its value to `lhs`, or returns its error from the enclosing
+// function.
 #define MS_ASSIGN_OR_RETURN(lhs, expr) \
   MS_ASSIGN_OR_RETURN_INNER(MS_STATUS_CONCAT(ms_or_, __LINE__), lhs, expr)
 #define MS_ASSIGN_OR_RETURN_INNER(tmp, lhs, expr) \

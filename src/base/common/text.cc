@@ -9,7 +9,7 @@
 namespace mainstay {
 
 std::vector<std::string> Split(std::string_view text, char separator) {
-  // Abseil gives no part for a view whose data() is null.
+  // absl::StrSplit() returns no parts if the view's data() is null, so pass "" instead.
   return absl::StrSplit(text.empty() ? "" : ToAbsl(text), separator);
 }
 

@@ -1,5 +1,5 @@
-// Splitting, trimming and joining text, and reading integers from it. Debian's Abseil has its own
-// string_view, so these wrap its functions for the standard one.
+// Helpers for splitting, trimming and joining strings and for parsing integers. They accept
+// std::string_view, which the string functions in Debian's build of Abseil do not.
 #pragma once
 
 #include <charconv>
@@ -10,13 +10,14 @@
 
 namespace mainstay {
 
-// Keeps empty parts, so the empty text has one part.
+// Splits `text` at each separator. Empty parts are kept, so an empty string gives one empty part.
 std::vector<std::string> Split(std::string_view text, char separator);
 // Removes ASCII white space from both ends.
 std::string_view Trim(std::string_view text);
 std::string Join(const std::vector<std::string>& parts, std::string_view separator);
 
-// Nullopt unless the whole text is one number that fits T. It allows no '+', blank or prefix.
+// Parses `text` as an integer. Returns nullopt unless the whole text is a number that fits in T. A
+// plus sign, whitespace and a base prefix are not accepted.
 template <class T>
 std::optional<T> ToInteger(std::string_view text, int base = 10) {
   T value = 0;

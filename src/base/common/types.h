@@ -1,4 +1,5 @@
-// Typed numbers: values of different meaning do not mix, and cost what the bare integer costs.
+// Distinct integer types for IDs, Raft indexes and terms, so that the compiler rejects code that
+// mixes them up. They have no runtime overhead.
 #pragma once
 
 #include <compare>
@@ -7,6 +8,8 @@
 
 namespace mainstay {
 
+// An integer of type `Rep` that does not convert implicitly to other types. `Tag` only serves to
+// make each type distinct.
 template <class Tag, class Rep>
 class Tagged {
  public:
@@ -20,7 +23,7 @@ class Tagged {
   Rep value_ = 0;
 };
 
-// A tagged counter that can step: Raft indexes and terms.
+// A tagged integer that also supports arithmetic. Used for Raft indexes and terms.
 template <class Tag>
 class Counter64 : public Tagged<Tag, uint64_t> {
  public:
@@ -30,19 +33,21 @@ class Counter64 : public Tagged<Tag, uint64_t> {
   constexpr Counter64 Prev() const { return Counter64(this->value() - 1); }
   constexpr Counter64 operator+(uint64_t n) const { return Counter64(this->value() + n); }
   constexpr Counter64 operator-(uint64_t n) const { return Counter64(this->value() - n); }
-  // Distance. REQUIRES: *this >= other.
+  // Returns the distance between two values. REQUIRES: *this >= other.
   constexpr uint64_t operator-(Counter64 other) const { return this->value() - other.value(); }
   constexpr auto operator<=>(const Counter64&) const = default;
 };
 
-using Term = Counter64<struct TermTag>;    // Raft election epoch
-using Index = Counter64<struct IndexTag>;  // place in the Raft log, from 1; 0 is "before the first"
+using Term = Counter64<struct TermTag>;  // A Raft term.
+using Index = Counter64<struct IndexTag>;  // A Raft log index. The first entry has index 1.
 
-using MemberId = Tagged<struct MemberIdTag, uint64_t>;  // a member of the cluster; 0 is none
+using MemberId = Tagged<struct MemberIdTag, uint64_t>;  // The ID 0 means no member.
 using ClusterId = Tagged<struct ClusterIdTag, uint64_t>;
-using LeaseId = Tagged<struct LeaseIdTag, int64_t>;  // 0 is "no lease"; may be negative
+// The ID 0 means no lease. IDs may be negative.
+using LeaseId = Tagged<struct LeaseIdTag, int64_t>;
 
-// Store-wide write counter and the position within one transaction.
+// An MVCC revision, as in etcd. `main` increases with each transaction that changes the store, and
+// `sub` numbers the changes within that transaction.
 struct Revision {
   int64_t main = 0;
   int64_t sub = 0;

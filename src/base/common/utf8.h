@@ -1,4 +1,4 @@
-// UTF-8 validation and encoding, by utfcpp.
+// UTF-8 validation and encoding, implemented with the utfcpp library.
 #pragma once
 
 #include <cstddef>
@@ -8,9 +8,11 @@
 
 namespace mainstay {
 
-// Length of the valid sequence at the head of `text`, which is not empty; 0 if there is none.
+// Returns the length in bytes of the first character of `text`, or 0 if `text` does not start with
+// valid UTF-8. REQUIRES: `text` is not empty.
 size_t Utf8Length(std::string_view text);
 bool ValidUtf8(std::string_view text);
+// Appends the UTF-8 encoding of the Unicode code point `point`.
 void AppendUtf8(std::string* out, uint32_t point);
 
 }  // namespace mainstay

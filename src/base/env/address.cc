@@ -28,7 +28,8 @@ std::string SocketAddress::text() const {
   }
   if (storage.ss_family == AF_INET6) {
     const auto& in = reinterpret_cast<const sockaddr_in6&>(storage);
-    if (IN6_IS_ADDR_V4MAPPED(&in.sin6_addr)) {  // an IPv4 client of a dual-stack listener
+    // An IPv4 client connected to a dual-stack listener.
+    if (IN6_IS_ADDR_V4MAPPED(&in.sin6_addr)) {
       inet_ntop(AF_INET, &in.sin6_addr.s6_addr[12], out.data(), out.size());
       return fmt::format("{}:{}", out.data(), ntohs(in.sin6_port));
     }

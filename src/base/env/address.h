@@ -1,4 +1,5 @@
-// Socket addresses as values and as text.
+// SocketAddress holds an IPv4 or IPv6 address with a port. LookUpHost() resolves a host name to
+// such addresses.
 #pragma once
 
 #include <sys/socket.h>
@@ -16,7 +17,7 @@ struct SocketAddress {
   socklen_t length = 0;
   const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&storage); }
   void set_port(uint16_t port);
-  // "127.0.0.1:2380", "[::1]:2380"; empty for other families.
+  // Returns a text such as "127.0.0.1:2380" or "[::1]:2380", or "" if this is not an IP address.
   std::string text() const;
 };
 

@@ -1,4 +1,5 @@
-// ByteStream: a stream of known length that is read once, in order.
+// ByteStream is a sequence of bytes whose length is known in advance, such as a snapshot. It can be
+// read only once, from start to end.
 #pragma once
 
 #include <cstdint>
@@ -11,9 +12,10 @@ namespace mainstay {
 class ByteStream {
  public:
   virtual ~ByteStream() = default;
-  // Of the whole stream.
+  // Returns the total size of the stream in bytes, including the bytes already read.
   virtual uint64_t size() const = 0;
-  // The next `length` bytes, or all that are left. After an error the stream is at its end.
+  // Reads the next `length` bytes into `*out`, or fewer at the end of the stream. After an error,
+  // further reads return no data.
   virtual Status Read(size_t length, std::string* out) = 0;
 };
 

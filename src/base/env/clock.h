@@ -1,24 +1,26 @@
-// Time as a parameter. Production reads the machine's clocks; tests and the simulator own theirs.
+// Clock is the interface for reading the time. The server uses the system clocks, while tests and
+// the simulator supply clocks that they control.
 #pragma once
 
 #include <chrono>
 
 namespace mainstay {
 
-// Monotonic time since an arbitrary start. Wall-clock steps do not move it.
+// Time since an arbitrary starting point. It is not affected by changes to the system time.
 using MonoTime = std::chrono::nanoseconds;
 inline constexpr MonoTime kNever = MonoTime::max();
-// Wall time since the Unix epoch: for logs, certificates and ids, never for deadlines.
+// Time since the Unix epoch. Use it for logs, certificates and IDs, but never for deadlines.
 using WallTime = std::chrono::nanoseconds;
 
+// Implementations must be thread-safe.
 class Clock {
  public:
   virtual ~Clock() = default;
-  virtual MonoTime Now() const = 0;      // any thread
-  virtual WallTime WallNow() const = 0;  // any thread
+  virtual MonoTime Now() const = 0;
+  virtual WallTime WallNow() const = 0;
 };
 
-// The machine's clocks. One for the process, never destroyed.
+// Returns the process-wide Clock that reads the system clocks.
 Clock& SystemClock();
 
 }  // namespace mainstay

@@ -23,11 +23,12 @@ bool MentionsErrno(std::string_view message, std::initializer_list<int> errno_va
   });
 }
 
-// DiskRetry::Run() for a call that returns a StatusOr.
+// Like DiskRetry::Run(), but for a call that returns a StatusOr.
 template <class Call>
 auto RetryForValue(DiskRetry& retry, const Call& call) {
   decltype(call()) result;
-  retry.Run([&] { return (result = call()).status(); }).IgnoreError();  // `result` holds it
+  // Any error is returned to the caller in `result`.
+  retry.Run([&] { return (result = call()).status(); }).IgnoreError();
   return result;
 }
 
@@ -74,7 +75,8 @@ class RetryingFileSystem : public FileSystem {
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override {
     return RetryForValue(retry_, [&] { return files_.Lock(path); });
   }
-  // Opening the directory can fail for lack of descriptors. A failed sync must not be repeated.
+  // Retry only if opening the directory fails, for example because no file descriptor is free. A
+  // failed sync must not be retried.
   Status SyncDir(const std::string& dir) override {
     Status synced;
     retry_
@@ -82,7 +84,7 @@ class RetryingFileSystem : public FileSystem {
           synced = files_.SyncDir(dir);
           return Message(synced).starts_with("open ") ? synced : Status();
         })
-        .IgnoreError();  // `synced` holds it
+        .IgnoreError();  // Any error is returned in `synced`.
     return synced;
   }
   Status Rename(const std::string& from, const std::string& to) override {
@@ -137,7 +139,7 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
     MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
         .Error(Message(status));
   }
-  // The pauses are added up as well, because a simulated clock stands still during a call.
+  // Also add up the time slept, because a simulated clock does not advance during this call.
   std::chrono::nanoseconds slept{0};
   for (auto pause = kRetryPauseMin; is_transient(status); pause = std::min(2 * pause, kRetryPauseMax)) {
     const MonoTime now = clock_.Now();
@@ -171,7 +173,7 @@ StatusOr<bool> CheckExists(FileSystem& files, const std::string& path) {
   if (files.Exists(path)) {
     return true;
   }
-  // Unlike Exists(), a listing says why it fails.
+  // Exists() also returns false on errors. List the parent directory to tell the two cases apart.
   const std::string_view trimmed = std::string_view(path).substr(0, path.find_last_not_of('/') + 1);
   const size_t name_at = trimmed.rfind('/') + 1;
   const StatusOr<std::vector<std::string>> names =

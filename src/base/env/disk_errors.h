@@ -1,8 +1,8 @@
-// Tells disk errors that may pass from damaged data, and retries the calls that they hit.
+// Recognizes disk errors that may be temporary, and retries the operations that fail with them.
 //
-// A failed system call says nothing about the bytes on the disk. So a member first retries the
-// call. If the errors continue, it fails the request or restarts itself, and it gives up a file only
-// when another member can replace it (docs/decisions.md, D102).
+// A failed system call does not mean that the data on disk is corrupt, so a member first retries
+// the call. If the errors continue, the member fails the request or restarts itself. It discards a
+// file only when another member can supply a replacement (decision D102).
 #pragma once
 
 #include <atomic>
@@ -20,35 +20,35 @@
 
 namespace mainstay {
 
-// The next two functions look for the system's error text in a message. That text is all that
-// survives of errno in RocksDB's statuses and in the reasons that startup records for a fault.
+// The next two functions search a message for strerror() texts. They cannot use errno, because
+// RocksDB's statuses and the fault reasons recorded at startup keep only the text.
 
 // Returns true if `message` reports that the process or the machine ran out of file descriptors or
 // memory. Such an error is never a reason to replace a file.
 bool IsResourceShortage(std::string_view message);
-// Returns true if `message` reports a resource shortage, or a device or network file system that
-// failed (EIO, ESTALE and the like). A bad sector looks the same, but never passes.
+// Returns true if `message` reports a resource shortage, or a failure of a device or network file
+// system (EIO, ESTALE and similar errors). A bad sector also matches, although it is permanent.
 bool IsTransientDiskError(std::string_view message);
 
-// Returns the fatal status of a member that cannot continue, but has found no damage. The owner of
-// such a member destroys it and starts it again from its data directory.
+// Returns the status with which a member stops when it cannot continue but has found no corruption.
+// The code that runs the member then destroys it and starts it again from its data directory.
 Status RestartNeeded(std::string_view cause);
-// Returns true for a status that RestartNeeded() made.
+// Returns true if `status` was created by RestartNeeded().
 bool IsRestartNeeded(const Status& status);
 
-// Repeats calls that fail with a transient disk error. Thread-safe.
+// Retries calls that fail with a transient disk error. This class is thread-safe.
 class DiskRetry {
  public:
-  // How long one call is repeated.
+  // The maximum time for which one call is retried.
   static constexpr std::chrono::seconds kRetryTimeout{10};
 
   // `sleep` blocks the calling thread for the given time. `clock` outlives this object.
   DiskRetry(const Clock& clock, std::function<void(std::chrono::nanoseconds)> sleep)
       : clock_(clock), sleep_(std::move(sleep)) {}
 
-  // Runs `call` until it returns anything but a transient disk error, for at most kRetryTimeout, and
-  // returns its last status. Once a call has used up that time, later calls are not repeated, so
-  // that a dead disk does not block every thread. That ends after kRetryTimeout without an error.
+  // Runs `call`, retries it for up to kRetryTimeout while it fails with a transient disk error, and
+  // returns its last status. Once a call has timed out, later calls are not retried, so that a dead
+  // disk does not block every thread. Retries resume after kRetryTimeout has passed without an error.
   Status Run(absl::FunctionRef<Status()> call);
 
  private:
@@ -58,18 +58,20 @@ class DiskRetry {
   std::atomic<MonoTime> next_warning_{MonoTime::min()};
 };
 
-// Returns a file system that passes all calls to `files`, and repeats opens, reads and listings
-// through `retry`. It never repeats a write or a sync. Both arguments outlive the result and the
-// files that it opens.
+// Returns a file system that forwards all calls to `files`, and uses `retry` to retry opens, reads
+// and directory listings. It never retries a write or a sync. Both arguments must outlive the
+// result and the files that it opens.
 std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry);
 
-// The DiskRetry of the process. It is never destroyed.
+// Returns the process-wide DiskRetry, which is never destroyed.
 DiskRetry& SystemDiskRetry();
-// PosixFileSystem() with SystemDiskRetry(). Use it for everything in a data directory.
+// Returns the real file system, wrapped to retry transient errors. Use it for all files in a data
+// directory.
 FileSystem& DataFileSystem();
 
-// Returns whether `path` exists, or the error that keeps this from being known. Use it instead of
-// FileSystem::Exists(), which returns false on any error, when a missing file leads to a change.
+// Returns whether `path` exists, or an error if that cannot be determined. FileSystem::Exists()
+// returns false on any error, so use this function when a missing file would cause data to be
+// changed.
 StatusOr<bool> CheckExists(FileSystem& files, const std::string& path);
 
 }  // namespace mainstay

@@ -1,6 +1,7 @@
-// Threads as a parameter. Every thread of a member is a Task whose RunOnce() does what is ready and
-// returns; blocking waits exist only in the production Executor. The simulator calls RunOnce() in
-// its own order on virtual time.
+// Interfaces for running work on threads. The work of each long-lived thread of a member is a Task,
+// whose RunOnce() does whatever is ready and then returns. In the server, an Executor gives each
+// task a thread that sleeps between runs. The simulator instead calls RunOnce() itself, in an order
+// that it chooses and with simulated time.
 #pragma once
 
 #include <functional>
@@ -16,52 +17,59 @@
 
 namespace mainstay {
 
-// The work of one thread. While that thread sleeps, an InlineRunner may run the task. Only cost()
-// is called concurrently.
+// The work of one thread. While that thread sleeps, another thread may run the task inline (see
+// inline_runner.h). Calls to a task never overlap, except for calls to cost().
 class Task {
  public:
   virtual ~Task() = default;
-  // Does what is ready now, without waiting. True if it did anything; it is called again at once if
-  // it also HasMore().
+  // Does the work that is ready now, without waiting for more. Returns true if it did any work. If
+  // it returns true and HasMore() is also true, it is called again immediately.
   virtual bool RunOnce() = 0;
-  // True if the last RunOnce() left work behind. Work that comes with a Wake() does not count.
+  // Returns true if the last RunOnce() may have left work undone. Work that is announced by a
+  // TaskHandle::Wake() call need not be reported here.
   virtual bool HasMore() const { return true; }
-  // The latest time at which RunOnce() must be called without a Wake(); kNever for none.
+  // Returns the time at which RunOnce() must be called even if nothing wakes the task, or kNever.
   virtual MonoTime NextWake() const { return kNever; }
-  // The cost of all pending work. Unless it is kUnbounded, the waking thread may run the task. Any
-  // thread.
+  // Returns how expensive the pending work is. Unless the result is kUnbounded, the thread that
+  // wakes the task may run it inline. Must be thread-safe.
   virtual Cost cost() const { return Cost::kUnbounded; }
 };
 
-// A started task. Destruction stops the thread after its current RunOnce() and joins it.
+// The handle of a started task. Destroying the handle waits for the current RunOnce() to return,
+// and joins the task's thread.
 class TaskHandle {
  public:
   virtual ~TaskHandle() = default;
-  // RunOnce() will run after this call. Any thread; cheap when the task is awake already.
+  // Ensures that RunOnce() is called again after this call. Thread-safe, and cheap if the task is
+  // already awake.
   virtual void Wake() = 0;
 };
 
-// Its threads open an InlineRunner around each RunOnce().
+// Runs each task on its own thread. Every RunOnce() is wrapped in an InlineRunner, so a task that
+// it wakes may run on the same thread.
 class Executor {
  public:
   virtual ~Executor() = default;
-  // Runs `task`, which must outlive the handle, on a thread of its own called `name` (at most 15
-  // bytes).
+  // Starts a thread that runs `task`, which must outlive the returned handle. `name` becomes the
+  // thread's name and must be at most 15 bytes long.
   virtual std::unique_ptr<TaskHandle> Start(std::string name, Task& task) = 0;
 };
 
-// Work off the hot threads: reads ("read-N"), long answers ("list-N"), hashes, upkeep ("bg-N").
+// A thread pool for work that must not delay the latency-critical threads. A member has pools for
+// reads ("read-N"), large range responses ("list-N"), and hashing and maintenance ("bg-N").
 class WorkPool {
  public:
   virtual ~WorkPool() = default;
-  // False if the pool's queue is full; the work was not taken. Work runs in any order, on any pool
-  // thread.
+  // Queues `work`, or returns false if the queue is full. Queued work may run in any order, on any
+  // of the pool's threads.
   [[nodiscard]] virtual bool TrySubmit(absl::AnyInvocable<void()> work) = 0;
 };
 
+// Returns an Executor that uses real threads.
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock);
-// `threads` threads called name-0...; at most `pending_max` items wait. `nice` lowers their
-// priority (0 to 19, as in nice(1)). Destruction finishes the accepted work.
+// Returns a pool of `threads` threads, named `name`-0, `name`-1 and so on. At most `pending_max`
+// work items can be queued. `nice` lowers the threads' priority (0 to 19, as in nice(1)). The
+// destructor waits for all queued work to finish.
 std::unique_ptr<WorkPool> NewThreadPool(std::string name,
                                         int threads,
                                         size_t pending_max,

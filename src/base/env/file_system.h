@@ -1,9 +1,11 @@
-// The disk as a parameter. Production is POSIX; tests and the simulator model crashes: what was not
-// synced may be lost or torn, what was synced stays.
+// Interfaces for file access. The server uses the POSIX implementation. Tests and the simulator use
+// one that models crashes, in which unsynced data may be lost or partly written.
 //
-// Errors   Every call says which path failed. A failed sync must not be retried: the page cache may
-//          have dropped the data (the caller stops this member).
-// Threads  FileSystem: any. One File: one thread at a time, except for reads.
+// Threads     FileSystem is thread-safe. A File may be read from any thread, but only one thread at
+//             a time may change it.
+// Errors      Every error message names the path. A failed sync must not be retried, because the
+//             kernel may have dropped the data from the page cache. The caller must stop the member
+//             instead.
 #pragma once
 
 #include <cstdint>
@@ -21,75 +23,82 @@ namespace mainstay {
 class File {
  public:
   virtual ~File() = default;
-  // Up to `length` bytes at `offset`; shorter only at the end of the file. Any thread.
+  // Reads `length` bytes at `offset` into `*out`, or fewer at the end of the file. Thread-safe.
   virtual Status ReadAt(uint64_t offset, size_t length, std::string* out) const = 0;
-  // Fills all of `out` if that needs no wait for the disk. False says nothing about errors. Any
-  // thread.
+  // Fills `out` with the bytes at `offset` and returns true, if they are all in the page cache.
+  // Otherwise returns false without blocking, and the caller should use ReadAt(). Thread-safe.
   virtual bool ReadCached(uint64_t /*offset*/, std::span<char> /*out*/) const { return false; }
-  // Starts to bring these bytes into memory. Any thread.
+  // Hints that these bytes will be read soon, so that the kernel can start loading them.
+  // Thread-safe.
   virtual void Prefetch(uint64_t /*offset*/, size_t /*length*/) const {}
+  // Writes `bytes` at `offset`. The data is not durable until DataSync() succeeds.
   virtual Status WriteAt(uint64_t offset, std::string_view bytes) = 0;
-  // Data, and the metadata that reading it back needs, are durable when this returns OK.
+  // Makes the file's data durable, along with the metadata needed to read it, like fdatasync().
   virtual Status DataSync() = 0;
   virtual Status Truncate(uint64_t size) = 0;
-  // Allocates blocks so that later writes below `size` change no metadata; extends the file with
-  // zeros.
+  // Allocates disk blocks for the first `size` bytes, so that later writes need not allocate any. A
+  // shorter file is extended with zeros.
   virtual Status Preallocate(uint64_t size) = 0;
   virtual StatusOr<uint64_t> Size() const = 0;
   virtual const std::string& path() const = 0;
 };
 
 enum class OpenMode : uint8_t {
-  kRead,          // must exist
-  kReadWrite,     // must exist
-  kCreate,        // read and write; must not exist
-  kCreateOrOpen,  // read and write
+  kRead,  // Opens an existing file for reading.
+  kReadWrite,  // Opens an existing file for reading and writing.
+  kCreate,  // Creates a file for reading and writing, and fails if it exists.
+  kCreateOrOpen,  // Opens a file for reading and writing, and creates it if necessary.
 };
 
+// A held file lock. Destroying the object releases the lock.
 class FileLock {
  public:
-  virtual ~FileLock() = default;  // releases
+  virtual ~FileLock() = default;
 };
 
 class FileSystem {
  public:
   virtual ~FileSystem() = default;
-  // New files get mode 0600.
+  // Opens the file at `path`. A new file is created with permissions 0600.
   virtual StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) = 0;
   virtual Status Rename(const std::string& from, const std::string& to) = 0;
   virtual Status Remove(const std::string& path) = 0;
   virtual Status RemoveTree(const std::string& path) = 0;
-  // With parents; mode 0700; OK if it exists.
+  // Creates the directory and any missing parents with permissions 0700. Succeeds if the directory
+  // already exists.
   virtual Status MakeDirs(const std::string& path) = 0;
-  // Names, sorted, without "." and "..".
+  // Returns the sorted names of the entries in `dir`, without "." and "..".
   virtual StatusOr<std::vector<std::string>> List(const std::string& dir) = 0;
   virtual bool Exists(const std::string& path) = 0;
-  // Permission bits (0700, ...). A file system without them says 0700; so does one that cannot
-  // tell.
+  // Returns the permission bits of `path`, or 0700 if they cannot be determined.
   virtual uint32_t Permissions(const std::string& path) {
     (void)path;
     return 0700;
   }
-  // What may still be written to the disk of `path`; nullopt if the system does not say.
+  // Returns the free space in bytes on the file system that holds `path`, or nullopt if it is
+  // unknown.
   virtual std::optional<uint64_t> FreeBytes(const std::string& path) = 0;
-  // Drops what is synced of a file from the page cache. Only a hint.
+  // Hints that the kernel should drop the file's already synced pages from the page cache.
   virtual void Evict(const std::string& /*path*/) {}
   // Makes creations, renames and removals in `dir` durable.
   virtual Status SyncDir(const std::string& dir) = 0;
-  // Exclusive advisory lock on a file that exists or is created; Unavailable if another process
-  // holds it.
+  // Takes an exclusive advisory lock on `path`, creating the file if necessary. Returns Unavailable
+  // if another process holds the lock.
   virtual StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) = 0;
 };
 
+// Returns the process-wide FileSystem that accesses the real disk.
 FileSystem& PosixFileSystem();
 
-// For work that can wait, and must not take the last of a disk. ResourceExhausted unless the disk
-// of `path` has room for `bytes` and for what a running member needs next: a log segment and a flush.
+// Returns ResourceExhausted unless the disk that holds `path` has `bytes` free, plus a reserve for
+// the member's next WAL segment and RocksDB flush. Call this before optional work that could fill
+// the disk.
 Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
-// Reads a whole file. NotFound if absent; ResourceExhausted beyond `size_max`.
+// Returns the content of a file. Returns NotFound if the file does not exist, and ResourceExhausted
+// if it is larger than `size_max`. Files smaller than 64 KiB are always accepted.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);
-// Writes `path` so that a crash leaves the old content or the new: temporary file, sync, rename,
-// directory sync.
+// Replaces the content of `path` so that a crash leaves either the old or the new content. It
+// writes and syncs a temporary file, renames it, and syncs the directory.
 Status WriteFileAtomically(FileSystem& fs, const std::string& path, std::string_view bytes);
 
 }  // namespace mainstay

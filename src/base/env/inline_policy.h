@@ -1,7 +1,8 @@
-// The two heuristics of LoopThreads, private to inline_runner.cc and its tests.
+// Two heuristics that LoopThreads (inline_runner.h) uses: when to busy-poll for events, and when to
+// hand the event loop to the standby thread. Only inline_runner.cc and its tests use this header.
 //
-// Threads  A loop's first thread.
-// Sources  docs/inline-execution.md.
+// Threads     Only the primary thread of an event loop uses these classes.
+// Sources     docs/internals/inline-execution.md.
 #pragma once
 
 #include <algorithm>
@@ -9,17 +10,20 @@
 
 namespace mainstay {
 
-// Decides whether the thread polls for a moment before it sleeps. At most one spin in kHitsMin
-// finds no event.
+// Decides whether an event loop thread should briefly busy-poll (spin) before it sleeps. The thread
+// spins only after kHitsMin consecutive events have each arrived within kSpinMax, so few spins are
+// wasted.
 class AdaptiveSpin {
  public:
-  // The time that a client on the same, slow machine needs between two requests.
+  // The longest time to spin. It covers the gap between two consecutive requests of a client on the
+  // same machine, even a slow one.
   static constexpr std::chrono::nanoseconds kSpinMax = std::chrono::microseconds(200);
   static constexpr int kHitsMin = 8;
 
-  // True if spinning would have found the last kHitsMin events.
+  // Returns true if each of the last kHitsMin waits was short enough for spinning to find the
+  // event.
   bool ShouldSpin() const { return hits_ == kHitsMin; }
-  // Records how long the thread has been without work.
+  // Records how long the thread has waited for an event.
   void Record(std::chrono::nanoseconds idle) {
     hits_ = idle < kSpinMax ? std::min(hits_ + 1, kHitsMin) : 0;
   }
@@ -28,9 +32,10 @@ class AdaptiveSpin {
   int hits_ = 0;
 };
 
-// Decides whether the thread may hand its loop to the standby thread. A quiet handoff earns budget
-// and a disturbed one costs more. Without budget, it tries again after a number of attempts that
-// doubles each time.
+// Decides whether an event loop thread may hand its loop to the standby thread in order to run a
+// blocking task inline. A handoff only pays off if the standby thread stays idle. Each such handoff
+// adds 1 to the budget, and each other handoff subtracts kDisturbance. When the budget is used up,
+// handoffs are refused for a number of attempts that doubles each time.
 class HandoffBudget {
  public:
   static constexpr int kMax = 64;
@@ -47,7 +52,8 @@ class HandoffBudget {
     }
     return left_ > 0;
   }
-  // Records a handoff. It was `disturbed` if the standby thread had work to do.
+  // Updates the budget after a handoff. `disturbed` is true if the standby thread had to run the
+  // loop.
   void Record(bool disturbed) {
     left_ = std::clamp(left_ + (disturbed ? -kDisturbance : 1), 0, kMax);
     if (left_ == kMax) {
@@ -57,7 +63,7 @@ class HandoffBudget {
 
  private:
   int left_ = kMax / 2;
-  int attempts_ = 0;  // since the budget ran out
+  int attempts_ = 0;  // Number of attempts since the budget ran out.
   int attempts_needed_ = kAttemptsMin;
 };
 

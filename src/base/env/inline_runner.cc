@@ -17,8 +17,9 @@
 namespace mainstay {
 namespace {
 
+// The state of the current thread's InlineRunner.
 struct Offers {
-  bool open = false;  // This thread has an InlineRunner.
+  bool open = false;  // True while this thread has an InlineRunner.
   InlineRunner::Standby* standby = nullptr;
   bool standby_active = false;
   std::vector<std::shared_ptr<InlineTask>> cpu_only;
@@ -28,7 +29,7 @@ thread_local Offers offers;
 
 std::shared_ptr<InlineTask> PopFront(std::vector<std::shared_ptr<InlineTask>>* from) {
   std::shared_ptr<InlineTask> first = std::move(from->front());
-  from->erase(from->begin());  // a handful at most
+  from->erase(from->begin());  // Erasing from the front is cheap, because the queue is short.
   return first;
 }
 
@@ -68,7 +69,7 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       const InlineRunner inline_runner;
       wait_ms = body_.RunTurn({events.data(), n});
     }
-    SetStandbyActive(true);  // This lets the next wake-up reach the standby thread.
+    SetStandbyActive(true);  // Activate the standby thread, so that the Wake() below reaches it.
     body_.Wake();
     standby_.join();
     body_.Finish();
@@ -88,10 +89,11 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
       disturbed_.store(true);
       wait_ms = body_.RunTurn({events.data(), n});
       if (!standby_active_.load()) {
-        body_.Wake();  // The first thread may have planned its sleep before this turn.
+        body_.Wake();  // The primary thread may have computed its timeout before this turn.
       }
     }
-    body_.Wake();  // This thread may have consumed the wake-up from Stop().
+    // This thread may have consumed the wake-up that Stop() sent to the primary thread.
+    body_.Wake();
   }
 
   size_t Await(Events& events, int wait_ms) const {
@@ -101,7 +103,8 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
 
   size_t AwaitAfterHandoff(Events& events) {
     const MonoTime idle_from = clock_.Now();
-    const int wait_ms = body_.ReplanSleep();  // The standby thread may have left work.
+    // The standby thread may have changed the next timeout.
+    const int wait_ms = body_.ReplanSleep();
     for (;;) {
       const bool spins = wait_ms > 0 && spin_.ShouldSpin();
       const size_t n = Await(events, spins ? 0 : wait_ms);
@@ -131,23 +134,26 @@ class ThreadPair : public LoopThreads, InlineRunner::Standby {
     standby_active_.store(on);
     epoll_event event{};
     event.events = on ? uint32_t{EPOLLIN} : 0;
-    // This also reports events that are already pending.
+    // Enabling EPOLLIN also wakes the standby thread for events that are already pending.
     MS_CHECK(::epoll_ctl(standby_epoll_, EPOLL_CTL_MOD, epoll_, &event) == 0);
   }
 
   const int epoll_;
-  const int standby_epoll_;  // contains epoll_, enabled only while the standby thread is on duty
+  // The standby thread waits on this epoll instance, which watches `epoll_` only while the standby
+  // thread is active.
+  const int standby_epoll_;
   Clock& clock_;
   Body& body_;
 
-  // Owned by the first thread.
+  // Only the primary thread uses these three fields.
   HandoffBudget budget_;
   AdaptiveSpin spin_;
   bool handed_off_ = false;
 
   std::atomic<bool> stop_{false};
   std::atomic<bool> standby_active_{false};
-  std::atomic<bool> disturbed_{false};  // The standby thread had work during this handoff.
+  // True if the standby thread ran a turn during this handoff.
+  std::atomic<bool> disturbed_{false};
   std::thread standby_, primary_;
 };
 
@@ -159,7 +165,7 @@ InlineRunner::~InlineRunner() {
   if (!outermost_) {
     return;
   }
-  // A task may wake further tasks, which join the queues.
+  // A task may wake further tasks, which are added to the queues during this loop.
   for (int runs = 0; !offers.cpu_only.empty() || !offers.may_block.empty(); ++runs) {
     const std::shared_ptr<InlineTask> next =
         PopFront(offers.cpu_only.empty() ? &offers.may_block : &offers.cpu_only);

@@ -1,13 +1,15 @@
-// InlineRunner: runs a woken task on the thread that woke it. Waking another thread costs more than
-// the work of a single request.
+// InlineRunner runs a woken task on the thread that woke it, instead of on the task's own thread.
+// This lowers latency, because waking another thread takes longer than handling a single request.
 //
-// Role        An Executor's tasks and net's loops are InlineTasks. Their threads open an
-//             InlineRunner around each piece of work.
-// Invariants  I1 an accepted task either runs inline or is woken on its own thread.
-//             I2 tasks that only compute run before tasks that may block.
-// Threads     An InlineRunner belongs to the thread that made it, and calls its tasks there.
-// Limits      kRunsMax tasks run in one InlineRunner. Further ones run on their own threads.
-// Sources     docs/inline-execution.md.
+// Role        The tasks of an Executor and the network event loops implement InlineTask. Their
+//             threads create an InlineRunner around each unit of work.
+// Invariants  I1 A task that Offer() accepts is either run inline or woken on its own thread.
+//             I2 Tasks that only use the CPU run before tasks that may block.
+// Threads     An InlineRunner is used only by the thread that created it, and runs tasks on that
+//             thread.
+// Limits      One InlineRunner runs at most kRunsMax tasks. It wakes further tasks on their own
+//             threads.
+// Sources     docs/internals/inline-execution.md.
 #pragma once
 
 #include <sys/epoll.h>
@@ -22,11 +24,14 @@
 
 namespace mainstay {
 
-// What a task's pending work costs.
+// How expensive a task's pending work is. This decides whether the task may run inline.
 enum class Cost : uint8_t {
-  kUnbounded,  // Unknown or large. It runs on its own thread.
-  kMayBlock,   // Small, but may wait for the disk. It runs inline only if there is a Standby.
-  kCpuOnly,    // Microseconds of computing, with no disk and no lock that is held over I/O.
+  kUnbounded,  // The work is large or of unknown size, and must run on the task's own thread.
+  // The work is small but may wait for the disk. It runs inline only if a Standby takes over the
+  // calling thread's own work.
+  kMayBlock,
+  // The work takes microseconds. It does no disk I/O and takes no lock that is held during I/O.
+  kCpuOnly,
 };
 
 class InlineTask {
@@ -38,8 +43,8 @@ class InlineTask {
   virtual void RunOnOwnThread() = 0;
 };
 
-// Collects the tasks that its thread wakes, and runs them in its destructor. REQUIRES: no lock that
-// a task may need is held at that point.
+// Collects the tasks that the current thread wakes while this object exists, and runs them in its
+// destructor. REQUIRES: at destruction, the thread holds no lock that a task may need.
 class InlineRunner {
  public:
   static constexpr int kRunsMax = 16;
@@ -49,48 +54,54 @@ class InlineRunner {
   InlineRunner(const InlineRunner&) = delete;
   InlineRunner& operator=(const InlineRunner&) = delete;
 
-  // Returns false if this thread has no InlineRunner, or the cost is too high for it.
+  // Queues `task` to run when this thread's InlineRunner is destroyed. Returns false if the thread
+  // has no InlineRunner or `cost` is too high. The caller must then wake the task's own thread.
   [[nodiscard]] static bool Offer(std::shared_ptr<InlineTask> task, Cost cost);
 
-  // Does this thread's own work while it runs tasks that may block.
+  // A second thread that takes over this thread's normal work, such as its event loop, while this
+  // thread runs tasks that may block.
   class Standby {
    public:
     virtual ~Standby() = default;
-    // Returns false to decline. Otherwise the standby works until GiveBack(), which the
-    // InlineRunner calls when it ends. Both are called on the thread of the InlineRunner.
+    // TakeOver() asks the standby to start working, and returns false if it declines. The
+    // InlineRunner calls GiveBack() when it has run its tasks. Both methods are called on the
+    // InlineRunner's thread.
     virtual bool TakeOver() = 0;
     virtual void GiveBack() = 0;
   };
-  // Sets the standby for the rest of this thread's life.
+  // Sets the Standby of the calling thread, for the rest of the thread's life.
   static void SetStandby(Standby* standby);
 
  private:
   const bool outermost_;
 };
 
-// The two threads of an event loop. The first one runs each turn inside an InlineRunner, and the
-// second one is its Standby.
+// The two threads of an event loop. The primary thread runs each iteration (turn) of the loop
+// inside an InlineRunner. The standby thread runs the loop while the primary thread runs a task
+// that may block.
 class LoopThreads {
  public:
-  // The loop. Both threads may call it at once, so it does its own locking.
+  // The event loop's logic. Both threads may call it concurrently, so it must do its own locking.
   class Body {
    public:
     virtual ~Body() = default;
-    // Handles the events. Returns the milliseconds until a turn is due even without an event.
+    // Handles `events`. Returns the number of milliseconds after which it must be called again even
+    // if there are no events.
     virtual int RunTurn(std::span<const epoll_event> events) = 0;
-    // Computes that time again.
+    // Recomputes the timeout that RunTurn() returns, without handling any events.
     virtual int ReplanSleep() = 0;
-    // Causes an event.
+    // Triggers an epoll event, so that a waiting thread runs another turn.
     virtual void Wake() = 0;
-    // The last call, made on the first thread after the second one has ended.
+    // Called last, on the primary thread, after the standby thread has exited.
     virtual void Finish() = 0;
   };
+  // Starts both threads. They wait on the epoll descriptor `epoll` and pass its events to `body`.
   static StatusOr<std::unique_ptr<LoopThreads>> Start(const std::string& name,
                                                       int epoll,
                                                       Clock& clock,
                                                       Body& body);
   virtual ~LoopThreads() = default;
-  // Joins both threads. It must be called once, before destruction.
+  // Stops and joins both threads. Must be called exactly once, before destruction.
   virtual void Stop() = 0;
 };
 

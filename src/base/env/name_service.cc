@@ -1,6 +1,7 @@
 #include "base/env/name_service.h"
 
-// Debian 13 deprecates the only query functions that Debian 12 has.
+// Silence deprecation warnings. The c-ares version in Debian 13 deprecates the query functions used
+// here, but the version in Debian 12 has no alternative.
 #define CARES_NO_DEPRECATED
 #include <ares.h>
 #include <arpa/nameser.h>
@@ -22,8 +23,9 @@ constexpr std::chrono::nanoseconds kRetry = std::chrono::seconds(1);
 
 // The outcome of one SRV query.
 struct SrvResponse {
-  std::optional<int> status;                                         // of c-ares
-  std::vector<std::tuple<uint16_t, std::string, uint16_t>> records;  // priority, host, port
+  std::optional<int> status;  // The c-ares status code. Unset until the query completes.
+  // The priority, host and port of each SRV record.
+  std::vector<std::tuple<uint16_t, std::string, uint16_t>> records;
 };
 
 void OnSrvResponse(void* argument, int status, int /*timeouts*/, unsigned char* bytes, int length) {
@@ -36,7 +38,8 @@ void OnSrvResponse(void* argument, int status, int /*timeouts*/, unsigned char* 
   ares_free_data(records);
 }
 
-// Waits briefly for the channel's sockets, then lets it read, write and time out.
+// Polls the c-ares channel's sockets for up to 100 ms, and then lets c-ares process I/O and
+// timeouts.
 void PollChannel(ares_channel channel) {
   std::array<ares_socket_t, ARES_GETSOCK_MAXNUM> sockets;
   const int wanted = ares_getsock(channel, sockets.data(), ARES_GETSOCK_MAXNUM);
@@ -79,7 +82,8 @@ class DnsNameService : public NameService {
   StatusOr<std::vector<Service>> Services(const std::string& name) override {
     SrvResponse response;
     ares_options options{};
-    options.tries = 2;  // as glibc; with no flags, every version of c-ares sends plain queries
+    // Try twice, like glibc. Passing empty flags makes all c-ares versions send plain DNS queries.
+    options.tries = 2;
     ares_channel channel = nullptr;
     const int opened = ares_init_options(&channel, &options, ARES_OPT_TRIES | ARES_OPT_FLAGS);
     const std::unique_ptr<ares_channeldata, void (*)(ares_channel)> owned(channel, ares_destroy);
@@ -109,7 +113,7 @@ class DnsNameService : public NameService {
   }
 
  private:
-  const std::string server_;  // "ip:port"; empty for the system's servers
+  const std::string server_;  // The DNS server as "ip:port", or empty to use the system's servers.
 };
 
 }  // namespace

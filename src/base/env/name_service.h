@@ -1,9 +1,9 @@
-// NameService: DNS lookups as a parameter. The system's service reads /etc/hosts and
-// /etc/resolv.conf.
+// NameService is the interface for DNS lookups, so that tests can replace them. The system
+// implementation follows /etc/hosts and /etc/resolv.conf.
 //
-// Threads  Any; calls block.
-// Errors   NotFound: no such name. Unavailable: no server answered. DataLoss: an answer that does
-//          not decode.
+// Threads     All methods are thread-safe, and block until the lookup is complete.
+// Errors      NotFound means that the name does not exist, Unavailable that no DNS server
+//             responded, and DataLoss that the response was malformed.
 #pragma once
 
 #include <chrono>
@@ -19,21 +19,24 @@ namespace mainstay {
 class NameService {
  public:
   struct Service {
-    std::string host;  // without the dot that ends it in DNS
+    std::string host;  // The host name, without a trailing dot.
     uint16_t port = 0;
   };
   virtual ~NameService() = default;
-  // "10.0.0.1:2380" or "[::1]:2380" of "host:port": the first address that the system gives.
-  // Asks again each second until `timeout` is over: names may come later than the first member.
+  // Resolves "host:port" and returns the first address, such as "10.0.0.1:2380" or "[::1]:2380".
+  // Retries once a second until `timeout` has passed, because a member may start before its peers'
+  // names are in DNS.
   virtual StatusOr<std::string> Address(const std::string& host_port,
                                         std::chrono::nanoseconds timeout) = 0;
-  // The SRV records of a name, "_etcd-server._tcp.example.com": by priority, then host and port, so
-  // that all who ask see one order.
+  // Returns the SRV records of a name such as "_etcd-server._tcp.example.com". They are sorted by
+  // priority, host and port, so that all members see the same order.
   virtual StatusOr<std::vector<Service>> Services(const std::string& name) = 0;
 };
 
+// Returns the process-wide NameService that uses the system's resolver configuration.
 NameService& SystemNames();
-// Asks one server for SRV records, an IPv4 address and a port; addresses as the system says.
+// Returns a NameService that sends SRV queries to the DNS server at `ipv4`:`port`. Address() still
+// uses the system's resolver.
 std::unique_ptr<NameService> NewNameService(const std::string& ipv4, uint16_t port);
 
 }  // namespace mainstay

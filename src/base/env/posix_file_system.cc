@@ -23,21 +23,24 @@
 namespace mainstay {
 namespace {
 
-// What a writer may leave to the kernel. Without a limit it collects a snapshot's gigabytes and
-// writes them in one go, and every sync of the log waits for that.
+// After this many bytes are written to a file, writeback is started explicitly. Otherwise the
+// kernel could buffer gigabytes of a snapshot and write them all at once, which would stall WAL
+// syncs.
 constexpr uint64_t kUnsyncedBytesMax = 256 << 10;
+// Deleted files of at least this size are freed in the background by Closer.
 constexpr off_t kSlowBytes = 1 << 20;
 
-// Frees the blocks of files that have no name any more, slowly and in small pieces: where the file
-// system tells the disk of free blocks (mounted with `discard`), a sync waits for that, half a
-// millisecond for each MiB.
+// Frees the disk blocks of deleted files gradually, on a background thread. Freeing a large file at
+// once can stall WAL syncs: on a file system mounted with `discard`, a sync waits about 0.5 ms for
+// each freed MiB.
 class Closer {
  public:
   static Closer& Get() {
-    static Closer& closer = *new Closer;  // its thread has no end
+    static Closer& closer = *new Closer;  // Never destroyed, because its thread never exits.
     return closer;
   }
-  // False: too many wait, or there is no thread to be had.
+  // Takes ownership of `fd`, which refers to a deleted file of size `bytes`. Returns false, leaving
+  // `fd` with the caller, if the queue is full or the thread cannot be started.
   bool Take(int fd, off_t bytes) {
     MutexLock lock(mu_);
     if (!runs_) {
@@ -61,7 +64,7 @@ class Closer {
   static constexpr size_t kWaitingMax = 200;
   static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
-  // Whatever waits is freed in about that time.
+  // The pauses are shortened as needed to free the whole backlog in about this time.
   static constexpr std::chrono::seconds kDelay{20};
 
   static void* Run(void* self) {
@@ -76,12 +79,14 @@ class Closer {
     const int file = ::open(self.c_str(), O_RDWR | O_CLOEXEC);
     ::close(next.fd);
     off_t left = next.bytes;
-    // A lease is given only if no other descriptor has the file open; it is not kept. An open() that
-    // began before the removal may break it: SIGURG is ignored, while SIGIO would end the process.
+    // Truncate the file only if nobody else has it open. Briefly taking a write lease (see
+    // fcntl(2)) tests exactly that. A concurrent open() would break the lease and raise a signal,
+    // so select SIGURG, which is ignored, instead of SIGIO, which would kill the process.
     if (::fcntl(file, F_SETSIG, SIGURG) == 0 && ::fcntl(file, F_SETLEASE, F_WRLCK) == 0 &&
         ::fcntl(file, F_SETLEASE, F_UNLCK) == 0) {
       while (left > 0) {
-        // The odd end goes first: a cut inside a block would have that block read and written.
+        // Free the partial chunk at the end first, so that later truncations are block-aligned. An
+        // unaligned truncation has to read and rewrite a block.
         const off_t freed = (left - 1) % kTruncateChunkBytes + 1;
         if (::ftruncate(file, left - freed) != 0) {
           break;
@@ -95,17 +100,17 @@ class Closer {
     }
     Forget(left);
   }
-  // Returns how much still waits.
+  // Subtracts `bytes` from the backlog and returns the number of bytes that remain to be freed.
   off_t Forget(off_t bytes) {
     MutexLock lock(mu_);
     return waiting_bytes_ -= bytes;
   }
-  // `file` is on the disk that `waiting` bytes are to be freed on.
+  // Sleeps between two truncations of `file`. `waiting` is the size of the backlog in bytes.
   static void Pause(int file, off_t waiting) {
     struct statvfs disk{};
     if (::fstatvfs(file, &disk) == 0 &&
         disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting)) {
-      return;  // the room is needed
+      return;  // The disk is short of space, so free the backlog without pausing.
     }
     const off_t chunks = std::max<off_t>(1, waiting / kTruncateChunkBytes);
     std::this_thread::sleep_for(
@@ -128,7 +133,8 @@ class Closer {
   bool runs_ ABSL_GUARDED_BY(mu_) = false;
 };
 
-// The blocks go with the last descriptor of a file without a name.
+// Closes `fd`. Closing the last descriptor of a deleted file frees its blocks, so a large deleted
+// file is handed to the Closer instead.
 void Close(int fd) {
   struct stat info{};
   const bool is_slow = ::fstat(fd, &info) == 0 && info.st_nlink == 0 && info.st_size >= kSlowBytes;
@@ -170,7 +176,7 @@ class PosixFile : public File {
            static_cast<ssize_t>(out.size());
   }
   void Prefetch(uint64_t offset, size_t length) const override {
-    // Only a hint: the read that follows reports what is wrong.
+    // Errors are ignored, because the read that follows will report them.
     ::posix_fadvise(fd_, static_cast<off_t>(offset), static_cast<off_t>(length),
                     POSIX_FADV_WILLNEED);
   }
@@ -197,7 +203,8 @@ class PosixFile : public File {
     return ::ftruncate(fd_, static_cast<off_t>(size)) == 0 ? absl::OkStatus() : Fail("truncate");
   }
   Status Preallocate(uint64_t size) override {
-    // tmpfs undoes the whole allocation at a signal, and a CPU profile sends one every 10 ms.
+    // Block SIGPROF during the call. tmpfs undoes the whole allocation when a signal arrives, and
+    // the CPU profiler sends one every 10 ms.
     sigset_t profiling, before;
     sigemptyset(&profiling);
     sigaddset(&profiling, SIGPROF);
@@ -219,7 +226,8 @@ class PosixFile : public File {
   Status Fail(std::string_view what) const {
     return ErrnoStatus(std::string(what) + " " + path_, errno);
   }
-  // Starts to write what is there, and waits for what was started before.
+  // Waits for the previous writeback of this file to finish, and starts writing its dirty pages.
+  // This does not make them durable.
   Status WriteBack() {
     unsynced_ = 0;
     return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0
@@ -229,7 +237,8 @@ class PosixFile : public File {
 
   const int fd_;
   const std::string path_;
-  uint64_t unsynced_ = 0;  // bytes; owned by the writing thread
+  // Bytes written since the last sync or writeback. Only the writing thread uses it.
+  uint64_t unsynced_ = 0;
 };
 
 class PosixLock : public FileLock {
@@ -282,7 +291,8 @@ class Posix : public FileSystem {
       at = path.find('/', at + 1);
       made = path.substr(0, at);
       if (::mkdir(made.c_str(), 0700) == 0) {
-        // A synced file is lost with its directory. A parent that may not be read cannot be synced.
+        // Sync the parent, or a crash could lose the new directory with all files in it. A parent
+        // without read permission cannot be opened for syncing, and is skipped.
         if (const std::string parent = made + "/.."; ::access(parent.c_str(), R_OK) == 0) {
           MS_RETURN_IF_ERROR(SyncDir(parent));
         }
@@ -374,7 +384,7 @@ Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes) {
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max) {
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs.Open(path, OpenMode::kRead));
   std::string out;
-  // Not by size: files of /proc and pipes say 0.
+  // Read before checking the size, because files in /proc report a size of 0.
   MS_RETURN_IF_ERROR(file->ReadAt(0, 64 << 10, &out));
   if (out.size() == 64 << 10) {
     MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());

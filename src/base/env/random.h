@@ -1,4 +1,5 @@
-// Randomness as a parameter.
+// Random is the interface for random numbers. Tests and the simulator use a seeded generator, so
+// that their runs can be reproduced.
 #pragma once
 
 #include <cstdint>
@@ -9,14 +10,16 @@ class Random {
  public:
   virtual ~Random() = default;
   virtual uint64_t Next64() = 0;
-  // Uniform in [0, bound). REQUIRES: bound > 0.
+  // Returns a uniformly distributed number in [0, bound). REQUIRES: bound > 0.
   uint64_t Below(uint64_t bound) {
-    // Multiply-shift; the bias of 2^-64 * bound does not matter for jitter, ids and test choices.
+    // Scale by multiplying and shifting. The resulting bias of at most bound / 2^64 is negligible
+    // for jitter, IDs and tests.
     return static_cast<uint64_t>((static_cast<unsigned __int128>(Next64()) * bound) >> 64);
   }
 };
 
-// SplitMix64: small, fast, one seed = one sequence on every machine. Not for secrets.
+// The SplitMix64 generator. A given seed produces the same sequence on every machine. It is not
+// cryptographically secure.
 class SeededRandom : public Random {
  public:
   explicit SeededRandom(uint64_t seed) : state_(seed) {}
@@ -31,7 +34,7 @@ class SeededRandom : public Random {
   uint64_t state_;
 };
 
-// The kernel's generator. Any thread.
+// Returns a thread-safe Random that reads from the kernel's secure generator.
 Random& SystemRandom();
 
 }  // namespace mainstay

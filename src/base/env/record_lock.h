@@ -1,6 +1,5 @@
-// Looks for record locks (fcntl), which etcd holds on its log and FileSystem::Lock() does not see.
-//
-// Threads  Any.
+// Detects fcntl() record locks, which a running etcd holds on its WAL files. FileSystem::Lock()
+// uses flock() and therefore does not notice them.
 #pragma once
 
 #include <string>
@@ -9,7 +8,8 @@
 
 namespace mainstay {
 
-// Whether another process has locked a part of the file. Takes no lock itself.
+// Returns true if another process holds a record lock on any part of the file. Does not lock the
+// file. Thread-safe.
 StatusOr<bool> HasRecordLock(const std::string& path);
 
 }  // namespace mainstay

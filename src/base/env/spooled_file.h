@@ -1,4 +1,5 @@
-// SpooledFile: a file that its last owner removes. It holds a snapshot that is received.
+// SpooledFile owns a temporary file, such as a snapshot that is being received, and deletes the
+// file in its destructor.
 #pragma once
 
 #include <cstdint>
@@ -10,10 +11,12 @@
 
 namespace mainstay {
 
-// Shared by std::shared_ptr. Threads: the last owner removes the file, on whichever thread it is.
+// If a SpooledFile is shared through std::shared_ptr, the file is deleted on whichever thread drops
+// the last reference.
 class SpooledFile {
  public:
-  // `path` need not exist yet. `files` outlives this.
+  // Takes ownership of the file at `path`, which need not exist yet. `files` must outlive this
+  // object.
   SpooledFile(FileSystem& files, std::string path) : files_(files), path_(std::move(path)) {}
   SpooledFile(const SpooledFile&) = delete;
   SpooledFile& operator=(const SpooledFile&) = delete;

@@ -18,7 +18,7 @@ namespace {
 constexpr size_t kJournalLineBytesMax = 128 << 10;
 constexpr timeval kDatagramTimeout{.tv_sec = 5, .tv_usec = 0};
 
-// A `path` that begins with '@' is in the abstract namespace.
+// Sends one datagram to the Unix socket at `path`. A leading '@' selects the abstract namespace.
 Status SendDatagram(std::string_view path, std::string_view bytes) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
@@ -63,7 +63,8 @@ Status SendToJournal(int priority, std::string_view line) {
   line = line.substr(0, kJournalLineBytesMax);
   std::string entry = "PRIORITY=" + std::to_string(priority) +
                       "\nPACKAGE=mainstay\nSYSLOG_IDENTIFIER=etcd\nMESSAGE\n";
-  // In this form, with a little-endian length, a newline in the text cannot begin another field.
+  // Use the protocol's length-prefixed field format, so that a newline in the message cannot start
+  // another field.
   for (int shift = 0; shift < 64; shift += 8) {
     entry.push_back(static_cast<char>(line.size() >> shift));
   }

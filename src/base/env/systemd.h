@@ -1,8 +1,10 @@
-// The two messages that we send to systemd. Each is one datagram on a unix socket.
+// Sends the readiness notification and journal entries to systemd. Each message is one datagram on
+// a Unix socket.
 //
-// Threads  Any. A call waits up to five seconds for room in the receiver's queue.
-// Limits   A journal line is cut at 128 KiB, so that it fits a socket's default buffer.
-// Sources  sd_notify(3), and "Native Journal Protocol" in systemd's documentation.
+// Threads     Both functions are thread-safe. They block for up to five seconds if the receiver's
+//             queue is full.
+// Limits      A journal line is truncated to 128 KiB, so that it fits in a default socket buffer.
+// Sources     sd_notify(3), and "Native Journal Protocol" in systemd's documentation.
 #pragma once
 
 #include <string_view>
@@ -11,10 +13,10 @@
 
 namespace mainstay {
 
-// Reports readiness to $NOTIFY_SOCKET, if that is set, and logs the outcome in etcd's words.
+// Tells systemd that the server is ready, if $NOTIFY_SOCKET is set. Logs the same messages as etcd.
 void NotifySystemd();
 
-// `priority` is syslog's number.
+// Writes one line to the systemd journal. `priority` is a syslog priority, from 0 to 7.
 Status SendToJournal(int priority, std::string_view line);
 
 }  // namespace mainstay

@@ -14,28 +14,29 @@
 namespace mainstay {
 namespace {
 
-// As sched_setattr(2) wants it; Debian 12's C library has neither.
+// The `struct sched_attr` of sched_setattr(2). Debian 12's C library declares neither the struct
+// nor the function.
 struct SchedulingAttributes {
   uint32_t size = sizeof(SchedulingAttributes);
   uint32_t policy = SCHED_OTHER;
   uint64_t flags = 0;
   int32_t nice = 0;
   uint32_t priority = 0;
-  uint64_t runtime_ns = 0;  // "runtime"
+  uint64_t runtime_ns = 0;  // The sched_runtime field, which sets the time slice.
   uint64_t deadline_ns = 0;
   uint64_t period_ns = 0;
 };
-constexpr uint64_t kShortTimeSliceNs = 100 * 1000;  // the least that Linux knows
+constexpr uint64_t kShortTimeSliceNs = 100 * 1000;  // The shortest time slice that Linux allows.
 constexpr std::chrono::milliseconds kYieldMax{20};
 
-// How often this thread had to make room for another one.
+// Returns how often the calling thread has been preempted.
 long Preemptions() {
   struct rusage used{};
   ::getrusage(RUSAGE_THREAD, &used);
   return used.ru_nivcsw;
 }
 
-// Of this thread.
+// Returns the CPU time that the calling thread has used.
 std::chrono::nanoseconds ProcessorTime() {
   timespec used{};
   ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
@@ -50,13 +51,13 @@ void NameThisThread(const std::string& name) {
 
 void UseShortTimeSlice() {
   SchedulingAttributes wanted;
-  wanted.nice = ::getpriority(PRIO_PROCESS, 0);  // of this thread, on Linux
+  wanted.nice = ::getpriority(PRIO_PROCESS, 0);  // Keep the calling thread's current nice value.
   wanted.runtime_ns = kShortTimeSliceNs;
   ::syscall(SYS_sched_setattr, 0, &wanted, 0);
 }
 
 void SetNice(int nice) {
-  ::setpriority(PRIO_PROCESS, 0, nice);  // of this thread, on Linux
+  ::setpriority(PRIO_PROCESS, 0, nice);  // On Linux, this affects only the calling thread.
 }
 
 YieldWhenPreempted::YieldWhenPreempted()

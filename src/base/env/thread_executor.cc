@@ -14,15 +14,15 @@
 namespace mainstay {
 namespace {
 
-// A flag that one thread sleeps on: a condition variable would cost two system calls more a
-// wake-up.
+// A futex-based flag that one thread can wait on. A condition variable would need two more system
+// calls per wake-up.
 class Flag {
  public:
-  // True if it was not raised before.
+  // Raises the flag. Returns true if it was not already raised.
   bool Raise() { return up_.exchange(1) == 0; }
   void Lower() { up_.store(0); }
   bool is_up() const { return up_.load() != 0; }
-  // Until the flag is up; may return early.
+  // Blocks until the flag is raised or `at_most` has passed. May also return spuriously.
   void Wait(std::chrono::nanoseconds at_most) {
     if (at_most > std::chrono::nanoseconds::zero()) {
       const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(at_most);
@@ -37,7 +37,7 @@ class Flag {
   static_assert(sizeof(up_) == 4 && std::atomic<uint32_t>::is_always_lock_free);
 };
 
-// Runs a task on its own thread, or inline while that thread sleeps.
+// Runs a task on its own thread, or inline on a waking thread while its own thread sleeps.
 //
 // No wake-up is lost: the waker raises `work_` and then reads `sleeps_`, while the thread sets
 // `sleeps_` and then reads `work_`.
@@ -46,14 +46,15 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
   Runner(Task& task, Clock& clock) : task_(&task), clock_(clock) {}
 
   void Wake();
-  // The thread's life.
+  // The main loop of the task's thread. Returns after Stop().
   void Run();
   void Stop() {
     stop_.store(true);
     work_.Raise();
     work_.WakeSleeper();
   }
-  // Called after the thread has ended. The task is not used from here on.
+  // Drops the pointer to the task, so that a pending RunInline() does nothing. Called after the
+  // thread has exited.
   void Forget() {
     std::lock_guard running(running_);
     task_ = nullptr;
@@ -64,18 +65,19 @@ class Runner : public InlineTask, public std::enable_shared_from_this<Runner> {
  private:
   void Sleep(MonoTime until);
 
-  std::mutex running_;  // held around every call of the task but cost()
-  Task* task_;          // changed under running_
+  std::mutex running_;  // Held during every call to the task, except for cost().
+  Task* task_;  // Only changed while `running_` is held.
   Clock& clock_;
   std::atomic<bool> stop_{false};
   std::atomic<bool> sleeps_{false};
   std::atomic<MonoTime> sleeps_until_{kNever};
-  Flag work_;  // RunOnce() is to be called
+  Flag work_;  // Raised when RunOnce() needs to be called.
 };
 
 void Runner::Wake() {
-  // The caller guarantees that the task exists. The flag is not raised, so that other threads can
-  // still wake the task until the InlineRunner ends.
+  // If the task's thread is asleep, try to run the task inline. `work_` is not raised in that case,
+  // so that other threads can still wake the task before the inline run happens. The caller
+  // guarantees that `task_` is still valid.
   if (!sleeps_.load() || !InlineRunner::Offer(shared_from_this(), task_->cost())) {
     RunOnOwnThread();
   }

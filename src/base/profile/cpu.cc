@@ -34,7 +34,7 @@ struct RawStack {
 
 struct CpuSampler::Recording {
   std::atomic<size_t> count{0};
-  RawStack stacks[kCpuSamplesMax];  // not initialised, so that unused pages take no memory
+  RawStack stacks[kCpuSamplesMax];  // Left uninitialized, so that unused pages take no memory.
 };
 
 namespace {
@@ -86,7 +86,8 @@ void OnProfilingSignal(int, siginfo_t*, void* context) {
   errno = saved_errno;
 }
 
-// The handler stays installed, because a signal that is still on its way would end the process.
+// Stops the timer and waits for running signal handlers. The handler stays installed, because a
+// pending SIGPROF would otherwise kill the process.
 void StopSampling() {
   const itimerval off{};
   ::setitimer(ITIMER_PROF, &off, nullptr);
@@ -137,7 +138,7 @@ std::string CpuSampler::Finish(std::chrono::nanoseconds duration) {
   }
   if (count > kCpuSamplesMax) {
     profile.comment = "The last " + std::to_string(count - kCpuSamplesMax) +
-                      " samples did not fit. Ask for fewer seconds.";
+                      " samples did not fit. Request a shorter profile.";
   }
   return EncodePprof(profile);
 }

@@ -1,9 +1,13 @@
-// CpuSampler records where this process spends processor time, 100 times per second of it.
+// CpuSampler is a sampling CPU profiler. It records a stack trace for every 10 ms of CPU time that
+// the process uses.
 //
-// Invariants  I1 at most one sampler exists, because the process has one profiling timer.
-//             I2 a bad frame pointer shortens a stack and never crashes: the kernel reads the frames.
-// Threads     Any, one at a time. SIGPROF interrupts whichever thread runs.
-// Limits      32,768 samples of 48 frames (13 MiB). The profile's comment counts further samples.
+// Invariants  I1 At most one sampler exists, because a process has only one profiling timer.
+//             I2 An invalid frame pointer truncates a stack trace but cannot crash the process,
+//                because frames are read through a system call.
+// Threads     A sampler may be used by one thread at a time. SIGPROF interrupts whichever thread is
+//             running.
+// Limits      A profile holds 32,768 samples of up to 48 frames (13 MiB). Further samples are
+//             dropped, and the profile's comment reports their number.
 #pragma once
 
 #include <chrono>
@@ -18,11 +22,12 @@ class CpuSampler {
  public:
   struct Recording;
 
-  // Returns FailedPrecondition while another sampler exists.
+  // Starts sampling. Returns FailedPrecondition if another sampler exists.
   static StatusOr<std::unique_ptr<CpuSampler>> Start();
   ~CpuSampler();
 
-  // Stops sampling and returns the profile in pprof's format. Reads the program's files.
+  // Stops sampling and returns the profile in pprof format. Reads the binary and its shared
+  // libraries from disk to find function names.
   std::string Finish(std::chrono::nanoseconds duration);
 
  private:

@@ -30,8 +30,8 @@ Status SetInJemalloc(const char* name, void* value, size_t size) {
   return error == 0 ? absl::OkStatus() : ErrnoStatus(name, error);
 }
 
-// Reads "heap_v2/PERIOD", and for each stack "@ ADDRESS..." and "t*: OBJECTS: BYTES". The format is
-// described in jemalloc(3).
+// Parses a jemalloc heap dump, whose format is described in jemalloc(3). The first line is
+// "heap_v2/PERIOD". Each stack has a line "@ ADDRESS..." and a line "t*: OBJECTS: BYTES".
 StatusOr<StackProfile> ReadHeapDump(const std::string& path) {
   StackProfile profile{
       .count_type = "inuse_objects", .amount_type = "inuse_space", .amount_unit = "bytes"};
@@ -69,7 +69,8 @@ Status StartHeapSampling() {
 }
 
 StatusOr<std::string> HeapProfile() {
-  // jemalloc writes only to a path. This one also works on a full or read-only disk.
+  // jemalloc can only write a dump to a path. Use an in-memory file, which works even if the disk
+  // is full or read-only.
   const int fd = ::memfd_create("heap-profile", MFD_CLOEXEC);
   if (fd < 0) {
     return ErrnoStatus("memfd_create", errno);

@@ -1,7 +1,10 @@
-// Profiles of the memory in use, from jemalloc's sampler (one sample per 512 KiB allocated).
+// Heap profiles of the memory in use. They come from jemalloc, which samples one allocation per 512
+// KiB allocated on average.
 //
-// Threads  Any. HeapProfile() reads the program's files.
-// Errors   FailedPrecondition if the allocator is not a jemalloc that started with "prof:true".
+// Threads     Both functions are thread-safe. HeapProfile() reads the binary and its shared
+//             libraries from disk to find function names.
+// Errors      Both return FailedPrecondition unless the allocator is jemalloc with the option
+//             "prof:true".
 #pragma once
 
 #include <string>
@@ -10,9 +13,9 @@
 
 namespace mainstay::profile {
 
-// Profiles show only what is allocated after this call.
+// Starts sampling allocations. Profiles only include memory that is allocated after this call.
 Status StartHeapSampling();
-// Returns the profile in pprof's format.
+// Returns a profile of the sampled allocations that have not been freed, in pprof format.
 StatusOr<std::string> HeapProfile();
 
 }  // namespace mainstay::profile

@@ -10,7 +10,7 @@
 namespace mainstay::profile {
 namespace {
 
-// Field numbers of the package perftools.profiles.
+// Field numbers of the messages in pprof's profile.proto.
 namespace profile_field {
 constexpr uint32_t kSampleType = 1, kSample = 2, kMapping = 3, kLocation = 4, kFunction = 5,
                    kStringTable = 6, kDropFrames = 7, kDurationNanos = 10, kPeriodType = 11,
@@ -46,7 +46,8 @@ std::string NumberFields(std::initializer_list<std::pair<uint32_t, uint64_t>> fi
   return out;
 }
 
-// An address serves as the id of its location and of that location's function.
+// Builds a pprof Profile message. Each code address is used as the ID of both its Location and its
+// Function.
 class PprofWriter {
  public:
   PprofWriter() { Intern(""); }
@@ -73,7 +74,7 @@ class PprofWriter {
     const auto end = names.lower_bound(segment.end);
     for (auto it = names.lower_bound(segment.begin); it != end; ++it) {
       const uint64_t address = it->first, name = Intern(it->second);
-      // pprof demangles a name that equals its system name.
+      // Give both fields the mangled name. pprof demangles the name when the two are equal.
       AppendBytesField(&out_, profile_field::kFunction,
                        NumberFields({{function_field::kId, address},
                                      {function_field::kName, name},
@@ -91,7 +92,9 @@ class PprofWriter {
     std::string message, values;
     for (const uintptr_t address : sample.addresses) {
       if (names.at(address).empty()) {
-        break;  // This is not code: a library used the frame pointer for something else.
+        // The address is not in any code segment, so a library has used the frame pointer register
+        // for other data. Drop the rest of the stack.
+        break;
       }
       AppendVarintField(&message, sample_field::kLocationId, address);
     }

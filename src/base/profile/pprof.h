@@ -1,7 +1,8 @@
-// Writes stacks of this process in pprof's format, with the names of their functions.
+// Encodes stack samples of this process as a pprof profile, including function names.
 //
-// Threads  Any. EncodePprof() reads the program's files.
-// Sources  google/pprof: proto/profile.proto.
+// Threads     EncodePprof() is thread-safe. It reads the binary and its shared libraries from disk
+//             to find function names.
+// Sources     google/pprof: proto/profile.proto.
 #pragma once
 
 #include <chrono>
@@ -12,7 +13,8 @@
 namespace mainstay::profile {
 
 struct StackSample {
-  std::vector<uintptr_t> addresses;  // innermost first; each lies inside its instruction
+  // Innermost frame first. A caller's address points into its call instruction, not after it.
+  std::vector<uintptr_t> addresses;
   int64_t count = 0;
   int64_t amount = 0;
   std::string thread{};
@@ -20,7 +22,7 @@ struct StackSample {
 
 struct StackProfile {
   std::string count_type, amount_type, amount_unit;
-  int64_t period = 0;  // the amount between two samples
+  int64_t period = 0;  // The sampling interval, in `amount_unit`.
   std::chrono::nanoseconds duration{0};
   std::vector<StackSample> samples{};
   // pprof hides the functions that match this regular expression, and all that they call.
@@ -28,7 +30,7 @@ struct StackProfile {
   std::string comment{};
 };
 
-// The result is not compressed.
+// Returns `profile` as a serialized, uncompressed perftools.profiles.Profile message.
 std::string EncodePprof(const StackProfile& profile);
 
 }  // namespace mainstay::profile

@@ -13,7 +13,7 @@
 namespace mainstay::profile {
 namespace {
 
-// This link leads to the running program even after an upgrade has replaced its file.
+// This link refers to the running binary, even after an upgrade has replaced the file on disk.
 constexpr char kOwnProgram[] = "/proc/self/exe";
 constexpr uint64_t kElfTableBytesMax = 256 << 20;
 
@@ -36,7 +36,8 @@ int AddCodeSegments(dl_phdr_info* object, size_t, void* into) {
   return 0;
 }
 
-// Returns no rows if the file does not hold them all.
+// Reads an array of `bytes` bytes at `offset`. Returns an empty vector if the array is too large or
+// cannot be read completely.
 template <class Element>
 std::vector<Element> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t bytes) {
   std::vector<Element> elements(bytes <= kElfTableBytesMax ? bytes / sizeof(Element) : 0);
@@ -48,7 +49,8 @@ std::vector<Element> ReadElfTable(std::ifstream& file, uint64_t offset, uint64_t
   return elements;
 }
 
-// One pass over the table names all addresses. absl::Symbolize() would take one for each.
+// Resolves all addresses in one pass over each symbol table. absl::Symbolize() would need one pass
+// per address.
 void NameFromSymbolTables(const CodeSegment& segment, FunctionNames* names) {
   std::ifstream file(segment.is_program ? kOwnProgram : segment.path, std::ios::binary);
   const auto head = ReadElfTable<Elf64_Ehdr>(file, 0, sizeof(Elf64_Ehdr));

@@ -1,13 +1,14 @@
-// Which Mainstay this is. The version of etcd that it speaks is in member/state/version.h.
-//
-// Role  A library of one small object, so that a new commit compiles nothing else again.
+// Mainstay's version and the Git commit that it was built from. The build generates the
+// definitions. They are in a separate small library, so that a new commit does not cause anything
+// else to be recompiled.
 #pragma once
 
 namespace mainstay::release {
 
-// "0.1.0", from project() in the top CMakeLists.txt.
+// The release version, such as "0.1.0". It is set by project() in the top-level CMakeLists.txt.
 extern const char kVersion[];
-// Twelve hex digits, and "-dirty" with uncommitted changes. "unknown" in a tree without git.
+// The commit hash as 12 hex digits, followed by "-dirty" if there were uncommitted changes. It is
+// "unknown" if the source tree was not a Git checkout.
 extern const char kCommit[];
 
 }  // namespace mainstay::release

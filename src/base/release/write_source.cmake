@@ -1,6 +1,8 @@
-# Writes OUTPUT from VERSION and the commit of the tree SOURCE. A file that is already right keeps its date.
+# Generates the C++ file OUTPUT, which defines the release VERSION and the Git commit of the source
+# tree SOURCE. An up-to-date file is not rewritten, so it is not recompiled.
 set(commit "")
-# Without this test, git would report the commit of a repository that merely contains the tree.
+# Only run git if the source tree is itself a checkout. Otherwise git could report the commit of an
+# enclosing repository.
 if(EXISTS ${SOURCE}/.git)
   execute_process(COMMAND git -C ${SOURCE} describe --always --dirty --abbrev=12 --exclude=*
     OUTPUT_VARIABLE commit OUTPUT_STRIP_TRAILING_WHITESPACE)

@@ -9,7 +9,8 @@ namespace mainstay::wire {
 namespace {
 
 constexpr size_t kDescribedKeyBytesMax = 256;
-// Each level of nesting adds to the text, so this also bounds the recursion.
+// Maximum length of a description. Each level of nesting adds text, so this also limits the
+// recursion depth.
 constexpr size_t kDescriptionBytes = 1024;
 
 std::string DescribeNumber(const google::protobuf::FieldDescriptor& field, const WireReader& r) {
@@ -21,7 +22,7 @@ std::string DescribeNumber(const google::protobuf::FieldDescriptor& field, const
   return named != nullptr ? named->name() : std::to_string(r.i64());
 }
 
-// Appends each field and a space after it.
+// Appends a description of each field in `bytes` to `out`, each followed by a space.
 void DescribeFields(const google::protobuf::Descriptor& type,
                     std::string_view bytes,
                     std::string& out) {

@@ -1,9 +1,11 @@
-// Describes a request for the log, in the style of protobuf's text format.
+// Summarizes a request for the server log, in the style of protobuf's text format.
 //
-// Invariants  I1 of all strings and bytes, only fields named "key" and "range_end" are shown, so no
-//                value, password or token is. A field named "value" shows its size.
-// Threads     Any.
-// Limits      A key is cut after 256 bytes, and no field is added once the text has 1,024.
+// Invariants  I1 The only string or bytes fields shown are "key" and "range_end", so values,
+//                passwords and tokens are never logged. For a field named "value", only its size is
+//                shown.
+// Threads     Describe() is thread-safe.
+// Limits      A key is truncated to 256 bytes. No more fields are added once the text reaches 1,024
+//             bytes.
 #pragma once
 
 #include <string>
@@ -13,7 +15,7 @@
 
 namespace mainstay::wire {
 
-// Returns a text such as `key:"a" value_size:3 lease:7`.
+// Returns a summary of the encoded message `bytes`, such as `key:"a" value_size:3 lease:7`.
 std::string Describe(const Schema& schema, std::string_view bytes);
 
 }  // namespace mainstay::wire

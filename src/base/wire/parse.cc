@@ -23,7 +23,8 @@ std::unique_ptr<pb::Message> NewMessage(const Schema& schema) {
       pb::MessageFactory::generated_factory()->GetPrototype(&schema.type())->New());
 }
 
-// Sets or appends a field that is no message: `bytes` if it is a string, else `number`.
+// Sets a scalar field of `*out`, or appends to it if it is repeated. The value is `bytes` for a
+// string or bytes field, and `number` otherwise.
 void Store(const pb::FieldDescriptor* field,
            uint64_t number,
            std::string_view bytes,
@@ -56,7 +57,8 @@ pb::Message* Submessage(const pb::FieldDescriptor* field, pb::Message* of) {
                               : of->GetReflection()->MutableMessage(of, field);
 }
 
-// REQUIRES: the bytes are Readable().
+// Merges the encoded fields into `*out`, skipping unknown fields. REQUIRES: Schema::Inspect() has
+// found `bytes` to be Readable().
 void Merge(std::string_view bytes, pb::Message* out) {
   WireReader r(bytes);
   while (r.Next()) {
@@ -79,11 +81,11 @@ void Merge(std::string_view bytes, pb::Message* out) {
   MS_CHECK(r.ok());
 }
 
-// The old reader took txns of 128 levels.
+// The legacy decoder accepted transactions nested up to 128 levels deep.
 constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
 
 bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // Like the old reader, this stream drops the bits of a varint above 64.
+  // Like the legacy decoder, CodedInputStream ignores the bits of a varint beyond 64.
   pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
                               static_cast<int>(bytes.size()));
   const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
@@ -134,7 +136,8 @@ bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
   if (!Readable(form) || bytes.size() > INT_MAX) {
     return false;
   }
-  // The generated parser is faster. It is right for canonical bytes, but gives up at depth 100.
+  // Prefer the generated parser, which is faster and agrees with Go on canonical input. Fall back
+  // to Merge() for other input, and for messages beyond the generated parser's depth limit of 100.
   if (form != Form::kCanonical ||
       !out->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     out->Clear();

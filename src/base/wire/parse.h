@@ -1,9 +1,11 @@
-// Reads bytes from outside into protobuf's generated classes, with the verdict and the values of
-// Go's protobuf. Use this instead of ParseFromString(), which differs from Go on some inputs.
+// Parses untrusted bytes into protobuf's generated classes. It accepts the same inputs and produces
+// the same values as Go's protobuf library, which etcd uses. Use it instead of ParseFromString(),
+// which differs from Go on some inputs.
 //
-// Invariants  Unknown fields are dropped, so a parsed message serializes to canonical form.
-// Threads     Any.
-// Limits      Messages nest kDepthMax deep at most (schema.h).
+// Invariants  Unknown fields are dropped, so a parsed message serializes to canonical form (see
+//             schema.h).
+// Threads     All functions are thread-safe.
+// Limits      Messages may be nested at most kDepthMax levels deep.
 #pragma once
 
 #include <optional>
@@ -18,25 +20,30 @@ class Message;
 
 namespace mainstay::wire {
 
-// False if the bytes are not Readable(). REQUIRES: `out` has the schema's type.
+// Parses `bytes` into `*out`. Returns false if the message is invalid or nested too deeply.
+// REQUIRES: `out` has the message type of `schema`.
 [[nodiscard]] bool Parse(const Schema& schema,
                          std::string_view bytes,
                          google::protobuf::Message* out);
 
+// Like the function above, but finds the schema from the type of `*out`.
 template <class Message>
 [[nodiscard]] bool Parse(std::string_view bytes, Message* out) {
   static const Schema& schema = Schema::Of(*Message::descriptor());
   return Parse(schema, bytes, out);
 }
 
+// Returns the serialized `message`.
 Buffer Serialize(const google::protobuf::Message& message);
 
-// The same message in canonical form. REQUIRES: Readable(schema.Inspect(bytes)).
+// Re-encodes the message `bytes` in canonical form. REQUIRES: Readable(schema.Inspect(bytes)).
 Buffer Canonicalize(const Schema& schema, std::string_view bytes);
 
-// The canonical form of what Mainstay up to commit 478a9be read from these bytes; nullopt if it
-// refused them. That version logged requests as they came. It dropped the bits of a varint above
-// 64, ignored wire types, and replaced a message that came twice instead of merging it.
+// Decodes `bytes` the way Mainstay did up to commit 478a9be, and returns the result in canonical
+// form. Returns nullopt if that version rejected the input. That version wrote requests to the Raft
+// log unchanged, so old entries must still be read by its rules. It ignored varint bits beyond 64
+// and wire types, and a repeated occurrence of a submessage replaced the earlier one instead of
+// being merged into it.
 std::optional<Buffer> CanonicalizeLegacy(const Schema& schema, std::string_view bytes);
 
 }  // namespace mainstay::wire

@@ -17,7 +17,7 @@ namespace mainstay::wire {
 using google::protobuf::Descriptor;
 using google::protobuf::FieldDescriptor;
 
-// Turns descriptors into flat tables, once for each type.
+// Builds a Schema from a protobuf descriptor, and caches it for each message type.
 class Schema::Registry {
  public:
   const Schema& Get(const Descriptor& type) {
@@ -52,7 +52,8 @@ class Schema::Registry {
   const Schema& Build(const Descriptor& type) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     Schema& schema = schemas_[&type];
     if (schema.type_ != nullptr) {
-      return schema;  // finished, or a recursive type that a caller is building
+      // The schema is already built, or is being built further up the stack for a recursive type.
+      return schema;
     }
     schema.type_ = &type;
     MS_CHECK_LE(type.oneof_decl_count(), 32);
@@ -94,7 +95,7 @@ const Schema& Schema::Named(std::string_view full_name) {
 }
 
 inline const Schema::Field* Schema::Find(uint32_t number) const {
-  // Most messages number their fields 1, 2, 3 and so on.
+  // Fast path: most messages number their fields consecutively from 1.
   if (number - 1 < fields_.size() && fields_[number - 1].number == number) {
     return &fields_[number - 1];
   }
@@ -111,7 +112,8 @@ const Schema* Schema::Child(uint32_t number) const {
   return field != nullptr ? field->child : nullptr;
 }
 
-// One depth-first pass over a message, so that it finds the same first error as Go.
+// Implements Inspect(). It visits the fields depth-first, so that it reports the same error as Go
+// when a message has several.
 class Schema::Inspector {
  public:
   Form Run(const Schema& schema, std::string_view bytes, size_t fields_max) {
@@ -143,7 +145,7 @@ class Schema::Inspector {
     Level(const Schema* of, std::string_view bytes) : schema(of), reader(bytes) {}
     const Schema* schema;
     WireReader reader;
-    uint32_t next_number = 0;  // the lowest that may follow in canonical form
+    uint32_t next_number = 0;  // The lowest field number that may come next in canonical form.
     uint32_t oneofs_seen = 0;
   };
 
@@ -153,7 +155,8 @@ class Schema::Inspector {
     }
   }
 
-  // True if the value is written back as it was read.
+  // Returns true if `value` is within the range of the field type, so that re-encoding would not
+  // change it.
   static bool Fits(Kind kind, uint64_t value) {
     switch (kind) {
       case Kind::kInt32:
@@ -167,7 +170,8 @@ class Schema::Inspector {
     }
   }
 
-  // Returns the schema of the current field if it is a message.
+  // Checks the reader's current field. Returns the field's schema if it is a submessage, and null
+  // otherwise.
   const Schema* InspectField(Level* level) {
     const WireReader& r = level->reader;
     const Field* const field = level->schema->Find(r.field());

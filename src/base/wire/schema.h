@@ -1,15 +1,19 @@
-// wire::Schema: decides whether bytes are a message of one protobuf type, exactly as Go's protobuf
-// (etcd's) decides it, and whether they are in canonical form.
+// wire::Schema checks whether bytes are a valid protobuf message of a given type, by the same rules
+// as Go's protobuf library, which etcd uses. It also checks whether the bytes are in canonical
+// form.
 //
-// Canonical form is what protobuf's C++ classes write: known fields only, in ascending order, each
-// once unless it is repeated, no zero without presence, lists of numbers packed, shortest varints.
-// Protobuf libraries disagree about some other inputs; they all read a canonical one alike.
+// Canonical form is the encoding that protobuf's C++ classes produce. It has only known fields, in
+// ascending order, and a singular field appears at most once. Zero values are omitted unless the
+// field tracks presence, repeated numbers are packed, and varints are as short as possible.
+// Protobuf libraries disagree on some non-canonical inputs, but they all decode canonical input
+// alike.
 //
-// Role        Guards the two doors to the log (clients' requests and peers' proposals) and apply.
-// Threads     Any. A schema is immutable and lives as long as the process.
-// Limits      Time is linear in the input. Inspect() does not recurse. Field types are those that
-//             etcd's messages use: varints without zigzag, strings, bytes and messages.
-// Sources     tests/property/wire/differences.txt lists where Go and C++ differ.
+// Role        Client requests and proposals from peers are checked before they enter the Raft log.
+//             The applier checks committed entries again.
+// Threads     All methods are thread-safe. A Schema is immutable and is never destroyed.
+// Limits      Inspect() takes linear time and does not recurse. Only the field types that etcd uses
+//             are supported: varints without zigzag encoding, strings, bytes and messages.
+// Sources     tests/property/wire/differences.txt lists the inputs on which Go and C++ differ.
 #pragma once
 
 #include <cstddef>
@@ -23,41 +27,49 @@ class Descriptor;
 
 namespace mainstay::wire {
 
-// Go refuses messages nested deeper than this; the outermost one counts.
+// The maximum nesting depth that Go's protobuf library accepts, counting the outermost message.
 inline constexpr size_t kGoDepthMax = 10'000;
-// Our limit, because decoders recurse: a log entry, its txn, 1,024 more inside, and an operation.
+// Mainstay's lower limit on nesting depth, which protects the stack of its recursive decoders. It
+// allows a Raft entry that holds a transaction with 1,024 nested transactions and a final
+// operation.
 inline constexpr size_t kDepthMax = 2 + 2 * 1024 + 2;
 
-// Decoding costs half a microsecond a field, which may take two bytes. This many in a client's request
-// hold up a loop for some tens of milliseconds.
+// Maximum number of fields in a client request. A field can be as small as two bytes but takes
+// about 0.5 microseconds to decode, so this limits how long one request can block an event loop.
 inline constexpr size_t kRequestFieldsMax = 1 << 17;
 
-// No longer name is looked up among the descriptors: protobuf's search is quadratic in its dots.
+// Maximum length of a name to look up in protobuf's descriptor pool. The lookup time is quadratic
+// in the number of dots in the name.
 inline constexpr size_t kSymbolBytesMax = 256;
 
+// The result of Schema::Inspect(), ordered from best to worst.
 enum class Form : uint8_t {
   kCanonical,
-  kIrregular,   // valid, but not canonical
-  kTooComplex,  // valid, but nested deeper than kDepthMax, or with more fields than allowed
-  // Go's three errors:
+  kIrregular,  // Valid, but not in canonical form.
+  kTooComplex,  // Valid, but nested deeper than kDepthMax or with too many fields.
+  // The remaining values correspond to the three errors of Go's decoder.
   kMalformed,
   kInvalidUtf8,
   kRecursionLimit,
 };
 
+// Returns true if a message in this form may be decoded.
 inline bool Readable(Form form) {
   return form == Form::kCanonical || form == Form::kIrregular;
 }
 
 class Schema {
  public:
-  // These take a lock: keep the result. REQUIRES: the type is linked into the program.
+  // Of() and Named() return the schema of a message type. They take a lock, so callers should cache
+  // the result. REQUIRES: the type is linked into the binary.
   static const Schema& Of(const google::protobuf::Descriptor& type);
   static const Schema& Named(std::string_view full_name);
 
-  // `fields_max` counts fields and elements of lists at all depths.
+  // Classifies the encoded message `bytes`. `fields_max` limits the total number of fields and list
+  // elements, at all nesting levels.
   Form Inspect(std::string_view bytes, size_t fields_max = SIZE_MAX) const;
-  // The schema of the message field `number`; null if there is no such field.
+  // Returns the schema of the submessage in field `number`, or null if there is no such message
+  // field.
   const Schema* Child(uint32_t number) const;
   const google::protobuf::Descriptor& type() const { return *type_; }
 
@@ -65,7 +77,7 @@ class Schema {
   enum class Kind : uint8_t { kInt64, kInt32, kUint32, kBool, kBytes, kString, kMessage };
   struct Field {
     uint32_t number = 0;
-    uint32_t tag = 0;  // in canonical form
+    uint32_t tag = 0;  // The field's tag in canonical form.
     Kind kind = Kind::kInt64;
     bool repeated = false;
     bool writes_zero = false;
@@ -78,7 +90,7 @@ class Schema {
   const Field* Find(uint32_t number) const;
 
   const google::protobuf::Descriptor* type_ = nullptr;
-  std::vector<Field> fields_;  // by number
+  std::vector<Field> fields_;  // Sorted by field number.
 };
 
 }  // namespace mainstay::wire

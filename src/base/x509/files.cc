@@ -34,7 +34,7 @@ std::unique_ptr<BIO, decltype(&BIO_free)> ReaderOf(const File& file) {
   return {BIO_new_mem_buf(file.bytes.data(), static_cast<int>(file.bytes.size())), BIO_free};
 }
 
-// Without this callback OpenSSL would wait for a pass phrase on the terminal.
+// A passphrase callback that always fails. Without it, OpenSSL would prompt on the terminal.
 int NoPassPhrase(char*, int, int, void*) {
   return -1;
 }

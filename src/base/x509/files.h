@@ -1,8 +1,9 @@
-// Files with certificates, keys and revocation lists.
+// Reads and parses certificate files, private key files and certificate revocation lists.
 //
-// Threads     Any.
-// Errors      InvalidArgument with the path and the reason, in Go's words where it has them.
-// Limits      A file has at most 64 MiB.
+// Threads     All functions are thread-safe.
+// Errors      Failures give InvalidArgument with the path and the cause. The text matches Go's
+//             where Go has an equivalent error.
+// Limits      A file may be at most 64 MiB.
 #pragma once
 
 #include <openssl/types.h>
@@ -23,23 +24,24 @@ struct File {
   std::string bytes;
   bool operator==(const File&) const = default;
 };
-// An empty path gives an empty File.
+// Reads the whole file at `path`. An empty path gives an empty File instead of an error.
 StatusOr<File> ReadFile(const std::string& path);
 
-// All certificates of a PEM file, in order. A file without one is an error.
+// Returns all certificates in a PEM file, in order. Fails if the file contains none.
 StatusOr<std::vector<Certificate>> ParseCertificates(const File& file);
 
 struct KeyPair {
-  std::vector<Certificate> chain;  // leaf first
-  std::shared_ptr<EVP_PKEY> key;   // matches the leaf
+  std::vector<Certificate> chain;  // The certificate chain, starting with the leaf.
+  std::shared_ptr<EVP_PKEY> key;  // The private key of the leaf certificate.
 };
-// Refuses an encrypted key instead of asking for its pass phrase.
+// Parses a certificate chain and its private key, and checks that they match. An encrypted key is
+// an error.
 StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key);
 
 // Returns the revoked serial numbers, in the form of SerialText(). The file holds one revocation
 // list in DER, or one or more in PEM. A file without a list, or with a truncated one, is an error.
 StatusOr<std::set<std::string>> ParseRevokedSerials(const File& file);
-// Lower-case hexadecimal.
+// Returns a certificate serial number in lowercase hex.
 std::string SerialText(const ASN1_INTEGER& serial);
 
 }  // namespace mainstay::x509

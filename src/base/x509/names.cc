@@ -32,7 +32,8 @@ bool HasOnlyAlnumAnd(std::string_view text, std::string_view others) {
   });
 }
 
-// UCS-2, big-endian. Go drops one terminating zero and refuses surrogates and non-characters.
+// Converts an ASN.1 BMPString (big-endian UCS-2) to UTF-8. Like Go, it drops one trailing zero
+// character and rejects surrogates and noncharacters.
 std::optional<std::string> DecodeBmp(std::string_view bytes) {
   if (bytes.size() % 2 != 0) {
     return std::nullopt;
@@ -67,7 +68,7 @@ std::optional<std::string> DecodeAttribute(const ASN1_STRING* value) {
       return if_valid(bytes.find_first_not_of("0123456789 ") == std::string_view::npos);
     case V_ASN1_BMPSTRING:
       return DecodeBmp(bytes);
-    case V_ASN1_T61STRING: {  // Go reads it as Latin-1.
+    case V_ASN1_T61STRING: {  // Like Go, decode a T61String as Latin-1.
       std::string out;
       for (const char c : bytes) {
         AppendUtf8(&out, static_cast<uint8_t>(c));
@@ -79,7 +80,7 @@ std::optional<std::string> DecodeAttribute(const ASN1_STRING* value) {
   }
 }
 
-// REQUIRES: `bytes` has 4 or 16 bytes.
+// Formats a binary IP address as text. REQUIRES: `bytes` is 4 or 16 bytes long.
 std::string AddressText(std::string_view bytes) {
   constexpr std::string_view kIpv4InIpv6("\0\0\0\0\0\0\0\0\0\0\xff\xff", 12);
   if (bytes.starts_with(kIpv4InIpv6)) {
@@ -120,7 +121,8 @@ Status ReadAlternativeNames(const X509& certificate, Names* out) {
 
 bool DnsNameCovers(std::string_view pattern, std::string_view host) {
   const bool wildcard = pattern.starts_with("*.");
-  // Anything that is not a well-formed name is compared literally.
+  // Wildcards and trailing dots only apply to well-formed host names. Other strings are compared
+  // literally, ignoring case.
   if (IsHostName(host) && IsHostName(pattern.substr(wildcard ? 2 : 0)) && !pattern.ends_with('.')) {
     host.remove_suffix(host.ends_with('.') ? 1 : 0);
     if (wildcard) {
@@ -134,7 +136,8 @@ bool DnsNameCovers(std::string_view pattern, std::string_view host) {
 std::string DistinguishedNameText(const X509_NAME* name) {
   const std::unique_ptr<BIO, decltype(&BIO_free)> bio(BIO_new(BIO_s_mem()), BIO_free);
   X509_NAME_print_ex(bio.get(), name, 0, XN_FLAG_RFC2253);
-  std::array<char, 256> text{};  // A stranger does not decide how long a log line is.
+  // Truncate the name, so that an untrusted certificate cannot produce huge log lines.
+  std::array<char, 256> text{};
   BIO_read(bio.get(), text.data(), text.size() - 1);
   return text.data();
 }

@@ -1,8 +1,9 @@
-// The names in a certificate, read and matched by the rules of Go's crypto/x509, which etcd uses.
+// Reads the names in a certificate and matches host names against them. It follows the rules of
+// Go's crypto/x509 package, which etcd uses.
 //
-// Role        The only reader of these names: for users, allow-lists, host names and the address
-//             check of the peer port.
-// Threads     Any; all functions are pure.
+// Role        All checks of certificate names use this code: certificate-based authentication, the
+//             lists of allowed names, host name verification, and the check of a peer's IP address.
+// Threads     All functions are thread-safe.
 #pragma once
 
 #include <openssl/types.h>
@@ -17,30 +18,37 @@
 namespace mainstay::x509 {
 
 struct Names {
-  // The subject's last common name in UTF-8, at its full length. It may contain zero bytes.
+  // The subject's common name in UTF-8, or the last one if there are several. It may contain zero
+  // bytes.
   std::string common_name;
-  std::vector<std::string> dns;
-  std::vector<std::string> addresses;  // in the form of CanonicalAddress()
+  std::vector<std::string> dns;  // The DNS subject alternative names.
+  // The IP subject alternative names, formatted by CanonicalAddress().
+  std::vector<std::string> addresses;
 
-  // True if an alternative name covers `host`, which is a DNS name or an IP address. The common
-  // name never counts. A wildcard stands for exactly the first label.
+  // Returns true if a subject alternative name matches `host`, which is a DNS name or an IP
+  // address. The common name is never used. A wildcard matches exactly one label, which must be the
+  // first.
   bool Cover(std::string_view host) const;
 };
 
-// InvalidArgument if a name has a string type or an encoding that Go refuses.
+// Returns the certificate's names. Returns InvalidArgument if a name has a string type or an
+// encoding that Go rejects.
 StatusOr<Names> ReadNames(const X509& certificate);
 
-// Subject and issuer for a log line, with unprintable bytes escaped.
+// Returns the certificate's subject and issuer for a log message, with unprintable bytes escaped.
 std::string Describe(const X509& certificate);
 
-// One spelling for each IP address: "[::ffff:10.0.0.1]" is "10.0.0.1". Nullopt for other text.
+// Returns the canonical spelling of an IP address. For example, "[::ffff:10.0.0.1]" becomes
+// "10.0.0.1". Returns nullopt if `text` is not an IP address.
 std::optional<std::string> CanonicalAddress(std::string_view text);
 
-// True for dot-separated labels of letters, digits, '-' and '_', with or without a final dot.
+// Returns true if `text` consists of dot-separated labels of letters, digits, '-' and '_'. A
+// trailing dot is allowed.
 bool IsHostName(std::string_view text);
 
-// The name that a server on a unix socket must prove: "host" if the file is called "host:port", as
-// etcd names its sockets, and "localhost" otherwise.
+// Returns the host name that the certificate of a server on the Unix socket `path` must match. This
+// is "host" if the socket file is named "host:port", as etcd names its sockets, and "localhost"
+// otherwise.
 std::string HostOfSocket(std::string_view path);
 
 }  // namespace mainstay::x509

@@ -15,7 +15,7 @@
 namespace mainstay::x509 {
 namespace {
 
-constexpr int kSecurityBits = 80;  // what kSecurityLevel demands
+constexpr int kSecurityBits = 80;  // The strength that kSecurityLevel requires.
 
 bool IsUnknownAuthority(int error) {
   return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
@@ -28,7 +28,7 @@ bool IsUnknownAuthority(int error) {
 struct FreeStack {
   void operator()(STACK_OF(X509) * stack) const { sk_X509_free(stack); }
 };
-// The stack borrows the certificates.
+// Returns an OpenSSL stack that points to `certificates` without owning them.
 std::unique_ptr<STACK_OF(X509), FreeStack> StackOf(std::span<const Certificate> certificates) {
   std::unique_ptr<STACK_OF(X509), FreeStack> out(sk_X509_new_null());
   for (const Certificate& certificate : certificates) {
@@ -64,15 +64,15 @@ std::string ChainErrorText(int error, const X509& culprit, std::time_t now) {
   }
 }
 
-// Searches for a chain from the presented leaf to an anchor.
+// Searches for a valid chain from the presented leaf certificate to a trust anchor.
 struct ChainSearch {
   const Policy& policy;
   const std::span<const Certificate> presented;
-  const uint32_t usage;  // XKU_*
+  const uint32_t usage;  // The acceptable extended key usages, as XKU_* flags.
   const std::time_t now;
 
-  // OpenSSL tries only the first anchor with a fitting name. While an authority's key is replaced,
-  // two have the same name, so each anchor gets its own attempt.
+  // Tries each trust anchor separately. OpenSSL would only try the first anchor whose name matches,
+  // but two anchors have the same name while a CA's key is being rotated.
   Verdict Run() const {
     if (policy.authorities.empty()) {
       return Try(presented, {});
@@ -116,7 +116,7 @@ struct ChainSearch {
     X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
     X509_VERIFY_PARAM_set_time(param, now);
     X509_VERIFY_PARAM_set_auth_level(param, kSecurityLevel);
-    // Name constraints do not apply to the common name: it is a user, not a host.
+    // Do not apply name constraints to the common name, which names a user and not a host.
     X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
     if (X509_verify_cert(search.get()) == 1) {
       return CheckChain(X509_STORE_CTX_get0_chain(search.get()));
@@ -127,9 +127,10 @@ struct ChainSearch {
                   *(culprit != nullptr ? culprit : links[0].get()));
   }
 
-  // OpenSSL mistakes a leaf with its issuer's subject and no key identifier for self-signed. This
-  // checks the link between the two, and then each one alone. Name constraints would go unchecked,
-  // so an anchor that has them is refused.
+  // Handles a leaf that has the same subject as its issuer and no key identifier, which OpenSSL
+  // mistakes for a self-signed certificate. Verifies the anchor's signature on the leaf, and then
+  // each certificate on its own. This would skip name constraints, so an anchor that has any is
+  // rejected.
   Verdict TryWithSameSubject(const Certificate& anchor) const {
     X509* const leaf = presented[0].get();
     int bits = 0;
@@ -146,8 +147,9 @@ struct ChainSearch {
     return out;
   }
 
-  // Go looks only at the extended key usage, accepts "any", and asks every issuer of version 3 for
-  // basic constraints. OpenSSL's purposes differ in all three.
+  // Checks key usage and CA flags by Go's rules, which differ from OpenSSL's purpose checks. Go
+  // looks only at the extended key usage, accepts the usage "any", and requires basic constraints
+  // in every version 3 issuer certificate.
   Verdict CheckChain(const STACK_OF(X509) * chain) const {
     Verdict out;
     for (int i = 0; i < sk_X509_num(chain); ++i) {
@@ -251,7 +253,7 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     const Verdict serials = CheckSerials(policy, chain);
     out = {serials.error, serials.reason, out.valid};
   } else {
-    // There is no verified chain, so the dates of all certificates in the file count.
+    // No chain was verified, so compute the validity period from all certificates in the file.
     Period valid;
     for (const Certificate& link : chain) {
       valid = Overlap(valid, ValidityOf(*link));

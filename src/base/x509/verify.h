@@ -1,11 +1,13 @@
-// Verify() decides whether the other end of a TLS connection is trusted.
+// Verifies the certificate chain that the other end of a TLS connection presents.
 //
-// Role        Shared by listeners, the dialler and the client library. OpenSSL builds the chain and
-//             checks signatures, dates and constraints; anchors, key usage and names follow Go.
-// Invariants  A verdict depends only on the arguments. It holds for as long as the policy is the
-//             same and the time is within Verdict::valid; session resumption relies on this.
-// Threads     Any.
-// Limits      As in Go, RSA keys need at least 1,024 bits, and SHA-1 signatures are refused.
+// Role        Listeners, peer connections and the client library all use this code. OpenSSL builds
+//             the chain and checks signatures, dates and constraints. Trust anchors, key usage and
+//             names follow the rules of Go's crypto/x509, which etcd uses.
+// Invariants  A Verdict depends only on the arguments. It stays correct while the policy is
+//             unchanged and the time is within Verdict::valid. TLS session resumption relies on
+//             this.
+// Threads     All functions are thread-safe.
+// Limits      As in Go, RSA keys must have at least 1,024 bits, and SHA-1 signatures are rejected.
 #pragma once
 
 #include <cstdint>
@@ -21,49 +23,57 @@
 
 namespace mainstay::x509 {
 
-// OpenSSL's security level for 80 bits, which accepts the same RSA keys and digests as Go.
+// OpenSSL security level 1 requires 80 bits of security. It accepts the same RSA keys and digests
+// as Go.
 inline constexpr int kSecurityLevel = 1;
 
+// Defines which certificates are accepted.
 struct Policy {
-  // Each one is an anchor, whether it is self-signed or not.
+  // The trusted CA certificates. Each is a trust anchor, even if it is not self-signed.
   std::vector<Certificate> authorities{};
-  // The system's authorities, used when `authorities` is empty.
+  // The system's trusted CAs, which are used if `authorities` is empty.
   std::shared_ptr<X509_STORE> system{};
-  std::set<std::string> revoked_serials{};  // in the form of SerialText()
-  // The leaf must match an entry of each list that is not empty.
+  // Serial numbers of revoked certificates, formatted by SerialText().
+  std::set<std::string> revoked_serials{};
+  // If one of these lists is not empty, the leaf certificate must match one of its entries.
   std::vector<std::string> allowed_hosts{}, allowed_common_names{};
 };
-// A policy that trusts the certificates of a PEM file, or the system's if its path is empty.
+// Returns a policy that trusts the certificates in a PEM file, or the system's CAs if the file's
+// path is empty.
 StatusOr<Policy> Trust(const File& authorities);
 
-// Seconds since the Unix epoch.
+// The time interval [begin, end), in seconds since the Unix epoch.
 struct Period {
   int64_t begin = std::numeric_limits<int64_t>::min();
   int64_t end = std::numeric_limits<int64_t>::max();
   bool Contains(int64_t time) const { return begin <= time && time < end; }
 };
+// Returns the period between the certificate's notBefore and notAfter dates.
 Period ValidityOf(const X509& certificate);
-// Returns the time that lies within both periods.
+// Returns the intersection of two periods.
 Period Overlap(Period a, Period b);
 
+// The result of verifying a certificate chain.
 struct Verdict {
-  int error = 0;         // X509_V_ERR_*, from which OpenSSL chooses the alert
-  std::string reason{};  // in Go's words, with the certificate's subject and issuer
-  Period valid{};        // of the whole chain
+  int error = 0;  // 0 on success, or the X509_V_ERR_* code that determines the TLS alert.
+  std::string reason{};  // Go's error text, followed by the certificate's subject and issuer.
+  Period valid{};  // The period in which every certificate of the chain is valid.
   bool ok() const { return error == 0; }
-  // True if the certificate was refused because no trusted authority has issued it.
+  // Returns true if the certificate was rejected because no trusted CA has issued it.
   bool unknown_authority() const;
 };
-// `presented` is what the other end sent, leaf first. It is a server if `server_name`, the host
-// that we dialled, is set, and a client otherwise. REQUIRES: `presented` is not empty.
+// Verifies `presented`, the chain that the other end sent, starting with the leaf. To verify a
+// server, set `server_name` to the host that was dialed. To verify a client, leave it unset.
+// REQUIRES: `presented` is not empty.
 Verdict Verify(const Policy& policy,
                std::span<const Certificate> presented,
                const std::optional<std::string>& server_name,
                std::time_t now);
 
-// Checks the chain that this process itself presents, leaf first: its dates, and, if an authority
-// of `policy` has issued it, its signatures and revocation. Names and the role are not checked.
-// Verdict::valid is set also when the chain is refused. REQUIRES: `chain` is not empty.
+// Checks this process's own certificate chain, starting with the leaf. It checks the validity dates
+// and, if a CA in `policy` has issued the chain, also signatures and revocation. It does not check
+// names, and accepts both client and server certificates. Verdict::valid is set even if the chain
+// is rejected. REQUIRES: `chain` is not empty.
 Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now);
 
 }  // namespace mainstay::x509

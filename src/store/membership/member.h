@@ -57,9 +57,11 @@ std::string ChangeContextToJson(const ChangeContext& context);
 // Parses the context of a ConfChange. Returns DataLoss if the JSON is malformed.
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json);
 
-// Trims, checks and sorts. An empty list is an error.
+// Returns the URLs trimmed, normalized and sorted. Returns InvalidArgument if the list is empty or
+// a URL is invalid.
 StatusOr<std::vector<std::string>> ParseUrls(std::vector<std::string> urls);
-// "name=url,name=url2,other=url3": URLs by name, each list checked and sorted.
+// Parses an --initial-cluster value such as "name=url,name=url2,other=url3". Returns each member's
+// URLs by name, processed as in ParseUrls().
 StatusOr<std::map<std::string, std::vector<std::string>>> ParseInitialCluster(
     std::string_view text);
 

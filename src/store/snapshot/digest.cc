@@ -25,7 +25,7 @@ StatusOr<std::string> Sha256(const File& file, uint64_t end) {
   return sha.Digest();
 }
 
-// As Go prints a list of bytes: "[185 13 67]".
+// Formats bytes the way Go prints a byte slice, for example "[185 13 67]".
 std::string GoBytes(std::string_view bytes) {
   std::string out = "[";
   for (const char c : bytes) {

@@ -1,7 +1,4 @@
-// The SHA-256 that follows a snapshot file's image.
-//
-// Threads  Any.
-// Errors   As CheckDigest() lists; Status of the disk.
+// Verifies the SHA-256 digest that follows the bbolt database at the end of an etcd snapshot file.
 #pragma once
 
 #include <cstdint>
@@ -12,13 +9,14 @@
 namespace mainstay::snapshot {
 
 enum class DigestCheck : uint8_t {
-  kSkip,       // a file copied from a data directory
-  kIfPresent,  // whole pages and 32 bytes more: the 32 bytes are the digest
+  kSkip,  // Do not verify. A database copied from a data directory has no digest.
+  // Verify if the file has a digest, which shows as 32 bytes after the last whole page.
+  kIfPresent,
   kRequired,
 };
 
-// DataLoss when the digest is not that of the bytes before it, InvalidArgument when it is required
-// and missing: both in etcdutl's words. Reads the whole file, in pieces.
+// Reads the whole file and verifies its digest. Returns DataLoss if the digest does not match, and
+// InvalidArgument if a required digest is missing. Both errors use etcdutl's texts. Thread-safe.
 Status CheckDigest(const File& file, DigestCheck check);
 
 }  // namespace mainstay::snapshot

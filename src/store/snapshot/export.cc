@@ -111,14 +111,14 @@ class SnapshotStream : public ByteStream {
 // and then creates the two streams.
 StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
                              BucketEntries side,
-                             const std::function<bool()>& wanted) {
+                             const WorkControl& control) {
   const auto content = std::make_shared<SnapshotContent>(SnapshotContent{std::move(side), std::nullopt});
   BoltWriter pages;
   EntryStreamWriter entries;
   const auto add = [&](std::string_view key, size_t bytes) {
     pages.AddSizeOnly(key, bytes);
     entries.AddSizeOnly(key, bytes);
-    return wanted() ? absl::OkStatus() : absl::CancelledError("the snapshot is no longer needed");
+    return control.Check();
   };
   // Write all ten buckets even if some are empty, because etcdutl assumes that they exist.
   for (const std::string_view name : kBuckets) {
@@ -143,7 +143,7 @@ StatusOr<SnapshotStreams> Measure(mvcc::ReadView view,
 
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
-                                    const std::function<bool()>& wanted) {
+                                    const WorkControl& control) {
   std::map<std::string, std::string>& meta = entries["meta"];
   // The snapshot omits all compacted revisions, even those that this store has not deleted yet. It
   // therefore records the compaction as finished.
@@ -155,13 +155,13 @@ StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
   if (!auth.contains("authRevision")) {
     auth["authRevision"] = std::string("\0\0\0\0\0\0\0\1", 8);
   }
-  return Measure(std::move(view), std::move(entries), wanted);
+  return Measure(std::move(view), std::move(entries), control);
 }
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(mvcc::ReadView view,
                                                 BucketEntries entries,
-                                                const std::function<bool()>& wanted) {
-  MS_ASSIGN_OR_RETURN(SnapshotStreams forms, OpenSnapshotStreams(std::move(view), std::move(entries), wanted));
+                                                const WorkControl& control) {
+  MS_ASSIGN_OR_RETURN(SnapshotStreams forms, OpenSnapshotStreams(std::move(view), std::move(entries), control));
   return std::move(forms.database);
 }
 

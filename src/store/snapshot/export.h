@@ -13,6 +13,7 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "base/common/work_control.h"
 #include "base/env/byte_stream.h"
 #include "base/env/file_system.h"
 #include "store/mvcc/store.h"
@@ -28,11 +29,9 @@ using BucketEntries = std::map<std::string, std::map<std::string, std::string>, 
 // outlive the view's backend.
 //
 // The database begins with its size and root page, so this function first scans all revisions,
-// without reading their values. The scan fails with Cancelled if `wanted` returns false.
+// without reading their values. `control` can cancel the scan.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(
-    mvcc::ReadView view, BucketEntries entries, const std::function<bool()>& wanted = [] {
-      return true;
-    });
+    mvcc::ReadView view, BucketEntries entries, const WorkControl& control = {});
 
 // The same snapshot in two formats, for a sender that chooses the format later. The streams share
 // state, so only one of them may be read.
@@ -43,7 +42,7 @@ struct SnapshotStreams {
 // Like OpenSnapshot(), but returns the snapshot in both formats.
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                     BucketEntries entries,
-                                    const std::function<bool()>& wanted);
+                                    const WorkControl& control);
 
 // Writes the snapshot's bbolt database to a new file at `path`. Does not sync the file.
 Status ExportSnapshotFile(const mvcc::ReadView& view,
