@@ -24,7 +24,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/format_upgrade.h"
 #include "member/datadir/log_salvage.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/takeover/etcd_dir.h"
 #include "store/snapshot/import.h"
 

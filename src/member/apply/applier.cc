@@ -221,7 +221,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
-    (effects.awaits_removal ? physical_waiting_ : answers_)
+    (effects.awaits_removal ? physical_waiting_ : pending_replies_)
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
   return effects.corruption_cleared;
@@ -277,7 +277,7 @@ void Applier::Commit() {
     written_ = last_;
     Publish();
   }
-  AnswerBatch();
+  SendReplies();
 }
 
 bool Applier::Write(raft::EntryId at) {
@@ -311,10 +311,10 @@ void Applier::Publish() {
     p_.compaction_begun(std::move(begun));
   }
   compactions_begun_.clear();
-  Announce();
+  PublishProgress();
 }
 
-void Applier::Announce() {
+void Applier::PublishProgress() {
   p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
   p_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
@@ -328,32 +328,32 @@ void Applier::Announce() {
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
 }
 
-void Applier::AnswerBatch() {
-  if (answers_.empty() && reads_ready_.empty() && reads_waiting_.empty() &&
+void Applier::SendReplies() {
+  if (pending_replies_.empty() && reads_ready_.empty() && reads_waiting_.empty() &&
       physical_waiting_.empty()) {
     return;
   }
   if (!physical_waiting_.empty() && !p_.state.store.compacting()) {
-    std::move(physical_waiting_.begin(), physical_waiting_.end(), std::back_inserter(answers_));
+    std::move(physical_waiting_.begin(), physical_waiting_.end(), std::back_inserter(pending_replies_));
     physical_waiting_.clear();
   }
   const MonoTime now = p_.clock.Now();
-  for (Answer& answer : answers_) {
-    metrics_.ObserveRequest(answer.waiter.kind, answer.reply.error == Error::kOk,
-                            Seconds(now - answer.waiter.started));
-    answer.reply.times.answered = now;
-    replies_.Add(answer.waiter.responder, std::move(answer.reply));
+  for (PendingReply& pending : pending_replies_) {
+    metrics_.ObserveRequest(pending.waiter.kind, pending.reply.error == Error::kOk,
+                            Seconds(now - pending.waiter.started));
+    pending.reply.times.replied = now;
+    replies_.Add(pending.waiter.responder, std::move(pending.reply));
   }
-  answers_.clear();
-  AnswerReads(reads_ready_);
+  pending_replies_.clear();
+  CompleteReads(reads_ready_);
   while (!reads_waiting_.empty() && reads_waiting_.begin()->first <= last_.index.value()) {
-    AnswerReads(reads_waiting_.begin()->second);
+    CompleteReads(reads_waiting_.begin()->second);
     reads_waiting_.erase(reads_waiting_.begin());
   }
   replies_.Flush();
 }
 
-void Applier::AnswerReads(std::vector<PendingRead>& reads) {
+void Applier::CompleteReads(std::vector<PendingRead>& reads) {
   if (reads.empty()) {
     return;
   }
@@ -398,7 +398,7 @@ void Applier::CompactStep(MonoTime now) {
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
         std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow()).count()));
-    AnswerBatch();
+    SendReplies();
   }
 }
 
@@ -475,12 +475,12 @@ void Applier::FailAll(Error error) {
 
 // Fails the requests that wait for their batch to be written, for a compaction or for a read index.
 void Applier::FailWaiting(Error error) {
-  for (std::vector<Answer>* answers : {&answers_, &physical_waiting_}) {
-    for (Answer& answer : *answers) {
-      replies_.Add(answer.waiter.responder, error);
+  for (std::vector<PendingReply>* replies : {&pending_replies_, &physical_waiting_}) {
+    for (PendingReply& pending : *replies) {
+      replies_.Add(pending.waiter.responder, error);
     }
   }
-  answers_.clear();
+  pending_replies_.clear();
   physical_waiting_.clear();
   reads_waiting_.emplace(0, std::move(reads_ready_));
   for (auto& [index, reads] : reads_waiting_) {

@@ -93,7 +93,7 @@ class Applier : public Task {
   static constexpr size_t kBatchEntriesMax = 128;
 
  private:
-  struct Answer {
+  struct PendingReply {
     Waiter waiter;
     Reply reply;
   };
@@ -133,9 +133,9 @@ class Applier : public Task {
   bool Write(raft::EntryId at);
   void Publish();
   // Publishes the applied index, term, revision and store size to the other threads.
-  void Announce();
-  void AnswerBatch();
-  void AnswerReads(std::vector<PendingRead>& reads);
+  void PublishProgress();
+  void SendReplies();
+  void CompleteReads(std::vector<PendingRead>& reads);
   void FailWaiting(Error error);
   void CompactStep(MonoTime now);
   bool Full() const;
@@ -164,11 +164,11 @@ class Applier : public Task {
   bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
-  std::vector<Answer> answers_;
+  std::vector<PendingReply> pending_replies_;
   std::vector<PendingRead> reads_ready_;
   std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // Keyed by read index.
   // Replies to physical compactions, held until the old revisions are removed.
-  std::vector<Answer> physical_waiting_;
+  std::vector<PendingReply> physical_waiting_;
   raft::ConfState conf_state_;
   bool conf_state_changed_ = false;
   MonoTime next_compaction_step_{0};

@@ -68,7 +68,7 @@ bool Applier::FinishConf() {
     }
     reply.raft_term = last_.term.value();
     reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};
-    answers_.push_back({*std::move(wait.item.waiter), std::move(reply)});
+    pending_replies_.push_back({*std::move(wait.item.waiter), std::move(reply)});
   }
   Commit();
   return true;

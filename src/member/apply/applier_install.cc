@@ -122,12 +122,12 @@ void Applier::Install(PreparedStore& prepared) {
   compacting_ = p_.state.store.compacting();
   OnClusterChanged();
   p_.members_changed();
-  Announce();
+  PublishProgress();
   if (was_faulty) {
     p_.faulty_store_replaced();
     Unpark();
   }
-  AnswerBatch();
+  SendReplies();
   p_.shared.installs.fetch_add(1, std::memory_order_release);
   p_.shared.timer.Wake();
   MS_LOG(kInfo, "applied snapshot")

@@ -14,7 +14,7 @@ namespace {
 constexpr char kRevisionSpace = 'r';
 // A revision entry starts with the checksum and the length of its value log record. Only these
 // bytes are hashed, because the checksum already covers the key that follows them.
-constexpr size_t kRevisionRowHead = 8;
+constexpr size_t kRevisionEntryHeaderBytes = 8;
 
 uint64_t Mix(uint64_t hash, uint64_t word) {
   hash = (hash ^ word) * 0x9E3779B97F4A7C15;
@@ -45,9 +45,9 @@ uint64_t Finish(uint64_t hash) {
   return hash ^ (hash >> 33);
 }
 
-bool IsLease(std::string_view row_key) {
+bool IsLease(std::string_view entry_key) {
   static const std::string prefix = backend::StateKey("lease", "");
-  return row_key.starts_with(prefix);
+  return entry_key.starts_with(prefix);
 }
 
 }  // namespace
@@ -60,10 +60,10 @@ StateHash::StateHash(const backend::AppliedPosition& found) : last_(found.index)
       sums_[level][(last_.value() >> (level * kLevelBits)) % kSlots] = found.metadata[i];
     }
   }
-  Note();
+  RecordSample();
 }
 
-void StateHash::Note() {
+void StateHash::RecordSample() {
   uint64_t number = last_.value();
   for (size_t level = 0; level < kLevels; ++level, number >>= kLevelBits) {
     sums_[level][number % kSlots] = sum_;
@@ -80,19 +80,19 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
     const char space = change.key.front();
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
     if (space == kRevisionSpace) {
-      digest = Mix(digest, mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionRowHead));
+      digest = Mix(digest, mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionEntryHeaderBytes));
     } else if (!IsLease(change.key)) {
       digest = Mix(digest, change.value);
     }
   }
   sum_ += Finish(digest);
   last_ = id.index;
-  Note();
+  RecordSample();
 }
 
 void StateHash::Forget() {
   sums_ = {};
-  Note();
+  RecordSample();
 }
 
 backend::AppliedMetadata StateHash::metadata() const {
@@ -127,15 +127,15 @@ HashSamples StateHash::samples() const {
 // The encoding is a sequence of big-endian 64-bit words: the version, the number of samples, the
 // index and sum of each sample, and then the revision, previous compact revision and hash of each
 // compaction.
-std::string EncodeFacts(const StateFacts& facts) {
+std::string EncodeHashSummary(const HashSummary& summary) {
   std::string out;
   AppendBE64(&out, StateHash::kVersion);
-  AppendBE64(&out, facts.samples.size());
-  for (const HashSample& sample : facts.samples) {
+  AppendBE64(&out, summary.samples.size());
+  for (const HashSample& sample : summary.samples) {
     AppendBE64(&out, sample.index.value());
     AppendBE64(&out, sample.sum);
   }
-  for (const mvcc::ReadView::KvHash& compaction : facts.compactions) {
+  for (const mvcc::ReadView::KvHash& compaction : summary.compactions) {
     AppendBE64(&out, static_cast<uint64_t>(compaction.hash_revision));
     AppendBE64(&out, static_cast<uint64_t>(compaction.compact_revision));
     AppendBE64(&out, compaction.hash);
@@ -143,7 +143,7 @@ std::string EncodeFacts(const StateFacts& facts) {
   return out;
 }
 
-std::optional<StateFacts> DecodeFacts(std::string_view bytes) {
+std::optional<HashSummary> DecodeHashSummary(std::string_view bytes) {
   const auto word = [&bytes] {
     const uint64_t out = LoadBE64(bytes.data());
     bytes.remove_prefix(8);
@@ -156,7 +156,7 @@ std::optional<StateFacts> DecodeFacts(std::string_view bytes) {
   if (count > bytes.size() / 16 || (bytes.size() - 16 * count) % 24 != 0) {
     return std::nullopt;
   }
-  StateFacts out;
+  HashSummary out;
   for (uint64_t i = 0; i < count; ++i) {
     const Index index(word());
     if (!out.samples.empty() && index <= out.samples.back().index) {
@@ -182,7 +182,7 @@ class Table {
   explicit Table(std::span<const HashReport> reports) : reports_(reports) {
     std::map<Index, std::vector<std::optional<uint64_t>>> rows;
     for (size_t r = 0; r < reports.size(); ++r) {
-      for (const HashSample& sample : reports[r].facts.samples) {
+      for (const HashSample& sample : reports[r].summary.samples) {
         auto& row = rows[sample.index];
         row.resize(reports.size());
         row[r] = sample.sum;
@@ -245,7 +245,7 @@ bool HasQuorum(const std::vector<const HashReport*>& members, size_t quorum) {
 
 }  // namespace
 
-HashVerdict JudgeHashes(std::span<const HashReport> reports, size_t quorum) {
+HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum) {
   HashVerdict out;
   const Table table(reports);
   if (table.AllGrewAlike()) {
@@ -287,16 +287,16 @@ HashVerdict JudgeHashes(std::span<const HashReport> reports, size_t quorum) {
   return out;
 }
 
-std::optional<int64_t> OutvotedAtCompaction(const StateFacts& own,
+std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum) {
   for (const mvcc::ReadView::KvHash& mine : own.compactions) {
     std::map<uint32_t, size_t> votes;
     for (const HashReport& report : others) {
-      for (const mvcc::ReadView::KvHash& theirs : report.facts.compactions) {
-        const bool same_place = theirs.hash_revision == mine.hash_revision &&
+      for (const mvcc::ReadView::KvHash& theirs : report.summary.compactions) {
+        const bool same_revisions = theirs.hash_revision == mine.hash_revision &&
                                 theirs.compact_revision == mine.compact_revision;
-        if (report.votes && same_place && theirs.hash != mine.hash &&
+        if (report.votes && same_revisions && theirs.hash != mine.hash &&
             ++votes[theirs.hash] >= quorum) {
           return mine.hash_revision;
         }

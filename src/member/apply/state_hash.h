@@ -76,7 +76,7 @@ class StateHash {
   static constexpr size_t kKeptFrom = 2;
 
   // Stores the current sum in every level for which `last_` is a sampling index.
-  void Note();
+  void RecordSample();
   // The sample at index `n * 64^level` is in sums_[level][n % kSlots]. The value 0 means unknown.
   // Sums start at 1, and a sum that happens to be 0 (a chance of 1 in 2^64) is just not compared.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
@@ -85,23 +85,23 @@ class StateHash {
 };
 
 // The hashes that a member reports to its peers.
-struct StateFacts {
+struct HashSummary {
   HashSamples samples{};
   // The HashKV results at the most recent compactions (see compaction_hashes.h). Unlike the
   // samples, they also cover data that no recent entry has written.
   std::vector<mvcc::ReadView::KvHash> compactions{};
 };
 // Serializes `summary` for the peer protocol.
-std::string EncodeFacts(const StateFacts& facts);
+std::string EncodeHashSummary(const HashSummary& summary);
 // Parses the result of EncodeHashSummary(). Returns nullopt if it is malformed or has another hash
 // version.
-std::optional<StateFacts> DecodeFacts(std::string_view bytes);
+std::optional<HashSummary> DecodeHashSummary(std::string_view bytes);
 
 // One member's hashes, as input to a comparison.
 struct HashReport {
   MemberId member;
   bool votes = true;  // False for a learner, which is checked but does not count toward a quorum.
-  StateFacts facts{};
+  HashSummary summary{};
 };
 
 // The result of comparing the members' state hashes.
@@ -118,10 +118,10 @@ struct HashVerdict {
   Index to{};
 };
 // Compares the samples in `reports`. `quorum` is the number of voters that form a majority.
-HashVerdict JudgeHashes(std::span<const HashReport> reports, size_t quorum);
+HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum);
 // Returns the revision of a compaction at which a quorum of the other voters agree on a hash that
 // differs from the hash in `own`. Returns nullopt if there is no such compaction.
-std::optional<int64_t> OutvotedAtCompaction(const StateFacts& own,
+std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum);
 

@@ -15,7 +15,7 @@
 #include "member/backup/crypto.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "raft/codec.h"
 #include "raft/conf_change.h"
 #include "store/snapshot/export.h"
@@ -158,7 +158,7 @@ Status WriteSnapshotFile(const backend::Backend& backend,
                          const std::string& path) {
   const backend::AppliedPosition mark = backend.applied();
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows,
-                      server::LoadImageRows(backend, nullptr, {mark.term, mark.index}));
+                      server::LoadNonKeyBuckets(backend, nullptr, {mark.term, mark.index}));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image,
                       snapshot::OpenSnapshot(view, std::move(rows)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,

@@ -12,7 +12,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/first_entries.h"
 #include "member/datadir/log_salvage.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/request/request_kinds.h"
 #include "member/state/removal.h"
 #include "store/membership/member.h"
@@ -24,16 +24,16 @@ namespace {
 // written its first entries yet, or the member is joining a running cluster and has not heard from
 // it. In the first case, the flags must produce the IDs stored in the WAL. Otherwise the result is
 // empty.
-std::vector<membership::Member> FoundersOf(const RecoveredLog& log, const Options& options) {
+std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const Options& options) {
   StatusOr<NewMember> who = NewMemberFrom(options);
   if (!who.ok() || who->ids.member != log.identity.member ||
       who->ids.cluster != log.identity.cluster) {
     return {};
   }
-  return std::move(who->founders);
+  return std::move(who->initial_members);
 }
 
-Status LoadSideState(BootResult& out,
+Status LoadNonKeyState(BootResult& out,
                      ClusterId cluster,
                      const Options& options,
                      MetricRegistry& metrics) {
@@ -145,12 +145,12 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
                       .index_checkpoint = {&boot.env.files, index_checkpoint},
                       .last_compaction_entry = LastCompactionEntry(log.entries),
                       .check_files_synchronously = out.dir.fault_may_have_passed}));
-  return LoadSideState(out, log.identity.cluster, boot.options, boot.env.metrics);
+  return LoadNonKeyState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
-  if (boot.env.peers == nullptr && who.founders.size() != 1) {
+  if (boot.env.peers == nullptr && who.initial_members.size() != 1) {
     return FailedPrecondition("a cluster of several members, but this one has no links to others");
   }
   if (boot.options.join && boot.options.join->served_before) {
@@ -226,12 +226,12 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
 // disk.
 void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
   FileSystem& files = boot.env.files;
-  const Status room = CheckFreeSpace(files, out.dir.wal);
-  if (room.ok()) {
+  const Status space = CheckFreeSpace(files, out.dir.wal);
+  if (space.ok()) {
     return;
   }
   MS_LOG(kWarn, "the disk is nearly full; freeing the parts of the WAL that are no longer needed")
-      .Error(Message(room));
+      .Error(Message(space));
   const Index flushed = backend::KnownFlushedIndex(files, out.dir.store);
   if (const Status shrunk = ShrinkWal(files, boot.options, out.dir.wal, flushed); !shrunk.ok()) {
     MS_LOG(kWarn, "failed to free space in the WAL").Error(Message(shrunk));
@@ -321,9 +321,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenStoreAndLog(boot, out));
   if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
       !out.dir.log_incomplete && out.log_fault.empty()) {
-    if (const auto founders = FoundersOf(log, options); !founders.empty()) {
+    if (const auto initial_members = InitialMembersOf(log, options); !initial_members.empty()) {
       MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, out.dir.member, {BootstrappedHistory()}));
-      MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(founders)));
+      MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(initial_members)));
     }
   }
   out.self = log.identity.member;
@@ -431,7 +431,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
       out.cluster->view()->members.size() < 2) {
     return DataLoss(fmt::format(
         "{}; no other member has the data: {}, or restore a snapshot into a new --data-dir",
-        out.store_fault, HowToMendStore(env.files, out.dir)));
+        out.store_fault, StoreRepairAdvice(env.files, out.dir)));
   }
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
@@ -467,7 +467,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
 StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   BootResult out;
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(boot.env.files, boot.options));
-  out.was_initialised = !out.dir.is_new;
+  out.was_initialized = !out.dir.is_new;
   out.store_fault = out.dir.fault_may_have_passed ? "" : out.dir.fault;
   if (out.store_fault.empty()) {
     const Status status = BootFromStore(boot, out);
@@ -489,7 +489,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
     }
     BootResult again;
     again.dir = std::move(out.dir);
-    again.was_initialised = out.was_initialised;
+    again.was_initialized = out.was_initialized;
     again.store_fault = out.store_fault;
     out.store.reset();  // Destroy the store before the backend that it borrows.
     out = std::move(again);
@@ -497,7 +497,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   }
   MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
   MS_RETURN_IF_ERROR(DecideStanding(boot, out));
-  MS_LOG(kInfo, out.was_initialised ? "restarting local member" : "starting local member")
+  MS_LOG(kInfo, out.was_initialized ? "restarting local member" : "starting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())
       .Unsigned("commit-index", out.initial.hard_state.commit.value());

@@ -36,7 +36,7 @@ struct BootResult {
   StoredHistory history;
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
-  bool was_initialised = false;  // True if the member had a WAL before this startup.
+  bool was_initialized = false;  // True if the member had a WAL before this startup.
   // If not empty, describes why the store in `dir` is unusable. `backend` and the objects loaded
   // from it are then empty placeholders at the WAL's commit index, until another member sends a
   // copy of its store.

@@ -48,7 +48,7 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
 
 // Returns the paths of a store's value log segments, oldest first. They make up nearly all of the
 // store's size.
-StatusOr<Names> RecordFilesIn(FileSystem& files, const std::string& store_dir) {
+StatusOr<Names> ValueLogSegmentsIn(FileSystem& files, const std::string& store_dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
   Names paths;
   for (const std::string& name : names) {
@@ -152,14 +152,14 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
 // Deletes temporary files and unfinished stores. This runs before startup writes anything, because
 // the disk may be full. It uses RemoveTree(), which frees the space immediately, unlike Remove().
 Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
-  for (const std::string& folder : {dir.wal, dir.member, dir.store}) {
-    const StatusOr<Names> names = NamesIn(files, folder);
-    if (!names.ok() && folder != dir.store) {  // An unreadable store is reported when it is opened.
+  for (const std::string& directory : {dir.wal, dir.member, dir.store}) {
+    const StatusOr<Names> names = NamesIn(files, directory);
+    if (!names.ok() && directory != dir.store) {  // An unreadable store is reported when it is opened.
       return names.status();
     }
     for (const std::string& name : names.value_or(Names())) {
       if (name.ends_with(".tmp")) {
-        MS_RETURN_IF_ERROR(files.RemoveTree(folder + "/" + name));
+        MS_RETURN_IF_ERROR(files.RemoveTree(directory + "/" + name));
       }
     }
   }
@@ -200,7 +200,7 @@ Status TestWritable(FileSystem& files, const std::string& dir) {
   return files.Remove(probe);
 }
 
-void WarnOfStrangers(FileSystem& files, const std::string& data_dir) {
+void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
   StatusOr<std::vector<std::string>> names = files.List(data_dir);
   if (!names.ok()) {
     return;
@@ -356,7 +356,7 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
   MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
   MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
-  WarnOfStrangers(files, options.data_dir);
+  WarnOfUnknownFiles(files, options.data_dir);
   MS_RETURN_IF_ERROR(files.SyncDir(options.data_dir));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.member));
   return dir;
@@ -364,10 +364,10 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
 
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity) {
   MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
-  for (const std::string& folder : {dir.store, dir.member}) {
-    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, folder));
+  for (const std::string& directory : {dir.store, dir.member}) {
+    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, directory));
     if (!found) {
-      MS_RETURN_IF_ERROR(WriteMemberId(files, folder, identity));
+      MS_RETURN_IF_ERROR(WriteMemberId(files, directory, identity));
     }
   }
   return absl::OkStatus();
@@ -423,7 +423,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
   if (name.empty() || dir == spared_dir) {
     return 0;
   }
-  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, dir));
+  MS_ASSIGN_OR_RETURN(const Names paths, ValueLogSegmentsIn(files, dir));
   std::vector<uint64_t> sizes;
   uint64_t kept = 0;
   for (const std::string& path : paths) {
@@ -432,7 +432,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
     kept += sizes.back();
   }
   const auto met = [&] {
-    return kept <= goal.kept_bytes_max && CheckFreeSpace(files, member_dir, goal.room_bytes).ok();
+    return kept <= goal.kept_bytes_max && CheckFreeSpace(files, member_dir, goal.free_bytes).ok();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (sizes[i] > 0 && !met()) {
@@ -447,14 +447,14 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
 }
 
 Status RemoveStore(FileSystem& files, const std::string& store_dir) {
-  MS_ASSIGN_OR_RETURN(const Names paths, RecordFilesIn(files, store_dir));
+  MS_ASSIGN_OR_RETURN(const Names paths, ValueLogSegmentsIn(files, store_dir));
   for (const std::string& path : paths) {
     MS_RETURN_IF_ERROR(files.Remove(path));
   }
   return files.RemoveTree(store_dir);
 }
 
-std::string HowToMendStore(FileSystem& files, const DataDir& dir) {
+std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
   const std::string faulty = ReadFaultyStore(files, dir.member).name;
   for (const std::string& name : NamesIn(files, dir.member).value_or(Names())) {
     const std::string path = dir.member + "/" + name;

@@ -112,7 +112,7 @@ inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.
 struct ShrinkGoal {
-  uint64_t room_bytes = 0;  // Free disk space to reach, as passed to the free-space check.
+  uint64_t free_bytes = 0;  // Free disk space to reach, as passed to the free-space check.
   uint64_t kept_bytes_max = UINT64_MAX;  // Maximum size of the faulty store's value log.
 };
 // Truncates the value log segments of the store that is marked as faulty, oldest first, until
@@ -129,7 +129,7 @@ Status RemoveStore(FileSystem& files, const std::string& store_dir);
 
 // Returns repair advice for the operator of a member that cannot use its store and has no peer to
 // copy a store from.
-std::string HowToMendStore(FileSystem& files, const DataDir& dir);
+std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir);
 
 // Writes the membership to members.copy, so that a member with a damaged store can still find its
 // peers.

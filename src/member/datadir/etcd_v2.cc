@@ -54,21 +54,21 @@ std::string V2Key(std::string_view path, std::string_view value) {
   return V2Node(path, R"("Children":null,"Value":)" + JsonString(value));
 }
 
-std::string V2Folder(std::string_view path, const std::vector<std::string>& children) {
+std::string V2Directory(std::string_view path, const std::vector<std::string>& children) {
   return V2Node(path, fmt::format(R"("Children":{{{}}})", fmt::join(children, ",")));
 }
 
 // Returns the member ID from a path of the form "<directory>/<hex ID><suffix>", or nullopt for any
 // other path.
 std::optional<MemberId> IdInV2Path(std::string_view path,
-                                   const std::string& folder,
+                                   const std::string& directory,
                                    std::string_view suffix) {
-  if (!path.starts_with(folder + "/")) {
+  if (!path.starts_with(directory + "/")) {
     return std::nullopt;
   }
   const char* const end = path.data() + path.size();
   uint64_t id = 0;
-  const auto [rest, error] = std::from_chars(path.data() + folder.size() + 1, end, id, 16);
+  const auto [rest, error] = std::from_chars(path.data() + directory.size() + 1, end, id, 16);
   return error == std::errc() && id != 0 && std::string_view(rest, end) == suffix
              ? std::optional(MemberId(id))
              : std::nullopt;
@@ -158,20 +158,20 @@ std::string EncodeV2Store(const membership::View& cluster) {
                                               V2Strings(member.peer_urls), member.is_learner);
     const std::string for_clients = fmt::format(
         R"({{"name":{},"clientURLs":{}}})", JsonString(member.name), V2Strings(member.client_urls));
-    members.push_back(V2Folder(path, {V2Key(path + kV2RaftAttributes, for_peers),
+    members.push_back(V2Directory(path, {V2Key(path + kV2RaftAttributes, for_peers),
                                       V2Key(path + kV2Attributes, for_clients)}));
   }
   for (const MemberId id : cluster.removed) {
     removed.push_back(V2Key(fmt::format("{}/{:x}", kV2Removed, id.value()), ""));
   }
-  std::vector<std::string> parts = {V2Folder(kV2Members, members), V2Folder(kV2Removed, removed)};
+  std::vector<std::string> parts = {V2Directory(kV2Members, members), V2Directory(kV2Removed, removed)};
   if (!cluster.cluster_version.empty()) {
     parts.push_back(V2Key(kV2Version, cluster.cluster_version));
   }
   // etcd decodes this JSON into its existing store, so the statistics and the event history can be
   // omitted.
   return fmt::format(R"({{{},"CurrentVersion":2}})",
-                     V2Folder("/", {V2Folder("/0", parts), V2Folder("/1", {})}));
+                     V2Directory("/", {V2Directory("/0", parts), V2Directory("/1", {})}));
 }
 
 StatusOr<membership::View> DecodeV2Store(std::string_view json,

@@ -93,7 +93,7 @@ StatusOr<NewMember> NewMemberFrom(const Options& options) {
     if (initial.name == options.name) {
       out.ids.member = member.id;
     }
-    out.founders.push_back(std::move(member));
+    out.initial_members.push_back(std::move(member));
   }
   if (out.ids.member == MemberId(0)) {
     return InvalidArgument("couldn't find local name \"" + options.name +
@@ -103,11 +103,11 @@ StatusOr<NewMember> NewMemberFrom(const Options& options) {
   return out;
 }
 
-std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders) {
-  std::sort(founders.begin(), founders.end(),
+std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_members) {
+  std::sort(initial_members.begin(), initial_members.end(),
             [](const auto& a, const auto& b) { return a.id < b.id; });
   std::vector<raft::Entry> entries;
-  for (const membership::Member& member : founders) {
+  for (const membership::Member& member : initial_members) {
     entries.push_back(ConfEntry({Term(1), Index(entries.size() + 1)},
                                 raft::ConfChangeType::kAddNode, member.id,
                                 membership::MemberToJson(member)));

@@ -22,14 +22,14 @@ namespace mainstay::server {
 struct NewMember {
   LogIdentity ids;
   // The initial members of a new cluster. Empty if the member joins a running cluster.
-  std::vector<membership::Member> founders;
+  std::vector<membership::Member> initial_members;
 };
 // Computes the member ID, the cluster ID and the initial members from `options`.
 StatusOr<NewMember> NewMemberFrom(const Options& options);
 
 // Returns the entries that bootstrap a cluster. As in etcd, there is one configuration change in
 // term 1 for each initial member.
-std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> founders);
+std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_members);
 // Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 

@@ -6,7 +6,7 @@
 #include "fmt/format.h"
 
 #include "base/common/log.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 
 namespace mainstay::server {
 

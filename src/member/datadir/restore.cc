@@ -26,7 +26,7 @@ namespace {
 constexpr Term kFirstTerm{1};
 
 // The directories that a restore uses.
-struct EntryOffsets {
+struct RestorePaths {
   std::string data_dir;
   std::string member;  // Created in the last step, by renaming `part`.
   std::string part;
@@ -50,15 +50,15 @@ bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::st
 
 // Returns true if the WAL directory contains only files from an interrupted restore into the same
 // data directory.
-bool HoldsOwnLog(FileSystem& files, const EntryOffsets& places) {
-  const auto own = ReadMemberId(files, places.part);
-  const StatusOr<wal::Salvaged> log = wal::Salvage(files, places.wal, Index(0), {});
+bool HoldsOwnLog(FileSystem& files, const RestorePaths& paths) {
+  const auto own = ReadMemberId(files, paths.part);
+  const StatusOr<wal::Salvaged> log = wal::Salvage(files, paths.wal, Index(0), {});
   return own.ok() && own->has_value() && log.ok() &&
-         (log->metadata == **own || IsFree(files, places.wal, {places.wal + "/0.tmp"}));
+         (log->metadata == **own || IsFree(files, paths.wal, {paths.wal + "/0.tmp"}));
 }
 
-StatusOr<EntryOffsets> FindPlaces(FileSystem& files, const Options& member) {
-  EntryOffsets out;
+StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member) {
+  RestorePaths out;
   out.data_dir = member.data_dir;
   out.member = member.data_dir + "/member";
   out.part = member.data_dir + kRestoringDir;
@@ -83,24 +83,24 @@ StatusOr<EntryOffsets> FindPlaces(FileSystem& files, const Options& member) {
 
 // Removes the WAL and the store of an earlier attempt. member.part itself stays, so that no server
 // mistakes the directory for a new one in the meantime.
-Status ClearAttempt(FileSystem& files, const EntryOffsets& places) {
-  if (files.Exists(places.wal)) {
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(places.wal));
+Status ClearAttempt(FileSystem& files, const RestorePaths& paths) {
+  if (files.Exists(paths.wal)) {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(paths.wal));
     for (const std::string& name : names) {
       if (name.ends_with(".wal") || name.ends_with(".tmp")) {
-        MS_RETURN_IF_ERROR(files.RemoveTree(places.wal + "/" + name));
+        MS_RETURN_IF_ERROR(files.RemoveTree(paths.wal + "/" + name));
       }
     }
-    MS_RETURN_IF_ERROR(files.SyncDir(places.wal));
+    MS_RETURN_IF_ERROR(files.SyncDir(paths.wal));
   }
-  return files.RemoveTree(places.part + "/store");
+  return files.RemoveTree(paths.part + "/store");
 }
 
 // Removes everything that the restore created.
-Status UndoRestore(FileSystem& files, const EntryOffsets& places) {
-  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
-  MS_RETURN_IF_ERROR(files.RemoveTree(places.part));
-  for (const std::string& dir : places.new_dirs) {
+Status UndoRestore(FileSystem& files, const RestorePaths& paths) {
+  MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
+  MS_RETURN_IF_ERROR(files.RemoveTree(paths.part));
+  for (const std::string& dir : paths.new_dirs) {
     if (const auto names = files.List(dir); names.ok() && names->empty()) {
       MS_RETURN_IF_ERROR(files.RemoveTree(dir));
     }
@@ -112,7 +112,7 @@ raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMemb
   raft::SnapshotMeta meta;
   meta.index = entries.back().index;
   meta.term = kFirstTerm;
-  for (const membership::Member& member : who.founders) {
+  for (const membership::Member& member : who.initial_members) {
     meta.conf_state.voters.push_back(member.id);
   }
   std::sort(meta.conf_state.voters.begin(), meta.conf_state.voters.end());
@@ -132,7 +132,7 @@ StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
       options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
   import.with_membership = false;
   import.bump_revision = options.bump_revision;
-  for (const membership::Member& member : who.founders) {
+  for (const membership::Member& member : who.initial_members) {
     import.entries.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
                            membership::MemberToJson(member)});
   }
@@ -157,9 +157,9 @@ Status MakeLog(FileSystem& files,
                const NewMember& who,
                const std::vector<raft::Entry>& entries,
                const raft::SnapshotMeta& meta,
-               const EntryOffsets& places) {
+               const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
-                      wal::Writer::Create(files, places.wal, who.ids, places.log_options));
+                      wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
   // Every restored member records the same vote for term 1, so that no other member can be elected
   // in that term.
   const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
@@ -172,32 +172,32 @@ Status MakeMember(FileSystem& files,
                   const BackendFactory& open_backend,
                   const RestoreOptions& options,
                   const NewMember& who,
-                  const EntryOffsets& places) {
-  const std::vector<raft::Entry> entries = FirstEntries(who.founders);
+                  const RestorePaths& paths) {
+  const std::vector<raft::Entry> entries = FirstEntries(who.initial_members);
   const raft::SnapshotMeta meta = MetaOf(entries, who);
-  MS_RETURN_IF_ERROR(ClearAttempt(files, places));
-  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part, who.ids));
+  MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part, who.ids));
   if (options.make_snapshot) {
     MS_RETURN_IF_ERROR(options.make_snapshot());
   }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                      MakeStore(files, open_backend, options, who, meta, places.part + "/store"));
+                      MakeStore(files, open_backend, options, who, meta, paths.part + "/store"));
   const History history{.parent = options.parent_history,
                         .start = HistoryStart::kRestored,
                         .first_revision = imported.revision,
                         .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
                                               imported.revision, imported.content_crc)};
-  MS_RETURN_IF_ERROR(WriteHistory(files, places.part, {history, /*unused=*/true}));
-  MS_RETURN_IF_ERROR(WriteMemberId(files, places.part + "/store", who.ids));
-  MS_RETURN_IF_ERROR(files.MakeDirs(places.wal));
-  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, places));
-  MS_RETURN_IF_ERROR(KeepEtcdOut(files, places.part));
-  MS_RETURN_IF_ERROR(files.SyncDir(places.part));
-  return files.Rename(places.part, places.member);
+  MS_RETURN_IF_ERROR(WriteHistory(files, paths.part, {history, /*unused=*/true}));
+  MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
+  MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
+  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, paths));
+  MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
+  MS_RETURN_IF_ERROR(files.SyncDir(paths.part));
+  return files.Rename(paths.part, paths.member);
 }
 
-void LogFounders(const NewMember& who) {
-  for (const membership::Member& member : who.founders) {
+void LogInitialMembers(const NewMember& who) {
+  for (const membership::Member& member : who.initial_members) {
     std::string urls;
     for (const std::string& url : member.peer_urls) {
       urls += urls.empty() ? "" : ",";
@@ -211,11 +211,11 @@ void LogFounders(const NewMember& who) {
   }
 }
 
-void LogPlaces(std::string_view message, const RestoreOptions& options, const EntryOffsets& places) {
+void LogRestorePaths(std::string_view message, const RestoreOptions& options, const RestorePaths& paths) {
   MS_LOG(kInfo, message)
       .Str("path", options.snapshot)
-      .Str("wal-dir", places.own_wal_dir ? places.wal : places.member + "/wal")
-      .Str("data-dir", places.data_dir);
+      .Str("wal-dir", paths.own_wal_dir ? paths.wal : paths.member + "/wal")
+      .Str("data-dir", paths.data_dir);
 }
 
 }  // namespace
@@ -225,19 +225,19 @@ Status RestoreMember(FileSystem& files,
                      const RestoreOptions& options) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
   who.ids.instance = SystemRandom().Next64();
-  MS_ASSIGN_OR_RETURN(const EntryOffsets places, FindPlaces(files, options.member));
-  MS_RETURN_IF_ERROR(files.MakeDirs(places.part));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(places.part + kLockFile));
-  LogPlaces("restoring snapshot", options, places);
-  if (Status made = MakeMember(files, open_backend, options, who, places); !made.ok()) {
-    if (const Status removed = UndoRestore(files, places); !removed.ok()) {
+  MS_ASSIGN_OR_RETURN(const RestorePaths paths, FindRestorePaths(files, options.member));
+  MS_RETURN_IF_ERROR(files.MakeDirs(paths.part));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));
+  LogRestorePaths("restoring snapshot", options, paths);
+  if (Status made = MakeMember(files, open_backend, options, who, paths); !made.ok()) {
+    if (const Status removed = UndoRestore(files, paths); !removed.ok()) {
       MS_LOG(kWarn, "failed to remove the files of the incomplete restore").Error(Message(removed));
     }
     return made;
   }
-  MS_RETURN_IF_ERROR(files.SyncDir(places.data_dir));
-  LogFounders(who);
-  LogPlaces("restored snapshot", options, places);
+  MS_RETURN_IF_ERROR(files.SyncDir(paths.data_dir));
+  LogInitialMembers(who);
+  LogRestorePaths("restored snapshot", options, paths);
   return absl::OkStatus();
 }
 

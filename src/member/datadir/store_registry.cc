@@ -11,22 +11,22 @@ namespace {
 
 // Returns true if only the registry refers to the store. A retired store gets no new references, so
 // it then stays unused.
-bool IsUnused(const StoreRegistry::Engine& engine) {
-  return engine.backend.use_count() == 1 &&
-         (engine.store == nullptr || engine.store->open_views() == 1);
+bool IsUnused(const StoreRegistry::OpenStore& open_store) {
+  return open_store.backend.use_count() == 1 &&
+         (open_store.store == nullptr || open_store.store->open_views() == 1);
 }
 
-void CloseAndRemove(FileSystem& files, StoreRegistry::Engine engine, bool keep) {
-  engine.store.reset();
-  engine.backend.reset();
+void CloseAndRemove(FileSystem& files, StoreRegistry::OpenStore open_store, bool keep) {
+  open_store.store.reset();
+  open_store.backend.reset();
   if (keep) {
-    MS_LOG(kInfo, "keeping a faulty store for inspection").Str("path", engine.dir);
+    MS_LOG(kInfo, "keeping a faulty store for inspection").Str("path", open_store.dir);
     return;
   }
-  MS_LOG(kInfo, "removing a store that is not in use any more").Str("path", engine.dir);
-  if (const Status status = RemoveStore(files, engine.dir); !status.ok()) {
+  MS_LOG(kInfo, "removing a store that is not in use any more").Str("path", open_store.dir);
+  if (const Status status = RemoveStore(files, open_store.dir); !status.ok()) {
     MS_LOG(kWarn, "failed to remove a store; the next startup will try again")
-        .Str("path", engine.dir)
+        .Str("path", open_store.dir)
         .Error(Message(status));
   }
 }
@@ -50,12 +50,12 @@ void StoreRegistry::Replace(std::string dir,
   MutexLock lock(mu_);
   current_.lessor = std::move(old_leases);
   current_.store = std::move(old);
-  retired_.push_back(std::exchange(current_, Engine{std::move(dir), std::move(next), nullptr}));
+  retired_.push_back(std::exchange(current_, OpenStore{std::move(dir), std::move(next), nullptr}));
 }
 
-void StoreRegistry::Retire(Engine engine) {
+void StoreRegistry::Retire(OpenStore open_store) {
   MutexLock lock(mu_);
-  retired_.push_back(std::move(engine));
+  retired_.push_back(std::move(open_store));
 }
 
 void StoreRegistry::Keep(std::string dir) {
@@ -64,20 +64,20 @@ void StoreRegistry::Keep(std::string dir) {
 }
 
 void StoreRegistry::Reap(WorkPool& pool) {
-  std::vector<Engine> unused;
+  std::vector<OpenStore> unused;
   std::string kept;
   {
     MutexLock lock(mu_);
     const auto first = std::partition(retired_.begin(), retired_.end(),
-                                      [](const Engine& engine) { return !IsUnused(engine); });
+                                      [](const OpenStore& open_store) { return !IsUnused(open_store); });
     std::move(first, retired_.end(), std::back_inserter(unused));
     retired_.erase(first, retired_.end());
     kept = kept_;
   }
-  for (Engine& engine : unused) {
+  for (OpenStore& open_store : unused) {
     // Share the store with the job, so that it is not closed on this thread if the pool rejects the
     // job.
-    auto shared = std::make_shared<Engine>(std::move(engine));
+    auto shared = std::make_shared<OpenStore>(std::move(open_store));
     const bool keep = shared->dir == kept;
     if (!pool.TrySubmit(
             [&files = files_, shared, keep] { CloseAndRemove(files, std::move(*shared), keep); })) {

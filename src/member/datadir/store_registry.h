@@ -24,7 +24,7 @@ namespace mainstay::server {
 class StoreRegistry {
  public:
   // A store's directory and the open objects that belong to it.
-  struct Engine {
+  struct OpenStore {
     std::string dir;
     std::shared_ptr<backend::Backend> backend;
     // Null for the current store, whose mvcc::Store the member owns.
@@ -32,7 +32,7 @@ class StoreRegistry {
     // Set only for a retired store, so that it is freed with the store.
     std::unique_ptr<lease::Lessor> lessor = nullptr;
   };
-  StoreRegistry(FileSystem& files, Engine current) : files_(files), current_(std::move(current)) {}
+  StoreRegistry(FileSystem& files, OpenStore current) : files_(files), current_(std::move(current)) {}
 
   // Returns the current backend. It stays open as long as the pointer is held.
   std::shared_ptr<backend::Backend> backend() const;
@@ -44,7 +44,7 @@ class StoreRegistry {
                std::unique_ptr<mvcc::Store> old,
                std::unique_ptr<lease::Lessor> old_leases);
   // Queues a store for removal by Reap().
-  void Retire(Engine engine);
+  void Retire(OpenStore open_store);
   // Keeps the store in `dir` on disk when it is closed. Only the directory of the latest call is
   // kept.
   void Keep(std::string dir);
@@ -55,9 +55,9 @@ class StoreRegistry {
  private:
   FileSystem& files_;
   mutable Mutex mu_;
-  Engine current_ ABSL_GUARDED_BY(mu_);
+  OpenStore current_ ABSL_GUARDED_BY(mu_);
   std::string kept_ ABSL_GUARDED_BY(mu_);
-  std::vector<Engine> retired_ ABSL_GUARDED_BY(mu_);
+  std::vector<OpenStore> retired_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::server

@@ -21,27 +21,27 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 
 }  // namespace
 
-std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer) {
+std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse& result) {
   PeerHashResponse out;
-  if (answer.status == kHttpBadRequest) {
+  if (result.status == kHttpBadRequest) {
     // etcd distinguishes these two errors only by their texts.
-    if (answer.body.find("required revision has been compacted") != std::string::npos) {
+    if (result.body.find("required revision has been compacted") != std::string::npos) {
       out.error = Error::kCompacted;
       return out;
     }
-    if (answer.body.find("required revision is a future revision") != std::string::npos) {
+    if (result.body.find("required revision is a future revision") != std::string::npos) {
       out.error = Error::kFutureRev;
       return out;
     }
     return std::nullopt;
   }
-  if (answer.status != kHttpOk) {
+  if (result.status != kHttpOk) {
     return std::nullopt;
   }
   // The body has the following form, with zero fields omitted:
   //  {"header":{"cluster_id":1,"member_id":2,"revision":3,"raft_term":4},"hash":5,
   //   "compact_revision":6,"hash_revision":7}
-  const Json json(answer.body);
+  const Json json(result.body);
   out.revision = json["header"]["revision"].Signed();
   out.hash.hash = static_cast<uint32_t>(json["hash"].Unsigned());
   out.hash.compact_revision = json["compact_revision"].Signed();
@@ -51,7 +51,7 @@ std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& a
 
 CorruptionMonitor::CorruptionMonitor(Params params)
     : p_(std::move(params)),
-      start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialised ||
+      start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialized ||
                      p_.cluster.migrating() || p_.peers == nullptr),
       next_periodic_(p_.clock.Now() + p_.options.corrupt_check_time),
       next_compaction_(p_.clock.Now() + p_.options.compact_hash_check_time) {}
@@ -82,9 +82,9 @@ void CorruptionMonitor::Tick(MonoTime now) {
 
 // ---- Querying the peers
 
-void CorruptionMonitor::AskPeers(int64_t revision,
+void CorruptionMonitor::QueryPeers(int64_t revision,
                                  std::chrono::nanoseconds own_hash_took,
-                                 absl::AnyInvocable<void(Answers)> then) {
+                                 absl::AnyInvocable<void(PeerResponses)> then) {
   std::vector<MemberId> others;
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   for (const auto& [id, member] : view->members) {
@@ -98,13 +98,13 @@ void CorruptionMonitor::AskPeers(int64_t revision,
   call.body =
       "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
   QueryMembers(
-      *p_.peers, others, call, kAskTimeout + kPeerSlowness * own_hash_took,
-      [then = std::move(then)](std::vector<MemberResponse> answers) mutable {
-        Answers all;
-        for (const MemberResponse& one : answers) {
+      *p_.peers, others, call, kRequestTimeout + kPeerSlowness * own_hash_took,
+      [then = std::move(then)](std::vector<MemberResponse> responses) mutable {
+        PeerResponses all;
+        for (const MemberResponse& one : responses) {
           const PeerHashResponse none{.error = Error::kTimeout};
           all.push_back(
-              {one.member, one.answer.ok() ? ParseHashAnswer(*one.answer).value_or(none) : none});
+              {one.member, one.result.ok() ? ParseHashResponse(*one.result).value_or(none) : none});
         }
         then(std::move(all));
       });
@@ -113,16 +113,16 @@ void CorruptionMonitor::AskPeers(int64_t revision,
 // If asked for the revision of a compaction, a member returns the hash that it stored before that
 // compaction, which is not comparable with `own`. In that case request each peer's current hash
 // instead, which is always computed afresh.
-void CorruptionMonitor::AskPeersAbout(const PeerHashResponse& own,
+void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
                                       std::chrono::nanoseconds own_hash_took,
-                                      absl::AnyInvocable<void(Answers)> then) {
+                                      absl::AnyInvocable<void(PeerResponses)> then) {
   const int64_t revision = own.hash.hash_revision;
   if (revision != own.hash.compact_revision) {
-    return AskPeers(revision, own_hash_took, std::move(then));
+    return QueryPeers(revision, own_hash_took, std::move(then));
   }
-  AskPeers(0, own_hash_took, [revision, then = std::move(then)](Answers peers) mutable {
-    for (PeerAnswer& peer : peers) {
-      PeerHashResponse& theirs = peer.answer;
+  QueryPeers(0, own_hash_took, [revision, then = std::move(then)](PeerResponses peers) mutable {
+    for (PeerResponse& peer : peers) {
+      PeerHashResponse& theirs = peer.result;
       if (theirs.error == Error::kOk && theirs.revision != revision) {
         theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
       }
@@ -144,20 +144,20 @@ void CorruptionMonitor::CheckAtStart() {
     }
     MS_LOG(kInfo, "starting initial corruption check")
         .Hex("local-member-id", p_.self.value())
-        .Duration("timeout", kAskTimeout);
+        .Duration("timeout", kRequestTimeout);
     p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& own) {
       if (own.error != Error::kOk) {
         start_running_.store(false);
         return;
       }
-      AskPeersAbout(own, p_.clock.Now() - began,
-                    [this, own](const Answers& peers) { JudgeStart(own, peers); });
+      QueryComparableHashes(own, p_.clock.Now() - began,
+                    [this, own](const PeerResponses& peers) { JudgeStart(own, peers); });
     });
   });
 }
 
 CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& own,
-                                                       const Answers& peers) const {
+                                                       const PeerResponses& peers) const {
   Tally out;
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   std::map<uint32_t, size_t> voters_by_hash;
@@ -166,8 +166,8 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
     voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
   };
   count(p_.self, own.hash.hash);
-  for (const PeerAnswer& peer : peers) {
-    const PeerHashResponse& theirs = peer.answer;
+  for (const PeerResponse& peer : peers) {
+    const PeerHashResponse& theirs = peer.result;
     if (theirs.error != Error::kOk) {
       MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
                                                       : "cannot fetch hash from remote peer")
@@ -204,7 +204,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
   return out;
 }
 
-void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const Answers& peers) {
+void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerResponses& peers) {
   const Tally tally = TallyStart(own, peers);
   const bool disputed = tally.mismatches > 0 && !tally.confirmed && !tally.outvoted;
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
@@ -245,7 +245,7 @@ void CorruptionMonitor::CheckPeriodically() {
       periodic_running_.store(false);
       return;
     }
-    AskPeersAbout(before, p_.clock.Now() - began, [this, before](Answers peers) {
+    QueryComparableHashes(before, p_.clock.Now() - began, [this, before](PeerResponses peers) {
       p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
         if (!reached) {
           periodic_running_.store(false);
@@ -264,7 +264,7 @@ void CorruptionMonitor::CheckPeriodically() {
 
 void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
                                       const PeerHashResponse& after,
-                                      const Answers& peers) {
+                                      const PeerResponses& peers) {
   // The first corrupt member found. One alarm is enough to stop all writes.
   std::optional<MemberId> wrong;
   const auto found = [&](MemberId id, std::string_view what) {
@@ -280,8 +280,8 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
     found(p_.self, "found hash mismatch");
   }
   int checked = 0;
-  for (const PeerAnswer& peer : peers) {
-    const PeerHashResponse& theirs = peer.answer;
+  for (const PeerResponse& peer : peers) {
+    const PeerHashResponse& theirs = peer.result;
     if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
       MS_LOG(kWarn, "skipped checking hash of a peer")
           .Num("revision", before.hash.hash_revision)
@@ -326,7 +326,7 @@ void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hash
     return;
   }
   const int64_t revision = hashes[at].hash_revision;
-  AskPeers(revision, {}, [this, hashes = std::move(hashes), at](const Answers& peers) mutable {
+  QueryPeers(revision, {}, [this, hashes = std::move(hashes), at](const PeerResponses& peers) mutable {
     if (JudgeCompaction(hashes[at], peers)) {
       compaction_checked_.store(hashes[at].hash_revision);
       MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at + 1);
@@ -337,20 +337,20 @@ void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hash
   });
 }
 
-bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own, const Answers& peers) {
+bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own, const PeerResponses& peers) {
   std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {p_.self}}};
   size_t compared = 0;
-  for (const PeerAnswer& peer : peers) {
-    if (peer.answer.error != Error::kOk || !SameBase(peer.answer.hash, own)) {
+  for (const PeerResponse& peer : peers) {
+    if (peer.result.error != Error::kOk || !SameBase(peer.result.hash, own)) {
       MS_LOG(kWarn, "skipped checking hash of a peer")
           .Num("revision", own.hash_revision)
           .Num("leader-compact-revision", own.compact_revision)
           .Hex("follower-peer-id", peer.id.value())
-          .Num("follower-compact-revision", peer.answer.hash.compact_revision);
+          .Num("follower-compact-revision", peer.result.hash.compact_revision);
       continue;
     }
     ++compared;
-    by_hash[peer.answer.hash.hash].push_back(peer.id);
+    by_hash[peer.result.hash.hash].push_back(peer.id);
   }
   if (by_hash.size() == 1) {
     return compared == peers.size();

@@ -66,7 +66,7 @@ struct PeerHashResponse {
 
 // Parses a response to GET /members/hashkv. Returns nullopt if it is neither a hash nor a revision
 // error.
-std::optional<PeerHashResponse> ParseHashAnswer(const transport::CallResponse& answer);
+std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse& result);
 
 class CorruptionMonitor {
  public:
@@ -78,7 +78,7 @@ class CorruptionMonitor {
     const membership::Cluster& cluster;
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
-    bool was_initialised = false;  // True if the member had a WAL at startup.
+    bool was_initialized = false;  // True if the member had a WAL at startup.
     // Computes this member's hash at `revision`, or at the current revision for 0. Calls `then`
     // once, on any thread.
     std::function<void(int64_t revision, HashThen then)> hash;
@@ -100,26 +100,26 @@ class CorruptionMonitor {
   // not report itself ready before then.
   bool start_checked() const { return start_checked_.load(std::memory_order_acquire); }
 
-  static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(5);
+  static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(5);
   static constexpr int kPeerSlowness = 4;
   static constexpr int kStartRoundsMax = 5;
 
  private:
-  struct PeerAnswer {
+  struct PeerResponse {
     MemberId id;
-    PeerHashResponse answer;
+    PeerHashResponse result;
   };
-  using Answers = std::vector<PeerAnswer>;
+  using PeerResponses = std::vector<PeerResponse>;
   // Requests the hash at `revision` from all other members in parallel. A member that does not
   // respond is reported with kTimeout.
-  void AskPeers(int64_t revision,
+  void QueryPeers(int64_t revision,
                 std::chrono::nanoseconds own_hash_took,
-                absl::AnyInvocable<void(Answers)> then);
+                absl::AnyInvocable<void(PeerResponses)> then);
   // Requests from all other members a hash that can be compared with `own`, the hash of this
   // member's current revision.
-  void AskPeersAbout(const PeerHashResponse& own,
+  void QueryComparableHashes(const PeerHashResponse& own,
                      std::chrono::nanoseconds own_hash_took,
-                     absl::AnyInvocable<void(Answers)> then);
+                     absl::AnyInvocable<void(PeerResponses)> then);
 
   // How the peers' hashes compare with this member's.
   struct Tally {
@@ -129,15 +129,15 @@ class CorruptionMonitor {
     bool outvoted = false;  // A quorum of voters agrees on a different hash.
   };
   void CheckAtStart();
-  Tally TallyStart(const PeerHashResponse& own, const Answers& peers) const;
-  void JudgeStart(const PeerHashResponse& own, const Answers& peers);
+  Tally TallyStart(const PeerHashResponse& own, const PeerResponses& peers) const;
+  void JudgeStart(const PeerHashResponse& own, const PeerResponses& peers);
   void CheckPeriodically();
-  void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const Answers& peers);
+  void JudgePeriodic(const PeerHashResponse& before, const PeerHashResponse& after, const PeerResponses& peers);
   void CheckCompactions();
   void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
   // Compares the hashes of one compaction and raises alarms for mismatches. Returns true if the
   // result is conclusive: every peer was compared, or a mismatch was found.
-  bool JudgeCompaction(const mvcc::ReadView::KvHash& own, const Answers& peers);
+  bool JudgeCompaction(const mvcc::ReadView::KvHash& own, const PeerResponses& peers);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const;
 
   Params p_;

@@ -36,10 +36,10 @@ size_t ServedVoters(const membership::View& view) {
 
 // Returns the member list in a response to GET /members, or an empty list if the request failed.
 std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
-  if (!response.answer.ok() || response.answer->status != kHttpOk) {
+  if (!response.result.ok() || response.result->status != kHttpOk) {
     return {};
   }
-  return membership::MembersFromJson(response.answer->body)
+  return membership::MembersFromJson(response.result->body)
       .value_or(std::vector<membership::Member>());
 }
 
@@ -63,7 +63,7 @@ HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
 
 HistoryGuard::HistoryGuard(Params params)
     : p_(std::move(params)),
-      drawn_id_(p_.random.Next64() | 1),
+      generated_id_(p_.random.Next64() | 1),
       refused_gauge_(p_.metrics.AddGauge(
           "mainstay_history_refused_peers",
           "Number of peers that this member rejects because they belong to another history, for "
@@ -172,7 +172,7 @@ bool HistoryGuard::MayPublish() {
 
 void HistoryGuard::Tick(MonoTime now, bool ready) {
   std::vector<MemberId> peers;
-  bool save = false, ask_claims = false, ask_members = false, may_draw = false;
+  bool save = false, query_claims = false, query_members = false, may_generate = false;
   {
     MutexLock lock(mu_);
     const bool needs_id = stored_.history.id == 0 && !AwaitsId(*p_.cluster.view());
@@ -187,20 +187,20 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
     next_round_ = now + kHistoryRound;
     const bool doubts = refused_count_.load() > 0;
     save = stored_ != saved_;
-    may_draw = ready && needs_id && stored_.history.id == 0 && p_.shared.repair.store_ok();
-    ask_claims = (may_draw || doubts) && !std::exchange(asking_claims_, true);
-    ask_members = doubts && !std::exchange(asking_members_, true);
-    outranked_ = outranked_ && !ask_claims;
+    may_generate = ready && needs_id && stored_.history.id == 0 && p_.shared.repair.store_ok();
+    query_claims = (may_generate || doubts) && !std::exchange(querying_claims_, true);
+    query_members = doubts && !std::exchange(querying_members_, true);
+    outranked_ = outranked_ && !query_claims;
   }
   if (save) {
     SaveLater();
   }
-  if (ask_claims) {
-    Ask(peers, transport::kHistoryPath,
-        [this, may_draw](std::vector<MemberResponse> responses) { OnClaims(responses, may_draw); });
+  if (query_claims) {
+    Query(peers, transport::kHistoryPath,
+        [this, may_generate](std::vector<MemberResponse> responses) { OnClaims(responses, may_generate); });
   }
-  if (ask_members) {
-    Ask(peers, "/members",
+  if (query_members) {
+    Query(peers, "/members",
         [this](std::vector<MemberResponse> responses) { OnMemberLists(responses); });
   }
 }
@@ -230,7 +230,7 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   return out;
 }
 
-void HistoryGuard::Ask(const std::vector<MemberId>& peers,
+void HistoryGuard::Query(const std::vector<MemberId>& peers,
                        const char* path,
                        absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (p_.peers == nullptr) {
@@ -244,25 +244,25 @@ void HistoryGuard::Ask(const std::vector<MemberId>& peers,
 // one, and this member must have the lowest member ID among those that could generate it. If a
 // member with a lower ID replaces an etcd member during this round, its own request sets
 // `outranked_` here before it can generate an ID.
-void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_draw) {
+void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
     for (const auto& [id, response] : responses) {
       const int status = response.ok() ? response->status : 0;
       if (status == kHttpNotFound) {
-        may_draw = AdmitLocked(id, "").ok() && may_draw;
+        may_generate = AdmitLocked(id, "").ok() && may_generate;
         without_claim.push_back(id);
       } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
         const std::optional<HistoryClaim>& claim = Remember(id).claim;
-        may_draw = may_draw && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
+        may_generate = may_generate && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
       } else {
-        may_draw = false;
+        may_generate = false;
       }
     }
-    asking_claims_ = may_draw;
+    querying_claims_ = may_generate;
   }
-  if (!may_draw) {
+  if (!may_generate) {
     // A response may have offered a history ID, which Tick() adopts.
     return p_.shared.timer.Wake();
   }
@@ -270,19 +270,19 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
   // a directory that still holds a history ID from before a rollback. etcd cannot, because
   // `mainstayutl export` removes the ID. Tell them apart by the state hash endpoint, which only
   // etcd lacks.
-  Ask(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
-    DrawIf(std::ranges::all_of(all, [](const MemberResponse& one) {
-      return one.answer.ok() && one.answer->status == kHttpNotFound;
+  Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
+    GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
+      return one.result.ok() && one.result->status == kHttpNotFound;
     }));
   });
 }
 
-void HistoryGuard::DrawIf(bool nobody_has_one) {
+void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
   MutexLock lock(mu_);
-  asking_claims_ = false;
+  querying_claims_ = false;
   if (nobody_has_one && !outranked_ && stored_.history.id == 0) {
     History history = stored_.history;
-    history.id = drawn_id_;
+    history.id = generated_id_;
     history.start = HistoryStart::kInherited;
     SetHistory(std::move(history));
     next_round_ = MonoTime{0};
@@ -497,7 +497,7 @@ bool HistoryGuard::Refuses(MemberId peer) const {
 // down, and the member list of a trusted peer then shows that.
 void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
-  asking_members_ = false;
+  querying_members_ = false;
   for (const MemberResponse& response : responses) {
     const std::vector<membership::Member> members = MemberListOf(response);
     const auto sender = peers_.find(response.member);

@@ -132,17 +132,17 @@ class HistoryGuard {
   void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
-  void Ask(const std::vector<MemberId>& peers,
+  void Query(const std::vector<MemberId>& peers,
            const char* path,
            absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
-  void DrawIf(bool nobody_has_one);
-  void OnClaims(const std::vector<MemberResponse>& responses, bool may_draw);
+  void GenerateIdIf(bool nobody_has_one);
+  void OnClaims(const std::vector<MemberResponse>& responses, bool may_generate);
   void OnMemberLists(const std::vector<MemberResponse>& responses);
   void SaveLater();
   void Save();
 
   const Params p_;
-  const uint64_t drawn_id_;  // The random history ID to use if this member has to generate one.
+  const uint64_t generated_id_;  // The random history ID to use if this member has to generate one.
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
   std::atomic<bool> saving_{false};
@@ -155,8 +155,8 @@ class HistoryGuard {
   // True if no member had published its client URLs when this process started.
   bool began_here_ ABSL_GUARDED_BY(mu_) = false;
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
-  bool asking_claims_ ABSL_GUARDED_BY(mu_) = false;
-  bool asking_members_ ABSL_GUARDED_BY(mu_) = false;
+  bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
+  bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
   // True if a member with a lower member ID has requested claims since this member last did. That
   // member then generates the history ID.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;

@@ -54,7 +54,7 @@ void LogRepair::Tick(MonoTime now) {
     if (const Status status = MarkLogComplete(p_.files, p_.member_dir); status.ok()) {
       MS_LOG(kInfo, "the log is whole again; this member votes");
       incomplete_.Set(0);
-      p_.shared.repair.Advance(RepairEvent::kLogUnmarked);
+      p_.shared.repair.Advance(RepairEvent::kLogMarkerRemoved);
     } else {
       MS_LOG(kWarn, "failed to mark the log as whole; trying again").Error(Message(status));
     }
@@ -67,14 +67,14 @@ void LogRepair::Tick(MonoTime now) {
 
 bool LogRepair::Admit(const raft::Message& message) {
   using enum raft::MessageType;
-  if ((message.type != kVote && message.type != kPreVote) || message.log_term <= kFoundingTerm ||
+  if ((message.type != kVote && message.type != kPreVote) || message.log_term <= kBootstrapTerm ||
       !looks_new() || p_.force_vote || !p_.fault.empty() || vouching_.contains(message.from)) {
     return true;
   }
-  if (!asking_.exchange(true)) {
+  if (!querying_.exchange(true)) {
     p_.peers->SendCall(message.from, {.path = "/members"}, kMembersTimeout,
-                  [this, from = message.from](const StatusOr<transport::CallResponse>& answer) {
-                    OnMembers(from, answer);
+                  [this, from = message.from](const StatusOr<transport::CallResponse>& result) {
+                    OnMembers(from, result);
                   });
   }
   return false;
@@ -82,20 +82,20 @@ bool LogRepair::Admit(const raft::Message& message) {
 
 // Handles a candidate's member list. If the response is unusable, the candidate's next vote request
 // triggers another query.
-void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer) {
+void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result) {
   const auto members =
-      membership::MembersFromJson(answer.ok() && answer->status == kHttpOk ? answer->body : "");
+      membership::MembersFromJson(result.ok() && result->status == kHttpOk ? result->body : "");
   if (!members.ok() || !looks_new()) {
-    return asking_.store(false);
+    return querying_.store(false);
   }
   if (std::none_of(members->begin(), members->end(), [this](const membership::Member& member) {
         return member.id == p_.self && !member.client_urls.empty();
       })) {
     vouching_.insert(candidate);
-    return asking_.store(false);
+    return querying_.store(false);
   }
   // If the job is accepted, the flag stays set, so that no further queries are sent.
-  asking_.store(p_.pool.TrySubmit([this] {
+  querying_.store(p_.pool.TrySubmit([this] {
     const std::string fault = "the member has served before, but its data directory was emptied";
     if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {
       return p_.shared.fatal.Raise(status);

@@ -47,7 +47,7 @@ class LogRepair {
   // or its data directory was emptied. It must not publish its client URLs yet, because published
   // URLs are what distinguishes the two cases.
   bool looks_new() const {
-    return p_.last_term <= kFoundingTerm && Term(p_.shared.applied_term.load()) <= kFoundingTerm;
+    return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
   }
   // Returns false if `message` must be dropped. A member that looks new drops the vote requests of
   // an established candidate until that candidate's member list confirms that this member has never
@@ -59,13 +59,13 @@ class LogRepair {
 
  private:
   // The term of the entries that bootstrap or restore writes. Elected leaders have higher terms.
-  static constexpr Term kFoundingTerm{1};
+  static constexpr Term kBootstrapTerm{1};
 
-  void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& answer);
+  void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result);
   void Begin(const std::string& fault);
 
   const Params p_;
-  std::atomic<bool> asking_{false};
+  std::atomic<bool> querying_{false};
   // Candidates that confirmed that this member is new. Used only on the peer thread.
   std::set<MemberId> vouching_;
   std::atomic<bool> unmarking_{false};

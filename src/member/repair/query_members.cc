@@ -12,7 +12,7 @@ namespace {
 struct Gather {
   Mutex mu;
   size_t open ABSL_GUARDED_BY(mu) = 0;
-  std::vector<MemberResponse> answers ABSL_GUARDED_BY(mu);
+  std::vector<MemberResponse> responses ABSL_GUARDED_BY(mu);
   absl::AnyInvocable<void(std::vector<MemberResponse>)> then;
 };
 
@@ -33,15 +33,15 @@ void QueryMembers(transport::Peers& peers,
     gather->open = members.size();
   }
   for (const MemberId member : members) {
-    peers.SendCall(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> answer) {
+    peers.SendCall(member, call, timeout, [gather, member](StatusOr<transport::CallResponse> result) {
       std::vector<MemberResponse> all;
       {
         MutexLock lock(gather->mu);
-        gather->answers.push_back({member, std::move(answer)});
+        gather->responses.push_back({member, std::move(result)});
         if (--gather->open > 0) {
           return;
         }
-        all.swap(gather->answers);
+        all.swap(gather->responses);
       }
       // Sort the responses, so that decisions based on them do not depend on their arrival order.
       std::sort(all.begin(), all.end(),

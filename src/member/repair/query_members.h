@@ -13,7 +13,7 @@ namespace mainstay::server {
 // One member's response, or the error if the member did not respond.
 struct MemberResponse {
   MemberId member;
-  StatusOr<transport::CallResponse> answer;
+  StatusOr<transport::CallResponse> result;
 };
 
 // Sends `call` to all `members` and calls `then` once with their responses, sorted by member ID.

@@ -19,7 +19,7 @@ using std::chrono::minutes;
 using std::chrono::nanoseconds;
 using std::chrono::seconds;
 
-constexpr nanoseconds kAskAgain = seconds(2);
+constexpr nanoseconds kRequestRetryInterval = seconds(2);
 constexpr nanoseconds kCopyAgain = seconds(10);
 constexpr nanoseconds kWarnAgain = minutes(1);
 constexpr nanoseconds kPauseMin = minutes(1);
@@ -94,7 +94,7 @@ void StoreRepair::Tick(MonoTime now) {
   if (std::exchange(was_faulty_, faulty) && !faulty) {
     replaced_.Add();
     give_up_at_ = kNever;
-    next_ask_ = MonoTime{0};
+    next_request_ = MonoTime{0};
     next_helper_.store(0);
     MS_LOG(kInfo, "the faulty store has been replaced; this member serves again")
         .Hex("local-member-id", p_.self.value());
@@ -102,7 +102,7 @@ void StoreRepair::Tick(MonoTime now) {
   faulty_.Set(faulty ? 1 : 0);
   if (faulty) {
     HandOverLeadership();
-    return AskForStore(now);
+    return RequestReplacementStore(now);
   }
   CopyMembers(now);
   if (const Status status = p_.stores.backend()->failure(); absl::IsDataLoss(status)) {
@@ -132,24 +132,24 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
     give_up_at_ = now + kUnreadableMax;
     // Use the state hash request as a health probe. Only a member that can read its store responds
     // with 200.
-    QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kAskTimeout,
-               [this, error](const std::vector<MemberResponse>& answers) {
-                 GiveUpUnreadableStore(answers, std::string(Message(error)));
+    QueryMembers(*p_.peers, Others(), {.path = kStateHashPath}, kRequestTimeout,
+               [this, error](const std::vector<MemberResponse>& responses) {
+                 GiveUpUnreadableStore(responses, std::string(Message(error)));
                  comparing_.store(false);
                });
   }
   return true;
 }
 
-void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& answers,
+void StoreRepair::GiveUpUnreadableStore(const std::vector<MemberResponse>& responses,
                                         const std::string& reason) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   const auto can_help = [&](const MemberResponse& one) {
     const membership::Member* const member = cluster->Find(one.member);
-    return one.answer.ok() && one.answer->status == kHttpOk && member != nullptr &&
+    return one.result.ok() && one.result->status == kHttpOk && member != nullptr &&
            !member->is_learner;
   };
-  if (std::none_of(answers.begin(), answers.end(), can_help) ||
+  if (std::none_of(responses.begin(), responses.end(), can_help) ||
       p_.stores.backend()->read_error().ok()) {
     return;
   }
@@ -197,50 +197,50 @@ void StoreRepair::Compare() {
       comparing_.exchange(true)) {
     return;
   }
-  QueryMembers(*p_.peers, others, {.path = kStateHashPath}, kAskTimeout,
-             [this](const std::vector<MemberResponse>& answers) {
-               Judge(answers);
+  QueryMembers(*p_.peers, others, {.path = kStateHashPath}, kRequestTimeout,
+             [this](const std::vector<MemberResponse>& responses) {
+               Judge(responses);
                comparing_.store(false);
              });
 }
 
-void StoreRepair::Judge(const std::vector<MemberResponse>& answers) {
+void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   std::vector<HashReport> reports;
-  const auto add = [&](MemberId id, StateFacts facts) {
+  const auto add = [&](MemberId id, HashSummary summary) {
     if (const membership::Member* member = cluster->Find(id); member != nullptr) {
-      reports.push_back({id, !member->is_learner, std::move(facts)});
+      reports.push_back({id, !member->is_learner, std::move(summary)});
     }
   };
   bool all_heard = true;
-  for (const MemberResponse& one : answers) {
-    const int status = one.answer.ok() ? one.answer->status : 0;
-    std::optional<StateFacts> facts =
-        status == kHttpOk ? DecodeFacts(one.answer->body) : std::nullopt;
-    all_heard = all_heard && (facts || status == kHttpNotFound);  // etcd members respond with 404.
-    if (facts) {
-      add(one.member, *std::move(facts));
+  for (const MemberResponse& one : responses) {
+    const int status = one.result.ok() ? one.result->status : 0;
+    std::optional<HashSummary> summary =
+        status == kHttpOk ? DecodeHashSummary(one.result->body) : std::nullopt;
+    all_heard = all_heard && (summary || status == kHttpNotFound);  // etcd members respond with 404.
+    if (summary) {
+      add(one.member, *std::move(summary));
     }
   }
-  add(p_.self, p_.facts());
+  add(p_.self, p_.summary());
   if (!p_.shared.repair.store_ok() || reports.empty() || reports.back().member != p_.self) {
     return;  // The store is already fenced, or this member is not in the membership yet.
   }
   comparisons_.Add(reports.size() > 1 ? 1 : 0);
   const size_t quorum = cluster->Voters().size() / 2 + 1;
   if (const auto revision = OutvotedAtCompaction(
-          reports.back().facts, std::span(reports).first(reports.size() - 1), quorum)) {
+          reports.back().summary, std::span(reports).first(reports.size() - 1), quorum)) {
     differences_.Add();
     return Fence(RepairEvent::kStoreDiverged,
                  fmt::format("{}history than the majority's at revision {}", kDivergedFaultPrefix,
                              *revision));
   }
-  const HashVerdict verdict = JudgeHashes(reports, quorum);
+  const HashVerdict verdict = CompareStateHashes(reports, quorum);
   if (verdict.kind == HashVerdict::Kind::kSame) {
     undecided_.store(0);
-    const Index newest = reports.back().facts.samples.back().index;
+    const Index newest = reports.back().summary.samples.back().index;
     const bool level = std::all_of(reports.begin(), reports.end(), [&](const HashReport& report) {
-      const HashSamples& samples = report.facts.samples;
+      const HashSamples& samples = report.summary.samples;
       return !samples.empty() && samples.back().index == newest;
     });
     if (all_heard && level) {
@@ -350,7 +350,7 @@ void StoreRepair::MarkOnDisk() {
   }
 }
 
-void StoreRepair::MustEnd(const Status& status) {
+void StoreRepair::OnFatalStoreError(const Status& status) {
   // Without the marker, a bad sector in a large store would make every restart fail at the same
   // entry.
   const bool store_is_suspect =
@@ -370,7 +370,7 @@ void StoreRepair::MustEnd(const Status& status) {
 
 // ---- Replacing a faulty store
 
-void StoreRepair::AskForStore(MonoTime now) {
+void StoreRepair::RequestReplacementStore(MonoTime now) {
   if (p_.shared.repair.store() != StorePhase::kParked || p_.receiving()) {
     return;
   }
@@ -379,16 +379,16 @@ void StoreRepair::AskForStore(MonoTime now) {
   if (!marked_.load() && p_.shared.leadership.has_leader()) {
     MarkOnDisk();
   }
-  if (next_ask_ == MonoTime{0}) {
+  if (next_request_ == MonoTime{0}) {
     const bool again = fenced_at_ != kNever && now - fenced_at_ < kPauseMax;
     pause_ = again ? std::clamp(2 * pause_, kPauseMin, kPauseMax) : nanoseconds(0);
     fenced_at_ = now;
-    next_ask_ = now + pause_;
+    next_request_ = now + pause_;
   }
-  if (now < next_ask_) {
+  if (now < next_request_) {
     return;
   }
-  next_ask_ = now + kAskAgain;
+  next_request_ = now + kRequestRetryInterval;
   std::vector<MemberId> helpers = Others();
   if (!p_.shared.leadership.has_leader() || helpers.empty()) {
     if (now >= next_warning_) {
@@ -407,21 +407,21 @@ void StoreRepair::AskForStore(MonoTime now) {
   transport::Call call{.method = "POST", .path = kStorePath};
   call.content_type = "application/protobuf";
   call.body = EncodeStoreRequest({p_.self, Index(p_.shared.applied_index.load())});
-  p_.peers->SendCall(helper, std::move(call), kAskTimeout,
-                [this, helper](const StatusOr<transport::CallResponse>& answer) {
-                  OnStoreAnswer(helper, answer);
+  p_.peers->SendCall(helper, std::move(call), kRequestTimeout,
+                [this, helper](const StatusOr<transport::CallResponse>& result) {
+                  OnStoreResponse(helper, result);
                 });
 }
 
-void StoreRepair::OnStoreAnswer(MemberId from, const StatusOr<transport::CallResponse>& answer) {
-  if (answer.ok() && answer->status == kHttpAccepted) {
+void StoreRepair::OnStoreResponse(MemberId from, const StatusOr<transport::CallResponse>& result) {
+  if (result.ok() && result->status == kHttpAccepted) {
     return;
   }
   next_helper_.fetch_add(1);
   MS_LOG(kWarn, "a member could not provide a copy of its store; trying another member")
       .Hex("remote-peer-id", from.value())
-      .Error(answer.ok() ? "status " + std::to_string(answer->status) + ": " + answer->body
-                         : std::string(Message(answer.status())));
+      .Error(result.ok() ? "status " + std::to_string(result->status) + ": " + result->body
+                         : std::string(Message(result.status())));
 }
 
 }  // namespace mainstay::server

@@ -86,7 +86,7 @@ class StoreRepair {
     std::string fault;  // Why the store was found faulty at startup. Empty if it is healthy.
     // Returns true once all entries committed before startup are applied.
     std::function<bool()> ready;
-    std::function<StateFacts()> facts;
+    std::function<HashSummary()> summary;
     std::function<bool()> receiving;  // Returns true while a snapshot is being received or loaded.
     std::function<void(absl::AnyInvocable<void(bool)> done)> hand_over;
     std::function<bool()> alarm_raised;  // Returns true if any member has a CORRUPT alarm.
@@ -103,9 +103,9 @@ class StoreRepair {
   // Called when a write to the store has failed and the member is about to exit. If the cluster has
   // other members, this marks the store as suspect. The next startup then verifies all files and
   // replaces the store if any file is damaged.
-  void MustEnd(const Status& status);
+  void OnFatalStoreError(const Status& status);
 
-  static constexpr std::chrono::nanoseconds kAskTimeout = std::chrono::seconds(2);
+  static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(2);
   // How long reads must keep failing, after DiskRetry has given up, before the store is replaced.
   static constexpr std::chrono::nanoseconds kUnreadableMax = std::chrono::seconds(5);
   // How often a diverged leader tries to transfer leadership before it steps down without a
@@ -119,17 +119,17 @@ class StoreRepair {
   std::vector<MemberId> Others() const;
   // Tracks read errors of the store and reacts if they persist. Returns true while reads fail.
   bool WatchReadErrors(MonoTime now);
-  void GiveUpUnreadableStore(const std::vector<MemberResponse>& answers, const std::string& reason);
+  void GiveUpUnreadableStore(const std::vector<MemberResponse>& responses, const std::string& reason);
   void Compare();
-  void Judge(const std::vector<MemberResponse>& answers);
+  void Judge(const std::vector<MemberResponse>& responses);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
   void Fence(RepairEvent fault, const std::string& reason);
   void HandOverLeadership();
   void StopLeading();
   void MarkOnDisk();
   void CopyMembers(MonoTime now);
-  void AskForStore(MonoTime now);
-  void OnStoreAnswer(MemberId from, const StatusOr<transport::CallResponse>& answer);
+  void RequestReplacementStore(MonoTime now);
+  void OnStoreResponse(MemberId from, const StatusOr<transport::CallResponse>& result);
 
   Params p_;
   std::atomic<bool> comparing_{false};
@@ -152,7 +152,7 @@ class StoreRepair {
   MonoTime give_up_at_ = kNever;
   MonoTime fenced_at_ = kNever;  // When the last replacement of the store started.
   std::chrono::nanoseconds pause_{0};
-  MonoTime next_ask_{0};
+  MonoTime next_request_{0};
   MonoTime next_warning_{0};
   // ---- Metrics
   Gauge& faulty_;

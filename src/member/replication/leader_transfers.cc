@@ -26,7 +26,7 @@ void LeaderTransfers::Begin(Transfer& transfer) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
   }
   if (transfer.to == raft::kNoMember) {
-    transfer.to = FittestSuccessor();
+    transfer.to = BestTransferee();
   }
   if (transfer.to == raft::kNoMember) {
     return c_.replies.Add(transfer.responder, Error::kUnhealthy);
@@ -74,7 +74,7 @@ bool LeaderTransfers::Settle(MonoTime now) {
 
 // Returns the connected voter that lacks the fewest entries, or kNoMember if no voter is connected.
 // Ties go to the voter that has been connected longest.
-MemberId LeaderTransfers::FittestSuccessor() const {
+MemberId LeaderTransfers::BestTransferee() const {
   MemberId best = raft::kNoMember;
   std::tuple<uint64_t, MonoTime> best_rank{};
   const raft::CoreStatus status = c_.core.GetStatus();

@@ -40,7 +40,7 @@ class LeaderTransfers {
     MemberId from = {};  // The leader at the time the transfer started.
   };
   void Begin(Transfer& transfer);
-  MemberId FittestSuccessor() const;
+  MemberId BestTransferee() const;
 
   DriverContext& c_;
   Inbox<Transfer> inbox_{c_, 64};

@@ -29,16 +29,16 @@ bool PendingReads::Run() {
     return false;
   }
   groups_.emplace(next_token_++, std::move(group));
-  AskLeader();
+  RequestReadIndexes();
   return true;
 }
 
-void PendingReads::AskLeader() {
+void PendingReads::RequestReadIndexes() {
   if (c_.core.leader() == raft::kNoMember) {
     return;
   }
   for (auto& [token, group] : groups_) {
-    if (!std::exchange(group.asked, true)) {
+    if (!std::exchange(group.requested, true)) {
       c_.core.ReadIndex(token);
     }
   }
@@ -51,7 +51,7 @@ void PendingReads::OnResult(const raft::ReadResult& result) {
   }
   Group& group = found->second;
   if (result.outcome == raft::ReadOutcome::kNoLeader) {
-    group.asked = false;
+    group.requested = false;
     return;
   }
   if (result.outcome == raft::ReadOutcome::kLeaderChanged) {

@@ -30,7 +30,7 @@ class PendingReads {
   bool Run();
   // Requests a read index for every group that has no request in flight. Does nothing if there is
   // no leader.
-  void AskLeader();
+  void RequestReadIndexes();
   // Handles the Raft core's result for a group. On success, passes the group to the applier.
   void OnResult(const raft::ReadResult& result);
   // Fails the reads that have timed out. `leaderless` is the time since the last leader was lost,
@@ -44,7 +44,7 @@ class PendingReads {
  private:
   struct Group {
     std::vector<PendingRead> reads;
-    bool asked = false;
+    bool requested = false;
   };
   void Fail(PendingRead& read, Error error, Counter& counter);
 

@@ -313,7 +313,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
   if (output.soft_state) {
     HandleSoftState(*output.soft_state);
   }
-  snapshots_.SendImages(&output.messages);
+  snapshots_.SendSnapshots(&output.messages);
   if (!output.messages.empty() && c_.peers != nullptr) {
     c_.peers->Send(std::move(output.messages));
   }
@@ -369,7 +369,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   metrics_.is_leader.Set(leads ? 1 : 0);
   c_.shared.timer.Wake();
   proposals_.Retry();
-  reads_.AskLeader();
+  reads_.RequestReadIndexes();
 }
 
 void RaftDriver::HandlePersist(raft::Output& output) {

@@ -7,7 +7,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/state/version.h"
 #include "store/snapshot/export.h"
 #include "store/snapshot/import.h"
@@ -54,54 +54,54 @@ Status LoadImported(const PrepareParams& params,
 
 // A snapshot stream that keeps its backend alive, because the member may switch to another store
 // while the stream is being read.
-class PinnedImage : public ByteStream {
+class PinnedSnapshotStream : public ByteStream {
  public:
-  PinnedImage(std::shared_ptr<const backend::Backend> backend,
-              std::unique_ptr<ByteStream> image,
+  PinnedSnapshotStream(std::shared_ptr<const backend::Backend> backend,
+              std::unique_ptr<ByteStream> source,
               std::function<Status()> on_read)
-      : backend_(std::move(backend)), image_(std::move(image)), on_read_(std::move(on_read)) {}
-  uint64_t size() const override { return image_->size(); }
+      : backend_(std::move(backend)), stream_(std::move(source)), on_read_(std::move(on_read)) {}
+  uint64_t size() const override { return stream_->size(); }
   Status Read(size_t length, std::string* out) override {
     MS_RETURN_IF_ERROR(on_read_());
-    return image_->Read(length, out);
+    return stream_->Read(length, out);
   }
 
  private:
   const std::shared_ptr<const backend::Backend> backend_;
-  const std::unique_ptr<ByteStream> image_;  // Declared after `backend_`, so it is destroyed first.
+  const std::unique_ptr<ByteStream> stream_;  // Declared after `backend_`, so it is destroyed first.
   const std::function<Status()> on_read_;
 };
 
-StatusOr<snapshot::BucketEntries> SideRows(const PinnedState& state) {
-  return LoadImageRows(*state.backend, state.rows.get(), {state.applied_term, state.applied_index});
+StatusOr<snapshot::BucketEntries> NonKeyBuckets(const PinnedState& state) {
+  return LoadNonKeyBuckets(*state.backend, state.buckets.get(), {state.applied_term, state.applied_index});
 }
 
 }  // namespace
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control) {
-  MS_ASSIGN_OR_RETURN(transport::SnapshotSource image,
+  MS_ASSIGN_OR_RETURN(transport::SnapshotSource source,
                       OpenSnapshotForPeer(std::move(state), control, [] { return Status(); }));
-  return std::move(image.database);
+  return std::move(source.database);
 }
 
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read) {
-  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows, SideRows(state));
-  state.rows.reset();
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets, NonKeyBuckets(state));
+  state.buckets.reset();
   MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
-                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(rows), control));
+                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets), control));
   return transport::SnapshotSource{
-      std::make_unique<PinnedImage>(state.backend, std::move(forms.database), on_read),
-      std::make_unique<PinnedImage>(state.backend, std::move(forms.entries), on_read)};
+      std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.database), on_read),
+      std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.entries), on_read)};
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
   // Load the membership from the pinned backend view, because `state.members` may be one batch
   // ahead of that view.
   MS_ASSIGN_OR_RETURN(const auto cluster,
-                      LoadCluster(*state.backend, ClusterId(0), {}, state.rows.get()));
+                      LoadCluster(*state.backend, ClusterId(0), {}, state.buckets.get()));
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
     return Buffer();
   }

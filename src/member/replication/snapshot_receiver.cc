@@ -9,11 +9,11 @@
 namespace mainstay::server {
 namespace {
 
-constexpr uint64_t kRoomCheckBytes = 16 << 20;
+constexpr uint64_t kSpaceCheckBytes = 16 << 20;
 // This much of a faulty store is kept for analysis, unless the disk runs out of space.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
-Status GaveWay() {
+Status Superseded() {
   return Unavailable("the snapshot was superseded by another snapshot");
 }
 
@@ -33,22 +33,22 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
     }
   }
 
-  void Write(std::vector<Buffer> pieces, Done done) override {
+  void Write(std::vector<Buffer> chunks, Done done) override {
     if (!current()) {
-      return done(GaveWay());
+      return done(Superseded());
     }
     ++to_.writes_pending_;
     auto written = [&to = to_, done = std::move(done)](const Status& status) mutable {
       --to.writes_pending_;
       done(status);
     };
-    Submit(std::move(written), [&to = to_, arrival = arrival_, pieces = std::move(pieces)](
-                                   Done then) { then(to.Write(*arrival, pieces)); });
+    Submit(std::move(written), [&to = to_, arrival = arrival_, chunks = std::move(chunks)](
+                                   Done then) { then(to.Write(*arrival, chunks)); });
   }
 
   void Finish(Done done) override {
     if (!current()) {
-      return done(GaveWay());
+      return done(Superseded());
     }
     to_.loading_.store(true);
     to_.arriving_.store(0);
@@ -104,10 +104,10 @@ bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   return for_parked || index > p_.shared.commit_index.load();
 }
 
-Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>& pieces) {
+Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>& chunks) {
   MutexLock lock(mu_);
   if (arriving_.load() != arrival.number) {
-    return GaveWay();
+    return Superseded();
   }
   const bool first = std::exchange(begun_, arrival.number) != arrival.number;
   if (!Wanted(arrival)) {
@@ -119,16 +119,16 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Unsigned("snapshot-index", sent.meta.index.value())
         .Unsigned("snapshot-term", sent.meta.term.value());
     stored_bytes_ = faulty_bytes_ = 0;
-    MS_RETURN_IF_ERROR(MakeRoom(0));
+    MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
     MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
   }
-  for (size_t i = 0; store_ && i < pieces.size(); ++i) {
-    const uint64_t before = std::exchange(stored_bytes_, stored_bytes_ + pieces[i].size());
-    if (before / kRoomCheckBytes != stored_bytes_ / kRoomCheckBytes) {
-      MS_RETURN_IF_ERROR(MakeRoom(0));
+  for (size_t i = 0; store_ && i < chunks.size(); ++i) {
+    const uint64_t before = std::exchange(stored_bytes_, stored_bytes_ + chunks[i].size());
+    if (before / kSpaceCheckBytes != stored_bytes_ / kSpaceCheckBytes) {
+      MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
     }
-    MS_RETURN_IF_ERROR(store_->Feed(pieces[i].view()));
-    fed_bytes_ += pieces[i].size();
+    MS_RETURN_IF_ERROR(store_->Feed(chunks[i].view()));
+    fed_bytes_ += chunks[i].size();
   }
   if (fed_bytes_ >= kProgressBytes) {
     fed_bytes_ = 0;
@@ -141,10 +141,10 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 // more can be written. Enough is deleted to leave free space for a quarter of the new store, which
 // will grow once it is in use. A faulty store larger than kFaultyBytesKept is also shrunk so that
 // both stores together stay within 1.5 times its original size.
-Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
+Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   const std::string& member_dir = p_.prepare.member_dir;
   const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
-  ShrinkGoal goal{.room_bytes = bytes + stored_bytes_ / 4};
+  ShrinkGoal goal{.free_bytes = bytes + stored_bytes_ / 4};
   if (faulty_bytes_ > kFaultyBytesKept) {
     const uint64_t both = faulty_bytes_ + faulty_bytes_ / 2;
     goal.kept_bytes_max = std::max(kFaultyBytesKept, both - std::min(both, stored_bytes_));
@@ -156,7 +156,7 @@ Status SnapshotReceiver::MakeRoom(uint64_t bytes) {
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
   // Skip the check for a small store. It cannot take much space from the WAL, and installing it may
   // be what frees disk space.
-  return stored_bytes_ < kRoomCheckBytes ? absl::OkStatus()
+  return stored_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
                                          : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
 }
 
@@ -169,8 +169,8 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
   } else if (store_) {
     // A snapshot in etcd's database format has only been written to a temporary file so far.
     // Importing it needs the same amount of space again.
-    const Status room = MakeRoom(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
-    out = room.ok() ? store_->Finish() : room;
+    const Status space = EnsureFreeSpace(arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : stored_bytes_);
+    out = space.ok() ? store_->Finish() : space;
   }
   store_.reset();
   return out;

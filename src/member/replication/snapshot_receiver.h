@@ -67,8 +67,8 @@ class SnapshotReceiver {
   };
   bool Wanted(const Arrival& arrival) const;
   // ---- Jobs that run on the pool
-  Status Write(const Arrival& arrival, const std::vector<Buffer>& pieces);
-  Status MakeRoom(uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  Status Write(const Arrival& arrival, const std::vector<Buffer>& chunks);
+  Status EnsureFreeSpace(uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   StatusOr<std::unique_ptr<PreparedStore>> FinishStore(const Arrival& arrival);
   void Install(const Arrival& arrival, Done done);
   void Discard(uint64_t number);

@@ -11,7 +11,7 @@ namespace {
 
 // Returns true if `conf` contains `peer`. A member ignores a snapshot whose configuration does not
 // contain it, as in etcd.
-bool Names(const raft::ConfState& conf, MemberId peer) {
+bool ContainsMember(const raft::ConfState& conf, MemberId peer) {
   const auto in = [peer](const std::vector<MemberId>& ids) {
     return std::find(ids.begin(), ids.end(), peer) != ids.end();
   };
@@ -20,37 +20,37 @@ bool Names(const raft::ConfState& conf, MemberId peer) {
 
 // Records the progress of a snapshot in flight. The snapshot's streams own this object, so its
 // destructor marks the end of the transfer, wherever the streams are dropped.
-class ImageOnWay {
+class SnapshotInFlight {
  public:
-  ImageOnWay(Clock& clock, std::shared_ptr<FollowerNeed> need)
+  SnapshotInFlight(Clock& clock, std::shared_ptr<FollowerProgress> need)
       : clock_(clock), need_(std::move(need)) {
-    Moved();
+    RecordProgress();
   }
-  ImageOnWay(const ImageOnWay&) = delete;
-  ImageOnWay& operator=(const ImageOnWay&) = delete;
-  ~ImageOnWay() {
-    Moved();
-    need_->on_way.store(false);
+  SnapshotInFlight(const SnapshotInFlight&) = delete;
+  SnapshotInFlight& operator=(const SnapshotInFlight&) = delete;
+  ~SnapshotInFlight() {
+    RecordProgress();
+    need_->in_flight.store(false);
   }
-  void Moved() { need_->moved_at.store(clock_.Now()); }
+  void RecordProgress() { need_->progress_at.store(clock_.Now()); }
 
  private:
   Clock& clock_;
-  const std::shared_ptr<FollowerNeed> need_;
+  const std::shared_ptr<FollowerProgress> need_;
 };
 
 }  // namespace
 
-void SnapshotSender::Enqueue(ImageOrder order) {
-  std::vector<ImageOrder> refused;
+void SnapshotSender::Enqueue(SnapshotJob order) {
+  std::vector<SnapshotJob> refused;
   {
     MutexLock lock(mu_);
     const auto retry = retries_.find(order.peer);
-    const bool on_way = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
-      return hold.peer == order.peer && hold.need->on_way.load();
+    const bool in_flight = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
+      return hold.peer == order.peer && hold.need->in_flight.load();
     });
     if ((retry != retries_.end() && p_.clock.Now() < retry->second.at) ||
-        (order.store_only && on_way)) {
+        (order.store_only && in_flight)) {
       refused.push_back(order);
     } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
       orders_.push_back(order);
@@ -62,17 +62,17 @@ void SnapshotSender::Enqueue(ImageOrder order) {
   Refuse(refused);
 }
 
-void SnapshotSender::StartNext(std::vector<ImageOrder>* refused) {
+void SnapshotSender::StartNext(std::vector<SnapshotJob>* refused) {
   while (!orders_.empty() && !p_.pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
     MS_LOG(kWarn, "postponing a snapshot for a follower because the worker pool is full");
-    PutOff(orders_.front().peer);
+    BackOff(orders_.front().peer);
     refused->push_back(orders_.front());
     orders_.pop_front();
   }
 }
 
-void SnapshotSender::Refuse(const std::vector<ImageOrder>& orders) {
-  for (const ImageOrder& order : orders) {
+void SnapshotSender::Refuse(const std::vector<SnapshotJob>& orders) {
+  for (const SnapshotJob& order : orders) {
     if (!order.store_only) {
       // The Raft core will request it again.
       p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
@@ -85,23 +85,23 @@ void SnapshotSender::Sent(MemberId peer, bool ok) {
   if (ok) {
     retries_.erase(peer);
   } else {
-    PutOff(peer);
+    BackOff(peer);
   }
 }
 
-void SnapshotSender::PutOff(MemberId peer) {
+void SnapshotSender::BackOff(MemberId peer) {
   Retry& retry = retries_[peer];
   retry.delay = std::clamp(2 * retry.delay, p_.limits.retry_min, p_.limits.retry_max);
   retry.at = p_.clock.Now() + retry.delay;
 }
 
-void SnapshotSender::Make(ImageOrder order) {
+void SnapshotSender::Make(SnapshotJob order) {
   StatusOr<OutgoingSnapshot> made = Open(order);
-  std::vector<ImageOrder> refused;
+  std::vector<SnapshotJob> refused;
   {
     MutexLock lock(mu_);
     if (!made.ok()) {
-      PutOff(order.peer);
+      BackOff(order.peer);
     }
     orders_.pop_front();
     StartNext(&refused);
@@ -116,33 +116,33 @@ void SnapshotSender::Make(ImageOrder order) {
   Refuse(refused);
 }
 
-StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
+StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
   const MonoTime start = p_.clock.Now();
-  const uint64_t withdrawn = withdrawals_->load();
+  const uint64_t cancellations_before = cancellations_->load();
   PinnedState state = p_.pin();
   OutgoingSnapshot out{.peer = order.peer,
                        .meta = {state.conf_state, state.applied_index, state.applied_term},
                        .store_only = order.store_only,
-                       .need = std::make_shared<FollowerNeed>()};
-  if (!order.store_only && !Names(out.meta.conf_state, order.peer)) {
+                       .need = std::make_shared<FollowerProgress>()};
+  if (!order.store_only && !ContainsMember(out.meta.conf_state, order.peer)) {
     return FailedPrecondition("the applied configuration does not include the follower yet");
   }
   out.need->log_from.store(out.meta.index.value());
-  const auto on_way = std::make_shared<ImageOnWay>(p_.clock, out.need);
+  const auto in_flight = std::make_shared<SnapshotInFlight>(p_.clock, out.need);
   {
     MutexLock lock(mu_);
     DropOldHolds();
     holds_.push_back({order.peer, out.need, p_.log_bytes()});
   }
   MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
-  const auto on_read = [on_way, withdrawals = withdrawals_, withdrawn] {
-    on_way->Moved();
-    return withdrawals->load() == withdrawn
+  const auto on_read = [in_flight, cancellations = cancellations_, cancellations_before] {
+    in_flight->RecordProgress();
+    return cancellations->load() == cancellations_before
                ? absl::OkStatus()
                : Unavailable("the snapshot was canceled because its source store has diverged");
   };
-  MS_ASSIGN_OR_RETURN(out.image, OpenSnapshotForPeer(std::move(state), p_.control, on_read));
-  out.need->image_bytes.store(out.image.entry_stream->size());
+  MS_ASSIGN_OR_RETURN(out.source, OpenSnapshotForPeer(std::move(state), p_.control, on_read));
+  out.need->snapshot_bytes.store(out.source.entry_stream->size());
   MS_LOG(kInfo, "created a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())
       .Unsigned("snapshot-term", out.meta.term.value())
@@ -152,14 +152,14 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(ImageOrder order) {
 
 void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
-    const FollowerNeed& need = *hold.need;
-    const auto patience = need.on_way.load() ? p_.limits.stalled_max : p_.limits.after_sent;
-    const uint64_t image_bytes = need.image_bytes.load();  // 0 until the snapshot's size is known.
-    uint64_t bytes_max = std::max(p_.limits.log_bytes_max, image_bytes);
-    if (image_bytes > 0) {
-      bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * image_bytes);
+    const FollowerProgress& need = *hold.need;
+    const auto patience = need.in_flight.load() ? p_.limits.stalled_max : p_.limits.after_sent;
+    const uint64_t snapshot_bytes = need.snapshot_bytes.load();  // 0 until the snapshot's size is known.
+    uint64_t bytes_max = std::max(p_.limits.log_bytes_max, snapshot_bytes);
+    if (snapshot_bytes > 0) {
+      bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * snapshot_bytes);
     }
-    return p_.clock.Now() - need.moved_at.load() >= patience ||
+    return p_.clock.Now() - need.progress_at.load() >= patience ||
            p_.log_bytes() - hold.log_bytes >= bytes_max;
   });
 }

@@ -71,41 +71,41 @@ class SnapshotSender {
   void Sent(MemberId peer, bool ok);
   // Makes all snapshots in flight fail at their next read. Called when this member's store turns
   // out to have diverged.
-  void WithdrawImages() { ++*withdrawals_; }
+  void CancelSnapshots() { ++*cancellations_; }
   // Returns the Raft index from which the WAL must be retained, or nullopt if no follower needs it.
   std::optional<Index> HoldFrom();
 
  private:
-  struct ImageOrder {
+  struct SnapshotJob {
     MemberId peer;
     bool store_only = false;
-    friend bool operator==(const ImageOrder&, const ImageOrder&) = default;
+    friend bool operator==(const SnapshotJob&, const SnapshotJob&) = default;
   };
   struct LogHold {
     MemberId peer;
-    std::shared_ptr<FollowerNeed> need;
+    std::shared_ptr<FollowerProgress> need;
     uint64_t log_bytes = 0;  // Total bytes written to the WAL when the state was pinned.
   };
   struct Retry {
     MonoTime at{0};
     std::chrono::nanoseconds delay{0};
   };
-  void Enqueue(ImageOrder order);
-  void StartNext(std::vector<ImageOrder>* refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void Make(ImageOrder order);
-  StatusOr<OutgoingSnapshot> Open(ImageOrder order);
-  void Refuse(const std::vector<ImageOrder>& orders) ABSL_LOCKS_EXCLUDED(mu_);
-  void PutOff(MemberId peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void Enqueue(SnapshotJob order);
+  void StartNext(std::vector<SnapshotJob>* refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void Make(SnapshotJob order);
+  StatusOr<OutgoingSnapshot> Open(SnapshotJob order);
+  void Refuse(const std::vector<SnapshotJob>& orders) ABSL_LOCKS_EXCLUDED(mu_);
+  void BackOff(MemberId peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const Params p_;
   // Counts the calls to CancelSnapshots(). It is shared with the snapshot streams, which may
   // outlive this object.
-  const std::shared_ptr<std::atomic<uint64_t>> withdrawals_ =
+  const std::shared_ptr<std::atomic<uint64_t>> cancellations_ =
       std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;
   // Has no duplicates. The first request is being prepared.
-  std::deque<ImageOrder> orders_ ABSL_GUARDED_BY(mu_);
+  std::deque<SnapshotJob> orders_ ABSL_GUARDED_BY(mu_);
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);
   // Backoff for the peers whose last snapshot failed.
   std::map<MemberId, Retry> retries_ ABSL_GUARDED_BY(mu_);

@@ -34,7 +34,7 @@ bool SnapshotTraffic::RunOutgoing(Index applied) {
 
 // Sends a snapshot without involving the Raft core. The receiver has lost only its store, so Raft
 // considers it up to date. See member/repair/store_repair.h.
-void SnapshotTraffic::SendBesideLog(OutgoingSnapshot snapshot) {
+void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   raft::Message message;
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
@@ -43,23 +43,23 @@ void SnapshotTraffic::SendBesideLog(OutgoingSnapshot snapshot) {
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
       .Hex("to", snapshot.peer.value())
       .Unsigned("snapshot-index", snapshot.meta.index.value());
-  c_.peers->SendSnapshot(std::move(message), std::move(snapshot.image));
+  c_.peers->SendSnapshot(std::move(message), std::move(snapshot.source));
 }
 
 void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   if (snapshot.store_only) {
-    return SendBesideLog(std::move(snapshot));
+    return SendOutsideRaft(std::move(snapshot));
   }
   const MemberId peer = snapshot.peer;
   const raft::CoreStatus status = c_.core.GetStatus();
   const raft::PeerStatus* const at = FindFollower(status, peer);
-  if (at == nullptr || images_.contains(peer)) {
+  if (at == nullptr || sources_.contains(peer)) {
     return;  // Drop it. A second snapshot in one round would be sent with the first one's message.
   }
   if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
     return c_.core.ReportSnapshot(peer, false);  // The follower caught up in the meantime.
   }
-  images_[peer] = std::move(snapshot.image);
+  sources_[peer] = std::move(snapshot.source);
   catching_up_[peer] = std::move(snapshot.need);
   commit_at_last_tick_ = status.commit;
   c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
@@ -72,28 +72,28 @@ void SnapshotTraffic::Tick(MonoTime now) {
   const raft::CoreStatus status = c_.core.GetStatus();
   std::erase_if(catching_up_, [&](const auto& follower) {
     const raft::PeerStatus* const at = FindFollower(status, follower.first);
-    FollowerNeed& need = *follower.second;
+    FollowerProgress& need = *follower.second;
     if (at != nullptr && at->match.value() > need.log_from.load()) {
       need.log_from.store(at->match.value());
-      need.moved_at.store(now);
+      need.progress_at.store(now);
     }
     return at == nullptr || at->match >= commit_at_last_tick_;
   });
   commit_at_last_tick_ = status.commit;
 }
 
-void SnapshotTraffic::SendImages(std::vector<raft::Message>* messages) {
+void SnapshotTraffic::SendSnapshots(std::vector<raft::Message>* messages) {
   std::erase_if(*messages, [this](raft::Message& message) {
     if (message.type != raft::MessageType::kSnap) {
       return false;
     }
-    const auto image = images_.find(message.to);
-    MS_CHECK(image != images_.end());
+    const auto source = sources_.find(message.to);
+    MS_CHECK(source != sources_.end());
     MS_LOG(kInfo, "sending a snapshot")
         .Hex("to", message.to.value())
         .Unsigned("snapshot-index", message.snapshot->meta.index.value());
-    c_.peers->SendSnapshot(std::move(message), std::move(image->second));
-    images_.erase(image);
+    c_.peers->SendSnapshot(std::move(message), std::move(source->second));
+    sources_.erase(source);
     return true;
   });
 }

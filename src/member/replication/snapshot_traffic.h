@@ -29,13 +29,13 @@ namespace mainstay::server {
 
 // The progress of a follower that catches up from a snapshot. SnapshotSender uses it to decide how
 // much of the WAL to retain. Any thread may access the fields.
-struct FollowerNeed {
+struct FollowerProgress {
   // The follower needs the Raft log from this index on.
   std::atomic<uint64_t> log_from{0};
-  std::atomic<uint64_t> image_bytes{0};
-  std::atomic<bool> on_way{true};  // True until the snapshot's streams are destroyed.
+  std::atomic<uint64_t> snapshot_bytes{0};
+  std::atomic<bool> in_flight{true};  // True until the snapshot's streams are destroyed.
   // When the follower last received snapshot data or acknowledged later entries.
-  std::atomic<MonoTime> moved_at{MonoTime{0}};
+  std::atomic<MonoTime> progress_at{MonoTime{0}};
 };
 
 // A snapshot that is ready to be sent to another member.
@@ -45,8 +45,8 @@ struct OutgoingSnapshot {
   // True if the receiver has its Raft log and needs only a store. The snapshot is then sent outside
   // the Raft protocol, and replication to the receiver continues meanwhile.
   bool store_only = false;
-  std::shared_ptr<FollowerNeed> need;
-  transport::SnapshotSource image{};
+  std::shared_ptr<FollowerProgress> need;
+  transport::SnapshotSource source{};
   Buffer data{};  // The data field of the Raft snapshot message.
 };
 
@@ -64,9 +64,9 @@ class SnapshotTraffic {
   // index. Returns true if there were any.
   bool RunOutgoing(Index applied);
   // Removes each kSnap message from `messages` and sends it together with its snapshot data.
-  void SendImages(std::vector<raft::Message>* messages);
+  void SendSnapshots(std::vector<raft::Message>* messages);
   // Drops the snapshots that the Raft core chose not to send in this round.
-  void EndRound() { images_.clear(); }
+  void EndRound() { sources_.clear(); }
   // Updates the progress of the followers that were sent a snapshot, until they have caught up.
   void Tick(MonoTime now);
   // Records that the entries for `peer` could not be read from the WAL. The peer then gets a
@@ -94,7 +94,7 @@ class SnapshotTraffic {
     std::shared_ptr<PreparedStore> prepared;
   };
   void Offer(OutgoingSnapshot snapshot);
-  void SendBesideLog(OutgoingSnapshot snapshot);
+  void SendOutsideRaft(OutgoingSnapshot snapshot);
   void Step(IncomingSnapshot& incoming);
   bool SwitchStore(IncomingSnapshot& incoming);
   void PassToApply(std::shared_ptr<PreparedStore> prepared);
@@ -103,8 +103,8 @@ class SnapshotTraffic {
   const std::function<void()> handle_output_;
   Inbox<OutgoingSnapshot> outgoing_{c_};
   std::vector<OutgoingSnapshot> early_;  // Snapshots that are ahead of the core's applied index.
-  std::map<MemberId, transport::SnapshotSource> images_;
-  std::map<MemberId, std::shared_ptr<FollowerNeed>> catching_up_;
+  std::map<MemberId, transport::SnapshotSource> sources_;
+  std::map<MemberId, std::shared_ptr<FollowerProgress>> catching_up_;
   Index commit_at_last_tick_{};
   std::set<MemberId> unreadable_for_;
   Inbox<IncomingSnapshot> incoming_{c_};

@@ -28,8 +28,8 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   if (!item.entries.empty() || item.hard_state) {
     MS_RETURN_IF_ERROR(p_.log.Append(item.entries, item.hard_state));
   }
-  if (item.snapshot_mark) {
-    MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_mark));
+  if (item.snapshot_record) {
+    MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_record));
   }
   if (item.release_below != Index(0)) {
     MS_RETURN_IF_ERROR(p_.log.Release(item.release_below));

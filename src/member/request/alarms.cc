@@ -9,10 +9,10 @@ namespace mainstay::server {
 namespace {
 
 std::string EncodeAlarm(AlarmMember alarm) {
-  etcdserverpb::AlarmMember row;
-  row.set_memberid(alarm.member.value());
-  row.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
-  return row.SerializeAsString();
+  etcdserverpb::AlarmMember message;
+  message.set_memberid(alarm.member.value());
+  message.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  return message.SerializeAsString();
 }
 
 }  // namespace
@@ -58,11 +58,11 @@ void Alarms::Clear() {
 }
 
 Status Alarms::Load(std::string_view key) {
-  etcdserverpb::AlarmMember row;
-  if (!wire::Parse(key, &row)) {
+  etcdserverpb::AlarmMember message;
+  if (!wire::Parse(key, &message)) {
     return DataLoss("a key in the alarm bucket is not a valid AlarmMember");
   }
-  const AlarmMember alarm{MemberId(row.memberid()), static_cast<AlarmType>(row.alarm())};
+  const AlarmMember alarm{MemberId(message.memberid()), static_cast<AlarmType>(message.alarm())};
   bool added = false;
   {
     MutexLock lock(mu_);

@@ -55,8 +55,8 @@ bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_vi
     return false;
   }
   // An encoded put takes at least two bytes, so this is an upper bound on the request's cost.
-  const uint64_t dearest = request.size() + kPutOverhead * (request.size() / 2 + 1);
-  if (static_cast<uint64_t>(used) + dearest < static_cast<uint64_t>(quota)) {
+  const uint64_t cost_max = request.size() + kPutOverhead * (request.size() / 2 + 1);
+  if (static_cast<uint64_t>(used) + cost_max < static_cast<uint64_t>(quota)) {
     return false;
   }
   return OverQuota(quota, used, RequestCost(kind, request));

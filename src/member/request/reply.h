@@ -105,7 +105,7 @@ struct WriteTimes {
   MonoTime committed{0};
   MonoTime apply_began{0};
   std::chrono::nanoseconds apply_took{0};  // Time spent applying this entry alone.
-  MonoTime answered{0};  // When the reply was sent, after the entry's batch was stored.
+  MonoTime replied{0};  // When the reply was sent, after the entry's batch was stored.
 };
 
 // The result of one request. The RPC layer encodes it into a response message on the event loop's

@@ -40,7 +40,7 @@ void Responder::Send(Error outcome) {
   Send(Reply{.error = outcome});
 }
 
-void Responder::NeverAnswered() {
+void Responder::FailMissingReply() {
   CheckFailed(__FILE__, __LINE__, "every request gets a reply", {});
 }
 

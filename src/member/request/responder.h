@@ -50,7 +50,7 @@ class Responder {
   }
   ~Responder() {
     if (sink_ != nullptr) [[unlikely]] {
-      NeverAnswered();
+      FailMissingReply();
     }
   }
 
@@ -61,7 +61,7 @@ class Responder {
 
  private:
   friend class ReplyBatch;
-  [[noreturn]] static void NeverAnswered();
+  [[noreturn]] static void FailMissingReply();
 
   ReplySink* sink_ = nullptr;
   uint64_t slot_ = 0;

@@ -116,8 +116,8 @@ void FlushScheduler::MaybeReleaseLog() {
   }
   WalItem item;
   if (flushed > marked_) {
-    item.snapshot_mark = p_.meta_at(flushed);
-    if (!item.snapshot_mark) {
+    item.snapshot_record = p_.meta_at(flushed);
+    if (!item.snapshot_record) {
       return;  // a snapshot has just taken the store's place
     }
     item.must_sync = true;

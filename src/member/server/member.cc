@@ -207,7 +207,7 @@ Applier::Params Member::ApplierParams() {
             }
           },
       .removed = [this] { housekeeper_.OnRemoved(); },
-      .store_failed = [this](const Status& status) { repairs_.store.MustEnd(status); },
+      .store_failed = [this](const Status& status) { repairs_.store.OnFatalStoreError(status); },
       .faulty_store_replaced = [this] { jobs_.compaction_hashes().Clear(); }};
 }
 
@@ -231,7 +231,7 @@ CorruptionMonitor::Params Member::CorruptionParams() {
       .cluster = *boot_.cluster,
       .peers = env_.peers,
       .self = boot_.self,
-      .was_initialised = boot_.was_initialised,
+      .was_initialized = boot_.was_initialized,
       .hash =
           [this](int64_t revision, CorruptionMonitor::HashThen then) {
             HashKv(revision, AsHashAnswer(std::move(then)));
@@ -275,7 +275,7 @@ StoreRepair::Params Member::StoreRepairParams() {
           .member_dir = boot_.dir.member,
           .fault = boot_.store_fault,
           .ready = [this] { return ready(); },
-          .facts = [this] { return Facts(); },
+          .summary = [this] { return Facts(); },
           .receiving = [this] { return snapshot_receiver_.busy(); },
           .hand_over = [this](absl::AnyInvocable<void(bool)> done) { HandOver(std::move(done)); },
           .alarm_raised = [this] { return boot_.alarms->corrupt(); },
@@ -403,7 +403,7 @@ void Member::Maintain() {
   repairs_.log.Tick(now);
   RestartIfDiskErrorsMayHavePassed(now);
   if (shared_.repair.store_diverged()) {
-    snapshot_sender_.WithdrawImages();
+    snapshot_sender_.CancelSnapshots();
   }
   FreeSpace();
   if (store_ok()) {
@@ -515,7 +515,7 @@ HealthInfo Member::GetHealth() const {
   health.disk_stalled = driver_.disk_stalled();
   health.migrating = boot_.cluster->migrating();
   health.store_faulty = !store_ok();
-  health.log_incomplete = shared_.repair.log() != LogPhase::kWhole;
+  health.log_incomplete = shared_.repair.log() != LogPhase::kComplete;
   const std::chrono::nanoseconds leaderless = shared_.leadership.LeaderlessFor(env_.clock.Now());
   health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
                    leaderless < kLeaderlessTimeouts * options_.election_timeout;

@@ -111,7 +111,7 @@ class Member : public Server, private watch::HeaderSource {
   // ---- for PeerCalls
   HistoryGuard& history_guard() { return history_guard_; }
   LeaseRouter& lease_router() { return leases_; }
-  StateFacts Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
+  HashSummary Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
   // False if the member that lost its store knows more of the log than this one has applied.
   bool GiveStore(const StoreRequest& request);
 

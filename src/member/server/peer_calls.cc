@@ -189,7 +189,7 @@ void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
   } else if (path == transport::kHistoryPath) {
     done({kHttpOk, kJson, member_.history_guard().Respond(from)});
   } else if (path == kStateHashPath) {
-    done({kHttpOk, kBinary, EncodeFacts(member_.Facts())});
+    done({kHttpOk, kBinary, EncodeHashSummary(member_.Facts())});
   } else if (path == kStorePath) {
     done(GiveStore(call.body));
   } else if (call.body.size() > kLeaseBodyMax) {

@@ -83,7 +83,7 @@ void PeerHost::OnRemoved(MemberId by) {
   const size_t quorum = voters.size() / 2 + 1;
   const size_t refusing =
       std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
-  if (voters.size() < quorum && (refusing > 0 || p_.shared.repair.log() == LogPhase::kWhole)) {
+  if (voters.size() < quorum && (refusing > 0 || p_.shared.repair.log() == LogPhase::kComplete)) {
     p_.removed();
   }
 }

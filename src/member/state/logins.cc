@@ -19,24 +19,24 @@ std::string_view WithoutBearer(std::string_view token) {
 
 // The user name in a provisional JWT is NAME, followed by this separator and the fingerprint of the
 // password hash. No such user exists in another cluster that trusts the same signing key.
-constexpr std::string_view kProvisionalMark = "#migration:";
+constexpr std::string_view kProvisionalSeparator = "#migration:";
 
 // Returns NAME if `claimed` is a provisional name whose password hash is current, else `claimed`.
 std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
-  const size_t mark = claimed.rfind(kProvisionalMark);
-  if (mark == std::string::npos) {
+  const size_t separator = claimed.rfind(kProvisionalSeparator);
+  if (separator == std::string::npos) {
     return claimed;
   }
   const std::shared_ptr<const auth::View> view = users.view();
-  const auth::Account* const account = view->Find(claimed.substr(0, mark));
-  const bool current = account != nullptr && claimed.substr(mark + kProvisionalMark.size()) ==
+  const auth::Account* const account = view->Find(claimed.substr(0, separator));
+  const bool current = account != nullptr && claimed.substr(separator + kProvisionalSeparator.size()) ==
                                                  auth::Fingerprint(account->user.password);
-  return current ? claimed.substr(0, mark) : claimed;
+  return current ? claimed.substr(0, separator) : claimed;
 }
 
 std::string ClaimedName(const Logins::Login& login) {
   return login.provisional
-             ? login.user + std::string(kProvisionalMark) + auth::Fingerprint(login.password_hash)
+             ? login.user + std::string(kProvisionalSeparator) + auth::Fingerprint(login.password_hash)
              : login.user;
 }
 

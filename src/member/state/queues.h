@@ -84,7 +84,7 @@ struct WalItem {
   std::optional<Install> install;
   // If set, a snapshot record is written to the WAL. The store must already be durable up to that
   // index. The WAL segments below `release_below` are released afterwards.
-  std::optional<raft::SnapshotMeta> snapshot_mark;
+  std::optional<raft::SnapshotMeta> snapshot_record;
   Index release_below;
 };
 using WalQueue = BoundedQueue<WalItem>;

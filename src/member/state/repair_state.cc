@@ -35,12 +35,12 @@ bool RepairState::Advance(RepairEvent event) {
       store_.store(kServing);
       break;
     case kLogLost:
-      return move(log_, kWhole, kMissing);
+      return move(log_, kComplete, kMissing);
     case kLogCaughtUp:
       MS_CHECK(move(log_, kMissing, kCaughtUp));
       break;
-    case kLogUnmarked:
-      MS_CHECK(move(log_, kCaughtUp, kWhole));
+    case kLogMarkerRemoved:
+      MS_CHECK(move(log_, kCaughtUp, kComplete));
       break;
   }
   return true;

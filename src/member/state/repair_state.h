@@ -34,7 +34,7 @@
 namespace mainstay::server {
 
 enum class StorePhase : uint8_t { kServing, kFenced, kParking, kParked, kSwitching, kSwitched };
-enum class LogPhase : uint8_t { kWhole, kMissing, kCaughtUp };
+enum class LogPhase : uint8_t { kComplete, kMissing, kCaughtUp };
 
 enum class RepairEvent : uint8_t {
   kStoreDiverged,  // The store is readable, but its contents differ from the majority's.
@@ -46,7 +46,7 @@ enum class RepairEvent : uint8_t {
   kStoreInstalled,
   kLogLost,
   kLogCaughtUp,
-  kLogUnmarked,
+  kLogMarkerRemoved,
 };
 
 class RepairState {
@@ -65,7 +65,7 @@ class RepairState {
  private:
   Mutex mu_;  // Serializes calls to Advance().
   std::atomic<StorePhase> store_{StorePhase::kServing};
-  std::atomic<LogPhase> log_{LogPhase::kWhole};
+  std::atomic<LogPhase> log_{LogPhase::kComplete};
   std::atomic<bool> diverged_{false};
 };
 

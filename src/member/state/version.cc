@@ -13,8 +13,8 @@ bool IsOneMinorBelow(const Version& target, const Version& from) {
 
 // Removes the pre-release or build suffix that starts at `separator`. Returns false if the suffix
 // is malformed.
-bool StripIdentifiers(std::string_view* version, char mark) {
-  const size_t at = std::min(version->find(mark), version->size());
+bool StripIdentifiers(std::string_view* version, char separator) {
+  const size_t at = std::min(version->find(separator), version->size());
   const std::string_view part = version->substr(std::min(at + 1, version->size()));
   *version = version->substr(0, at);
   const auto allowed = [](char c) {

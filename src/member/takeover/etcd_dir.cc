@@ -43,7 +43,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   DatabaseHead head;
   head.path = path;
   membership::Cluster cluster(membership::Cluster::Options{});
-  const auto row = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+  const auto entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket == membership::kMembersBucket || bucket == membership::kRemovedBucket ||
         bucket == membership::kClusterBucket) {
       return cluster.LoadEntry(bucket, key, value);
@@ -63,7 +63,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   };
   StatusOr<snapshot::BoltReader> reader = snapshot::BoltReader::Open(*file);
   const Status read =
-      reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, row, "key")
+      reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, entry, "key")
                   : reader.status();
   if (!read.ok()) {
     return DataLoss(fmt::format("{}: {}", path, Message(read)));

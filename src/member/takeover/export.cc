@@ -16,7 +16,7 @@
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/history_file.h"
 #include "member/datadir/log_salvage.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
 #include "member/takeover/etcd_dir.h"
@@ -39,12 +39,12 @@ constexpr char kOwnLogDir[] = "/wal.mainstay";
 struct ExportPlan {
   wal::Contents log;
   membership::View cluster;
-  snapshot::BucketEntries rows;
+  snapshot::BucketEntries buckets;
 };
 
 // Returns the part of the WAL that follows the store's applied index. It runs the same checks as
 // startup, because etcd would not notice missing entries and would vote anyway.
-StatusOr<wal::Contents> LogBehindStore(FileSystem& files,
+StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
                                        const server::DataDir& dir,
                                        const backend::Backend& store) {
   const raft::EntryId applied{store.applied().term, store.applied().index};
@@ -118,10 +118,10 @@ bool AdaptPlan(Version version, ExportPlan* plan) {
   if (lowered) {
     cluster_version = version.Full();
     // Replacing the whole bucket also cancels any downgrade in progress.
-    plan->rows[std::string(membership::kClusterBucket)] = {
+    plan->buckets[std::string(membership::kClusterBucket)] = {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
-  auto& meta = plan->rows[std::string(server::kMetaBucket)];
+  auto& meta = plan->buckets[std::string(server::kMetaBucket)];
   meta.erase(std::string(server::kStorageVersionKey));
   if (ParseServerVersion(cluster_version) > server::kEtcd35) {
     meta.emplace(server::kStorageVersionKey, cluster_version);
@@ -160,7 +160,7 @@ Status WriteEtcdMember(FileSystem& files,
   MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
   MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
   MS_RETURN_IF_ERROR(
-      snapshot::ExportSnapshotFile(store->View(), plan.rows, files, snap_dir + kEtcdDatabase));
+      snapshot::ExportSnapshotFile(store->View(), plan.buckets, files, snap_dir + kEtcdDatabase));
   MS_ASSIGN_OR_RETURN(const auto database,
                       files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(database->DataSync());
@@ -248,8 +248,8 @@ Status ExportEtcdDir(FileSystem& files,
                      backend::Backend& store,
                      const ExportOptions& options) {
   ExportPlan plan;
-  MS_ASSIGN_OR_RETURN(plan.log, LogBehindStore(files, dir, store));
-  MS_ASSIGN_OR_RETURN(plan.rows, server::LoadImageRows(store, nullptr, plan.log.snapshot.id()));
+  MS_ASSIGN_OR_RETURN(plan.log, LogAfterStore(files, dir, store));
+  MS_ASSIGN_OR_RETURN(plan.buckets, server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
   if (plan.cluster.migrating || std::ranges::any_of(plan.log.entries, IsMigrationStep)) {

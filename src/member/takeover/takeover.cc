@@ -12,7 +12,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/request/alarms.h"
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/swap.h"
@@ -23,7 +23,7 @@ namespace mainstay::takeover {
 namespace {
 
 constexpr std::chrono::seconds kProgressPeriod{1};
-constexpr size_t kPrefetchPieceBytes = 1 << 20;
+constexpr size_t kPrefetchChunkBytes = 1 << 20;
 
 class Takeover {
  public:
@@ -72,7 +72,7 @@ class Takeover {
       return absl::OkStatus();  // Another process has already finished the takeover.
     }
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
-    MS_RETURN_IF_ERROR(CheckLogFolder());
+    MS_RETURN_IF_ERROR(CheckWalDir());
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
                         CheckExists(files_, new_member_ + server::kSnapDir));
     if (guard_waits) {
@@ -194,9 +194,9 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files_.Open(path, OpenMode::kRead));
     MS_ASSIGN_OR_RETURN(const snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
     database_bytes_ = reader.database_bytes();
-    std::string piece;
-    for (uint64_t at = 0; at < database_bytes_; at += kPrefetchPieceBytes) {
-      MS_RETURN_IF_ERROR(file->ReadAt(at, kPrefetchPieceBytes, &piece));
+    std::string chunk;
+    for (uint64_t at = 0; at < database_bytes_; at += kPrefetchChunkBytes) {
+      MS_RETURN_IF_ERROR(file->ReadAt(at, kPrefetchChunkBytes, &chunk));
       Report("reading the database of etcd", at);
     }
     return absl::OkStatus();
@@ -234,7 +234,7 @@ class Takeover {
   // Checks that the WAL directory is as the conversion left it. The process that resumes a takeover
   // may have a different --wal-dir. If the fence is missing, etcd may have written to its WAL since
   // the conversion.
-  Status CheckLogFolder() {
+  Status CheckWalDir() {
     const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
                         server::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));

@@ -95,11 +95,11 @@ TEST(StateHashTest, SamplesGetRarerWithAge) {
 }
 
 TEST(StateHashTest, FactsTravel) {
-  const StateFacts facts{{{Index(1), 5}, {Index(2), ~uint64_t{0}}}, {{7, -1, 20}, {8, 20, 30}}};
-  const std::string bytes = EncodeFacts(facts);
-  const std::optional<StateFacts> decoded = DecodeFacts(bytes);
+  const HashSummary summary{{{Index(1), 5}, {Index(2), ~uint64_t{0}}}, {{7, -1, 20}, {8, 20, 30}}};
+  const std::string bytes = EncodeHashSummary(summary);
+  const std::optional<HashSummary> decoded = DecodeHashSummary(bytes);
   ASSERT_TRUE(decoded);
-  EXPECT_EQ(decoded->samples, facts.samples);
+  EXPECT_EQ(decoded->samples, summary.samples);
   ASSERT_EQ(decoded->compactions.size(), 2u);
   EXPECT_EQ(decoded->compactions[0].hash, 7u);
   EXPECT_EQ(decoded->compactions[0].compact_revision, -1);
@@ -107,22 +107,22 @@ TEST(StateHashTest, FactsTravel) {
 
   for (size_t size = 0; size < bytes.size(); ++size) {
     const bool whole = size == bytes.size() - 24 || size == bytes.size() - 48;
-    EXPECT_EQ(DecodeFacts(bytes.substr(0, size)).has_value(), whole) << size;
+    EXPECT_EQ(DecodeHashSummary(bytes.substr(0, size)).has_value(), whole) << size;
   }
   std::string other = bytes;
   ++other[7];  // another version
-  EXPECT_FALSE(DecodeFacts(other));
+  EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
   other[23] = 2;  // indexes that do not ascend
-  EXPECT_FALSE(DecodeFacts(other));
+  EXPECT_FALSE(DecodeHashSummary(other));
   other = bytes;
   other[8] = 1;  // more samples than bytes
-  EXPECT_FALSE(DecodeFacts(other));
+  EXPECT_FALSE(DecodeHashSummary(other));
 }
 
 // Bytes that rotted where no entry looks: the comparison at compactions finds them.
 TEST(StateHashTest, ACompactionIsVotedOnToo) {
-  const StateFacts own{{}, {{1, 10, 20}, {5, 20, 30}}};
+  const HashSummary own{{}, {{1, 10, 20}, {5, 20, 30}}};
   const auto report = [](uint64_t member, uint32_t hash, int64_t watermark = 20,
                          bool votes = true) {
     return HashReport{MemberId(member), votes, {{}, {{hash, watermark, 30}}}};
@@ -148,7 +148,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   EXPECT_EQ(after.metadata(), never_stopped.metadata());
   const HashReport reports[] = {Report(1, never_stopped), Report(2, after),
                                 Report(3, never_stopped)};
-  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+  EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
 
   // What went wrong just before the restart is still found behind it.
   StateHash wrong = before;
@@ -159,7 +159,7 @@ TEST(StateHashTest, ARestartGoesOnWhereTheStoreStands) {
   Apply(restarted, 4501, 5000);
   const HashReport found[] = {Report(1, never_stopped), Report(2, restarted),
                               Report(3, never_stopped)};
-  const HashVerdict verdict = JudgeHashes(found, 2);
+  const HashVerdict verdict = CompareStateHashes(found, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
   EXPECT_EQ(verdict.after, Index(4096));
@@ -172,7 +172,7 @@ TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
   Apply(fresh, 777, 900);
   EXPECT_NE(old.metadata(), fresh.metadata());
   HashReport reports[] = {Report(1, old), Report(2, fresh), Report(3, old)};
-  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+  EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
   backend::WriteBatch batch;
   PutRows(batch, 901, "x");
   fresh.Add({Term(1), Index(901)}, batch, 0);
@@ -180,7 +180,7 @@ TEST(StateHashTest, AStoreThatBeginsAnywhereIsComparedFromThere) {
   reports[0] = Report(1, old);
   reports[1] = Report(2, fresh);
   reports[2] = Report(3, old);
-  const HashVerdict verdict = JudgeHashes(reports, 2);
+  const HashVerdict verdict = CompareStateHashes(reports, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
   EXPECT_EQ(verdict.after, Index(900));
@@ -206,7 +206,7 @@ class JudgeHashesTest : public ::testing::Test {
 TEST_F(JudgeHashesTest, MembersAreComparedWhileTheyLag) {
   const HashReport reports[] = {Report(1, At(20000)), Report(2, At(19000, 12000)),
                                 Report(3, At(13000))};
-  const HashVerdict verdict = JudgeHashes(reports, 2);
+  const HashVerdict verdict = CompareStateHashes(reports, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
   EXPECT_EQ(verdict.after, Index(8192));
@@ -216,25 +216,25 @@ TEST_F(JudgeHashesTest, MembersAreComparedWhileTheyLag) {
 TEST_F(JudgeHashesTest, NobodyIsNamedWithoutAQuorum) {
   // The third is away.
   const HashReport two[] = {Report(1, At(100)), Report(2, At(100, 50))};
-  HashVerdict verdict = JudgeHashes(two, 2);
+  HashVerdict verdict = CompareStateHashes(two, 2);
   EXPECT_EQ(verdict.kind, Kind::kUndecided);
   EXPECT_TRUE(verdict.wrong.empty());
   // It may decide when it comes back; a learner may not.
   const HashReport with_learner[] = {two[0], two[1], Report(4, At(100), /*votes=*/false)};
-  EXPECT_EQ(JudgeHashes(with_learner, 2).kind, Kind::kUndecided);
+  EXPECT_EQ(CompareStateHashes(with_learner, 2).kind, Kind::kUndecided);
   const HashReport three[] = {two[0], two[1], Report(3, At(100))};
-  verdict = JudgeHashes(three, 2);
+  verdict = CompareStateHashes(three, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(2)});
   // Each has gone another way.
   const HashReport apart[] = {two[0], two[1], Report(3, At(100, 60))};
-  EXPECT_EQ(JudgeHashes(apart, 2).kind, Kind::kUndecided);
+  EXPECT_EQ(CompareStateHashes(apart, 2).kind, Kind::kUndecided);
 }
 
 TEST_F(JudgeHashesTest, ALearnerIsNamedToo) {
   const HashReport reports[] = {Report(1, At(100)), Report(2, At(100)), Report(3, At(100)),
                                 Report(4, At(100, 99), /*votes=*/false)};
-  const HashVerdict verdict = JudgeHashes(reports, 2);
+  const HashVerdict verdict = CompareStateHashes(reports, 2);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, std::vector<MemberId>{MemberId(4)});
 }
@@ -242,7 +242,7 @@ TEST_F(JudgeHashesTest, ALearnerIsNamedToo) {
 TEST_F(JudgeHashesTest, SeveralOfFiveAreNamedAtOnce) {
   const HashReport reports[] = {Report(1, At(5000)), Report(2, At(5000, 70)), Report(3, At(5000)),
                                 Report(4, At(5000)), Report(5, At(5000, 4990))};
-  const HashVerdict verdict = JudgeHashes(reports, 3);
+  const HashVerdict verdict = CompareStateHashes(reports, 3);
   EXPECT_EQ(verdict.kind, Kind::kFound);
   EXPECT_EQ(verdict.wrong, (std::vector<MemberId>{MemberId(2), MemberId(5)}));
 }
@@ -254,11 +254,11 @@ TEST_F(JudgeHashesTest, WhatWasForgottenIsNoNews) {
   Apply(a, 100, 120);
   Apply(b, 100, 120);
   const HashReport reports[] = {Report(1, a), Report(2, b)};
-  EXPECT_EQ(JudgeHashes(reports, 2).kind, Kind::kSame);
+  EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
   // Nor after a restart.
   const StateHash again(backend::AppliedPosition{Index(120), Term(1), b.metadata()});
   const HashReport later[] = {Report(1, a), Report(2, again)};
-  EXPECT_EQ(JudgeHashes(later, 2).kind, Kind::kSame);
+  EXPECT_EQ(CompareStateHashes(later, 2).kind, Kind::kSame);
 }
 
 }  // namespace

@@ -114,7 +114,7 @@ TEST_F(DataDirTest, M34ALostNameOfTheStoreCostsNoStore) {
   EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("is missing"));
   EXPECT_TRUE(files_.Exists(member + "/store-0000000000000050-1/CURRENT"));
   Touch(member + "/store-0000000000000050-1" + kMemberIdFile);
-  EXPECT_NE(HowToMendStore(files_, OpenDataDir(files_, options_).value())
+  EXPECT_NE(StoreRepairAdvice(files_, OpenDataDir(files_, options_).value())
                 .find("write the line \"store-0000000000000050-1 0 0\" to"),
             std::string::npos);
 }
@@ -137,7 +137,7 @@ TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
   Touch(records);
   Touch(store + "/000007.sst");
   const auto left = [&](const std::string& spared, uint64_t bytes) {
-    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, {.room_bytes = bytes}).ok());
+    EXPECT_TRUE(ShrinkFaultyStore(files_, member, spared, {.free_bytes = bytes}).ok());
     return ReadWholeFile(files_, records, 10).value();
   };
   EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "it is not marked";
@@ -148,7 +148,7 @@ TEST_F(DataDirTest, OnlyAFaultyStoreGivesUpItsRecordsAndOnlyAsFarAsAsked) {
   Touch(newer);
   EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 1}).value(), 1u);
   EXPECT_EQ(left("", 0), "") << "the oldest goes first";
-  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.room_bytes = kMoreThanAnyDisk}).value(), 0u);
+  EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.free_bytes = kMoreThanAnyDisk}).value(), 0u);
   EXPECT_EQ(ReadWholeFile(files_, newer, 10).value(), "");
   EXPECT_EQ(ReadWholeFile(files_, store + "/000007.sst", 10).value(), "x");
   ASSERT_TRUE(RemoveStore(files_, store).ok());

@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "member/datadir/conf_state_json.h"
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 #include "member/request/alarms.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"

@@ -75,7 +75,7 @@ class CorruptionMonitorTest : public ::testing::Test {
       }
     }
   }
-  CorruptionMonitor Make(bool was_initialised = false) {
+  CorruptionMonitor Make(bool was_initialized = false) {
     return CorruptionMonitor(
         {.options = options_,
          .clock = clock_,
@@ -83,7 +83,7 @@ class CorruptionMonitorTest : public ::testing::Test {
          .cluster = cluster_,
          .peers = &peers_,
          .self = kSelf,
-         .was_initialised = was_initialised,
+         .was_initialized = was_initialized,
          .hash =
              [this](int64_t, CorruptionMonitor::HashThen then) {
                clock_.Advance(own_takes_);
@@ -180,8 +180,8 @@ TEST_F(CorruptionMonitorTest, WithoutAMajorityTheAlarmNamesNobody) {
 
 TEST_F(CorruptionMonitorTest, AStartWaitsForTheComparison) {
   options_.initial_corrupt_check = true;
-  EXPECT_TRUE(Make(/*was_initialised=*/false).start_checked());
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  EXPECT_TRUE(Make(/*was_initialized=*/false).start_checked());
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   EXPECT_FALSE(monitor.start_checked());
   peers_.peers[MemberId(2)].status = 0;  // a peer that is down does not keep the others down
   monitor.Tick(clock_.Now());
@@ -197,7 +197,7 @@ TEST_F(CorruptionMonitorTest, PeersWithLargeStoresGetTimeToHashThem) {
     peer.takes = seconds(100);
     peer.hash.hash = 78;
   }
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   Later(monitor);
   EXPECT_FALSE(diverged_.empty()) << "by the check at the start";
   EXPECT_EQ(alarms_.size(), 1U) << "by the periodic check";
@@ -206,7 +206,7 @@ TEST_F(CorruptionMonitorTest, PeersWithLargeStoresGetTimeToHashThem) {
 TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
   options_.initial_corrupt_check = true;
   options_.name = "m1";
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash.hash = 1;
   peers_.peers[MemberId(3)].status = 0;  // one against one
   Status fatal;
@@ -222,7 +222,7 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersIsRefused) {
 
 TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
   options_.initial_corrupt_check = true;
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash.hash = 1;
   monitor.Tick(clock_.Now());
   EXPECT_TRUE(monitor.start_checked());
@@ -232,7 +232,7 @@ TEST_F(CorruptionMonitorTest, AStartThatDiffersFromAMajorityGetsItsStore) {
 
 TEST_F(CorruptionMonitorTest, AStartIsCheckedOnlyWhenTheMemberHasCaughtUp) {
   options_.initial_corrupt_check = true;
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   caught_up_ = false;
   Later(monitor);
   EXPECT_TRUE(peers_.asked.empty());
@@ -244,7 +244,7 @@ TEST_F(CorruptionMonitorTest, AStartIsCheckedOnlyWhenTheMemberHasCaughtUp) {
 
 TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
   options_.initial_corrupt_check = true;
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash = {1, 3, 20};
   Later(monitor);
   EXPECT_FALSE(monitor.start_checked());
@@ -255,7 +255,7 @@ TEST_F(CorruptionMonitorTest, AStartCheckThatComparedNothingIsRepeated) {
 
 TEST_F(CorruptionMonitorTest, AStartThatAMajorityConfirmsPassesBesideACorruptPeer) {
   options_.initial_corrupt_check = true;
-  CorruptionMonitor monitor = Make(/*was_initialised=*/true);
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   peers_.peers[MemberId(3)].hash.hash = 78;
   Later(monitor);
   EXPECT_TRUE(monitor.start_checked());
@@ -274,13 +274,13 @@ TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreAskedForTheirNewestH
 }
 
 TEST(ParseHashAnswerTest, OnlyWhatEtcdSaysCounts) {
-  EXPECT_EQ(ParseHashAnswer({200, "", "{}"}), std::nullopt);
-  EXPECT_EQ(ParseHashAnswer({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
-  EXPECT_EQ(ParseHashAnswer({500, "", "boom"}), std::nullopt);
+  EXPECT_EQ(ParseHashResponse({200, "", "{}"}), std::nullopt);
+  EXPECT_EQ(ParseHashResponse({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
+  EXPECT_EQ(ParseHashResponse({500, "", "boom"}), std::nullopt);
   EXPECT_EQ(
-      ParseHashAnswer({400, "", "etcdserver: mvcc: required revision has been compacted\n"})->error,
+      ParseHashResponse({400, "", "etcdserver: mvcc: required revision has been compacted\n"})->error,
       Error::kCompacted);
-  const auto answer = ParseHashAnswer(
+  const auto answer = ParseHashResponse(
       {200, "", R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1})"});
   ASSERT_TRUE(answer);
   EXPECT_EQ(answer->revision, 3);

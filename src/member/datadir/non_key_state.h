@@ -40,7 +40,7 @@ StatusOr<auth::View> LoadUsers(const backend::Backend& backend);
 StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend);
 // Returns the contents of all buckets of a snapshot file except "key", read from the backend
 // snapshot `at`. `applied` is the applied position of that backend snapshot.
-StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
+StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied);
 

@@ -1,4 +1,4 @@
-#include "member/datadir/side_state.h"
+#include "member/datadir/non_key_state.h"
 
 #include <utility>
 
@@ -85,15 +85,15 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
   return raft::ConfState{};
 }
 
-StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
+StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& backend,
                                              const backend::Snapshot* at,
                                              raft::EntryId applied) {
-  snapshot::BucketEntries rows;
+  snapshot::BucketEntries buckets;
   for (const std::string_view bucket : {"alarm", "auth", "authRoles", "authUsers", "cluster",
                                         "lease", "members", "members_removed", "meta"}) {
     MS_RETURN_IF_ERROR(
         backend::ForEachBucketEntry(backend, at, bucket, [&](std::string_view key, std::string_view value) {
-          rows[std::string(bucket)].emplace(key, value);
+          buckets[std::string(bucket)].emplace(key, value);
           return absl::OkStatus();
         }));
   }
@@ -101,11 +101,11 @@ StatusOr<snapshot::BucketEntries> LoadImageRows(const backend::Backend& backend,
   AppendBE64(&index, applied.index.value());
   std::string term;
   AppendBE64(&term, applied.term.value());
-  rows["meta"]["consistent_index"] = index;
-  rows["meta"]["term"] = term;
+  buckets["meta"]["consistent_index"] = index;
+  buckets["meta"]["term"] = term;
   // Omit Mainstay's own metadata keys, which etcd's tools do not know.
-  std::erase_if(rows["meta"], [](const auto& row) { return row.first.starts_with("mainstay"); });
-  return rows;
+  std::erase_if(buckets["meta"], [](const auto& entry) { return entry.first.starts_with("mainstay"); });
+  return buckets;
 }
 
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster) {
