@@ -303,7 +303,7 @@ TEST(RecoveryTest, AStoreThatIsMarkedAsDivergedIsNotUsedAgain) {
   ASSERT_TRUE(rig.AllServeEverything());
   rig.Run(seconds(5));
   rig.Kill(0).SetContent("/m0/member/store.faulty",
-                         "store another state than the majority's since entries behind index 4");
+                         "store another state than the majority's since entries after index 4");
   ASSERT_TRUE(rig.AllServeEverything());
   EXPECT_THAT(rig.node(0).store_dir(), HasSubstr("/store-"));
 }

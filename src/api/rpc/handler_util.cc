@@ -28,7 +28,7 @@ void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
   trace.Lap(CallPhase::kQueue, times.appended);
   trace.Lap(CallPhase::kLogSync, times.committed);
   trace.Lap(CallPhase::kQueue, times.apply_began);
-  trace.Lap(CallPhase::kApply, times.answered);
+  trace.Lap(CallPhase::kApply, times.replied);
   trace.waits_for = CallPhase::kQueue;
   trace.uncharged.busy += times.apply_took;
 }

@@ -320,7 +320,7 @@ void Applier::PublishProgress() {
                            std::memory_order_release);
   if (p_.shared.applied_term.load() != last_.term.value()) {
     p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
-    p_.shared.timer.Wake();  // a new member may publish itself now
+    p_.shared.timer.Wake();  // A new member may now publish its client URLs.
   }
   p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
   p_.shared.raft.Wake();

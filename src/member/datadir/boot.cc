@@ -123,7 +123,7 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
     return absl::OkStatus();
   }
   return DataLoss(fmt::format(
-      "the store in {} has applied another entry {} than the WAL in {} holds; one of the two is "
+      "the store in {} has applied an entry {} that differs from the WAL in {}; one of the two is "
       "from a copy of the data directory",
       out.dir.store, last->index.value(), out.dir.wal));
 }
@@ -151,7 +151,7 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
   if (boot.env.peers == nullptr && who.initial_members.size() != 1) {
-    return FailedPrecondition("a cluster of several members, but this one has no links to others");
+    return FailedPrecondition("the cluster has several members, but this member has no peer transport");
   }
   if (boot.options.join && boot.options.join->served_before) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
@@ -200,9 +200,9 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   if (others.size() < quorum || boot.env.peers == nullptr || options.force_new_cluster ||
       options.force_vote) {
     return DataLoss(fmt::format(
-        "{}. Check that {} is the right folder (--wal-dir), mounted and readable. If it is, "
+        "{}. Check that {} is the right directory (--wal-dir), mounted and readable. If it is, "
         "restore "
-        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to go on without what is lost",
+        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to continue without the lost entries",
         Message(damage), out.dir.wal, options.data_dir,
         options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
@@ -410,7 +410,7 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
   }
   if (log.compacted.index != commit) {
     return DataLoss("index " + std::to_string(commit.value()) +
-                    " is committed but the log does not reach it");
+                    " is committed but the WAL does not reach it");
   }
   return log;
 }
@@ -436,7 +436,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
     return DataLoss(
-        fmt::format("both store and log are damaged ({}; {}); if the other members are healthy, "
+        fmt::format("both the store and the WAL are damaged ({}; {}); if the other members are healthy, "
                     "move {} away and "
                     "start with --initial-cluster-state existing",
                     out.store_fault, Message(opened.status()), options.data_dir));
@@ -457,7 +457,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.alarms = std::make_unique<Alarms>(env.metrics);
   MS_RETURN_IF_ERROR(LoadHistory(boot, /*elected=*/true, out));
   AdoptLog(std::move(log), out);
-  MS_LOG(kError, "the store is faulty: this member refuses clients until it has another one")
+  MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", out.self.value())
       .Str("path", out.dir.store)
       .Error(out.store_fault);

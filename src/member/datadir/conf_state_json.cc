@@ -46,7 +46,7 @@ StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
   out.auto_leave = object["auto_leave"].Bool();
   std::erase(unknown, "auto_leave");
   if (!object.ok() || !unknown.empty()) {
-    return DataLoss("row confState is no configuration: " + std::string(json));
+    return DataLoss("the stored confState is not a valid configuration: " + std::string(json));
   }
   return out;
 }

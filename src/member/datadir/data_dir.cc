@@ -40,7 +40,7 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
     return Names();
   }
   if (!names.ok()) {
-    return Internal(fmt::format("{} cannot be listed ({}); mend its owner, permissions or disk",
+    return Internal(fmt::format("{} cannot be listed ({}); check its owner, its permissions and the disk",
                                 dir, Message(names.status())));
   }
   return names;
@@ -164,7 +164,7 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
     }
   }
   if (const Status removed = files.RemoveTree(dir.spool); !removed.ok()) {
-    MS_LOG(kWarn, "failed to empty the spool; a snapshot of an etcd may not fit")
+    MS_LOG(kWarn, "failed to empty the spool directory; a snapshot from etcd may not fit")
         .Error(Message(removed));
   }
   return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
@@ -178,7 +178,7 @@ Status LockLog(FileSystem& files, DataDir* dir) {
   }
   StatusOr<std::unique_ptr<FileLock>> lock = files.Lock(dir->wal);
   if (absl::IsUnavailable(lock.status())) {
-    return FailedPrecondition("the log in " + dir->wal +
+    return FailedPrecondition("the WAL in " + dir->wal +
                               " is in use by another process; give each member its own --wal-dir");
   }
   if (lock.ok()) {
@@ -304,7 +304,7 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   }
   if (HasFile(top, kLockFile)) {
     return FailedPrecondition(root +
-                              " is the folder `member` of a data directory; point "
+                              " is the `member` subdirectory of a data directory; point "
                               "--data-dir at the directory above it");
   }
   if (HasUnreleasedFormat(files, dir.member, names)) {
@@ -335,7 +335,7 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   if (unlocked.made_by_etcd || unlocked.in_takeover) {
     return FailedPrecondition(
         "data directory " + options.data_dir +
-        " was made by etcd, and its takeover is not finished (docs/migration.md)");
+        " was made by etcd, and its takeover is not finished (docs/migration/takeover.md)");
   }
   MS_RETURN_IF_ERROR(files.MakeDirs(unlocked.member));
   MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(unlocked.member + kLockFile));
@@ -466,7 +466,7 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
   }
   // Startup removes store.faulty by itself if the files are intact, except for a diverged store.
   const bool diverged = dir.store == dir.member + "/" + faulty && !dir.fault_may_have_passed;
-  return fmt::format("make {} whole and readable again{}", dir.store,
+  return fmt::format("make {} complete and readable again{}", dir.store,
                      diverged ? " and remove " + dir.member + kFaultyFile : "");
 }
 

@@ -9,7 +9,7 @@ Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
   if (files.Exists(path)) {
     return files.List(path).ok()
                ? FailedPrecondition(path +
-                                    " is a folder: etcd was started here by mistake; move it away")
+                                    " is a directory: etcd was started here by mistake; move it away")
                : absl::OkStatus();
   }
   return WriteFileAtomically(files, path,

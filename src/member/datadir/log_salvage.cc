@@ -16,24 +16,24 @@ Status CheckLogFitsStore(raft::EntryId before,
                          raft::EntryId applied) {
   const Index last = entries.empty() ? before.index : entries.back().index;
   const std::string store =
-      fmt::format("the store holds the log up to index {}", applied.index.value());
+      fmt::format("the store has applied entries up to index {}", applied.index.value());
   if (applied.index < before.index) {
     return DataLoss(
-        fmt::format("{} but the log begins after index {}: entries between them are missing", store,
+        fmt::format("{} but the WAL begins after index {}: entries between them are missing", store,
                     before.index.value()));
   }
   if (applied.index > last) {
     return DataLoss(
-        fmt::format("{} but the log ends at index {}: the log lost its end", store, last.value()));
+        fmt::format("{} but the WAL ends at index {}: the last entries of the WAL are lost", store, last.value()));
   }
   const Term term =
       applied.index == before.index ? before.term : entries[applied.index - before.index - 1].term;
   if (term != applied.term && term != Term(0)) {
-    return DataLoss(fmt::format("{}, of term {}, but that entry has term {} in the log", store,
+    return DataLoss(fmt::format("{}, of term {}, but that entry has term {} in the WAL", store,
                                 applied.term.value(), term.value()));
   }
   if (commit > last) {
-    return DataLoss(fmt::format("index {} is committed but the log ends at index {}",
+    return DataLoss(fmt::format("index {} is committed but the WAL ends at index {}",
                                 commit.value(), last.value()));
   }
   return absl::OkStatus();
@@ -68,7 +68,7 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
     MS_RETURN_IF_ERROR(CheckIdentity(dir, dir.wal, log.metadata));
   } else if (!dir.identity) {
     return DataLoss(log.damage +
-                    "; no other file says which member this is: put the log back "
+                    "; no other file says which member this is: put the WAL back "
                     "(check --wal-dir), or restore a snapshot into a new --data-dir");
   }
   kept.metadata = dir.identity.value_or(log.metadata);
@@ -115,7 +115,7 @@ Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& p
   MS_RETURN_IF_ERROR(wal::Writer::Rebuild(
       files, plan.wal_dir, plan.kept,
       {.segment_bytes = options.wal_segment_bytes, .marks_dir = plan.member_dir}));
-  MS_LOG(kWarn, "replaced the damaged log; its segments are kept as *.damaged")
+  MS_LOG(kWarn, "replaced the damaged WAL; its segments are kept as *.damaged")
       .Str("wal-dir", plan.wal_dir);
   return absl::OkStatus();
 }

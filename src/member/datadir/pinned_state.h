@@ -23,7 +23,7 @@ struct PinnedState {
   // The backend, and a snapshot of it taken at the same moment as `view`. The snapshot is used to
   // read all buckets other than "key".
   std::shared_ptr<const backend::Backend> backend;
-  std::shared_ptr<const backend::Snapshot> rows;
+  std::shared_ptr<const backend::Snapshot> backend_snapshot;
 };
 
 }  // namespace mainstay::server

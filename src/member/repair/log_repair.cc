@@ -30,7 +30,7 @@ LogRepair::LogRepair(Params params)
 }
 
 void LogRepair::Begin(const std::string& fault) {
-  MS_LOG(kError, "the log is incomplete: this member does not vote until it has caught up")
+  MS_LOG(kError, "the Raft log is incomplete: this member does not vote until it has caught up")
       .Hex("local-member-id", p_.self.value())
       .Error(fault);
   incomplete_.Set(1);
@@ -52,11 +52,11 @@ void LogRepair::Tick(MonoTime now) {
   unmarking_.store(true);
   const bool taken = p_.pool.TrySubmit([this] {
     if (const Status status = MarkLogComplete(p_.files, p_.member_dir); status.ok()) {
-      MS_LOG(kInfo, "the log is whole again; this member votes");
+      MS_LOG(kInfo, "the Raft log is complete again; this member can vote");
       incomplete_.Set(0);
       p_.shared.repair.Advance(RepairEvent::kLogMarkerRemoved);
     } else {
-      MS_LOG(kWarn, "failed to mark the log as whole; trying again").Error(Message(status));
+      MS_LOG(kWarn, "failed to mark the Raft log as complete; trying again").Error(Message(status));
     }
     unmarking_.store(false);
   });
@@ -130,8 +130,8 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
   const Status marked = MarkLogIncomplete(p_.files, p_.member_dir, fault);
   return DataLoss(fmt::format(
       "{}; put the right one back, or {}. {}", fault, replace,
-      marked.ok() ? "Started again as it is, the member fetches what it lacks before it votes"
-                  : "Do not start it as it is: " + std::string(Message(marked))));
+      marked.ok() ? "If restarted unchanged, the member fetches the missing entries before it votes"
+                  : "Do not restart it with this directory: " + std::string(Message(marked))));
 }
 
 }  // namespace mainstay::server

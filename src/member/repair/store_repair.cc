@@ -253,12 +253,12 @@ void StoreRepair::Judge(const std::vector<MemberResponse>& responses) {
 }
 
 void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& cluster) {
-  const std::string where = "entries behind index " + std::to_string(verdict.after.value()) +
+  const std::string where = "entries after index " + std::to_string(verdict.after.value()) +
                             " up to " + std::to_string(verdict.to.value());
   if (verdict.kind == HashVerdict::Kind::kFound) {
     undecided_.store(0);
     for (const MemberId id : verdict.wrong) {
-      MS_LOG(kError, "a member holds another state than the majority")
+      MS_LOG(kError, "the state of a member differs from that of the majority")
           .Hex("corrupted-member-id", id.value())
           .Str("since", where);
     }
@@ -295,7 +295,7 @@ void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
     return;
   }
   marked_.store(false);
-  MS_LOG(kError, "the store is faulty: this member refuses clients until it has another one")
+  MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", p_.self.value())
       .Str("path", p_.stores.dir())
       .Error(reason);

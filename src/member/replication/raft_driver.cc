@@ -157,8 +157,8 @@ bool RaftDriver::Tick(MonoTime now) {
   for (const raft::LogRequest& request : std::exchange(log_reads_refused_, {})) {
     ReadLog(request);
   }
-  // A member that has lost its leader is probably cut off, and soon fails requests so that clients
-  // try another one. Before the first leader is seen, all requests wait.
+  // A member that has lost its leader is probably partitioned, so it fails requests early to make
+  // clients try another member. Until the first leader is seen, requests wait for their deadline.
   const auto leaderless =
       seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
@@ -290,7 +290,7 @@ void RaftDriver::OnLogRead(LogRead& read) {
   }
 }
 
-// ---- output of the core
+// ---- Output of the Raft core
 
 bool RaftDriver::HandleAllOutput() {
   const bool any = c_.core.HasOutput();

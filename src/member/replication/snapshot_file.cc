@@ -21,7 +21,7 @@ Status LoadImported(const PrepareParams& params,
                     PreparedStore* out) {
   if (imported.snapshot_position.index != out->meta.index) {
     return DataLoss("the snapshot data is at index " +
-                    std::to_string(imported.image_mark.index.value()) +
+                    std::to_string(imported.snapshot_position.index.value()) +
                     ", but its Raft message is at index " +
                     std::to_string(out->meta.index.value()));
   }
@@ -73,7 +73,7 @@ class PinnedSnapshotStream : public ByteStream {
 };
 
 StatusOr<snapshot::BucketEntries> NonKeyBuckets(const PinnedState& state) {
-  return LoadNonKeyBuckets(*state.backend, state.buckets.get(), {state.applied_term, state.applied_index});
+  return LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(), {state.applied_term, state.applied_index});
 }
 
 }  // namespace
@@ -89,7 +89,7 @@ StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                        const WorkControl& control,
                                                        const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets, NonKeyBuckets(state));
-  state.buckets.reset();
+  state.backend_snapshot.reset();
   MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
                       snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets), control));
   return transport::SnapshotSource{
@@ -101,7 +101,7 @@ StatusOr<Buffer> SnapshotData(const PinnedState& state) {
   // Load the membership from the pinned backend view, because `state.members` may be one batch
   // ahead of that view.
   MS_ASSIGN_OR_RETURN(const auto cluster,
-                      LoadCluster(*state.backend, ClusterId(0), {}, state.buckets.get()));
+                      LoadCluster(*state.backend, ClusterId(0), {}, state.backend_snapshot.get()));
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
     return Buffer();
   }

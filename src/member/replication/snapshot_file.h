@@ -34,8 +34,8 @@
 
 namespace mainstay::server {
 
-// Returns a stream that generates the snapshot file of `state` as it is read. Opening is canceled
-// if `wanted` returns false. This function is an rpc::SnapshotOpener.
+// Returns a stream that generates the snapshot file of `state` as it is read. `control` can
+// cancel the opening. This function is an rpc::SnapshotOpener.
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
 // Like OpenSnapshot(), but returns the snapshot in both formats that a peer may accept. `on_read`

@@ -42,7 +42,7 @@ class SnapshotSender {
     // snapshot is in flight, and `after_sent` afterwards.
     std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
     std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // The WAL is retained until it has grown by `log_bytes_min` and four times the snapshot's size,
+    // The WAL is retained until it has grown by `log_bytes_min` plus four times the snapshot's size,
     // but by no more than `log_bytes_max` or the snapshot's size, whichever is larger.
     uint64_t log_bytes_min = 256 << 20;
     uint64_t log_bytes_max = uint64_t{4} << 30;

@@ -63,7 +63,8 @@ void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out) {
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
   out->push_back({Access::kWrite, request.key, {}});
   if (request.lease != LeaseId(0)) {
-    // A user that may not write a lease's keys could not revoke it, and must not attach to it.
+    // Attaching a key to a lease requires the same permission as revoking the lease: write access
+    // to all of its keys.
     out->push_back({.access = Access::kWriteLease, .lease = request.lease});
   }
   if (request.prev_kv) {

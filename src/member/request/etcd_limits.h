@@ -2,7 +2,7 @@
 // an entry that exceeds them, and etcd cannot use a snapshot that holds the result. They are not
 // checked when an entry is applied, because older members would apply it differently.
 //
-// Threads  Pure functions; any.
+// Threads  CheckEtcdLimits() is pure and thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -13,7 +13,8 @@
 
 namespace mainstay::server {
 
-// etcd stores users and roles under their names, and this is bbolt's limit on a key.
+// The maximum length of a user or role name. etcd uses the name as a bbolt key, and this is bbolt's
+// limit on the size of a key.
 inline constexpr size_t kAuthNameBytesMax = 32768;
 
 // Returns kNameTooLong if the encoded `request` creates a user or role that etcd cannot store, and

@@ -21,7 +21,8 @@ std::string_view WithoutBearer(std::string_view token) {
 // password hash. No such user exists in another cluster that trusts the same signing key.
 constexpr std::string_view kProvisionalSeparator = "#migration:";
 
-// Returns NAME if `claimed` is a provisional name whose password hash is current, else `claimed`.
+// Returns the plain user name if `claimed` is the name in a provisional JWT and its fingerprint
+// matches the user's current password hash. Otherwise returns `claimed` unchanged.
 std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
   const size_t separator = claimed.rfind(kProvisionalSeparator);
   if (separator == std::string::npos) {

@@ -60,8 +60,8 @@ class Logins {
     std::string user, password_hash;
     uint64_t auth_revision = 0;
     std::string letters;  // The random part of the simple token, before the dot.
-    // Set while the cluster waits for a migration, when any client may have created the user. A JWT
-    // is then valid only as long as the user has this password hash.
+    // True while the cluster waits for a migration. Any client may have created the user at that
+    // stage, so the JWT stays valid only as long as the user has this password hash.
     bool provisional = false;
   };
   // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown

@@ -43,7 +43,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   DatabaseHead head;
   head.path = path;
   membership::Cluster cluster(membership::Cluster::Options{});
-  const auto entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
+  const auto visit = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket == membership::kMembersBucket || bucket == membership::kRemovedBucket ||
         bucket == membership::kClusterBucket) {
       return cluster.LoadEntry(bucket, key, value);
@@ -63,7 +63,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   };
   StatusOr<snapshot::BoltReader> reader = snapshot::BoltReader::Open(*file);
   const Status read =
-      reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, entry, "key")
+      reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, visit, "key")
                   : reader.status();
   if (!read.ok()) {
     return DataLoss(fmt::format("{}: {}", path, Message(read)));
@@ -122,7 +122,7 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
       !request.supported) {
     return FailedPrecondition(fmt::format(
-        "log entry {} holds a request that this version cannot apply", entry.index.value()));
+        "Raft entry {} holds a request that this version cannot apply", entry.index.value()));
   }
   const auto kind = static_cast<RequestKind>(request.kind);
   if (membershippb::ClusterVersionSetRequest set;
@@ -191,7 +191,7 @@ Status CheckMembers(const membership::View& cluster,
   std::set<MemberId> known(at_snapshot.voters.begin(), at_snapshot.voters.end());
   known.insert(at_snapshot.learners.begin(), at_snapshot.learners.end());
   const auto disagree = [](MemberId id) {
-    return DataLoss(fmt::format("the database and the log disagree about member {:x}", id.value()));
+    return DataLoss(fmt::format("the database and the WAL disagree about member {:x}", id.value()));
   };
   for (const MemberId id : known) {
     if (!cluster.members.contains(id) && !cluster.removed.contains(id)) {
@@ -226,7 +226,7 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
                     version->Short()));
   }
   if (log.identity.instance != 0) {
-    return FailedPrecondition("the log in " + log.dir +
+    return FailedPrecondition("the WAL in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
   }
   // The database does not record its member ID, so only the name can reveal that the WAL belongs to
@@ -235,7 +235,7 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   for (const auto& [id, member] : cluster.members) {
     if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
       return FailedPrecondition(
-          fmt::format("the log in {} belongs to member {}, not to {}; check --name and --wal-dir",
+          fmt::format("the WAL in {} belongs to member {}, not to {}; check --name and --wal-dir",
                       log.dir, self->name, name));
     }
   }

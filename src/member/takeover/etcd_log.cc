@@ -36,14 +36,14 @@ Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, 
     return DataLoss("walpb: crc mismatch");
   }
   if (offset == 0) {
-    return DataLoss("the head of the segment is missing");
+    return DataLoss("the header of the segment is missing");
   }
   if (end == wal::FrameResult::kTorn) {
     MS_ASSIGN_OR_RETURN(offset, EndOfTornFrame(file, offset));
   }
   MS_ASSIGN_OR_RETURN(const uint64_t data_end, wal::EndOfData(file, offset));
   return data_end == offset ? absl::OkStatus()
-                            : DataLoss("the log has a hole, and records follow it");
+                            : DataLoss("the WAL has a hole, and records follow it");
 }
 
 Status ForEachRecord(FileSystem& files,
@@ -109,7 +109,7 @@ StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
   };
   MS_RETURN_IF_ERROR(ForEachRecord(files, dir, log.segments, visit));
   if (log.identity.member == MemberId(0)) {
-    return DataLoss("there is no log in " + dir + "; check --wal-dir");
+    return DataLoss("there is no WAL in " + dir + "; check --wal-dir");
   }
   for (const raft::SnapshotMeta& meta : snapshots) {
     if (meta.index <= log.hard_state.commit && meta.index > log.snapshot.index) {
@@ -128,7 +128,8 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
-      // etcd 3.5 may write committed entries that follow a snapshot before the snapshot's record.
+      // etcd 3.5 may write the entries that follow a snapshot before it writes the snapshot record.
+      // Once such entries are committed, that record must not discard them.
       MS_ASSIGN_OR_RETURN(const raft::HardState state, raft::DecodeHardState(record.data));
       term_at_base = state.commit > base.index ? base.term : term_at_base;
     } else if (record.type == wal::kSnapshot) {

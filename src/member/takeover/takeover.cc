@@ -178,7 +178,7 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                         snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
     if (at.index == Index(0) && imported.records > 0) {
-      return DataLoss("it holds keys but does not say up to which entry of the log");
+      return DataLoss("it holds keys but has no consistent index");
     }
     MS_RETURN_IF_ERROR(server::ReplaceMembers(*backend, etcd.cluster));
     MS_LOG(kInfo, "checking the converted database")
@@ -288,7 +288,7 @@ Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tool
     return finished;
   }
   return FailedPrecondition(
-      fmt::format("the takeover of {} is not finished, and goes on at the next start: {}",
+      fmt::format("the takeover of {} is not finished, and continues at the next startup: {}",
                   options.data_dir, Message(finished)));
 }
 

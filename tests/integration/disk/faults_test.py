@@ -68,7 +68,7 @@ class DiskFaultTest(TestCase):
         follower.kill()
         zero_a_block(follower.wal_segments()[-1])
         follower.start()
-        self.assertTrue(follower.wait_for_log('the log is whole again'))
+        self.assertTrue(follower.wait_for_log('the Raft log is complete again'))
         leader.kill()
         self.assertEqual(follower.contents(), written)
 

@@ -83,7 +83,7 @@ TEST(AlarmRowsTest, ADamagedOneIsFoundBeforeItsStoreIsPutToUse) {
   backend::WriteBatch batch;
   backend::PutBucketEntry(batch, kAlarmBucket, "\xff", "");
   ASSERT_TRUE(store->Write(batch, {Index(1), Term(1)}).ok());
-  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "alarm row is no AlarmMember");
+  EXPECT_EQ(Message(LoadAlarmKeys(*store).status()), "a key in the alarm bucket is not a valid AlarmMember");
 }
 
 }  // namespace

@@ -122,8 +122,8 @@ class PartsTest : public ::testing::Test {
 };
 
 TEST(ResponderDeathTest, RequestThatIsNeverAnsweredIsABug) {
-  EXPECT_DEATH(Responder::Calling([](Reply&&) {}), "every request is answered");
-  EXPECT_DEATH(Responder::Calling([](Reply&&) {}) = Responder(), "every request is answered");
+  EXPECT_DEATH(Responder::Calling([](Reply&&) {}), "every request gets a reply");
+  EXPECT_DEATH(Responder::Calling([](Reply&&) {}) = Responder(), "every request gets a reply");
 }
 
 TEST_F(PartsTest, LeaderThatWasPausedAsksAQuorumBeforeItRenews) {

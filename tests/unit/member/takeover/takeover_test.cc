@@ -235,7 +235,7 @@ TEST_F(TakeoverTest, EveryStepMayFail) {
     }
     EXPECT_THAT(error, HasSubstr("no space left"));
     const bool untouched = Below("/data") == before && !disk_->Exists(options_.wal_dir + kLogFence);
-    EXPECT_THAT(error, HasSubstr(untouched ? "stays as it was" : "goes on at the next start"));
+    EXPECT_THAT(error, HasSubstr(untouched ? "stays as it was" : "continues at the next startup"));
     ExpectServes();
   }
 }
@@ -267,9 +267,9 @@ TEST_F(TakeoverTest, DamageIsRefusedByName) {
   ExpectRefusal("crc mismatch");
   const size_t sector = disk_->Content(Segment()).find("vvvv") / 512 * 512 + 512;
   disk_->SetContent(Segment(), disk_->Content(Segment()).replace(sector, 512, 512, '\0'));
-  ExpectRefusal("the log has a hole");
+  ExpectRefusal("the WAL has a hole");
   disk_->SetContent(Segment(), disk_->Content(Segment()).substr(0, 1024));
-  ExpectRefusal("the log lost its end");
+  ExpectRefusal("the last entries of the WAL are lost");
   disk_->SetContent(options_.wal_dir + "/" + wal::SegmentName(2, Index(99)), "");
   ExpectRefusal("the segment before");
   ASSERT_EQ(disk_->Remove(kDatabase), Status());
