@@ -25,9 +25,9 @@ constexpr uint64_t kSegmentsMax = 1024;
 
 FlushScheduler::FlushScheduler(Params params, const raft::InitialState& log, MonoTime now)
     : p_(std::move(params)),
-      marked_(p_.release_at_start ? Index(0) : log.compacted.index),
-      released_(marked_),
-      flush_asked_(log.applied),
+      snapshot_record_index_(p_.release_at_start ? Index(0) : log.compacted.index),
+      released_(snapshot_record_index_),
+      flush_requested_(log.applied),
       flush_at_(now),
       samples_{{log.compacted.index, 0}} {
   if (!log.entries.empty() && log.entries.back().index > log.applied + kReplayedUnflushedMax) {
@@ -95,9 +95,9 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   // A refused request, or one without effect, fills the WAL and writes nothing to the store.
   const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
                     IndexBefore(p_.options.wal_segment_bytes) > flushed;
-  if ((much && flush_asked_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
+  if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
     flush_at_ = now;
-    flush_asked_ = applied;
+    flush_requested_ = applied;
     backend->RequestFlush();
   }
 }
@@ -109,13 +109,13 @@ void FlushScheduler::MaybeReleaseLog() {
   // A follower that installs a snapshot continues from the snapshot's index.
   const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
-  const bool due = flushed >= marked_ + options.snapshot_count || by_bytes > released_ ||
+  const bool due = flushed >= snapshot_record_index_ + options.snapshot_count || by_bytes > released_ ||
                    bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
   if (!due) {
     return;
   }
   WalItem item;
-  if (flushed > marked_) {
+  if (flushed > snapshot_record_index_) {
     item.snapshot_record = p_.meta_at(flushed);
     if (!item.snapshot_record) {
       return;  // a snapshot has just taken the store's place
@@ -128,7 +128,7 @@ void FlushScheduler::MaybeReleaseLog() {
   }
   item.release_below = std::max(by_bytes, std::min(releasable, by_count));
   p_.compact_log(item.release_below);
-  marked_ = std::max(marked_, flushed);
+  snapshot_record_index_ = std::max(snapshot_record_index_, flushed);
   released_ = item.release_below;
   bytes_at_release_ = bytes_;
   p_.shared.wal_queue.Push(std::move(item));

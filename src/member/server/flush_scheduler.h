@@ -52,9 +52,9 @@ class FlushScheduler {
   void MaybeReleaseLog();
 
   const Params p_;
-  Index marked_;       // the index of the WAL's newest snapshot record
+  Index snapshot_record_index_;       // the index of the WAL's newest snapshot record
   Index released_;     // the WAL was last released below this index
-  Index flush_asked_;  // the applied index when the last flush was requested
+  Index flush_requested_;  // the applied index when the last flush was requested
   MonoTime flush_at_;
   std::optional<Index> long_replay_end_;  // a flush follows when this is applied
   // Byte counts begin at the first entry that startup recovered.

@@ -27,11 +27,11 @@ constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 // about.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
-constexpr size_t kAnswersMax = 65536;
+constexpr size_t kResultsMax = 65536;
 
 // What a removed member still does for the others: tell them that its removal is committed (etcd's
 // number).
-constexpr std::chrono::nanoseconds kLifeAfterRemoval = seconds(1);
+constexpr std::chrono::nanoseconds kShutdownDelayAfterRemoval = seconds(1);
 
 // A flag may hold any bytes, but a protobuf string must be UTF-8.
 std::string ReplaceInvalidUtf8(std::string_view text) {
@@ -58,7 +58,7 @@ Buffer AttributesRequest(MemberId self, const Options& options) {
 
 Housekeeper::Housekeeper(Params params)
     : p_(std::move(params)),
-      answers_(kAnswersMax),
+      results_(kResultsMax),
       compactor_(p_.options, p_.clock.Now()),
       versions_({p_.options, p_.shared, p_.peers, p_.self}),
       leases_expired_(p_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
@@ -66,36 +66,36 @@ Housekeeper::Housekeeper(Params params)
 
 // ---- answers
 
-bool Housekeeper::DrainAnswers(MonoTime now) {
-  if (!answers_.PopAll(&popped_)) {
+bool Housekeeper::DrainResults(MonoTime now) {
+  if (!results_.PopAll(&popped_)) {
     return false;
   }
-  for (const Answer& answer : popped_) {
-    OnDutyDone(answer, now);
+  for (const ProposalResult& result : popped_) {
+    OnProposalDone(result, now);
   }
   return true;
 }
 
-void Housekeeper::OnDutyDone(const Answer& answer, MonoTime now) {
-  const auto slot = static_cast<size_t>(answer.duty);
-  if (answer.duty == Duty::kRevoke) {
-    leases_expired_.Add(answer.error == Error::kOk ? 1 : 0);
+void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
+  const auto slot = static_cast<size_t>(result.task);
+  if (result.task == PeriodicTask::kRevoke) {
+    leases_expired_.Add(result.error == Error::kOk ? 1 : 0);
     // The lessor gives a lease again after a while if it is still there.
     return;
   }
-  if (answer.duty == Duty::kPublish && answer.error != Error::kOk) {
+  if (result.task == PeriodicTask::kPublish && result.error != Error::kOk) {
     publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
   outstanding_[slot] = false;
-  retry_at_[slot] = answer.error == Error::kOk ? MonoTime{0} : now + kRetry;
-  if (answer.duty == Duty::kCompact) {
-    compactor_.Done(answer.revision,
-                    answer.error == Error::kOk || answer.error == Error::kCompacted, now);
+  retry_at_[slot] = result.error == Error::kOk ? MonoTime{0} : now + kRetry;
+  if (result.task == PeriodicTask::kCompact) {
+    compactor_.Done(result.revision,
+                    result.error == Error::kOk || result.error == Error::kCompacted, now);
     MS_LOG(kInfo, "completed auto compaction")
-        .Num("revision", answer.revision)
-        .Bool("success", answer.error == Error::kOk);
+        .Num("revision", result.revision)
+        .Bool("success", result.error == Error::kOk);
   }
-  if (answer.duty == Duty::kPublish && answer.error == Error::kOk && !ready()) {
+  if (result.task == PeriodicTask::kPublish && result.error == Error::kOk && !ready()) {
     MS_LOG(kInfo, "published local member to cluster through raft")
         .Hex("local-member-id", p_.self.value())
         .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
@@ -126,17 +126,17 @@ void Housekeeper::OnReady(absl::AnyInvocable<void()> then) {
   then();
 }
 
-bool Housekeeper::ProposeDuty(
-    Duty duty, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term) {
-  const auto slot = static_cast<size_t>(duty);
-  if (duty != Duty::kRevoke && duty != Duty::kPublish) {
+bool Housekeeper::ProposeForTask(
+    PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term) {
+  const auto slot = static_cast<size_t>(task);
+  if (task != PeriodicTask::kRevoke && task != PeriodicTask::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
       return false;
     }
     outstanding_[slot] = true;
   }
-  const auto done = [this, duty, revision](const Reply& reply) {
-    answers_.Push({duty, revision, reply.error});  // bounded by what is outstanding
+  const auto done = [this, task, revision](const Reply& reply) {
+    results_.Push({task, revision, reply.error});  // bounded by what is outstanding
     p_.shared.timer.Wake();
   };
   p_.consensus.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
@@ -146,7 +146,7 @@ bool Housekeeper::ProposeDuty(
 
 void Housekeeper::OnRemoved() {
   MonoTime never = kNever;
-  if (ends_at_.compare_exchange_strong(never, p_.clock.Now() + kLifeAfterRemoval)) {
+  if (shutdown_at_.compare_exchange_strong(never, p_.clock.Now() + kShutdownDelayAfterRemoval)) {
     MS_LOG(kWarn, "this member was removed from the cluster; it ends in a moment")
         .Hex("local-member-id", p_.self.value());
   }
@@ -181,7 +181,7 @@ bool Housekeeper::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now
   return true;
 }
 
-bool Housekeeper::LeadsFor(MonoTime now) const {
+bool Housekeeper::IsActiveLeader(MonoTime now) const {
   return p_.shared.leadership.leads() && p_.shared.leadership.Ticking(now);
 }
 
@@ -190,11 +190,11 @@ bool Housekeeper::RunOnce() {
     return false;
   }
   const MonoTime now = p_.clock.Now();
-  if (now >= ends_at_.load()) {
+  if (now >= shutdown_at_.load()) {
     p_.shared.fatal.Raise(RemovedFromCluster());
     return false;
   }
-  bool any = DrainAnswers(now);
+  bool any = DrainResults(now);
   any = p_.leader_calls.Run(now) || any;
   p_.history.Tick(now, ready());
   Publish(now);
@@ -202,7 +202,7 @@ bool Housekeeper::RunOnce() {
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, kLeaseRound, now)) {
-    EndLeases(now);
+    RevokeExpiredLeases(now);
     any = true;
   }
   if (p_.options.lease_checkpoint && Due(&next_checkpoint_, kCheckpointRound, now)) {
@@ -214,7 +214,7 @@ bool Housekeeper::RunOnce() {
     any = true;
   }
   if (Due(&next_space_check_, kSpaceCheck, now)) {
-    WatchSpace(now);
+    MaybeClearNoSpaceAlarm(now);
     any = true;
   }
   if (Due(&next_maintenance_, kMaintenance, now)) {
@@ -258,7 +258,7 @@ void Housekeeper::Publish(MonoTime now) {
   if (now < publish_.repeat_at) {
     return;
   }
-  ProposeDuty(Duty::kPublish, RequestKind::kClusterMemberAttrSet,
+  ProposeForTask(PeriodicTask::kPublish, RequestKind::kClusterMemberAttrSet,
               AttributesRequest(p_.self, p_.options), 0, now, Term(0));
   publish_.pause =
       std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
@@ -270,7 +270,7 @@ void Housekeeper::DecideVersion(MonoTime now) {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   versions_.Observe(*cluster);
   // Until an entry of this term is applied, the log may hold a version that the store lacks.
-  if (!p_.shared.leadership.leads() || Outstanding(Duty::kVersion) ||
+  if (!p_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
       Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
     return;
   }
@@ -280,7 +280,7 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
-  if (ProposeDuty(Duty::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
+  if (ProposeForTask(PeriodicTask::kVersion, RequestKind::kClusterVersionSet, wire::Serialize(request), 0, now,
                   p_.shared.leadership.term())) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
@@ -290,22 +290,22 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
 }
 
-void Housekeeper::EndLeases(MonoTime now) {
+void Housekeeper::RevokeExpiredLeases(MonoTime now) {
   const std::optional<Term> term = p_.lessor.primary_term();
-  if (!term || !(LeadsFor(now) || MS_FAULT(kRevokeUnfenced))) {
+  if (!term || !(IsActiveLeader(now) || MS_FAULT(kRevokeUnfenced))) {
     return;
   }
   const std::vector<LeaseId> expired = p_.lessor.ExpiredLeases(now, p_.lessor.expired_batch_max());
   for (const LeaseId id : expired) {
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id.value());
-    ProposeDuty(Duty::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term);
+    ProposeForTask(PeriodicTask::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0, now, *term);
   }
 }
 
 void Housekeeper::CheckpointLeases(MonoTime now) {
   const std::optional<Term> term = p_.lessor.primary_term();
-  if (!term || !LeadsFor(now) || Outstanding(Duty::kCheckpoint)) {
+  if (!term || !IsActiveLeader(now) || Outstanding(PeriodicTask::kCheckpoint)) {
     return;
   }
   const std::vector<lease::Checkpoint> due = p_.lessor.DueCheckpoints(now, kCheckpointsMax);
@@ -318,7 +318,7 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     to->set_id(checkpoint.id.value());
     to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }
-  ProposeDuty(Duty::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now,
+  ProposeForTask(PeriodicTask::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request), 0, now,
               *term);
   p_.lessor.OnCheckpointsProposed();
 }
@@ -332,14 +332,14 @@ void Housekeeper::Compact(MonoTime now) {
   MS_LOG(kInfo, "starting auto compaction").Num("revision", *target);
   etcdserverpb::CompactionRequest request;
   request.set_revision(*target);
-  if (!ProposeDuty(Duty::kCompact, RequestKind::kCompaction, wire::Serialize(request), *target, now,
+  if (!ProposeForTask(PeriodicTask::kCompact, RequestKind::kCompaction, wire::Serialize(request), *target, now,
                    Term(0))) {
     compactor_.Done(*target, false, now);
   }
 }
 
 // Mainstay gives space back by itself, so it also takes its alarm back by itself (case C53).
-void Housekeeper::WatchSpace(MonoTime now) {
+void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   const int64_t quota = p_.options.quota_bytes();
   const AlarmMember own{p_.self, AlarmType::kNoSpace};
   const int64_t used = p_.shared.store_used_bytes.load();
@@ -354,7 +354,7 @@ void Housekeeper::WatchSpace(MonoTime now) {
   if (now - low_since_ < kLowFor) {
     return;
   }
-  if (ProposeDuty(Duty::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
+  if (ProposeForTask(PeriodicTask::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
                   0, now, Term(0))) {
     MS_LOG(kInfo, "alarm taken back: the store is well below its quota")
         .Num("quota-size-bytes", quota)

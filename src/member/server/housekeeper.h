@@ -67,10 +67,10 @@ class Housekeeper : public Task {
   void OnLogGrowth();
 
  private:
-  enum class Duty : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
-  static constexpr size_t kDutyCount = 6;
-  struct Answer {
-    Duty duty;
+  enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
+  static constexpr size_t kPeriodicTaskCount = 6;
+  struct ProposalResult {
+    PeriodicTask task;
     int64_t revision;  // of kCompact
     Error error;
   };
@@ -82,33 +82,33 @@ class Housekeeper : public Task {
     std::chrono::nanoseconds pause{0};
   };
 
-  bool DrainAnswers(MonoTime now);
-  void OnDutyDone(const Answer& answer, MonoTime now);
+  bool DrainResults(MonoTime now);
+  void OnProposalDone(const ProposalResult& result, MonoTime now);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
   void Maintain();
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
-  void EndLeases(MonoTime now);
+  void RevokeExpiredLeases(MonoTime now);
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
-  void WatchSpace(MonoTime now);
-  // True if taken; then OnDutyDone() follows. Only kRevoke and kPublish may be outstanding twice.
-  bool ProposeDuty(
-      Duty duty, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
-  bool Outstanding(Duty duty) const { return outstanding_[static_cast<size_t>(duty)]; }
-  bool LeadsFor(MonoTime now) const;
+  void MaybeClearNoSpaceAlarm(MonoTime now);
+  // True if taken; then OnProposalDone() follows. Only kRevoke and kPublish may be outstanding twice.
+  bool ProposeForTask(
+      PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
+  bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
+  bool IsActiveLeader(MonoTime now) const;
 
   Params p_;
-  BoundedQueue<Answer> answers_;
+  BoundedQueue<ProposalResult> results_;
   std::atomic<bool> ready_{false};
   std::atomic<bool> log_grew_{false};
-  std::atomic<MonoTime> ends_at_{kNever};
+  std::atomic<MonoTime> shutdown_at_{kNever};
   Mutex mu_;
   std::vector<absl::AnyInvocable<void()>> on_ready_ ABSL_GUARDED_BY(mu_);
 
   // ---- "timer"
-  bool outstanding_[kDutyCount] = {};
-  MonoTime retry_at_[kDutyCount] = {};
+  bool outstanding_[kPeriodicTaskCount] = {};
+  MonoTime retry_at_[kPeriodicTaskCount] = {};
   PublishAttempt publish_;
   AutoCompactor compactor_;
   VersionMonitor versions_;
@@ -117,7 +117,7 @@ class Housekeeper : public Task {
   MonoTime next_space_check_{0};
   MonoTime next_maintenance_{0};
   MonoTime low_since_ = kNever;  // usage is well below the quota since then
-  std::vector<Answer> popped_;
+  std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
   bool was_serving_ = true;  // so that a member that never had a leader is reported too
   Counter& leases_expired_;

@@ -15,7 +15,7 @@ constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
 
-void LeaderCalls::SendCall(Question question, Responder responder) {
+void LeaderCalls::SendCall(Request request, Responder responder) {
   if (!p_.shared.accepting.load() || p_.peers == nullptr) {
     return responder.Send(p_.shared.accepting.load() ? Error::kNoLeader : Error::kStopped);
   }
@@ -24,52 +24,52 @@ void LeaderCalls::SendCall(Question question, Responder responder) {
   Due due{};
   {
     MutexLock lock(mu_);
-    if (open_.size() < kQuestionsMax) {
+    if (open_.size() < kRequestsMax) {
       due.id = next_id_++;
       Open& open = open_[due.id];
-      open.question = std::make_shared<Question>(std::move(question));
+      open.request = std::make_shared<Request>(std::move(request));
       open.responder = std::move(responder);
       open.deadline = now + p_.options.request_timeout();
       if (leader != raft::kNoMember && leader != p_.self) {
-        due = MarkAsked(due.id, open, leader, now);
+        due = MarkSent(due.id, open, leader, now);
       }
     }
   }
   if (due.id == 0) {
     responder.Send(Error::kTooManyRequests);
-  } else if (due.question != nullptr) {
+  } else if (due.request != nullptr) {
     Send(due, leader);
   } else if (leader == p_.self) {
     p_.shared.timer.Wake();
   }
 }
 
-LeaderCalls::Due LeaderCalls::MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now) {
-  open.asked = leader;
-  open.again_at = now + kApplyWaitMax + p_.options.election_timeout;
-  return {id, open.question};
+LeaderCalls::Due LeaderCalls::MarkSent(uint64_t id, Open& open, MemberId leader, MonoTime now) {
+  open.sent_to = leader;
+  open.retry_at = now + kApplyWaitMax + p_.options.election_timeout;
+  return {id, open.request};
 }
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
-  p_.peers->SendCall(leader, due.question->call, kApplyWaitMax + p_.options.election_timeout,
-                [this, id = due.id, leader](const StatusOr<transport::CallResponse>& answer) {
-                  OnAnswer(id, leader, answer);
+  p_.peers->SendCall(leader, due.request->call, kApplyWaitMax + p_.options.election_timeout,
+                [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
+                  OnResponse(id, leader, response);
                 });
 }
 
-void LeaderCalls::OnAnswer(uint64_t id,
+void LeaderCalls::OnResponse(uint64_t id,
                            MemberId from,
-                           const StatusOr<transport::CallResponse>& answer) {
-  std::shared_ptr<Question> question;
+                           const StatusOr<transport::CallResponse>& response) {
+  std::shared_ptr<Request> request;
   {
     MutexLock lock(mu_);
     const auto at = open_.find(id);
     if (at == open_.end()) {
       return;  // answered by another leader, or too late
     }
-    question = at->second.question;
+    request = at->second.request;
   }
-  std::optional<Reply> reply = answer.ok() ? question->read(*answer) : std::nullopt;
+  std::optional<Reply> reply = response.ok() ? request->read(*response) : std::nullopt;
   Responder responder;
   {
     MutexLock lock(mu_);
@@ -80,8 +80,8 @@ void LeaderCalls::OnAnswer(uint64_t id,
     if (reply) {
       responder = std::move(at->second.responder);
       open_.erase(at);
-    } else if (at->second.asked == from) {
-      at->second.again_at = p_.clock.Now() + kPause;
+    } else if (at->second.sent_to == from) {
+      at->second.retry_at = p_.clock.Now() + kPause;
     }
   }
   if (reply) {
@@ -105,9 +105,9 @@ bool LeaderCalls::Run(MonoTime now) {
         continue;
       }
       if (leader == raft::kNoMember) {
-        open.asked = raft::kNoMember;  // the next one is asked at once, also if it is the same
-      } else if (open.asked != leader || open.again_at <= now) {
-        to_send.push_back(MarkAsked(at->first, open, leader, now));
+        open.sent_to = raft::kNoMember;  // the next one is asked at once, also if it is the same
+      } else if (open.sent_to != leader || open.retry_at <= now) {
+        to_send.push_back(MarkSent(at->first, open, leader, now));
       }
       ++at;
     }
@@ -127,7 +127,7 @@ MonoTime LeaderCalls::NextWake() const {
   MonoTime next = kNever;
   MutexLock lock(mu_);
   for (const auto& [id, open] : open_) {
-    next = std::min(next, leader_known ? std::min(open.deadline, open.again_at) : open.deadline);
+    next = std::min(next, leader_known ? std::min(open.deadline, open.retry_at) : open.deadline);
   }
   return next;
 }

@@ -9,7 +9,7 @@
 //             stopped.
 // Errors      At its deadline: kNoLeader where none is known, else kTimeout.
 //             kLeaderChanged: this member leads by now, so the caller must answer the question itself.
-// Limits      kQuestionsMax at a time, each for Options::request_timeout() at most.
+// Limits      kRequestsMax at a time, each for Options::request_timeout() at most.
 #pragma once
 
 #include <cstdint>
@@ -39,34 +39,34 @@ class LeaderCalls {
   };
   explicit LeaderCalls(Params params) : p_(params) {}
 
-  struct Question {
+  struct Request {
     transport::Call call;
     // What an answer of the leader means; nullopt: ask again. Pure; any thread.
     std::function<std::optional<Reply>(const transport::CallResponse&)> read;
   };
-  void SendCall(Question question, Responder responder);
+  void SendCall(Request request, Responder responder);
   bool Run(MonoTime now);
   MonoTime NextWake() const;
   void FailAll(Error error);
 
-  static constexpr size_t kQuestionsMax = 100'000;
+  static constexpr size_t kRequestsMax = 100'000;
 
  private:
   struct Open {
-    std::shared_ptr<Question> question;
+    std::shared_ptr<Request> request;
     Responder responder;
     MonoTime deadline{0};
-    MonoTime again_at{0};
-    MemberId asked;  // the leader that has the question; 0 = none
+    MonoTime retry_at{0};
+    MemberId sent_to;  // the leader that has the question; 0 = none
   };
   struct Due {
     uint64_t id;
-    std::shared_ptr<Question> question;
+    std::shared_ptr<Request> request;
   };
   // Marks the question as with `leader`.
-  Due MarkAsked(uint64_t id, Open& open, MemberId leader, MonoTime now);
+  Due MarkSent(uint64_t id, Open& open, MemberId leader, MonoTime now);
   void Send(const Due& due, MemberId leader);
-  void OnAnswer(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& answer);
+  void OnResponse(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& response);
 
   const Params p_;
   mutable Mutex mu_;

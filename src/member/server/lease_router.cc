@@ -14,15 +14,15 @@ namespace {
 constexpr char kLeaseCallType[] = "application/protobuf";
 
 // Both questions are those that etcd's members send to each other.
-LeaderCalls::Question RenewQuestion(const SharedState& shared, LeaseId id) {
+LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
-  const auto read = [&shared, id](const transport::CallResponse& answer) -> std::optional<Reply> {
-    if (answer.status == kHttpNotFound) {
+  const auto read = [&shared, id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
+    if (from_leader.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseRenewResult{0});
     }
     etcdserverpb::LeaseKeepAliveResponse response;
-    if (answer.status != kHttpOk || !wire::Parse(answer.body, &response) ||
+    if (from_leader.status != kHttpOk || !wire::Parse(from_leader.body, &response) ||
         response.id() != id.value()) {
       return std::nullopt;
     }
@@ -31,16 +31,16 @@ LeaderCalls::Question RenewQuestion(const SharedState& shared, LeaseId id) {
   return {{"POST", "/leases", kLeaseCallType, request.SerializeAsString()}, read};
 }
 
-LeaderCalls::Question TimeToLiveQuestion(const SharedState& shared, LeaseId id, bool keys) {
+LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool keys) {
   leasepb::LeaseInternalRequest request;
   request.mutable_leasetimetoliverequest()->set_id(id.value());
   request.mutable_leasetimetoliverequest()->set_keys(keys);
-  const auto read = [&shared, id](const transport::CallResponse& answer) -> std::optional<Reply> {
-    if (answer.status == kHttpNotFound) {
+  const auto read = [&shared, id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
+    if (from_leader.status == kHttpNotFound) {
       return CurrentReply(shared, LeaseTimeToLiveResult{});
     }
     leasepb::LeaseInternalResponse outer;
-    if (answer.status != kHttpOk || !wire::Parse(answer.body, &outer) ||
+    if (from_leader.status != kHttpOk || !wire::Parse(from_leader.body, &outer) ||
         outer.leasetimetoliveresponse().id() != id.value()) {
       return std::nullopt;
     }
@@ -80,10 +80,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
-      p_.leader_calls.SendCall(RenewQuestion(p_.shared, id), step.responder());
-      Reply answer = co_await step;
-      if (answer.error != Error::kLeaderChanged) {
-        co_return responder.Send(std::move(answer));
+      p_.leader_calls.SendCall(RenewCall(p_.shared, id), step.responder());
+      Reply from_leader = co_await step;
+      if (from_leader.error != Error::kLeaderChanged) {
+        co_return responder.Send(std::move(from_leader));
       }
       waited = false;
       cleared_round = 0;
@@ -135,10 +135,10 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
-    p_.leader_calls.SendCall(TimeToLiveQuestion(p_.shared, id, keys), step.responder());
-    Reply answer = co_await step;
-    if (answer.error != Error::kLeaderChanged) {
-      co_return responder.Send(std::move(answer));
+    p_.leader_calls.SendCall(TimeToLiveCall(p_.shared, id, keys), step.responder());
+    Reply from_leader = co_await step;
+    if (from_leader.error != Error::kLeaderChanged) {
+      co_return responder.Send(std::move(from_leader));
     }
   }
   if (ApplyLags() || !p_.lessor.primary_term() || MustConfirmLeadership()) {

@@ -27,13 +27,13 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   return out;
 }
 
-Responder AsHashAnswer(CorruptionMonitor::HashThen then) {
+Responder AsHashResponder(CorruptionMonitor::HashThen then) {
   return Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
-    PeerHashResponse answer{.error = reply.error, .revision = reply.revision};
+    PeerHashResponse response{.error = reply.error, .revision = reply.revision};
     if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
-      answer.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
+      response.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
     }
-    then(answer);
+    then(response);
   });
 }
 
@@ -90,7 +90,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       applier_(ApplierParams()),
       housekeeper_(HousekeeperParams()),
       jobs_({env_.clock, env_.metrics, shared_, stores_, *boot_.store, maintenance_pool_}),
-      upkeep_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
+      flush_scheduler_(FlushSchedulerParams(), boot_.initial, env_.clock.Now()),
       leases_({env_.clock, shared_, *boot_.lessor, proposer_, leader_calls_}),
       membership_({options_, env_.clock, env_.metrics, shared_, *boot_.cluster, proposer_,
                    env_.peers, boot_.self}),
@@ -234,7 +234,7 @@ CorruptionMonitor::Params Member::CorruptionParams() {
       .was_initialized = boot_.was_initialized,
       .hash =
           [this](int64_t revision, CorruptionMonitor::HashThen then) {
-            HashKv(revision, AsHashAnswer(std::move(then)));
+            HashKv(revision, AsHashResponder(std::move(then)));
           },
       .compactions = [this] { return jobs_.compaction_hashes().All(); },
       .barrier =
@@ -390,7 +390,7 @@ void Member::Stop() {
     MS_LOG(kError, "the log could not be closed").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    jobs_.SaveIndexForStop();  // last, so that a supervisor's SIGKILL costs only this
+    jobs_.CheckpointIndexAtShutdown();  // last, so that a supervisor's SIGKILL costs only this
   }
 }
 
@@ -416,7 +416,7 @@ void Member::FreeSpace() {
   jobs_.Tick(now);
   // While the store is faulty, the WAL must reach back to the store that will replace it.
   if (store_ok()) {
-    upkeep_.Tick(now);
+    flush_scheduler_.Tick(now);
   }
 }
 
@@ -475,12 +475,12 @@ int64_t Member::DbSize() const {
 // Approximates what the rows take in an etcd database file. The quota counts the keys' rows only.
 int64_t Member::DbSizeInUse() const {
   constexpr size_t kEmptyFileBytes = 4 * 4096;  // includes the rows of members and versions
-  constexpr size_t kLeaseRowBytes = 40;
-  constexpr size_t kAuthRowBytes = 128;
+  constexpr size_t kLeaseEntryBytes = 40;
+  constexpr size_t kAuthEntryBytes = 128;
   const std::shared_ptr<const auth::View> users = Users();
-  const size_t other_rows = kEmptyFileBytes + kLeaseRowBytes * boot_.lessor->size() +
-                            kAuthRowBytes * (users->users.size() + users->roles.size());
-  return shared_.store_used_bytes.load() + static_cast<int64_t>(other_rows);
+  const size_t other_bytes = kEmptyFileBytes + kLeaseEntryBytes * boot_.lessor->size() +
+                            kAuthEntryBytes * (users->users.size() + users->roles.size());
+  return shared_.store_used_bytes.load() + static_cast<int64_t>(other_bytes);
 }
 
 MemberStatus Member::GetStatus() const {

@@ -174,7 +174,7 @@ class Member : public Server, private watch::HeaderSource {
   Applier applier_;
   Housekeeper housekeeper_;
   StoreJobs jobs_;
-  FlushScheduler upkeep_;
+  FlushScheduler flush_scheduler_;
   LeaseRouter leases_;
   MembershipChanges membership_;
   SnapshotSender snapshot_sender_;

@@ -14,35 +14,35 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
       .Set(1);
   r.AddGauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
       .Set(static_cast<double>(quota_bytes));
-  AddUnmoved();
-  AddRead("etcd_mvcc_db_total_size_in_bytes",
+  AddAlwaysZeroMetrics();
+  AddCallbackGauge("etcd_mvcc_db_total_size_in_bytes",
           "Total size of the underlying database physically allocated in bytes.",
           std::move(sources.db_size));
-  AddRead("etcd_mvcc_db_total_size_in_use_in_bytes",
+  AddCallbackGauge("etcd_mvcc_db_total_size_in_use_in_bytes",
           "Total size of the underlying database logically in use in bytes.",
           std::move(sources.db_size_in_use));
-  AddRead("etcd_debugging_mvcc_current_revision", "The current revision of store.",
+  AddCallbackGauge("etcd_debugging_mvcc_current_revision", "The current revision of store.",
           std::move(sources.revision));
-  AddRead("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
+  AddCallbackGauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
           std::move(sources.compact_revision));
-  AddRead("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
+  AddCallbackGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
           std::move(sources.open_views));
   const auto costs = std::move(sources.reader_costs);
-  AddRead("mainstay_readers_waiting", "Reads that wait for their client or in a queue.",
+  AddCallbackGauge("mainstay_readers_waiting", "Reads that wait for their client or in a queue.",
           [costs] { return static_cast<double>(costs().held_views); });
-  AddRead("mainstay_readers_retained_bytes",
+  AddCallbackGauge("mainstay_readers_retained_bytes",
           "Memory of replaced index nodes that is kept alive for reads in progress.",
           [costs] { return static_cast<double>(costs().retained_bytes); });
-  AddRead("mainstay_readers_compaction_wait_bytes",
+  AddCallbackGauge("mainstay_readers_compaction_wait_bytes",
           "Growth of the store since a compaction began to wait for reads; 0 if none waits.",
           [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
-  AddRead("etcd_debugging_auth_revision", "The current revision of auth store.",
+  AddCallbackGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
           std::move(sources.auth_revision));
 }
 
 // What etcd shows and a member of one, or one without bbolt files, never moves: dashboards expect
 // the series.
-void MemberMetrics::AddUnmoved() {
+void MemberMetrics::AddAlwaysZeroMetrics() {
   const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
   // All of a stream's messages go one way here; rpc shows that one under the watch stream's name.
   registry_.AddHistogram(
@@ -91,14 +91,14 @@ void MemberMetrics::AddUnmoved() {
                          ExponentialBuckets(0.1, 2, 10));
 }
 
-void MemberMetrics::AddRead(const char* name, const char* help, std::function<double()> read) {
+void MemberMetrics::AddCallbackGauge(const char* name, const char* help, std::function<double()> read) {
   registry_.AddGaugeFn(name, help, std::move(read));
-  read_names_.push_back(name);
+  callback_gauge_names_.push_back(name);
 }
 
 // The registry may be scraped after the member is gone.
 MemberMetrics::~MemberMetrics() {
-  for (const std::string& name : read_names_) {
+  for (const std::string& name : callback_gauge_names_) {
     registry_.Remove(name, {});
   }
 }

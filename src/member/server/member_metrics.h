@@ -30,10 +30,10 @@ class MemberMetrics {
   ~MemberMetrics();
 
  private:
-  void AddUnmoved();
-  void AddRead(const char* name, const char* help, std::function<double()> read);
+  void AddAlwaysZeroMetrics();
+  void AddCallbackGauge(const char* name, const char* help, std::function<double()> read);
   MetricRegistry& registry_;
-  std::vector<std::string> read_names_;
+  std::vector<std::string> callback_gauge_names_;
 };
 
 }  // namespace mainstay::server

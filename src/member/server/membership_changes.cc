@@ -209,7 +209,7 @@ void MembershipChanges::CountPromotion(Error outcome) {
 Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   Step step;
   // A learner may be so new that this member learns of it only with the read barrier.
-  Reply verdict = change.kind == Kind::kPromote ? Reply() : Judge(change, std::nullopt);
+  Reply verdict = change.kind == Kind::kPromote ? Reply() : Evaluate(change, std::nullopt);
   // A new learner does not change the quorum, so etcd's check of the connections is enough for it.
   if (verdict.error == Error::kOk && !change.is_learner) {
     // The barrier is this member's own probe, and brings its list of members up to date.
@@ -230,13 +230,13 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
       QueryMembers(*p_.peers, others, probe,
                  std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
                                                       kProbeTimeMax),
-                 [&](std::vector<MemberResponse> answers) {
-                   probes = std::move(answers);
+                 [&](std::vector<MemberResponse> responses) {
+                   probes = std::move(responses);
                    step.Complete({});
                  });
       co_await step;
     }
-    verdict = Judge(change, probes);
+    verdict = Evaluate(change, probes);
     // Without the barrier, only the names of the members that are down are worth reporting.
     if (own_read != Error::kOk && verdict.error != Error::kUnhealthy) {
       verdict = {.error = own_read};
@@ -246,7 +246,7 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   responder.Send(std::move(verdict));
 }
 
-Reply MembershipChanges::Judge(const MemberChange& change, const Probes& probes) const {
+Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& probes) const {
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
   if (change.kind == Kind::kAdd) {
@@ -254,7 +254,7 @@ Reply MembershipChanges::Judge(const MemberChange& change, const Probes& probes)
       return NotEnoughStarted(*cluster);
     }
     // One member may become two, or a cluster could never grow.
-    return cluster->Voters().size() > 1 ? JudgeQuorum(*cluster, change, probes) : Reply();
+    return cluster->Voters().size() > 1 ? EvaluateQuorum(*cluster, change, probes) : Reply();
   }
   if (change.kind == Kind::kRemove) {
     if (member == nullptr || member->is_learner) {
@@ -264,23 +264,23 @@ Reply MembershipChanges::Judge(const MemberChange& change, const Probes& probes)
       return Refusal(Error::kMemberNotEnoughStarted,
                      NameOf(*member) + " is the only voting member; add another one first");
     }
-    return cluster->ReadyToRemoveVoter(change.id) ? JudgeQuorum(*cluster, change, probes)
+    return cluster->ReadyToRemoveVoter(change.id) ? EvaluateQuorum(*cluster, change, probes)
                                                   : NotEnoughStarted(*cluster);
   }
   if (member == nullptr || !member->is_learner) {
     return {.error = member == nullptr ? Error::kMemberNotFound : Error::kMemberNotLearner};
   }
-  if (const std::string_view ailment = Ailment(change.id, probes); !ailment.empty()) {
-    return Refusal(Error::kLearnerNotReady, fmt::format("{} {}", NameOf(*member), ailment));
+  if (const std::string_view reason = UnhealthyReason(change.id, probes); !reason.empty()) {
+    return Refusal(Error::kLearnerNotReady, fmt::format("{} {}", NameOf(*member), reason));
   }
   if (!p_.options.strict_reconfig_check) {
     return {};
   }
-  return cluster->ReadyToPromote(change.id) ? JudgeQuorum(*cluster, change, probes)
+  return cluster->ReadyToPromote(change.id) ? EvaluateQuorum(*cluster, change, probes)
                                             : NotEnoughStarted(*cluster);
 }
 
-Reply MembershipChanges::JudgeQuorum(const membership::View& cluster,
+Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
                                      const MemberChange& change,
                                      const Probes& probes) const {
   // As in etcd, a promotion and the removal of a member that is down need no waiting period.
@@ -293,8 +293,8 @@ Reply MembershipChanges::JudgeQuorum(const membership::View& cluster,
   bool any_down = false;
   for (const MemberId id : voters) {
     const std::string name = NameOf(*cluster.Find(id));
-    if (const std::string_view ailment = Ailment(id, probes); !ailment.empty()) {
-      causes.push_back(fmt::format("{} {}", name, ailment));
+    if (const std::string_view reason = UnhealthyReason(id, probes); !reason.empty()) {
+      causes.push_back(fmt::format("{} {}", name, reason));
       any_down = true;
     } else if (needs_steady_members && id != p_.self && ActiveSince(id) >= steady_since) {
       causes.push_back(name + " has been connected for less than 5 seconds");
@@ -314,7 +314,7 @@ Reply MembershipChanges::JudgeQuorum(const membership::View& cluster,
                            : "try again in a few seconds"));
 }
 
-std::string_view MembershipChanges::Ailment(MemberId id, const Probes& probes) const {
+std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& probes) const {
   if (id == p_.self) {
     return {};
   }

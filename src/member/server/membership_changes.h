@@ -54,12 +54,12 @@ class MembershipChanges {
   // Responds with kOk if the change may be proposed, and logs a refusal.
   Sequence Check(MemberChange change, Responder responder);
   // Returns the refusal, or kOk.
-  Reply Judge(const MemberChange& change, const Probes& probes) const;
-  Reply JudgeQuorum(const membership::View& cluster,
+  Reply Evaluate(const MemberChange& change, const Probes& probes) const;
+  Reply EvaluateQuorum(const membership::View& cluster,
                     const MemberChange& change,
                     const Probes& probes) const;
   // Returns the end of a sentence that says why the member does not count. Empty if it does count.
-  std::string_view Ailment(MemberId id, const Probes& probes) const;
+  std::string_view UnhealthyReason(MemberId id, const Probes& probes) const;
   MonoTime ActiveSince(MemberId id) const;
   void CountPromotion(Error outcome);
 

@@ -35,7 +35,7 @@ CallResponse Unreadable() {
   return TextResponse(kHttpBadRequest, "error unmarshalling request");
 }
 
-struct ErrorAnswer {
+struct ErrorResponse {
   Error error;
   int status;
   std::string_view text;
@@ -43,7 +43,7 @@ struct ErrorAnswer {
 
 // The last two are ours: etcd answers every other error with "Internal Server Error", and the
 // member that asked then goes on asking until its client's time is up.
-constexpr ErrorAnswer kPromoteErrors[] = {
+constexpr ErrorResponse kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
     {Error::kMemberNotLearner, kHttpPreconditionFailed,
      "membership: can only promote a learner member"},
@@ -55,9 +55,9 @@ constexpr ErrorAnswer kPromoteErrors[] = {
 };
 
 CallResponse PromoteError(Error error) {
-  for (const ErrorAnswer& row : kPromoteErrors) {
-    if (row.error == error) {
-      return TextResponse(row.status, row.text);
+  for (const ErrorResponse& mapping : kPromoteErrors) {
+    if (mapping.error == error) {
+      return TextResponse(mapping.status, mapping.text);
     }
   }
   return {kHttpInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
@@ -118,7 +118,7 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
 
 // `write` turns the member's reply into the answer for its peer.
 template <class Write>
-Responder AnswerWith(PeerCalls::Done done, Write write) {
+Responder RespondWith(PeerCalls::Done done, Write write) {
   return Responder::Calling(
       [done = std::move(done), write](const Reply& reply) mutable { done(write(reply)); });
 }
@@ -142,15 +142,15 @@ constexpr Path kPaths[] = {
 }  // namespace
 
 std::string_view PromoteErrorText(Error error) {
-  for (const ErrorAnswer& row : kPromoteErrors) {
-    if (row.error == error) {
-      return row.text;
+  for (const ErrorResponse& mapping : kPromoteErrors) {
+    if (mapping.error == error) {
+      return mapping.text;
     }
   }
   return error == Error::kOk ? "" : "etcdserver: request timed out";
 }
 
-void PeerCalls::Answer(MemberId from, const transport::Call& call, Done done) {
+void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
   const std::string_view path = call.path;
   std::string_view method;
   for (const Path& known : kPaths) {
@@ -245,7 +245,7 @@ Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
     return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
   };
   member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
-                        AnswerWith(std::move(done), write));
+                        RespondWith(std::move(done), write));
 }
 
 void PeerCalls::HashKv(std::string_view body, Done done) {
@@ -258,7 +258,7 @@ void PeerCalls::HashKv(std::string_view body, Done done) {
     return reply.error == Error::kOk ? CallResponse{kHttpOk, kJson, HashJson(reply)}
                                      : HashError(reply.error);
   };
-  member_.HashKv(static_cast<int64_t>(revision), AnswerWith(std::move(done), write));
+  member_.HashKv(static_cast<int64_t>(revision), RespondWith(std::move(done), write));
 }
 
 void PeerCalls::Renew(std::string_view body, Done done) {
@@ -280,7 +280,7 @@ void PeerCalls::Renew(std::string_view body, Done done) {
     response.set_ttl(ttl_s);
     return {kHttpOk, kProtobuf, response.SerializeAsString()};
   };
-  member_.lease_router().Renew(id, LeaseRouter::From::kMember, AnswerWith(std::move(done), write));
+  member_.lease_router().Renew(id, LeaseRouter::From::kMember, RespondWith(std::move(done), write));
 }
 
 void PeerCalls::TimeToLive(std::string_view body, Done done) {
@@ -302,7 +302,7 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
                             : CallResponse{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
   };
   member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
-                                    AnswerWith(std::move(done), write));
+                                    RespondWith(std::move(done), write));
 }
 
 CallResponse PeerCalls::GiveStore(std::string_view body) {
@@ -322,7 +322,7 @@ void PeerCalls::DowngradeEnabled(Done done) {
     }
     return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};
   };
-  member_.ReadBarrier(AnswerWith(std::move(done), write));
+  member_.ReadBarrier(RespondWith(std::move(done), write));
 }
 
 }  // namespace mainstay::server

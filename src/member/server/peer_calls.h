@@ -43,7 +43,7 @@ class PeerCalls {
   explicit PeerCalls(Member& member) : member_(member) {}
   // `from` is the member that the caller claims to be, or kNoMember. Anyone can send that header, so
   // it grants no permission.
-  void Answer(MemberId from, const transport::Call& call, Done done);
+  void Handle(MemberId from, const transport::Call& call, Done done);
 
  private:
   Error CheckIsAdmin(std::string_view token);

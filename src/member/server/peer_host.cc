@@ -41,11 +41,11 @@ bool PeerHost::OnMessage(raft::Message message) {
 }
 
 StatusOr<std::unique_ptr<transport::SnapshotSink>> PeerHost::OnSnapshot(raft::Message message,
-                                                                     transport::SnapshotFormat form) {
+                                                                     transport::SnapshotFormat format) {
   if (Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
     return checked;
   }
-  return p_.snapshots_in.Begin(std::move(message), form);
+  return p_.snapshots_in.Begin(std::move(message), format);
 }
 
 void PeerHost::OnSnapshotSent(MemberId to, bool ok) {

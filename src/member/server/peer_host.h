@@ -42,7 +42,7 @@ class PeerHost : public transport::Host {
   bool Refuses(MemberId peer) const override { return p_.history.Refuses(peer); }
   bool OnMessage(raft::Message message) override;
   StatusOr<std::unique_ptr<transport::SnapshotSink>> OnSnapshot(raft::Message message,
-                                                             transport::SnapshotFormat form) override;
+                                                             transport::SnapshotFormat format) override;
   void OnSnapshotSent(MemberId to, bool ok) override;
   void OnUnreachable(MemberId peer) override;
   void OnConnected(MemberId peer) override;
@@ -51,7 +51,7 @@ class PeerHost : public transport::Host {
   void OnCall(MemberId from,
               transport::Call call,
               absl::AnyInvocable<void(transport::CallResponse)> done) override {
-    p_.calls.Answer(from, call, std::move(done));
+    p_.calls.Handle(from, call, std::move(done));
   }
 
  private:

@@ -16,13 +16,13 @@ constexpr int64_t kIndexPart = 8;
 constexpr int64_t kIndexChangesMin = 200'000;
 constexpr int64_t kIndexPartAtStop = 64;
 // Supervisors kill a member that takes ten seconds to stop.
-constexpr std::chrono::seconds kSavingIndexMax(5);
+constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
 // Less dead space is left alone.
-constexpr int64_t kDeadBytesMin = 64 << 20;
-constexpr std::chrono::minutes kChoreRetry(1);
+constexpr int64_t kGarbageBytesMin = 64 << 20;
+constexpr std::chrono::minutes kBackgroundJobRetry(1);
 // Each hash at a compaction reads all rows, and delays the removal of rows. A follower that
 // catches up meets compactions faster than it can hash a large store.
-constexpr int64_t kRowsToHashMax = 1'000'000;
+constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
 
@@ -47,7 +47,7 @@ StoreJobs::StoreJobs(Params params)
 std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
   MutexLock lock(mu_);
   const uint64_t installs = p_.shared.installs.load();
-  const bool usable = !stops_.load() && p_.shared.repair.store_ok();
+  const bool usable = !stopping_.load() && p_.shared.repair.store_ok();
   if (std::exchange(installs_, installs) != installs || !usable) {
     canceled_->store(true);  // I1
   }
@@ -57,7 +57,7 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
   return canceled_;
 }
 
-Reply StoreJobs::RunOnSoundStore(ClientJob& work) {
+Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
     Reply reply = work(*canceled);
     FollowStore();  // what has come to its end on a faulty store is no answer either
@@ -65,7 +65,7 @@ Reply StoreJobs::RunOnSoundStore(ClientJob& work) {
       return reply;
     }
   }
-  return {.error = stops_.load() ? Error::kStopped : Error::kStoreFault};
+  return {.error = stopping_.load() ? Error::kStopped : Error::kStoreFault};
 }
 
 // The responder stays here, because a pool drops its work without a word when it is closed.
@@ -76,11 +76,11 @@ void StoreJobs::Run(Responder responder, ClientJob work) {
     job = ++last_job_;
     waiting_.emplace(job, std::move(responder));
   }
-  auto answer = [this, job, work = std::move(work)]() mutable {
-    TakeResponder(job).Send(RunOnSoundStore(work));
+  auto run_and_respond = [this, job, work = std::move(work)]() mutable {
+    TakeResponder(job).Send(RunOnHealthyStore(work));
   };
-  if (stops_.load() || !pool_.TrySubmit(std::move(answer))) {
-    TakeResponder(job).Send(stops_.load() ? Error::kStopped : Error::kTooManyRequests);
+  if (stopping_.load() || !pool_.TrySubmit(std::move(run_and_respond))) {
+    TakeResponder(job).Send(stopping_.load() ? Error::kStopped : Error::kTooManyRequests);
   }
 }
 
@@ -91,7 +91,7 @@ Responder StoreJobs::TakeResponder(uint64_t job) {
 }
 
 void StoreJobs::Stop() {
-  stops_.store(true);
+  stopping_.store(true);
   FollowStore();  // what runs ends early
   pool_.Close();
   std::map<uint64_t, Responder> dropped;
@@ -104,7 +104,7 @@ void StoreJobs::Stop() {
   }
 }
 
-void StoreJobs::StartChore(std::atomic<MonoTime>& next,
+void StoreJobs::StartBackgroundJob(std::atomic<MonoTime>& next,
                            MonoTime now,
                            std::string_view failure,
                            absl::AnyInvocable<Status(Canceled&)> work) {
@@ -119,7 +119,7 @@ void StoreJobs::StartChore(std::atomic<MonoTime>& next,
     if (failed) {
       MS_LOG(kWarn, failure).Error(Message(status));
     }
-    next = failed ? p_.clock.Now() + kChoreRetry : MonoTime(0);
+    next = failed ? p_.clock.Now() + kBackgroundJobRetry : MonoTime(0);
   });
   if (!taken) {
     next = now;
@@ -132,7 +132,7 @@ void StoreJobs::Tick(MonoTime now) {
   }
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
       lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
-    StartChore(next_index_, now, "failed to save the key index; a start would take longer",
+    StartBackgroundJob(next_index_checkpoint_, now, "failed to save the key index; a start would take longer",
                [this](Canceled& canceled) {
                  return p_.store.WriteIndexCheckpoint([&] { return !canceled.load(); });
                });
@@ -141,20 +141,20 @@ void StoreJobs::Tick(MonoTime now) {
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
-      std::max(kDeadBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
-    StartChore(next_reclaim_, now, "failed to give back the space of compacted records",
+      std::max(kGarbageBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
+    StartBackgroundJob(next_garbage_collection_, now, "failed to give back the space of compacted records",
                [this](Canceled& canceled) {
                  return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false, &canceled);
                });
   }
 }
 
-void StoreJobs::SaveIndexForStop() {
+void StoreJobs::CheckpointIndexAtShutdown() {
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
       lag.changes <= lag.size / kIndexPartAtStop) {
     return;
   }
-  const MonoTime end = p_.clock.Now() + kSavingIndexMax;
+  const MonoTime end = p_.clock.Now() + kShutdownCheckpointTimeMax;
   if (const Status saved = p_.store.WriteIndexCheckpoint([&] { return p_.clock.Now() < end; }); !saved.ok()) {
     MS_LOG(kInfo, "the next start takes longer: the key index was not saved").Error(Message(saved));
   }
@@ -210,21 +210,21 @@ void StoreJobs::Hash(Responder responder) {
 
 // Where no hash is kept, HashKV computes one with the new watermark.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
-  if (rows_to_hash_.load() >= kRowsToHashMax) {
+  if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "the store is not hashed at a compaction: an earlier hash is still under way")
         .Num("compact-revision", begun.revision);
     return;
   }
   const uint64_t generation = compaction_hashes_.generation();
-  const int64_t rows = p_.store.index_lag().size;
-  rows_to_hash_ += rows;
+  const int64_t entries = p_.store.index_lag().size;
+  entries_to_hash_ += entries;
   // Clients can fill the pool with long jobs, so the view is put aside until this job's turn.
   const bool taken = p_.pool.TrySubmit(
-      [this, generation, rows, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
+      [this, generation, entries, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
        revision = begun.revision, previous = begun.previous]() mutable {
         StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
         if (!view.ok()) {
-          rows_to_hash_ -= rows;
+          entries_to_hash_ -= entries;
           MS_LOG(kInfo, "the store is not hashed at a compaction: the hash waited for too long")
               .Num("compact-revision", revision);
           return;
@@ -232,7 +232,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
         const std::shared_ptr<const void> delay = view->DelayRemoval();
         const StatusOr<mvcc::ReadView::KvHash> hash =
             std::move(*view).HashKvWith(revision, previous, canceled.get());
-        rows_to_hash_ -= rows;
+        entries_to_hash_ -= entries;
         if (!hash.ok()) {
           HashFailed(hash.status());
           return;
@@ -244,7 +244,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
             .Num("revision", hash->hash_revision);
       });
   if (!taken) {
-    rows_to_hash_ -= rows;
+    entries_to_hash_ -= entries;
     MS_LOG(kWarn, "the store is not hashed at a compaction: the pool is full");
   }
 }

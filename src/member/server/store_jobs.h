@@ -48,7 +48,7 @@ class StoreJobs {
   // Waits for the requests that run, and answers the others with kStopped.
   void Stop();
   // On the caller's thread, for some seconds at the most.
-  void SaveIndexForStop();
+  void CheckpointIndexAtShutdown();
 
   bool defragmenting() const { return defragmenting_.load() > 0; }
   CompactionHashes& compaction_hashes() { return compaction_hashes_; }
@@ -62,13 +62,13 @@ class StoreJobs {
   // about to begin. That is set already if there is no store to work on.
   std::shared_ptr<Canceled> FollowStore();
   // Runs `work` unless that chore is under way or has just failed.
-  void StartChore(std::atomic<MonoTime>& next,
+  void StartBackgroundJob(std::atomic<MonoTime>& next,
                   MonoTime now,
                   std::string_view failure,
                   absl::AnyInvocable<Status(Canceled&)> work);
   Reply HashFailed(const Status& status) const;
   void Run(Responder responder, ClientJob work);
-  Reply RunOnSoundStore(ClientJob& work);
+  Reply RunOnHealthyStore(ClientJob& work);
   Responder TakeResponder(uint64_t job);
 
   const Params p_;
@@ -77,11 +77,11 @@ class StoreJobs {
   Histogram& hash_seconds_;
   Histogram& hash_rev_seconds_;
   CompactionHashes compaction_hashes_;
-  std::atomic<int64_t> rows_to_hash_{0};  // by HashCompaction()'s jobs that have not ended
+  std::atomic<int64_t> entries_to_hash_{0};  // by HashCompaction()'s jobs that have not ended
   std::atomic<int> defragmenting_{0};
-  std::atomic<bool> stops_{false};
+  std::atomic<bool> stopping_{false};
   // When each chore may begin again; kNever while it runs.
-  std::atomic<MonoTime> next_index_{MonoTime(0)}, next_reclaim_{MonoTime(0)};
+  std::atomic<MonoTime> next_index_checkpoint_{MonoTime(0)}, next_garbage_collection_{MonoTime(0)};
   Mutex mu_;
   std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
   uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;  // SharedState::installs when `canceled_` was made

@@ -14,15 +14,15 @@ namespace {
 // etcd's period, and a shorter one until there is a version at all.
 constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
-constexpr std::chrono::nanoseconds kAnswerTimeMax = std::chrono::seconds(3);
-constexpr std::chrono::nanoseconds kAnswersAgeMax = 2 * kAnswerTimeMax;
+constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
+constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
 // At the first start members come up one after the other. etcd settles for the lowest version there
 // is when one is missing, and raises it later; this waits for so many rounds first.
 constexpr int kUnknownRoundsMax = 5;
 
-std::optional<Version> ReadVersion(const transport::CallResponse& answer) {
-  const std::string text = Json(answer.body)["etcdserver"].String();
-  return answer.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
+std::optional<Version> ReadVersion(const transport::CallResponse& response) {
+  const std::string text = Json(response.body)["etcdserver"].String();
+  return response.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
 }
 
 }  // namespace
@@ -33,42 +33,42 @@ void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
   round.began = now;
   uint64_t number = 0;
   std::vector<MemberId> others;
-  round.answers[p_.self] = ParseServerVersion(kServerVersion);
+  round.responses[p_.self] = ParseServerVersion(kServerVersion);
   for (const auto& [id, member] : cluster.members) {
     if (id == p_.self) {
       continue;
     }
     if (p_.peers == nullptr) {
-      round.answers[id] = std::nullopt;
+      round.responses[id] = std::nullopt;
     } else {
       others.push_back(id);
     }
   }
-  round.asked = round.answers.size() + others.size();
+  round.expected = round.responses.size() + others.size();
   {
     MutexLock lock(mu_);
     number = ++round_;
     open_ = std::move(round);
   }
   for (const MemberId id : others) {
-    p_.peers->SendCall(id, {"GET", "/version"}, kAnswerTimeMax,
-                  [this, number, id](const StatusOr<transport::CallResponse>& answer) {
-                    OnAnswer(number, id, answer);
+    p_.peers->SendCall(id, {"GET", "/version"}, kVersionCallTimeout,
+                  [this, number, id](const StatusOr<transport::CallResponse>& response) {
+                    OnResponse(number, id, response);
                   });
   }
 }
 
-void VersionMonitor::OnAnswer(uint64_t round,
+void VersionMonitor::OnResponse(uint64_t round,
                               MemberId from,
-                              const StatusOr<transport::CallResponse>& answer) {
-  const std::optional<Version> version = answer.ok() ? ReadVersion(*answer) : std::nullopt;
+                              const StatusOr<transport::CallResponse>& response) {
+  const std::optional<Version> version = response.ok() ? ReadVersion(*response) : std::nullopt;
   if (!version) {
     MS_LOG(kWarn, "failed to get version").Hex("remote-member-id", from.value());
   }
   MutexLock lock(mu_);
   if (round == round_ && open_) {
-    open_->answers[from] = version;
-    if (open_->answers.size() == open_->asked) {
+    open_->responses[from] = version;
+    if (open_->responses.size() == open_->expected) {
       p_.shared.timer.Wake();
     }
   }
@@ -77,7 +77,7 @@ void VersionMonitor::OnAnswer(uint64_t round,
 // An old one is of an earlier leadership: its answers may not hold any more.
 bool VersionMonitor::RoundRuns(MonoTime now) const {
   MutexLock lock(mu_);
-  return open_ && now - open_->began < kAnswersAgeMax;
+  return open_ && now - open_->began < kRoundAgeMax;
 }
 
 void VersionMonitor::Observe(const membership::View& cluster) {
@@ -109,13 +109,13 @@ std::optional<std::string> VersionMonitor::Next(const membership::View& cluster,
   std::optional<Round> done;
   {
     MutexLock lock(mu_);
-    if (!open_ || open_->answers.size() < open_->asked) {
+    if (!open_ || open_->responses.size() < open_->expected) {
       return std::nullopt;
     }
     done.swap(open_);
   }
   std::optional<Version> lowest = ParseServerVersion(kServerVersion);
-  for (const auto& [id, version] : done->answers) {
+  for (const auto& [id, version] : done->responses) {
     lowest = version && lowest ? std::min(lowest, version) : std::nullopt;
   }
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);

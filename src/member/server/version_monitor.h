@@ -40,13 +40,13 @@ class VersionMonitor {
  private:
   struct Round {
     MonoTime began{0};
-    size_t asked = 0;
-    std::map<MemberId, std::optional<Version>> answers;
+    size_t expected = 0;
+    std::map<MemberId, std::optional<Version>> responses;
   };
   Version HoldBack(Version current, Version possible);
   bool RoundRuns(MonoTime now) const;
   void Begin(const membership::View& cluster, MonoTime now);
-  void OnAnswer(uint64_t round, MemberId from, const StatusOr<transport::CallResponse>& answer);
+  void OnResponse(uint64_t round, MemberId from, const StatusOr<transport::CallResponse>& response);
 
   const Params p_;
 
