@@ -53,12 +53,12 @@ class GatewayCall : public rpc::Call {
   // The sink that hears when input goes on; null once it is gone.
   void set_sink(GatewaySink* sink) { sink_ = sink; }
   void Deliver(Buffer request) {
-    unanswered_bytes_ += request.size();
+    delivered_bytes_ += request.size();
     Incoming(std::move(request));
   }
   // Requests delivered since the last answer. The service may still hold them.
-  size_t unanswered_bytes() const { return unanswered_bytes_; }
-  void OutputLeft() {
+  size_t delivered_bytes() const { return delivered_bytes_; }
+  void OnOutputWritten() {
     if (written_ > 0 && exchange_->alive() && exchange_->stream().unsent_bytes() == 0) {
       Written(std::exchange(written_, 0));
       output_full_ = false;
@@ -68,22 +68,22 @@ class GatewayCall : public rpc::Call {
 
  protected:
   void DoSend(BufferChain message) override {
-    unanswered_bytes_ = 0;
+    delivered_bytes_ = 0;
     if (method().type == MethodType::kUnary) {
-      answer_ = std::move(message);
+      response_ = std::move(message);
     } else {
       WriteMessage(message.Flatten().view(), message.size());
     }
   }
   void DoSendBegin(uint64_t length) override {
     // Base64 makes the JSON a third longer than the message.
-    if (length > kAnswerBytesMax || !Reserve(length / 3 * 4)) {
+    if (length > kGatewayResponseBytesMax || !Reserve(length / 3 * 4)) {
       Finish(rpc::ToStatus(Error::kOverloaded));
     }
   }
   void DoSendPart(BufferChain part) override {
     const size_t bytes = part.size();
-    answer_.Append(std::move(part));
+    response_.Append(std::move(part));
     // It is in memory now, as JSON needs it: the sender may go on, but not from inside this call.
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
@@ -94,11 +94,11 @@ class GatewayCall : public rpc::Call {
     // Making the JSON counts as sending.
     trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
                 loop().services().clock().Now());
-    BufferChain answer = std::exchange(answer_, {});
+    BufferChain response = std::exchange(response_, {});
     if (!status.ok()) {
       return RespondStatus(*exchange_, status.code, status.message);
     }
-    const Buffer message = std::exchange(answer, {}).Flatten();
+    const Buffer message = std::exchange(response, {}).Flatten();
     StatusOr<std::string> json = BytesToJson(method().response_type, message.view());
     if (!json.ok()) {
       return RespondStatus(*exchange_, Code::kInternal, Message(json.status()));
@@ -155,8 +155,8 @@ class GatewayCall : public rpc::Call {
   }
 
   const ExchangePtr exchange_;
-  BufferChain answer_;
-  size_t unanswered_bytes_ = 0;
+  BufferChain response_;
+  size_t delivered_bytes_ = 0;
   bool started_ = false;
   // Bytes of messages handed to the stream whose JSON has not left: given back when it is empty, as
   // JSON and message differ in length.
@@ -209,8 +209,8 @@ class GatewaySink : public net::StreamSink {
       HalfClose();
     }
   }
-  void OnWritten(size_t) override { call_->OutputLeft(); }
-  size_t held_bytes() const override { return splitter_.held_bytes() + call_->unanswered_bytes(); }
+  void OnWritten(size_t) override { call_->OnOutputWritten(); }
+  size_t held_bytes() const override { return splitter_.held_bytes() + call_->delivered_bytes(); }
   bool mid_message() const override { return bidi() ? !refused_ && splitter_.pending() : !fed_; }
   bool open_ended() const override {
     const std::string_view name = call_->method().name;
@@ -221,7 +221,7 @@ class GatewaySink : public net::StreamSink {
     call_->Gone(Code::kCancelled);
   }
   // Input was paused and is not any more.
-  void GoOn() {
+  void ResumeInput() {
     Feed();
     if (complete_ && !call_->input_paused()) {
       HalfClose();
@@ -314,7 +314,7 @@ void GatewayCall::Throttle() {
     // Not from here: the handler may be in the middle of its work.
     loop().Post([self = std::static_pointer_cast<GatewayCall>(shared_from_this())] {
       if (self->sink_ != nullptr) {
-        self->sink_->GoOn();
+        self->sink_->ResumeInput();
       }
     });
   }

@@ -42,7 +42,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
                 {.on_message = [this](std::string_view message) { OnMessage(message); },
                  .on_ping = [this](std::string_view payload) { OnPing(payload); },
                  .on_close = [this](std::string_view payload) { OnClose(payload); },
-                 .on_error = [this](CloseCode why) { Leave(CloseFrame(why)); }}) {
+                 .on_error = [this](CloseCode why) { CloseWith(CloseFrame(why)); }}) {
     head_ = SocketRequest(outer.head(), path);
     peer_ = &outer.peer();
     loop_ = &outer.loop();
@@ -64,7 +64,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   void OnBody(Buffer data) override { reader_.Add(data.view()); }
   void OnEnd() override {}  // a tunnel has no end but the connection's
   void OnWritten(size_t bytes) override {
-    if (inner_ != nullptr && !left_) {
+    if (inner_ != nullptr && !closed_) {
       inner_->OnWritten(bytes);
     }
     if (output_full_ && outer_ != nullptr && outer_->unsent_bytes() <= net::kUnsentPauseBytes / 2) {
@@ -94,10 +94,10 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   }
   void End(const net::FieldList&) override {
     SendText(std::exchange(line_, {}));
-    Leave(CloseFrame(CloseCode::kNormal));
+    CloseWith(CloseFrame(CloseCode::kNormal));
   }
   void RespondHeadOnly(int, const net::FieldList&) override {
-    Leave(CloseFrame(CloseCode::kNormal));
+    CloseWith(CloseFrame(CloseCode::kNormal));
   }
   void Reset(uint32_t http2_error) override {
     if (outer_ != nullptr) {
@@ -115,7 +115,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   void OnMessage(std::string_view message) {
     inner_->OnBody(Buffer::Copy(message));
     // Documents that a client cut badly do not run into each other.
-    if (!left_) {
+    if (!closed_) {
       inner_->OnBody(Buffer::Static("\n"));
     }
   }
@@ -123,7 +123,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   void OnClose(std::string_view payload) {
     // The code, if there was one, goes back.
     const std::string_view code = payload.substr(0, 2);
-    Leave(FrameHead(SocketOpcode::kClose, code.size()) + std::string(code));
+    CloseWith(FrameHead(SocketOpcode::kClose, code.size()) + std::string(code));
   }
 
   void SendText(std::string_view text) {
@@ -132,7 +132,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     }
   }
   void SendFrame(SocketOpcode opcode, std::string_view payload) {
-    if (outer_ == nullptr || left_) {
+    if (outer_ == nullptr || closed_) {
       return;
     }
     BufferChain frame(Buffer::Copy(FrameHead(opcode, payload.size())));
@@ -147,14 +147,14 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   }
   void Throttle() {
     const bool pause = inner_paused_ || output_full_;
-    if (outer_ != nullptr && !left_ && pause != paused_) {
+    if (outer_ != nullptr && !closed_ && pause != paused_) {
       paused_ = pause;
       outer_->SetInputPaused(pause);
     }
   }
   // Says good-bye; the connection ends once that is out.
-  void Leave(const std::string& frame) {
-    if (std::exchange(left_, true) || outer_ == nullptr) {
+  void CloseWith(const std::string& frame) {
+    if (std::exchange(closed_, true) || outer_ == nullptr) {
       return;
     }
     reader_.Stop();
@@ -165,7 +165,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   // Closes the gateway's sink, once. The gateway itself may cause this call, even before Start()
   // has stored the sink.
   void Cancel() {
-    left_ = true;
+    closed_ = true;
     if (inner_ != nullptr && !std::exchange(cancelled_, true)) {
       inner_->OnClosed();
     }
@@ -176,7 +176,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   std::unique_ptr<net::StreamSink> inner_;
   std::string line_;  // of the answer, until it is whole
   bool inner_paused_ = false, output_full_ = false, paused_ = false;
-  bool left_ = false;  // the close frame is out, or the connection gone
+  bool closed_ = false;  // the close frame is out, or the connection gone
   bool cancelled_ = false;
 };
 

@@ -57,9 +57,9 @@ class ProfileSink : public net::StreamSink {
   }
 
   void ServeCpu() {
-    const Parsed<int64_t> asked = GoParseInt(Query(exchange_->head().query).First("seconds"), 10);
+    const Parsed<int64_t> requested = GoParseInt(Query(exchange_->head().query).First("seconds"), 10);
     const auto duration =
-        asked.ok() && asked.value > 0 ? std::chrono::seconds(asked.value) : kProfileTimeDefault;
+        requested.ok() && requested.value > 0 ? std::chrono::seconds(requested.value) : kProfileTimeDefault;
     if (duration > kProfileTimeMax) {
       return Refuse(*exchange_, 400, "profile duration exceeds one hour");
     }
@@ -70,7 +70,7 @@ class ProfileSink : public net::StreamSink {
     }
     sampler_ = *std::move(started);
     timer_ = loop_.host().After(duration, [this, duration] {
-      AnswerFromPool([sampler = std::move(sampler_), duration]() mutable {
+      RespondFromPool([sampler = std::move(sampler_), duration]() mutable {
         return std::exchange(sampler, nullptr)->Finish(duration);
       });
     });
@@ -80,7 +80,7 @@ class ProfileSink : public net::StreamSink {
     if (g_dumping_heap.exchange(true)) {
       return Refuse(*exchange_, 503, "another heap profile is being made");
     }
-    const bool taken = AnswerFromPool([] {
+    const bool taken = RespondFromPool([] {
       StatusOr<std::string> made = profile::HeapProfile();
       g_dumping_heap.store(false);
       return made;
@@ -91,7 +91,7 @@ class ProfileSink : public net::StreamSink {
   }
 
   // Returns false, after answering, if the pool is full.
-  bool AnswerFromPool(absl::AnyInvocable<StatusOr<std::string>()> make) {
+  bool RespondFromPool(absl::AnyInvocable<StatusOr<std::string>()> make) {
     const auto body = std::make_shared<StatusOr<std::string>>();
     const bool taken = loop_.RunInPool(
         loop_.services().maintenance_pool(),

@@ -68,7 +68,7 @@ void Read(const CallPtr& call, const Buffer& bytes, Own own, Fill fill) {
   AfterBarrier(call, [call, request, own, fill] {
     const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();
     if (view->enabled) {
-      const ErrorOr<server::RequestInfo> who = WhoAsks(*call);
+      const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
       const Error error = who.ok() ? view->MayManage(who->username) : who.error();
       if (error != Error::kOk && !(who.ok() && own(*view, who->username, *request))) {
         return FinishError(call, error);
@@ -84,7 +84,7 @@ constexpr auto kRootOnly = [](const auth::View&, const std::string&, const auto&
 void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 
-void AnswerLogin(const CallPtr& call,
+void RespondToLogin(const CallPtr& call,
                  const server::Logins::Login& login,
                  const server::LoginResult& result,
                  const Header& header) {
@@ -131,7 +131,7 @@ void ProposeLogin(const CallPtr& call,
         account->user.password != login->password_hash) {
       return LogIn(call, request);  // the password may have changed since it was looked at
     }
-    AnswerLogin(call, *login, result, MakeHeader(*call, reply));
+    RespondToLogin(call, *login, result, MakeHeader(*call, reply));
   });
 }
 
@@ -143,12 +143,12 @@ void LogIn(const CallPtr& call,
   }
   prepared->provisional = ServerOf(*call).Members()->migrating;
   const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
-  const auto right = std::make_shared<bool>(false);
+  const auto valid = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(
       call,
-      [request, login, right] { *right = server::Logins::VerifyPassword(request->password(), *login); },
-      [call, request, login, right] {
-        if (!*right) {
+      [request, login, valid] { *valid = server::Logins::VerifyPassword(request->password(), *login); },
+      [call, request, login, valid] {
+        if (!*valid) {
           MS_LOG(kInfo, "invalid password").Str("user-name", login->user);
           return FinishError(call, Error::kAuthFailed);
         }
@@ -186,7 +186,7 @@ void Disable(const CallPtr& call, Buffer request) {
 void Status(const CallPtr& call, Buffer /*request*/) {
   AfterBarrier(call, [call] {
     // Open to everybody, but for those with a wrong token.
-    if (const ErrorOr<server::RequestInfo> who = WhoAsks(*call); !who.ok()) {
+    if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
       return FinishError(call, who.error());
     }
     const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();

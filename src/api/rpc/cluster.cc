@@ -37,7 +37,7 @@ void Change(const CallPtr& call, server::MemberChange change) {
   if (!Permitted(call, server::Access::kAdmin)) {
     return;
   }
-  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+  const auto respond = [](const CallPtr& c, server::Reply&& r) {
     const auto& result = std::get<server::MembersResult>(r.body);
     auto response = WithMembers<Response>(c, *result.members);
     if constexpr (std::is_same_v<Response, etcdserverpb::MemberAddResponse>) {
@@ -45,7 +45,7 @@ void Change(const CallPtr& call, server::MemberChange change) {
     }
     ReplyWith(c, response);
   };
-  ServerOf(*call).ChangeMembers(std::move(change), RespondTo(call, answer));
+  ServerOf(*call).ChangeMembers(std::move(change), RespondTo(call, respond));
 }
 
 std::vector<std::string> ToList(const google::protobuf::RepeatedPtrField<std::string>& urls) {
@@ -93,16 +93,16 @@ void MemberList(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &list) || !Permitted(call, server::Access::kAuthenticated)) {
     return;
   }
-  const auto answer = [call] {
+  const auto respond = [call] {
     ReplyWith(call,
               WithMembers<etcdserverpb::MemberListResponse>(call, *ServerOf(*call).Members()));
   };
   if (list.linearizable() && call->loop().services().starting()) {
     Services::FinishAsNotReady(*call);
   } else if (list.linearizable()) {
-    AfterBarrier(call, answer);
+    AfterBarrier(call, respond);
   } else {
-    answer();
+    respond();
   }
 }
 

@@ -14,11 +14,11 @@ namespace {
 // These are round figures for plaintext gRPC.
 constexpr uint64_t kSocketNsPerMessage = 3000;
 constexpr uint64_t kSocketNsPerByte = 1;
-constexpr int kMinorFolderDivisor = 4;
-constexpr uint64_t kUsedRowBit = uint64_t{1} << 63;
+constexpr int kMinorGroupDivisor = 4;
+constexpr uint64_t kUsedEntryBit = uint64_t{1} << 63;
 
 // Returns the first two parts of a path, or as many as it has.
-std::string_view FolderOf(std::string_view key) {
+std::string_view KeyGroupOf(std::string_view key) {
   const size_t first = key.find('/', 1);
   if (first == std::string_view::npos) {
     return {};
@@ -27,26 +27,26 @@ std::string_view FolderOf(std::string_view key) {
   return key.substr(0, (second == std::string_view::npos ? first : second) + 1);
 }
 
-uint64_t CostRowId(std::string_view method, const CallSubject& subject, std::string_view folder) {
+uint64_t CostEntryId(std::string_view method, const CallSubject& subject, std::string_view group) {
   const std::string_view address = subject.address.view();
-  return kUsedRowBit | absl::HashOf(reinterpret_cast<uintptr_t>(method.data()), subject.ranges,
+  return kUsedEntryBit | absl::HashOf(reinterpret_cast<uintptr_t>(method.data()), subject.ranges,
                                     ToAbsl(address.substr(0, address.rfind(':'))),
-                                    ToAbsl(subject.user.view()), ToAbsl(folder));
+                                    ToAbsl(subject.user.view()), ToAbsl(group));
 }
 
-std::vector<ClientCost> JoinAndSort(const std::vector<ClientCost>& rows) {
+std::vector<ClientCost> JoinAndSort(const std::vector<ClientCost>& entries) {
   std::vector<ClientCost> out;
-  std::unordered_map<uint64_t, size_t> places;
-  for (const ClientCost& row : rows) {
-    const auto [place, is_new] = places.try_emplace(row.id, out.size());
+  std::unordered_map<uint64_t, size_t> positions;
+  for (const ClientCost& entry : entries) {
+    const auto [position, is_new] = positions.try_emplace(entry.id, out.size());
     if (is_new) {
-      out.push_back(row);
+      out.push_back(entry);
       continue;
     }
-    ClientCost& sum = out[place->second];
-    sum.Add(row.subject, row.usage, row.address_lead);
-    sum.several_connections = sum.several_connections || row.several_connections;
-    sum.inherited += row.inherited;
+    ClientCost& sum = out[position->second];
+    sum.Add(entry.subject, entry.usage, entry.address_lead);
+    sum.several_connections = sum.several_connections || entry.several_connections;
+    sum.inherited += entry.inherited;
   }
   std::sort(out.begin(), out.end(), [](const ClientCost& a, const ClientCost& b) {
     return ProcessorTime(a.usage) > ProcessorTime(b.usage);
@@ -87,33 +87,33 @@ void ClientCost::Add(const CallSubject& other,
 void CostTable::Charge(std::string_view method,
                        const CallSubject& subject,
                        const CallUsage& usage) {
-  uint64_t id = CostRowId(method, subject, FolderOf(subject.prefix.view()));
-  ClientCost* row = Find(id);
-  if (row == nullptr && made_ >= rows_.size() / 2) {
-    id = CostRowId(method, subject, {});
-    row = Find(id);
+  uint64_t id = CostEntryId(method, subject, KeyGroupOf(subject.prefix.view()));
+  ClientCost* entry = Find(id);
+  if (entry == nullptr && made_ >= entries_.size() / 2) {
+    id = CostEntryId(method, subject, {});
+    entry = Find(id);
   }
-  if (row == nullptr) {
-    row = &MakeRow(id);
-    row->method = method;
-    row->subject = subject;
+  if (entry == nullptr) {
+    entry = &MakeEntry(id);
+    entry->method = method;
+    entry->subject = subject;
   }
-  row->Add(subject, usage, ProcessorTime(usage));
+  entry->Add(subject, usage, ProcessorTime(usage));
 }
 
 ClientCost* CostTable::Find(uint64_t id) {
   const size_t first = id % kSets * kWays;
   for (size_t i = first; i < first + kWays; ++i) {
     if (ids_[i] == id) {
-      return &rows_[i];
+      return &entries_[i];
     }
   }
   return nullptr;
 }
 
-ClientCost& CostTable::MakeRow(uint64_t id) {
+ClientCost& CostTable::MakeEntry(uint64_t id) {
   const auto weight = [this](size_t i) {
-    return rows_[i].inherited + ProcessorTime(rows_[i].usage);
+    return entries_[i].inherited + ProcessorTime(entries_[i].usage);
   };
   const size_t first = id % kSets * kWays;
   size_t lightest = first;
@@ -124,33 +124,33 @@ ClientCost& CostTable::MakeRow(uint64_t id) {
   }
   ++made_;
   ids_[lightest] = id;
-  return rows_[lightest] = {.id = id, .inherited = weight(lightest)};
+  return entries_[lightest] = {.id = id, .inherited = weight(lightest)};
 }
 
 std::vector<ClientCost> CostTable::Drain() {
   std::vector<ClientCost> out;
-  for (size_t i = 0; i < rows_.size(); ++i) {
+  for (size_t i = 0; i < entries_.size(); ++i) {
     if (std::exchange(ids_[i], 0) != 0) {
-      out.push_back(std::exchange(rows_[i], {}));
+      out.push_back(std::exchange(entries_[i], {}));
     }
   }
   made_ = 0;
   return out;
 }
 
-std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& rows) {
-  std::vector<ClientCost> folders = JoinAndSort(rows);
+std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
+  std::vector<ClientCost> groups = JoinAndSort(entries);
   // A connection that reads many folders in turn is one client. Its minor folders stay apart, so that
   // they do not shorten the prefix.
   std::unordered_map<uint64_t, const ClientCost*> heaviest;
-  for (ClientCost& row : folders) {
-    const uint64_t connection = CostRowId(row.method, row.subject, row.subject.address.view());
-    const ClientCost& first = *heaviest.try_emplace(connection, &row).first->second;
-    if (kMinorFolderDivisor * ProcessorTime(row.usage) >= ProcessorTime(first.usage)) {
-      row.id = first.id;
+  for (ClientCost& entry : groups) {
+    const uint64_t connection = CostEntryId(entry.method, entry.subject, entry.subject.address.view());
+    const ClientCost& first = *heaviest.try_emplace(connection, &entry).first->second;
+    if (kMinorGroupDivisor * ProcessorTime(entry.usage) >= ProcessorTime(first.usage)) {
+      entry.id = first.id;
     }
   }
-  return JoinAndSort(folders);
+  return JoinAndSort(groups);
 }
 
 }  // namespace mainstay::rpc

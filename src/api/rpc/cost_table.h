@@ -50,15 +50,15 @@ class CostTable {
   static constexpr size_t kSets = 64, kWays = 8;
 
   ClientCost* Find(uint64_t id);
-  ClientCost& MakeRow(uint64_t id);
+  ClientCost& MakeEntry(uint64_t id);
 
   // The ids of a set lie together, apart from their rows. An unused row has the id 0.
   std::vector<uint64_t> ids_ = std::vector<uint64_t>(kSets * kWays);
-  std::vector<ClientCost> rows_ = std::vector<ClientCost>(kSets * kWays);
+  std::vector<ClientCost> entries_ = std::vector<ClientCost>(kSets * kWays);
   size_t made_ = 0;
 };
 
 // Joins the rows of several tables and sorts them, the most expensive first.
-std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& rows);
+std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries);
 
 }  // namespace mainstay::rpc

@@ -34,7 +34,7 @@ void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error
   });
 }
 
-struct LeaderLook {
+struct LeaderLookup {
   mvcc::HeldView held;
   int64_t revision = 0;
   Status status;
@@ -50,23 +50,23 @@ struct LeaderLook {
   }
 };
 
-// `then` gets a LeaderLook of a state that shows `revision`.
+// `then` gets a LeaderLookup of a state that shows `revision`.
 template <class Then>
-void LookForLeader(const CallPtr& call, const std::string& prefix, int64_t revision, Then then) {
+void FindLeader(const CallPtr& call, const std::string& prefix, int64_t revision, Then then) {
   WithFreshView(call, revision, [call, prefix, then](mvcc::ReadView view) {
-    if (const Error error = ForbidsQueue(*call, prefix); error != Error::kOk) {
+    if (const Error error = CheckQueuePermission(*call, prefix); error != Error::kOk) {
       return FinishInner(call, error);
     }
-    auto look = std::make_shared<LeaderLook>();
-    look->revision = view.revision();
-    look->held = view.Hold(view.revision());
+    auto lookup = std::make_shared<LeaderLookup>();
+    lookup->revision = view.revision();
+    lookup->held = view.Hold(view.revision());
     InPoolInner(
-        call, [look, prefix] { look->Run(prefix); },
-        [call, look, then] {
-          if (!look->status.ok()) {
-            return FinishFailedRead(call, look->status, Error::kTimeout);
+        call, [lookup, prefix] { lookup->Run(prefix); },
+        [call, lookup, then] {
+          if (!lookup->status.ok()) {
+            return FinishFailedRead(call, lookup->status, Error::kTimeout);
           }
-          then(*look);
+          then(*lookup);
         });
   });
 }
@@ -79,32 +79,32 @@ class ObserveHandler : public StreamHandler, public HubListener {
     v3electionpb::LeaderRequest request;
     if (ParseRequest(call_.shared_from_this(), message, &request)) {
       prefix_ = request.name() + "/";
-      Look(0);
+      Refresh(0);
     }
   }
   void OnWritten(size_t bytes) override {
     unwritten_ -= std::min(bytes, unwritten_);
-    GiveBack();
+    AcknowledgeIfWritten();
   }
   void OnEnd() override { stream_.reset(); }
 
  private:
-  void Look(int64_t revision) {
+  void Refresh(int64_t revision) {
     stream_.reset();
-    LookForLeader(call_.shared_from_this(), prefix_, revision,
-                  [this](const LeaderLook& look) { Follow(look); });
+    FindLeader(call_.shared_from_this(), prefix_, revision,
+                  [this](const LeaderLookup& lookup) { Follow(lookup); });
   }
 
   // Reports the leader and every change of its key. Without a leader, waits for a key.
-  void Follow(const LeaderLook& look) {
+  void Follow(const LeaderLookup& lookup) {
     watch::CreateRequest create;
-    create.start_revision = look.revision + 1;
-    leads_ = !look.record.empty();
+    create.start_revision = lookup.revision + 1;
+    leads_ = !lookup.record.empty();
     if (leads_) {
       mvccpb::KeyValue kv;
-      MS_CHECK(kv.ParseFromArray(look.record.data(), static_cast<int>(look.record.size())));
+      MS_CHECK(kv.ParseFromArray(lookup.record.data(), static_cast<int>(lookup.record.size())));
       create.key = kv.key();
-      SendLeader(MakeHeader(call_, look.revision), kv);
+      SendLeader(MakeHeader(call_, lookup.revision), kv);
     } else {
       create.key = prefix_;
       create.range_end = prefix_;
@@ -139,19 +139,19 @@ class ObserveHandler : public StreamHandler, public HubListener {
     MS_CHECK(response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));
     for (const mvccpb::Event& event : response.events()) {
       if (!leads_ || event.type() == mvccpb::Event::DELETE) {
-        return Look(event.kv().mod_revision());
+        return Refresh(event.kv().mod_revision());
       }
       SendLeader(MakeHeader(call_, response.header().revision()), event.kv());
     }
     if (response.canceled()) {  // compacted: the state now says more
-      return Look(0);
+      return Refresh(0);
     }
-    GiveBack();
+    AcknowledgeIfWritten();
   }
   void OnHubFailed(Error error) override { call_.FinishUnread(InnerStatus(error)); }
 
   // The hub sends no more than the client takes.
-  void GiveBack() {
+  void AcknowledgeIfWritten() {
     if (unwritten_ == 0 && stream_.has_value()) {
       stream_->DrainedAll();
     }
@@ -181,13 +181,13 @@ void Campaign(const CallPtr& call, Buffer request) {
          .renew_value = true,
          // etcd does not look, and lets a candidate win whose lease has ended.
          .lost = Error::kElectionNotLeader},
-        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& place, const Header&) {
+        [name = campaign.name(), lease](const CallPtr& c, const QueueEntry& position, const Header&) {
           v3electionpb::CampaignResponse response;
-          FillHeader(response.mutable_header(), place.entered);
+          FillHeader(response.mutable_header(), position.entered);
           v3electionpb::LeaderKey* leader = response.mutable_leader();
           leader->set_name(name);
-          leader->set_key(place.key);
-          leader->set_rev(place.created);
+          leader->set_key(position.key);
+          leader->set_rev(position.created);
           leader->set_lease(lease.value());
           ReplyWith(c, response);
         });
@@ -229,18 +229,18 @@ void Resign(const CallPtr& call, Buffer request) {
 }
 
 void Leader(const CallPtr& call, Buffer request) {
-  v3electionpb::LeaderRequest ask;
-  if (!ParseRequest(call, request, &ask)) {
+  v3electionpb::LeaderRequest query;
+  if (!ParseRequest(call, request, &query)) {
     return;
   }
-  LookForLeader(call, ask.name() + "/", 0, [call](const LeaderLook& look) {
-    if (look.record.empty()) {
+  FindLeader(call, query.name() + "/", 0, [call](const LeaderLookup& lookup) {
+    if (lookup.record.empty()) {
       return FinishInner(call, Error::kElectionNoLeader);
     }
     v3electionpb::LeaderResponse response;
-    FillHeader(response.mutable_header(), MakeHeader(*call, look.revision));
-    MS_CHECK(response.mutable_kv()->ParseFromArray(look.record.data(),
-                                                   static_cast<int>(look.record.size())));
+    FillHeader(response.mutable_header(), MakeHeader(*call, lookup.revision));
+    MS_CHECK(response.mutable_kv()->ParseFromArray(lookup.record.data(),
+                                                   static_cast<int>(lookup.record.size())));
     ReplyWith(call, response);
   });
 }

@@ -76,16 +76,16 @@ class FieldWriter {
   // What the cursor reads comes here.
   void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
     Cut();
-    pieces_.push_back({std::exchange(chain_, {}), rest});
+    parts_.push_back({std::exchange(chain_, {}), rest});
   }
   BufferChain Finish() && {
     Cut();
     MS_CHECK_EQ(left_, size_t{0});
     return std::move(chain_);
   }
-  std::vector<TxnPiece> FinishPieces() && {
-    pieces_.push_back({std::move(*this).Finish(), nullptr});
-    return std::move(pieces_);
+  std::vector<TxnPart> FinishParts() && {
+    parts_.push_back({std::move(*this).Finish(), nullptr});
+    return std::move(parts_);
   }
 
  private:
@@ -103,7 +103,7 @@ class FieldWriter {
   char* start_;
   char* at_;
   BufferChain chain_;
-  std::vector<TxnPiece> pieces_;
+  std::vector<TxnPart> parts_;
 };
 
 size_t SharedBytes(const std::vector<Buffer>& records) {
@@ -158,10 +158,10 @@ class TxnSizes {
   size_t Body(const mvcc::TxnResult& r) {
     size_t size = VarintFieldSize(field::txn_response::kSucceeded, r.succeeded);
     for (const mvcc::OpResult& op : r.responses) {
-      const size_t place = sizes_.size();
+      const size_t position = sizes_.size();
       sizes_.push_back(0);
       const size_t inner = std::visit([this](const auto& v) { return Op(v); }, op.result);
-      sizes_[place] = inner;
+      sizes_[position] = inner;
       // ResponseOp{field: inner}, itself field 3 of the TxnResponse.
       const size_t response_op = 1 + VarintSize(inner) + inner;
       size += 1 + VarintSize(response_op) + response_op;
@@ -265,16 +265,16 @@ BufferChain EncodeDelete(const Header& header,
 }
 
 BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, BufferArena* arena) {
-  return std::move(EncodeTxnPieces(header, result, arena).pieces.front().bytes);
+  return std::move(EncodeTxnParts(header, result, arena).parts.front().bytes);
 }
 
-TxnPieces EncodeTxnPieces(const Header& header, const mvcc::TxnResult& result, BufferArena* arena) {
+TxnParts EncodeTxnParts(const Header& header, const mvcc::TxnResult& result, BufferArena* arena) {
   TxnSizes sizes;
   const size_t size = HeaderFieldSize(header) + sizes.Body(result);
   FieldWriter w(size, sizes.shared(), arena);
   w.PutFullHeader(header);
   WriteTxnBody(w, result, sizes);
-  return {size, std::move(w).FinishPieces()};
+  return {size, std::move(w).FinishParts()};
 }
 
 Buffer EncodeRangeHead(const Header& header, BufferArena* arena) {

@@ -41,15 +41,15 @@ BufferChain EncodeDelete(const Header& header,
 BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
 // The same for one with ranges that go on in a cursor (RangeResult::rest): bytes, then the records
 // of `rest`, piece by piece.
-struct TxnPiece {
+struct TxnPart {
   BufferChain bytes;
   std::shared_ptr<mvcc::RangeCursor> rest;  // null in the last piece
 };
-struct TxnPieces {
+struct TxnParts {
   uint64_t size = 0;  // of the whole message
-  std::vector<TxnPiece> pieces;
+  std::vector<TxnPart> parts;
 };
-TxnPieces EncodeTxnPieces(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
+TxnParts EncodeTxnParts(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
 
 // RangeResponse in two: what stands before the records (field 1) and after them (fields 3, 4), for
 // answers that are streamed.

@@ -8,14 +8,14 @@
 namespace mainstay::rpc {
 namespace {
 
-struct Row {
+struct ErrorEntry {
   Error error;
   Code code;
   std::string_view text;
 };
 
-// In the order of the enum; ErrorRow() relies on it and checks it.
-constexpr Row kRows[] = {
+// In the order of the enum; FindErrorEntry() relies on it and checks it.
+constexpr ErrorEntry kErrorTable[] = {
     {Error::kOk, Code::kOk, ""},
     {Error::kEmptyKey, Code::kInvalidArgument, "etcdserver: key is not provided"},
     {Error::kKeyNotFound, Code::kInvalidArgument, "etcdserver: key not found"},
@@ -124,37 +124,37 @@ constexpr Row kRows[] = {
     {Error::kNameTooLong, Code::kInvalidArgument,
      "mainstay: a user or role name must not be longer than 32768 bytes"},
 };
-static_assert(std::size(kRows) == static_cast<size_t>(Error::kCount));
+static_assert(std::size(kErrorTable) == static_cast<size_t>(Error::kCount));
 
-constexpr bool RowsInOrder() {
-  for (size_t i = 0; i < std::size(kRows); ++i) {
-    if (kRows[i].error != static_cast<Error>(i)) {
+constexpr bool ErrorTableInOrder() {
+  for (size_t i = 0; i < std::size(kErrorTable); ++i) {
+    if (kErrorTable[i].error != static_cast<Error>(i)) {
       return false;
     }
   }
   return true;
 }
-static_assert(RowsInOrder(), "kRows follows the order of enum class Error");
+static_assert(ErrorTableInOrder(), "kRows follows the order of enum class Error");
 
-const Row& ErrorRow(Error error) {
+const ErrorEntry& FindErrorEntry(Error error) {
   const auto i = static_cast<size_t>(error);
-  MS_CHECK_LT(i, std::size(kRows));
-  return kRows[i];
+  MS_CHECK_LT(i, std::size(kErrorTable));
+  return kErrorTable[i];
 }
 
 }  // namespace
 
 Code ErrorCode(Error error) {
-  return ErrorRow(error).code;
+  return FindErrorEntry(error).code;
 }
 
 std::string_view ErrorText(Error error) {
-  return ErrorRow(error).text;
+  return FindErrorEntry(error).text;
 }
 
 GrpcStatus ToStatus(Error error) {
-  const Row& row = ErrorRow(error);
-  return {row.code, std::string(row.text)};
+  const ErrorEntry& entry = FindErrorEntry(error);
+  return {entry.code, std::string(entry.text)};
 }
 
 GrpcStatus ReadFailureStatus(const absl::Status& cause) {

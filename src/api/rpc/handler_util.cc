@@ -42,10 +42,10 @@ void FinishError(const CallPtr& call, const server::Reply& reply) {
 }
 
 void FinishMalformed(const CallPtr& call) {
-  FinishBroken(call, Internal("a request in canonical form does not decode"));
+  FinishInternalError(call, Internal("a request in canonical form does not decode"));
 }
 
-void FinishBroken(const CallPtr& call, const Status& status) {
+void FinishInternalError(const CallPtr& call, const Status& status) {
   if (absl::IsResourceExhausted(status)) {
     return call->Finish({Code::kResourceExhausted, std::string(Message(status))});
   }
@@ -69,7 +69,7 @@ void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoke
   if (absl::IsAborted(status)) {
     return FinishSlowReader(*call, if_revoked, Message(status));
   }
-  FinishBroken(call, status);
+  FinishInternalError(call, status);
 }
 
 std::optional<std::string_view> TokenOf(const Call& call) {
@@ -77,7 +77,7 @@ std::optional<std::string_view> TokenOf(const Call& call) {
   return token.has_value() ? token : call.Metadata("authorization");
 }
 
-ErrorOr<server::RequestInfo> WhoAsks(const Call& call) {
+ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   server::RequestInfo who;
   who.client_address = std::string(call.client_address());
   server::Server& server = ServerOf(call);
@@ -98,16 +98,16 @@ ErrorOr<server::RequestInfo> WhoAsks(const Call& call) {
   return who;
 }
 
-Error Forbids(const Call& call, std::span<const server::Operation> operations) {
+Error CheckPermission(const Call& call, std::span<const server::Operation> operations) {
   if (!ServerOf(call).authorizer().enabled()) {
     return Error::kOk;
   }
-  const ErrorOr<server::RequestInfo> who = WhoAsks(call);
+  const ErrorOr<server::RequestInfo> who = IdentifyCaller(call);
   return who.ok() ? ServerOf(call).Authorize(*who, operations) : who.error();
 }
 
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations) {
-  const Error error = Forbids(*call, operations);
+  const Error error = CheckPermission(*call, operations);
   if (error != Error::kOk) {
     FinishError(call, error);
   }

@@ -39,20 +39,20 @@ void FinishError(const CallPtr& call, const server::Reply& reply);
 void FinishMalformed(const CallPtr& call);
 // The store or a file failed in a way that no client caused; the log says what. Only a used-up
 // budget (ResourceExhausted) reaches the client with its own text.
-void FinishBroken(const CallPtr& call, const Status& status);
+void FinishInternalError(const CallPtr& call, const Status& status);
 // Ends a call whose slow read keeps too much alive, logs `reason`, and counts the call.
 void FinishSlowReader(Call& call, Error error, std::string_view reason);
 // Ends a call whose read from a held view has failed. If the store has revoked the view, the client
-// gets `if_revoked`. Any other status is treated as by FinishBroken().
+// gets `if_revoked`. Any other status is treated as by FinishInternalError().
 void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoked);
 
 // As the client sent it.
 std::optional<std::string_view> TokenOf(const Call& call);
 // The client by its token or certificate. kInvalidAuthToken: by neither, though it has a token.
-ErrorOr<server::RequestInfo> WhoAsks(const Call& call);
+ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call);
 
 // What keeps the client from it; kOk: nothing. Costs nothing while authentication is off.
-Error Forbids(const Call& call, std::span<const server::Operation> operations);
+Error CheckPermission(const Call& call, std::span<const server::Operation> operations);
 // False if the caller lacks permission; the call has ended then.
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
 bool Permitted(const CallPtr& call, server::Access access);
@@ -92,7 +92,7 @@ server::Responder RespondTo(const CallPtr& call, Then then) {
 // Queues a write. `then` is as for OnSuccess().
 template <class Then>
 void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, Then then) {
-  ErrorOr<server::RequestInfo> who = WhoAsks(*call);
+  ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     return FinishError(call, who.error());
   }

@@ -39,13 +39,13 @@ class HealthWatchHandler : public StreamHandler {
     HealthCheckRequest request;
     if (ParseRequest(call_.shared_from_this(), message, &request)) {
       service_ = request.service();
-      Look();
+      Poll();
     }
   }
 
  private:
   // Tells the status when it has changed, and looks again once an election timeout.
-  void Look() {
+  void Poll() {
     const Serving status = StatusOf(call_, service_);
     if (status != last_sent_) {
       last_sent_ = status;
@@ -54,7 +54,7 @@ class HealthWatchHandler : public StreamHandler {
     if (status == HealthCheckResponse::SERVICE_UNKNOWN || call_.ended()) {
       return;
     }
-    call_.After(ServerOf(call_).options().election_timeout, [this] { Look(); });
+    call_.After(ServerOf(call_).options().election_timeout, [this] { Poll(); });
   }
 
   Call& call_;

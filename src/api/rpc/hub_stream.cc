@@ -54,7 +54,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
     const MonoTime began = clock.Now();
     const size_t count = items.size();
     for (Item& item : items) {
-      Hear(std::move(item));
+      Dispatch(std::move(item));
     }
     if (count > 0) {
       const std::chrono::nanoseconds busy = clock.Now() - began;
@@ -70,7 +70,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   }
 
   // Any of them may close the stream.
-  void Hear(Item item) {
+  void Dispatch(Item item) {
     if (stream_ == nullptr) {
       if (id_.has_value() && !item.body.empty()) {
         hub_.OnDrained(*id_, item.body.size());

@@ -17,7 +17,7 @@ GrpcStatus InnerStatus(Error error) {
 }
 
 std::optional<server::RequestInfo> InnerClient(const CallPtr& call) {
-  ErrorOr<server::RequestInfo> who = WhoAsks(*call);
+  ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     FinishInner(call, who.error());
     return std::nullopt;
@@ -25,11 +25,11 @@ std::optional<server::RequestInfo> InnerClient(const CallPtr& call) {
   return *std::move(who);
 }
 
-Error ForbidsQueue(const Call& call, const std::string& prefix) {
+Error CheckQueuePermission(const Call& call, const std::string& prefix) {
   std::string end = prefix;
   ++end.back();
   const server::Operation read{.access = server::Access::kRead, .key = prefix, .range_end = end};
-  return Forbids(call, {&read, 1});
+  return CheckPermission(call, {&read, 1});
 }
 
 void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::TxnRequest* txn) {

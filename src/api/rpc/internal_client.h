@@ -28,7 +28,7 @@ inline void FinishInner(const CallPtr& call, Error error) {
 // The caller's identity. Nullopt if its token is invalid; the call has ended then.
 std::optional<server::RequestInfo> InnerClient(const CallPtr& call);
 // Whether it may read all keys with `prefix`, which ends with a slash.
-Error ForbidsQueue(const Call& call, const std::string& prefix);
+Error CheckQueuePermission(const Call& call, const std::string& prefix);
 
 // Lets the txn run only if `key` was created at `revision`; 0: if it is not there.
 void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::TxnRequest* txn);

@@ -37,7 +37,7 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
   if (!MayDo(call, txn->request)) {
     return;
   }
-  const auto answer = [call, txn] {
+  const auto respond = [call, txn] {
     const bool ok = txn->status.ok() && txn->error == Error::kOk;
     call->loop().services().ObserveRead(ReadType::kReadonlyTxn, ok, call->started());
     if (!txn->status.ok()) {
@@ -45,11 +45,11 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     } else if (txn->error != Error::kOk) {
       FinishError(call, txn->error);
     } else {
-      AnswerTxn(call, MakeHeader(*call, txn->result.revision), txn->result, Error::kCompacted);
+      SendTxnResponse(call, MakeHeader(*call, txn->result.revision), txn->result, Error::kCompacted);
     }
   };
-  txn->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
-  txn->answer_bytes_max = call->loop().services().options().response_bytes_max;
+  txn->whole_bytes_max = call->loop().services().options().whole_response_bytes_max;
+  txn->response_bytes_max = call->loop().services().options().response_bytes_max;
   using Source = net::ResponseMemory::Source;
   const Source source = txn->CanServeFromMemory() ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasCapacity(source)) {
@@ -63,11 +63,11 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     });
   } else if (source == Source::kMemory) {
     txn->Run();
-    answer();
+    respond();
   } else {
     call->memory().Expect(txn->whole_bytes_max);
     txn->held = std::exchange(txn->view, {}).Hold();
-    InPool(call, [txn] { txn->RunHeld(); }, answer);
+    InPool(call, [txn] { txn->RunHeld(); }, respond);
   }
 }
 
@@ -102,8 +102,8 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
 }
 
 // Responds as the state machine would: only an invalid token or the CORRUPT alarm is an error.
-void AnswerEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
-  if (const ErrorOr<server::RequestInfo> who = WhoAsks(*call); !who.ok()) {
+void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
+  if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());
   }
   for (const server::AlarmMember& alarm : ServerOf(*call).GetHealth().alarms) {
@@ -111,24 +111,24 @@ void AnswerEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
       return FinishError(call, Error::kCorrupt);
     }
   }
-  AnswerTxn(call, MakeCurrentHeader(*call), result, Error::kTimeout);
+  SendTxnResponse(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
 // The txn is done, whatever comes of its answer: no error here may say that it is not.
-void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
+void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
   const Header header = MakeHeader(*call, reply);
   const auto result =
       std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
   if (!HasDeferred(*result)) {
-    return AnswerTxn(call, header, *result, Error::kTimeout);
+    return SendTxnResponse(call, header, *result, Error::kTimeout);
   }
   const auto status = std::make_shared<mainstay::Status>();
   const ServicesOptions& options = call->loop().services().options();
   call->trace().works_on = CallPhase::kRead;
   const bool taken = call->loop().RunInPool(
-      [result, status, whole_max = options.whole_answer_bytes_max,
-       answer_max = options.response_bytes_max] {
-        *status = ReadDeferred(whole_max, answer_max, &result->record_bytes, result.get());
+      [result, status, whole_max = options.whole_response_bytes_max,
+       response_max = options.response_bytes_max] {
+        *status = ReadDeferred(whole_max, response_max, &result->record_bytes, result.get());
       },
       [call, header, result, status] {
         if (call->ended()) {
@@ -137,7 +137,7 @@ void AnswerWriteTxn(const CallPtr& call, server::Reply&& reply) {
         if (!status->ok()) {
           return FinishFailedRead(call, *status, Error::kTimeout);
         }
-        AnswerTxn(call, header, *result, Error::kTimeout);
+        SendTxnResponse(call, header, *result, Error::kTimeout);
       },
       call);
   if (!taken) {
@@ -209,10 +209,10 @@ void Txn(const CallPtr& call, Buffer request) {
   if (ServerOf(*call).authorizer().enabled()) {
     if (std::optional<mvcc::TxnResult> result = ResultOfEmptyTxn(txn->request)) {
       txn->result = *std::move(result);
-      return AfterBarrier(call, [call, txn] { AnswerEmptyTxn(call, txn->result); });
+      return AfterBarrier(call, [call, txn] { RespondToEmptyTxn(call, txn->result); });
     }
   }
-  ProposeFor(call, RequestKind::kTxn, std::move(request), AnswerWriteTxn);
+  ProposeFor(call, RequestKind::kTxn, std::move(request), RespondToWriteTxn);
 }
 
 void Compact(const CallPtr& call, Buffer request) {

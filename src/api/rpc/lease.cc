@@ -15,7 +15,7 @@ using server::RequestKind;
 // Renewals of one stream that wait for an earlier one: with so many the stream's input stands, and
 // goes on with few.
 constexpr size_t kRenewalsPendingMax = 64;
-constexpr size_t kRenewalsPendingFew = 16;
+constexpr size_t kRenewalsPendingResume = 16;
 
 // Renews one lease after the other: answers come in the order of the requests.
 class KeepAliveHandler : public StreamHandler {
@@ -61,7 +61,7 @@ class KeepAliveHandler : public StreamHandler {
     if (!Permitted(call_.shared_from_this(), renew)) {
       return;
     }
-    if (paused_ && pending_.size() <= kRenewalsPendingFew) {
+    if (paused_ && pending_.size() <= kRenewalsPendingResume) {
       paused_ = false;
       call_.SetInputPaused(false);  // may come back here through OnMessage(), which finds it busy
       if (call_.ended()) {
@@ -70,12 +70,12 @@ class KeepAliveHandler : public StreamHandler {
     }
     // Sampled before renewing: a client never sees a success at or after the lease's end.
     const int64_t revision = ServerOf(call_).View().revision();
-    const auto answer = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
-      Answer(*call, id, revision, reply);
+    const auto on_reply = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
+      SendRenewal(*call, id, revision, reply);
     };
-    ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), answer));
+    ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), on_reply));
   }
-  void Answer(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
+  void SendRenewal(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
     const int64_t ttl_s = std::get<server::LeaseRenewResult>(reply.body).ttl_s;
     call.Send(EncodeLease(MakeHeader(call, revision), id, ttl_s, &call.loop().arena()));
     busy_ = false;
@@ -92,7 +92,7 @@ class KeepAliveHandler : public StreamHandler {
 // The keys as the leader named them: this member's own list may be older.
 bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
   const server::Operation admin{.access = server::Access::kAdmin};
-  if (keys.empty() || Forbids(*call, {&admin, 1}) == Error::kOk) {
+  if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {
     return true;
   }
   std::vector<server::Operation> operations;
@@ -134,12 +134,12 @@ std::unique_ptr<StreamHandler> KeepAlive(const CallPtr& call) {
 }
 
 void TimeToLive(const CallPtr& call, Buffer request) {
-  etcdserverpb::LeaseTimeToLiveRequest asked;
-  if (!ParseRequest(call, request, &asked) || !Permitted(call, server::Access::kAuthenticated)) {
+  etcdserverpb::LeaseTimeToLiveRequest query;
+  if (!ParseRequest(call, request, &query) || !Permitted(call, server::Access::kAuthenticated)) {
     return;
   }
-  const LeaseId id(asked.id());
-  const auto answer = [id](const CallPtr& c, server::Reply&& r) {
+  const LeaseId id(query.id());
+  const auto on_reply = [id](const CallPtr& c, server::Reply&& r) {
     const auto& result = std::get<server::LeaseTimeToLiveResult>(r.body);
     if (!MayReadKeys(c, result.keys)) {
       return;
@@ -152,12 +152,12 @@ void TimeToLive(const CallPtr& call, Buffer request) {
     response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
     ReplyWith(c, response);
   };
-  if (!asked.keys()) {
-    return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, answer));
+  if (!query.keys()) {
+    return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, on_reply));
   }
   CallQueue& queue = call->loop().services().lease_key_lists();
-  queue.Enter(call, [&queue, call, id, answer] {
-    auto respond = [&queue, then = OnSuccess(call, answer)](server::Reply&& reply) mutable {
+  queue.Enter(call, [&queue, call, id, on_reply] {
+    auto respond = [&queue, then = OnSuccess(call, on_reply)](server::Reply&& reply) mutable {
       then(std::move(reply));
       queue.Leave();
     };

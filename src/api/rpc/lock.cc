@@ -16,10 +16,10 @@ void Lock(const CallPtr& call, Buffer request) {
   }
   WithLease(call, LeaseId(lock.lease()), [call, name = lock.name()](LeaseId lease) {
     AcquireInOrder(call, {.queue = name, .lease = lease},
-                   [](const CallPtr& c, const QueueEntry& place, const Header& now) {
+                   [](const CallPtr& c, const QueueEntry& position, const Header& now) {
                      v3lockpb::LockResponse response;
                      FillHeader(response.mutable_header(), now);
-                     response.set_key(place.key);
+                     response.set_key(position.key);
                      ReplyWith(c, response);
                    });
   });

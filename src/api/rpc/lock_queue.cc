@@ -15,16 +15,16 @@ namespace mainstay::rpc {
 namespace {
 
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
-constexpr std::chrono::milliseconds kStoreLookPeriod(200);
+constexpr std::chrono::milliseconds kStorePollInterval(200);
 
-void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& place) {
+void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
   if (who.auth_revision != 0) {  // as of now, since much may have changed while the call waited
     who.auth_revision = loop.services().server().authorizer().revision();
   }
   etcdserverpb::TxnRequest txn;
-  RequireCreatedAt(place.key, place.created, &txn);
-  txn.add_success()->mutable_request_delete_range()->set_key(place.key);
-  ProposeTxn(loop, who, txn, [key = place.key](server::Reply&& reply) {
+  RequireCreatedAt(position.key, position.created, &txn);
+  txn.add_success()->mutable_request_delete_range()->set_key(position.key);
+  ProposeTxn(loop, who, txn, [key = position.key](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
       MS_LOG(kWarn, "the key of a call that ended stays in its queue until its lease ends")
           .Str("key", key)
@@ -37,13 +37,13 @@ class TurnHandler : public StreamHandler, public HubListener {
  public:
   TurnHandler(Call& call,
               LockRequest candidate,
-              QueueEntry place,
+              QueueEntry position,
               server::RequestInfo who,
               AcquiredFn first)
       : call_(call),
         prefix_(candidate.queue + "/"),
         lost_(candidate.lost),
-        place_(std::move(place)),
+        position_(std::move(position)),
         who_(std::move(who)),
         first_(std::move(first)) {}
 
@@ -51,17 +51,17 @@ class TurnHandler : public StreamHandler, public HubListener {
   void OnEnd() override {
     stream_.reset();
     if (!settled_) {
-      Leave(call_.loop(), who_, place_);
+      Leave(call_.loop(), who_, position_);
     }
   }
 
-  void Look(mvcc::ReadView view) {
+  void CheckPosition(mvcc::ReadView view) {
     auto job = std::make_shared<Job>();
     job->revision = view.revision();
     job->held = view.Hold(job->revision);
     const CallPtr call = call_.shared_from_this();
     InPoolInner(
-        call, [job, prefix = prefix_, place = place_] { job->Run(prefix, place); },
+        call, [job, prefix = prefix_, position = position_] { job->Run(prefix, position); },
         [this, call, job] { Decide(call, *job); });
   }
 
@@ -71,23 +71,23 @@ class TurnHandler : public StreamHandler, public HubListener {
     int64_t revision = 0;
     // ---- after Run()
     Status status;
-    bool stands = false;     // the own key
+    bool key_exists = false;     // the own key
     std::string key_before;  // the youngest older one; empty: none
 
-    void Run(const std::string& prefix, const QueueEntry& place) { status = Read(prefix, place); }
+    void Run(const std::string& prefix, const QueueEntry& position) { status = Read(prefix, position); }
 
    private:
-    Status Read(const std::string& prefix, const QueueEntry& place) {
+    Status Read(const std::string& prefix, const QueueEntry& position) {
       MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, std::exchange(held, {}).Resume());
       mvcc::RangeRequest own;
-      own.key = place.key;
+      own.key = position.key;
       own.keys_only = true;
       MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeResult> found, view.Range(own));
       mvcc::Record record;
-      stands = found.ok() && !found->kvs.empty() &&
+      key_exists = found.ok() && !found->kvs.empty() &&
                mvcc::DecodeRecord(found->kvs.front().view(), &record) &&
-               record.create_revision == place.created;
-      MS_ASSIGN_OR_RETURN(const Buffer before, FindByCreation(view, prefix, place.created));
+               record.create_revision == position.created;
+      MS_ASSIGN_OR_RETURN(const Buffer before, FindByCreation(view, prefix, position.created));
       if (!before.empty()) {
         if (!mvcc::DecodeRecord(before.view(), &record)) {
           return DataLoss("a record does not decode");
@@ -102,13 +102,13 @@ class TurnHandler : public StreamHandler, public HubListener {
     if (!job.status.ok()) {
       return FinishFailedRead(call, job.status, Error::kTimeout);
     }
-    if (!job.stands) {
+    if (!job.key_exists) {
       settled_ = true;
       return FinishInner(call, lost_);
     }
     if (job.key_before.empty()) {
       settled_ = true;
-      return first_(call, place_, MakeHeader(*call, job.revision));
+      return first_(call, position_, MakeHeader(*call, job.revision));
     }
     Wait(call, job);
   }
@@ -116,7 +116,7 @@ class TurnHandler : public StreamHandler, public HubListener {
   void Wait(const CallPtr& call, const Job& job) {
     stream_.emplace(call_, *this);
     bool taken = stream_->open();
-    for (const std::string& key : {job.key_before, place_.key}) {
+    for (const std::string& key : {job.key_before, position_.key}) {
       watch::CreateRequest deletion;
       deletion.key = key;
       deletion.start_revision = job.revision + 1;
@@ -139,29 +139,29 @@ class TurnHandler : public StreamHandler, public HubListener {
     // Cancelled as compacted says nothing, but a newer state does.
     const int64_t revision =
         response.events().empty() ? 0 : response.events().rbegin()->kv().mod_revision();
-    LookAgain(revision);
+    Recheck(revision);
   }
   void OnHubFailed(Error error) override {
     if (error == Error::kStoreFault) {
-      return LookAgain(0);
+      return Recheck(0);
     }
     FinishInner(call_.shared_from_this(), error);
   }
   // The call waits while the store is being replaced: if it ended, its key could not be deleted and
   // would hold up the queue.
-  void LookAgain(int64_t revision) {
+  void Recheck(int64_t revision) {
     stream_.reset();
     if (!ServerOf(call_).store_ok()) {
-      return call_.After(kStoreLookPeriod, [this] { LookAgain(0); });
+      return call_.After(kStorePollInterval, [this] { Recheck(0); });
     }
     WithFreshView(call_.shared_from_this(), revision,
-                  [this](mvcc::ReadView view) { Look(std::move(view)); });
+                  [this](mvcc::ReadView view) { CheckPosition(std::move(view)); });
   }
 
   Call& call_;
   const std::string prefix_;
   const Error lost_;
-  const QueueEntry place_;
+  const QueueEntry position_;
   const server::RequestInfo who_;
   AcquiredFn first_;
   std::optional<HubStream> stream_;
@@ -212,7 +212,7 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
   etcdserverpb::LeaseGrantRequest grant;
   grant.set_ttl(kOwnLeaseTtlSeconds);
   const server::Operation operation{.access = server::Access::kAuthenticated};
-  if (const Error error = Forbids(*call, {&operation, 1}); error != Error::kOk) {
+  if (const Error error = CheckPermission(*call, {&operation, 1}); error != Error::kOk) {
     return FinishInner(call, error);
   }
   const std::optional<server::RequestInfo> who = InnerClient(call);
@@ -230,20 +230,20 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
 }
 
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first) {
-  QueueEntry place;
-  place.key = fmt::format("{}/{:x}", candidate.queue, candidate.lease.value());
-  const etcdserverpb::TxnRequest entry = Entry(candidate, place.key);
+  QueueEntry position;
+  position.key = fmt::format("{}/{:x}", candidate.queue, candidate.lease.value());
+  const etcdserverpb::TxnRequest entry = Entry(candidate, position.key);
   const std::optional<server::RequestInfo> client = InnerClient(call);
   if (!client.has_value()) {
     return;
   }
   // Who may not see the queue could never tell whose turn it is.
-  if (const Error error = ForbidsQueue(*call, candidate.queue + "/"); error != Error::kOk) {
+  if (const Error error = CheckQueuePermission(*call, candidate.queue + "/"); error != Error::kOk) {
     return FinishInner(call, error);
   }
   const server::RequestInfo& who = *client;
   ProposeTxn(call->loop(), who, entry,
-             [call, who, place, candidate = std::move(candidate),
+             [call, who, position, candidate = std::move(candidate),
               first = std::move(first)](server::Reply&& reply) mutable {
                if (reply.error != Error::kOk) {
                  return FinishInner(call, reply.error);
@@ -252,23 +252,23 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
                const std::optional<int64_t> created =
                    result.succeeded ? reply.revision : FoundCreated(result);
                if (!created.has_value()) {
-                 return FinishBroken(call, DataLoss("a record does not decode"));
+                 return FinishInternalError(call, DataLoss("a record does not decode"));
                }
-               place.created = *created;
-               place.entered = MakeHeader(*call, reply);
+               position.created = *created;
+               position.entered = MakeHeader(*call, reply);
                if (call->ended()) {
                  // A key that was there before may be another call's.
                  if (result.succeeded) {
-                   Leave(call->loop(), who, place);
+                   Leave(call->loop(), who, position);
                  }
                  return;
                }
                auto handler = std::make_unique<TurnHandler>(
-                   *call, std::move(candidate), std::move(place), who, std::move(first));
+                   *call, std::move(candidate), std::move(position), who, std::move(first));
                TurnHandler& waiting = *handler;
                call->set_handler(std::move(handler));
                // What an answer reports is there to read.
-               waiting.Look(ServerOf(*call).View());
+               waiting.CheckPosition(ServerOf(*call).View());
              });
 }
 

@@ -13,13 +13,13 @@
 namespace mainstay::rpc {
 namespace {
 
-constexpr int kLeaderlessLooksMax = 3;  // etcd's number
+constexpr int kLeaderlessChecksMax = 3;  // etcd's number
 // Versions beyond so many count as "other": a client must not fill the metrics page.
 constexpr size_t kClientVersionsMax = 64;
 constexpr size_t kClientVersionBytesMax = 128;
 // The producing thread sends up to this many answers itself; more go to the loop's thread.
-constexpr size_t kFewAnswers = 8;
-constexpr int kAnswerRoundsMax = 64;
+constexpr size_t kInlineRepliesMax = 8;
+constexpr int kReplyRoundsMax = 64;
 
 // Returns the permission error that the state machine would give if the client is not a user, and
 // otherwise kOk. Such a client is anonymous, or its certificate or JWT names no existing user.
@@ -157,17 +157,17 @@ void Loop::Charge(const Call& call) {
     return;
   }
   if (costs_.empty()) {
-    host_.After(services_.request_log().UntilIntervalEnds(), [this] { HandInCosts(); });
+    host_.After(services_.request_log().UntilIntervalEnds(), [this] { SubmitCosts(); });
   }
   costs_.Charge(call.method().path, call.trace().subject,
                 std::exchange(call.trace().uncharged, {}));
 }
 
 // A loop that is later than the others by more than this wait gets a line of its own.
-void Loop::HandInCosts() {
+void Loop::SubmitCosts() {
   const auto wait = std::min<std::chrono::nanoseconds>(services_.options().log.cost_interval / 4,
                                                        std::chrono::seconds(1));
-  if (RequestLog& log = services_.request_log(); log.HandIn(costs_.Drain())) {
+  if (RequestLog& log = services_.request_log(); log.SubmitCosts(costs_.Drain())) {
     host_.After(wait, [&log] { log.LogCosts(); });
   }
 }
@@ -197,16 +197,16 @@ void Loop::Flush() {
   {
     MutexLock lock(mu_);
     count = delivered_.size();
-    if (count == 0 || std::exchange(answers_told_, true)) {
+    if (count == 0 || std::exchange(drain_scheduled_, true)) {
       return;
     }
   }
   auto take = [this, alive = std::weak_ptr<bool>(alive_)] {
     if (!alive.expired()) {
-      DrainAnswers();
+      DrainReplies();
     }
   };
-  if (count <= kFewAnswers) {
+  if (count <= kInlineRepliesMax) {
     host_.PostShort(std::move(take));
   } else {
     host_.Post(std::move(take));
@@ -215,13 +215,13 @@ void Loop::Flush() {
 
 // A handler may ask again and be answered at once, as a stream of keep-alives does. Further rounds
 // put those answers into the same write.
-void Loop::DrainAnswers() {
+void Loop::DrainReplies() {
   std::vector<Delivered> delivered;
-  for (int round = 1; round <= kAnswerRoundsMax; ++round) {
+  for (int round = 1; round <= kReplyRoundsMax; ++round) {
     {
       MutexLock lock(mu_);
-      answers_told_ = false;
-      if (delivered_.empty() || (round > 1 && delivered_.size() > kFewAnswers)) {
+      drain_scheduled_ = false;
+      if (delivered_.empty() || (round > 1 && delivered_.size() > kInlineRepliesMax)) {
         return;  // each Deliver() is followed by a Flush()
       }
       delivered.swap(delivered_);
@@ -248,15 +248,15 @@ void Loop::DrainWork() {
 
 void Loop::WatchLeader(const CallPtr& call) {
   need_leader_.push_back(call);
-  if (!std::exchange(looking_, true)) {
-    leaderless_looks_ = 0;
-    host_.After(services_.server().options().election_timeout, [this] { LookForLeader(); });
+  if (!std::exchange(leader_check_scheduled_, true)) {
+    leaderless_checks_ = 0;
+    host_.After(services_.server().options().election_timeout, [this] { CheckLeader(); });
   }
 }
 
-void Loop::LookForLeader() {
-  leaderless_looks_ = services_.server().has_leader() ? 0 : leaderless_looks_ + 1;
-  const bool end = leaderless_looks_ >= kLeaderlessLooksMax;
+void Loop::CheckLeader() {
+  leaderless_checks_ = services_.server().has_leader() ? 0 : leaderless_checks_ + 1;
+  const bool end = leaderless_checks_ >= kLeaderlessChecksMax;
   std::vector<std::weak_ptr<Call>> left;
   for (std::weak_ptr<Call>& weak : need_leader_) {
     const CallPtr call = weak.lock();
@@ -270,9 +270,9 @@ void Loop::LookForLeader() {
     }
   }
   need_leader_ = std::move(left);
-  looking_ = !need_leader_.empty();
-  if (looking_) {
-    host_.After(services_.server().options().election_timeout, [this] { LookForLeader(); });
+  leader_check_scheduled_ = !need_leader_.empty();
+  if (leader_check_scheduled_) {
+    host_.After(services_.server().options().election_timeout, [this] { CheckLeader(); });
   }
 }
 

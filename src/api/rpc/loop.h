@@ -149,10 +149,10 @@ class Loop : public server::ReplySink {
     CallPtr call;
   };
   void ContinueAfterPool(uint64_t slot);
-  void HandInCosts();
-  void DrainAnswers();
+  void SubmitCosts();
+  void DrainReplies();
   void DrainWork();
-  void LookForLeader();
+  void CheckLeader();
 
   Services& services_;
   LoopHost& host_;
@@ -163,13 +163,13 @@ class Loop : public server::ReplySink {
   std::vector<server::Proposal> proposals_;
   absl::flat_hash_map<std::string, Counter*> client_requests_[2];
   std::vector<std::weak_ptr<Call>> need_leader_;
-  int leaderless_looks_ = 0;
-  bool looking_ = false;
+  int leaderless_checks_ = 0;
+  bool leader_check_scheduled_ = false;
 
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);
   std::vector<WorkFn> posted_ ABSL_GUARDED_BY(mu_);
-  bool answers_told_ ABSL_GUARDED_BY(mu_) = false;  // DrainAnswers() will come
+  bool drain_scheduled_ ABSL_GUARDED_BY(mu_) = false;  // DrainReplies() will come
   std::shared_ptr<bool> alive_;
 };
 

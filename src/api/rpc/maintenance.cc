@@ -39,8 +39,8 @@ void Alarm(const CallPtr& call, Buffer request) {
       !IsKnownAlarm(*call, alarm.alarm())) {
     return FinishError(call, Error::kUnknownEnum);
   }
-  const bool only_asks = alarm.action() == etcdserverpb::AlarmRequest::GET;
-  if (!Permitted(call, only_asks ? Access::kAuthenticated : Access::kAdmin)) {
+  const bool read_only = alarm.action() == etcdserverpb::AlarmRequest::GET;
+  if (!Permitted(call, read_only ? Access::kAuthenticated : Access::kAdmin)) {
     return;
   }
   ProposeFor(call, server::RequestKind::kAlarm, std::move(request),
@@ -92,21 +92,21 @@ void Defragment(const CallPtr& call, Buffer /*request*/) {
   if (!Permitted(call, Access::kAdmin)) {
     return;
   }
-  const auto answer = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
-  ServerOf(*call).Defragment(RespondTo(call, answer));
+  const auto respond = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  ServerOf(*call).Defragment(RespondTo(call, respond));
 }
 
 void Hash(const CallPtr& call, Buffer /*request*/) {
   if (!Permitted(call, Access::kAdmin)) {
     return;
   }
-  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+  const auto respond = [](const CallPtr& c, server::Reply&& r) {
     etcdserverpb::HashResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
     response.set_hash(std::get<server::HashResult>(r.body).hash);
     ReplyWith(c, response);
   };
-  ServerOf(*call).Hash(RespondTo(call, answer));
+  ServerOf(*call).Hash(RespondTo(call, respond));
 }
 
 void HashKv(const CallPtr& call, Buffer request) {
@@ -114,7 +114,7 @@ void HashKv(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &hash) || !Permitted(call, Access::kAdmin)) {
     return;
   }
-  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+  const auto respond = [](const CallPtr& c, server::Reply&& r) {
     const auto& result = std::get<server::HashKvResult>(r.body);
     etcdserverpb::HashKVResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
@@ -123,7 +123,7 @@ void HashKv(const CallPtr& call, Buffer request) {
     response.set_hash_revision(result.hash_revision);
     ReplyWith(c, response);
   };
-  ServerOf(*call).HashKv(hash.revision(), RespondTo(call, answer));
+  ServerOf(*call).HashKv(hash.revision(), RespondTo(call, respond));
 }
 
 void MoveLeader(const CallPtr& call, Buffer request) {
@@ -131,8 +131,8 @@ void MoveLeader(const CallPtr& call, Buffer request) {
   if (!ParseRequest(call, request, &move) || !Permitted(call, Access::kAdmin)) {
     return;
   }
-  const auto answer = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
-  ServerOf(*call).MoveLeader(MemberId(move.targetid()), RespondTo(call, answer));
+  const auto respond = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  ServerOf(*call).MoveLeader(MemberId(move.targetid()), RespondTo(call, respond));
 }
 
 void Downgrade(const CallPtr& call, Buffer request) {
@@ -145,7 +145,7 @@ void Downgrade(const CallPtr& call, Buffer request) {
     return FinishError(call, Error::kUnknownMethod);
   }
   const auto action = static_cast<Action>(downgrade.action());
-  const auto answer = [](const CallPtr& c, server::Reply&& r) {
+  const auto respond = [](const CallPtr& c, server::Reply&& r) {
     etcdserverpb::DowngradeResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
     if (const auto* result = std::get_if<server::DowngradeResult>(&r.body)) {
@@ -153,7 +153,7 @@ void Downgrade(const CallPtr& call, Buffer request) {
     }
     ReplyWith(c, response);
   };
-  ServerOf(*call).Downgrade(action, downgrade.version(), RespondTo(call, answer));
+  ServerOf(*call).Downgrade(action, downgrade.version(), RespondTo(call, respond));
 }
 
 }  // namespace mainstay::rpc::maintenance

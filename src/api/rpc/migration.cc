@@ -12,7 +12,7 @@
 namespace mainstay::rpc {
 namespace {
 
-void AnswerMigrationStep(const CallPtr& call, const server::MigrateResult& result) {
+void RespondToMigrationStep(const CallPtr& call, const server::MigrateResult& result) {
   if (!result.refusal.empty()) {
     return call->Finish({Code::kFailedPrecondition, "mainstay: " + std::string(result.refusal)});
   }
@@ -26,15 +26,15 @@ void ServeMigrationStep(const CallPtr& call, Buffer request) {
   }
   if (step.action() == migrationpb::StepRequest::GET) {
     return AfterBarrier(call, [call] {
-      AnswerMigrationStep(call, {.state = ServerOf(*call).Members()->migration});
+      RespondToMigrationStep(call, {.state = ServerOf(*call).Members()->migration});
     });
   }
   // A cluster that serves may have etcd members, so no step may even reach its log.
   if (!ServerOf(*call).Members()->migrating) {
-    return AnswerMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
+    return RespondToMigrationStep(call, {.refusal = "the cluster does not wait for a migration"});
   }
-  for (const migrationpb::AuthRow& row : step.auth_rows()) {
-    if (row.name().size() > server::kAuthNameBytesMax) {
+  for (const migrationpb::AuthRow& entry : step.auth_rows()) {
+    if (entry.name().size() > server::kAuthNameBytesMax) {
       return FinishError(call, Error::kNameTooLong);
     }
   }
@@ -47,7 +47,7 @@ void ServeMigrationStep(const CallPtr& call, Buffer request) {
   }
   ProposeFor(call, server::RequestKind::kMigrate, std::move(request),
              [](const CallPtr& c, server::Reply&& reply) {
-               AnswerMigrationStep(c, std::get<server::MigrateResult>(reply.body));
+               RespondToMigrationStep(c, std::get<server::MigrateResult>(reply.body));
              });
 }
 

@@ -92,7 +92,7 @@ ResponseStreamer::Step NextPart(RangeJob& job,
   return step;
 }
 
-void StreamAnswer(const CallPtr& call, const JobPtr& job) {
+void StreamRangeResponse(const CallPtr& call, const JobPtr& job) {
   BufferArena& arena = call->loop().arena();
   const Buffer head = EncodeRangeHead(MakeHeader(*call, job->cursor->revision()), &arena);
   const Buffer tail = EncodeRangeTail(job->cursor->more(), job->cursor->count(), &arena);
@@ -111,14 +111,14 @@ void StreamAnswer(const CallPtr& call, const JobPtr& job) {
   streamer.Start();
 }
 
-void AnswerRange(const CallPtr& call, const JobPtr& job) {
+void SendRangeResponse(const CallPtr& call, const JobPtr& job) {
   const bool ok = job->status.ok() && job->error == Error::kOk;
   call->loop().services().ObserveRead(ReadType::kRange, ok, call->started());
   if (Failed(call, *job)) {
     return;
   }
   if (!job->cursor->done()) {
-    return StreamAnswer(call, job);
+    return StreamRangeResponse(call, job);
   }
   BufferArena& arena = call->loop().arena();
   BufferChain body(EncodeRangeHead(MakeHeader(*call, job->cursor->revision()), &arena));
@@ -131,7 +131,7 @@ void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found
   const bool ok = found.ok() && found->ok();
   call->loop().services().ObserveRead(ReadType::kRange, ok, call->started());
   if (!found.ok()) {
-    FinishBroken(call, found.status());
+    FinishInternalError(call, found.status());
   } else if (!found->ok()) {
     FinishError(call, found->error());
   } else {
@@ -165,13 +165,13 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   if (source == Source::kMemory) {
     return ServeInline(call, view.Range(range));
   }
-  call->memory().Expect(call->loop().services().options().whole_answer_bytes_max);
+  call->memory().Expect(call->loop().services().options().whole_response_bytes_max);
   auto job = std::make_shared<RangeJob>();
   job->bytes = std::move(bytes);
   job->request = range;
   job->held = view.Hold();
-  job->whole_bytes_max = call->loop().services().options().whole_answer_bytes_max;
-  InPool(call, [job] { job->Open(); }, [call, job] { AnswerRange(call, job); });
+  job->whole_bytes_max = call->loop().services().options().whole_response_bytes_max;
+  InPool(call, [job] { job->Open(); }, [call, job] { SendRangeResponse(call, job); });
 }
 
 // As in etcd, a sort target without a sort order passes. It sorts as it does in Range.

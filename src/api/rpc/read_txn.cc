@@ -136,17 +136,17 @@ void ReadTxn::Run() {
       error = found->error();
       return;
     }
-    mvcc::RangeResult answer;
-    answer.revision = view.revision();
-    status = FinishRange(*std::move(*found), whole_bytes_max, &result.record_bytes, &answer);
+    mvcc::RangeResult range_result;
+    range_result.revision = view.revision();
+    status = FinishRange(*std::move(*found), whole_bytes_max, &result.record_bytes, &range_result);
     if (!status.ok()) {
       return;
     }
-    if (result.record_bytes > answer_bytes_max) {
+    if (result.record_bytes > response_bytes_max) {
       result.responses.clear();  // it will not be sent
       return;
     }
-    result.responses.push_back({std::move(answer)});
+    result.responses.push_back({std::move(range_result)});
   }
 }
 

@@ -18,7 +18,7 @@ struct ReadTxn {
   mvcc::ReadView view;
   mvcc::HeldView held;            // replaces `view` while the txn waits for the pool
   uint64_t whole_bytes_max = 0;   // up to which Run() reads; beyond it the result has cursors
-  uint64_t answer_bytes_max = 0;  // beyond it Run() looks no further
+  uint64_t response_bytes_max = 0;  // beyond it Run() looks no further
 
   // ---- after Run()
   mvcc::TxnResult result;

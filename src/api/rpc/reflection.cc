@@ -42,13 +42,13 @@ class Handler : public StreamHandler {
     Response response;
     response.set_valid_host(request.host());
     *response.mutable_original_request() = request;
-    Answer(request, &response);
+    FillResponse(request, &response);
     call_.Send(BufferChain(Buffer::Copy(response.SerializeAsString())));
   }
   void OnHalfClose() override { call_.Finish(GrpcStatus::Ok()); }
 
  private:
-  void Answer(const Request& request, Response* response) {
+  void FillResponse(const Request& request, Response* response) {
     const DescriptorPool& pool = Pool();
     if (request.file_containing_symbol().size() > wire::kSymbolBytesMax ||
         request.all_extension_numbers_of_type().size() > wire::kSymbolBytesMax) {

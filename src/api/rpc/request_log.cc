@@ -54,8 +54,8 @@ void AddTraceFields(const CallTrace& trace, uint64_t suppressed, LogLine& line) 
   }
 }
 
-std::string CostJson(const ClientCost& row) {
-  const CallSubject& who = row.subject;
+std::string CostJson(const ClientCost& entry) {
+  const CallSubject& who = entry.subject;
   std::string keys;
   if (who.has_keys) {
     const std::string quoted = GoQuote(who.prefix.view());
@@ -65,9 +65,9 @@ std::string CostJson(const ClientCost& row) {
   return fmt::format(
       R"({{"address":{},"several-connections":{},"user":{},"method":"{}",{}"requests":{},)"
       R"("received-bytes":{},"sent-bytes":{},"processor-time":"{}"}})",
-      JsonString(who.address.view()), row.several_connections, JsonString(who.user.view()),
-      row.method, keys, row.usage.requests, row.usage.received_bytes, row.usage.sent_bytes,
-      GoDuration(ProcessorTime(row.usage)));
+      JsonString(who.address.view()), entry.several_connections, JsonString(who.user.view()),
+      entry.method, keys, entry.usage.requests, entry.usage.received_bytes, entry.usage.sent_bytes,
+      GoDuration(ProcessorTime(entry.usage)));
 }
 
 }  // namespace
@@ -151,30 +151,30 @@ std::chrono::nanoseconds RequestLog::UntilIntervalEnds() const {
   return options_.cost_interval - (clock_.Now() - began_) % options_.cost_interval;
 }
 
-bool RequestLog::HandIn(const std::vector<ClientCost>& rows) {
+bool RequestLog::SubmitCosts(const std::vector<ClientCost>& entries) {
   MutexLock lock(mu_);
   const bool first = costs_.empty();
-  costs_.insert(costs_.end(), rows.begin(), rows.end());
+  costs_.insert(costs_.end(), entries.begin(), entries.end());
   return first;
 }
 
 void RequestLog::LogCosts() {
-  std::vector<ClientCost> rows;
+  std::vector<ClientCost> entries;
   {
     MutexLock lock(mu_);
-    rows.swap(costs_);
+    entries.swap(costs_);
   }
-  rows = RankCosts(rows);
+  entries = RankCosts(entries);
   std::chrono::nanoseconds total{0};
-  for (const ClientCost& row : rows) {
-    total += row.inherited + ProcessorTime(row.usage);
+  for (const ClientCost& entry : entries) {
+    total += entry.inherited + ProcessorTime(entry.usage);
   }
   if (total < options_.cost_interval / kLoadDivisor) {
     return;
   }
   std::string clients;
-  for (size_t i = 0; i < std::min(rows.size(), kCostliestShown); ++i) {
-    clients += (i > 0 ? "," : "") + CostJson(rows[i]);
+  for (size_t i = 0; i < std::min(entries.size(), kCostliestShown); ++i) {
+    clients += (i > 0 ? "," : "") + CostJson(entries[i]);
   }
   MS_LOG(kInfo, "clients that cost most")
       .Duration("interval", options_.cost_interval)

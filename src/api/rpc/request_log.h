@@ -35,7 +35,7 @@ class RequestLog {
   // The time until all loops hand in their tables. REQUIRES: cost_interval > 0.
   std::chrono::nanoseconds UntilIntervalEnds() const;
   // Returns true to the first loop, which calls LogCosts() after the others had time to follow.
-  bool HandIn(const std::vector<ClientCost>& rows);
+  bool SubmitCosts(const std::vector<ClientCost>& entries);
   void LogCosts();
 
  private:

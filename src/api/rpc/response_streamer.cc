@@ -8,7 +8,7 @@
 namespace mainstay::rpc {
 
 ResponseStreamer::ResponseStreamer(Call& call, Mode mode, Produce produce)
-    : ResponseStreamer(call, mode, call.loop().services().long_answer_pool(), std::move(produce)) {}
+    : ResponseStreamer(call, mode, call.loop().services().long_response_pool(), std::move(produce)) {}
 
 ResponseStreamer::ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce)
     : call_(call),
@@ -20,23 +20,23 @@ ResponseStreamer::~ResponseStreamer() {
   shared_->owner = nullptr;
 }
 
-void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error) {
-  limit_ = {period, std::move(pressing), error};
-  LookAgain();
+void ResponseStreamer::EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error) {
+  limit_ = {period, std::move(under_pressure), error};
+  ScheduleProgressCheck();
 }
 
 void ResponseStreamer::EndIfSlowWithCursors(int64_t read_revision,
                                             bool uses_sort_budget,
                                             Error error) {
   Services& services = call_.loop().services();
-  const auto missed = [&server = services.server(), read_revision, uses_sort_budget,
+  const auto under_pressure = [&server = services.server(), read_revision, uses_sort_budget,
                        stores = services.server().stores_installed()] {
     const mvcc::ReadView view = server.View();
     return view.compact_revision() > read_revision || server.stores_installed() != stores ||
            (uses_sort_budget && view.sort_budget_half_used());
   };
-  EndIfSlow(services.options().slow_range_period, missed, error);
-  limit_.pressing_periods_max = services.options().slow_range_periods_max;
+  EndIfSlow(services.options().slow_range_period, under_pressure, error);
+  limit_.pressure_periods_max = services.options().slow_range_periods_max;
 }
 
 void ResponseStreamer::Start(size_t held_bytes) {
@@ -56,24 +56,24 @@ bool ResponseStreamer::CountHeld(size_t bytes) {
   return false;
 }
 
-void ResponseStreamer::LookAgain() {
+void ResponseStreamer::ScheduleProgressCheck() {
   call_.After(limit_.period, [weak = std::weak_ptr<Shared>(shared_)] {
     const std::shared_ptr<Shared> shared = weak.lock();
     if (shared != nullptr && shared->owner != nullptr) {
-      shared->owner->Look();
+      shared->owner->CheckProgress();
     }
   });
 }
 
-void ResponseStreamer::Look() {
+void ResponseStreamer::CheckProgress() {
   if (done_ || call_.ended()) {
     return;
   }
   const size_t enough = call_.loop().services().options().slow_progress_bytes_min;
   // With nothing unwritten it is `produce` that is slow, not the client.
-  const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_room_);
-  pressing_periods_ = limit_.pressing() ? pressing_periods_ + 1 : 0;
-  if (pressing_periods_ > 0 && (slow || pressing_periods_ == limit_.pressing_periods_max)) {
+  const bool slow = std::exchange(written_, 0) < enough && (unwritten_ > 0 || awaits_capacity_);
+  pressure_periods_ = limit_.under_pressure() ? pressure_periods_ + 1 : 0;
+  if (pressure_periods_ > 0 && (slow || pressure_periods_ == limit_.pressure_periods_max)) {
     done_ = true;
     // This streamer is destroyed with the call.
     return FinishSlowReader(
@@ -81,7 +81,7 @@ void ResponseStreamer::Look() {
         slow ? "the client read too little of a response that keeps old data alive"
              : "the response has kept old data alive for too long");
   }
-  LookAgain();
+  ScheduleProgressCheck();
 }
 
 void ResponseStreamer::OnWritten(size_t bytes) {
@@ -92,18 +92,18 @@ void ResponseStreamer::OnWritten(size_t bytes) {
 
 void ResponseStreamer::Kick() {
   const size_t ahead_max = call_.loop().services().options().read_ahead_bytes_max;
-  if (running_ || awaits_room_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
+  if (running_ || awaits_capacity_ || done_ || call_.ended() || unwritten_ >= ahead_max) {
     return;
   }
   const Call::Work work(call_);
   net::ResponseMemory& memory = call_.memory();
   if (!memory.HasCapacity(net::ResponseMemory::Source::kDisk)) {
-    awaits_room_ = true;
+    awaits_capacity_ = true;
     call_.trace().waits_for = CallPhase::kSending;
     return memory.WhenCapacityAvailable([weak = std::weak_ptr<Shared>(shared_)] {
       const std::shared_ptr<Shared> shared = weak.lock();
       if (shared != nullptr && shared->owner != nullptr) {
-        shared->owner->awaits_room_ = false;
+        shared->owner->awaits_capacity_ = false;
         shared->owner->Kick();
       }
     });

@@ -32,11 +32,11 @@ class ResponseStreamer {
     size_t held_bytes = 0;  // see Start()
   };
   using Produce = absl::AnyInvocable<Step()>;
-  using Pressing = absl::AnyInvocable<bool()>;
+  using UnderPressure = absl::AnyInvocable<bool()>;
   // kMessages: each part is a message. kParts: parts of the message that SendBegin() announced.
   enum class Mode : uint8_t { kMessages, kParts };
 
-  ResponseStreamer(Call& call, Mode mode, Produce produce);  // on Services::long_answer_pool()
+  ResponseStreamer(Call& call, Mode mode, Produce produce);  // on Services::long_response_pool()
   ResponseStreamer(Call& call, Mode mode, WorkPool& pool, Produce produce);
   ResponseStreamer(const ResponseStreamer&) = delete;
   ResponseStreamer& operator=(const ResponseStreamer&) = delete;
@@ -47,7 +47,7 @@ class ResponseStreamer {
   // From now on, every `period`: if `pressing` says that what is held is missed elsewhere, and the
   // client took less than ServicesOptions::slow_progress_bytes_min since the last look, the call
   // ends with `error` and `produce` is let go of.
-  void EndIfSlow(std::chrono::nanoseconds period, Pressing pressing, Error error);
+  void EndIfSlow(std::chrono::nanoseconds period, UnderPressure under_pressure, Error error);
   // The same where `produce` holds detached cursors that read `read_revision` or later. They are
   // missed once a compaction waits for them, once they keep a store that has been replaced, or, with
   // `uses_sort_budget`, once that budget runs short. If they are missed for
@@ -63,14 +63,14 @@ class ResponseStreamer {
   };
   struct Limit {
     std::chrono::nanoseconds period{0};
-    Pressing pressing;
+    UnderPressure under_pressure;
     Error error = Error::kOk;
-    int pressing_periods_max = 0;  // 0: no limit
+    int pressure_periods_max = 0;  // 0: no limit
   };
   // Returns false if the bytes do not fit; the call has ended then.
   bool CountHeld(size_t bytes);
-  void LookAgain();
-  void Look();
+  void ScheduleProgressCheck();
+  void CheckProgress();
   void Kick();
   void OnStep();
 
@@ -81,9 +81,9 @@ class ResponseStreamer {
   Limit limit_;
   size_t unwritten_ = 0;
   size_t written_ = 0;        // since the last look
-  int pressing_periods_ = 0;  // in a row
+  int pressure_periods_ = 0;  // in a row
   bool running_ = false;
-  bool awaits_room_ = false;  // in the memory budget of the connection
+  bool awaits_capacity_ = false;  // in the memory budget of the connection
   bool done_ = false;
 };
 

@@ -46,7 +46,7 @@ struct ServicesOptions {
   // A message or snapshot is read ahead of what was written by at most so much.
   size_t read_ahead_bytes_max = 512 << 10;
   // A range answer up to this is sent in one piece.
-  size_t whole_answer_bytes_max = 256 << 10;
+  size_t whole_response_bytes_max = 256 << 10;
   // etcd's: more, and the call ends with ResourceExhausted. A gRPC message holds 2^32 - 1 at most.
   size_t response_bytes_max = INT32_MAX;
   // How often a range that is being sent is looked at: if a compaction waits for it and its client
@@ -95,7 +95,7 @@ class Services {
     // As server::Environment's.
     WorkPool& pool;
     // Answers too long for one piece: many of them must not hold up writes.
-    WorkPool& long_answer_pool;
+    WorkPool& long_response_pool;
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
     SnapshotOpener open_snapshot;
@@ -132,7 +132,7 @@ class Services {
   server::Server& server() { return p_.server; }
   Clock& clock() { return p_.clock; }
   WorkPool& pool() { return p_.pool; }
-  WorkPool& long_answer_pool() { return p_.long_answer_pool; }
+  WorkPool& long_response_pool() { return p_.long_response_pool; }
   WorkPool& maintenance_pool() { return p_.maintenance_pool; }
   MetricRegistry& metric_registry() { return p_.metrics; }
   const ServicesOptions& options() const { return p_.options; }

@@ -71,25 +71,25 @@ class Sending {
       return step;
     }
     YieldWhenPreempted pace;
-    mainstay::Status status = image_ == nullptr ? Open() : mainstay::Status();
+    mainstay::Status status = snapshot_ == nullptr ? Open() : mainstay::Status();
     BufferChain blobs;
-    for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < image_->size(); ++i) {
+    for (size_t i = 0; status.ok() && i < kChunksPerStep && sent_ < snapshot_->size(); ++i) {
       status = AddChunk(&step, &blobs);
     }
     // Beside writes a snapshot takes one core at most.
-    const bool polite = OthersWrite();
-    digest_.Add(std::move(blobs), polite ? 0 : kUnhashedBytesMax);
+    const bool throttle = OthersWrite();
+    digest_.Add(std::move(blobs), throttle ? 0 : kUnhashedBytesMax);
     if (absl::IsCancelled(status)) {
       step.done = true;  // the client is gone
     } else if (!status.ok()) {
       MS_LOG(kError, "failed to make a snapshot").Error(Message(status));
       step.done = true;
       step.status = ReadFailureStatus(status);
-    } else if (sent_ == image_->size()) {
+    } else if (sent_ == snapshot_->size()) {
       step.parts.emplace_back(EncodeChunk(0, digest_.Finish(), version_).message);
       step.done = true;
     }
-    if (polite) {
+    if (throttle) {
       pace.EndStep();
     }
     return step;
@@ -100,7 +100,7 @@ class Sending {
   // that one, the client has one more period to finish, however fast it reads.
   bool KeepsReplacedStoreTooLong() {
     const MonoTime now = services_.clock().Now();
-    if (image_ == nullptr || services_.server().stores_installed() == stores_installed_) {
+    if (snapshot_ == nullptr || services_.server().stores_installed() == stores_installed_) {
       current_at_ = now;
     }
     return now - current_at_ > services_.options().slow_snapshot_period;
@@ -110,21 +110,21 @@ class Sending {
     const MonoTime now = services_.clock().Now();
     if (const int64_t revision = services_.server().View().revision(); revision != revision_) {
       revision_ = revision;
-      polite_until_ = now + std::chrono::seconds(1);
+      throttle_until_ = now + std::chrono::seconds(1);
     }
-    return now < polite_until_;
+    return now < throttle_until_;
   }
   // The state is pinned only now, because a client can delay the first step for minutes.
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
-    MS_ASSIGN_OR_RETURN(image_, services_.open_snapshot()(services_.server().PinState(),
+    MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
                                                           [this] { return wanted_.load(); }));
     return {};
   }
   mainstay::Status AddChunk(ResponseStreamer::Step* step, BufferChain* blobs) {
-    MS_RETURN_IF_ERROR(image_->Read(kChunkBytes, &blob_));
+    MS_RETURN_IF_ERROR(snapshot_->Read(kChunkBytes, &blob_));
     sent_ += blob_.size();
-    EncodedChunk chunk = EncodeChunk(image_->size() - sent_, blob_, version_);
+    EncodedChunk chunk = EncodeChunk(snapshot_->size() - sent_, blob_, version_);
     step->parts.emplace_back(std::move(chunk.message));
     blobs->Append(std::move(chunk.blob));
     return {};
@@ -133,13 +133,13 @@ class Sending {
   Services& services_;
   const std::string version_;
   const MonoTime began_;
-  std::unique_ptr<ByteStream> image_;
+  std::unique_ptr<ByteStream> snapshot_;
   std::string blob_;
   uint64_t sent_ = 0;
   uint64_t stores_installed_ = 0;  // when the state was pinned
   MonoTime current_at_{0};         // when its store was last seen to be the current one
   int64_t revision_;               // the newest that was seen
-  MonoTime polite_until_{0};
+  MonoTime throttle_until_{0};
   StreamDigest digest_;
   std::atomic<bool> wanted_{true};
 };
@@ -159,8 +159,8 @@ class SnapshotHandler : public StreamHandler {
       return;
     }
     Services& services = call_.loop().services();
-    std::shared_ptr<void> place = services.ReserveSnapshotSlot();
-    if (place == nullptr) {
+    std::shared_ptr<void> slot = services.ReserveSnapshotSlot();
+    if (slot == nullptr) {
       return FinishError(call_.shared_from_this(), Error::kTooManyRequests);
     }
     server::Server& server = ServerOf(call_);
@@ -168,7 +168,7 @@ class SnapshotHandler : public StreamHandler {
         std::make_shared<Sending>(call_.loop().services(), server.GetStatus().storage_version);
     // The place is free again when the state is: a step may still run when the call has ended.
     streamer_.emplace(call_, ResponseStreamer::Mode::kMessages, services.maintenance_pool(),
-                      [sending = sending_, place = std::move(place)] { return sending->Next(); });
+                      [sending = sending_, slot = std::move(slot)] { return sending->Next(); });
     streamer_->EndIfSlow(
         services.options().slow_snapshot_period, [] { return true; }, Error::kTimeout);
     streamer_->Start();

@@ -19,10 +19,10 @@ class StreamDigest::Queue {
   Queue& operator=(const Queue&) = delete;
   ~Queue() { EVP_MD_CTX_free(context_); }
 
-  void Push(BufferChain piece) {
+  void Push(BufferChain chunk) {
     MutexLock lock(mu_);
-    bytes_ += piece.size();
-    pieces_.push_back(std::move(piece));
+    bytes_ += chunk.size();
+    chunks_.push_back(std::move(chunk));
   }
   // True if there was no job, and the caller is to start one.
   bool ClaimJob() {
@@ -35,7 +35,7 @@ class StreamDigest::Queue {
   }
   void RunJob() {
     MutexLock lock(mu_);
-    while (!pieces_.empty() && !hashing_) {
+    while (!chunks_.empty() && !hashing_) {
       HashNext();
     }
     has_job_ = false;
@@ -60,32 +60,32 @@ class StreamDigest::Queue {
 
  private:
   void HashNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
-    const BufferChain piece = std::move(pieces_.front());
-    pieces_.pop_front();
+    const BufferChain chunk = std::move(chunks_.front());
+    chunks_.pop_front();
     hashing_ = true;
     mu_.unlock();
-    for (const Buffer& part : piece) {
+    for (const Buffer& part : chunk) {
       MS_CHECK(EVP_DigestUpdate(context_, part.data(), part.size()) == 1);
     }
     mu_.lock();
     hashing_ = false;
-    bytes_ -= piece.size();
+    bytes_ -= chunk.size();
     hashed_.notify_one();
   }
 
   EVP_MD_CTX* const context_;  // of the thread that has set `hashing_`
   Mutex mu_;
   CondVar hashed_;
-  std::deque<BufferChain> pieces_ ABSL_GUARDED_BY(mu_);
-  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of `pieces_` and of the one being hashed
+  std::deque<BufferChain> chunks_ ABSL_GUARDED_BY(mu_);
+  size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;  // of `chunks_` and of the one being hashed
   bool hashing_ ABSL_GUARDED_BY(mu_) = false;
   bool has_job_ ABSL_GUARDED_BY(mu_) = false;
 };
 
 StreamDigest::StreamDigest(WorkPool& pool) : pool_(pool), queue_(std::make_shared<Queue>()) {}
 
-void StreamDigest::Add(BufferChain piece, size_t waiting_bytes_max) {
-  queue_->Push(std::move(piece));
+void StreamDigest::Add(BufferChain chunk, size_t waiting_bytes_max) {
+  queue_->Push(std::move(chunk));
   const auto job = [weak = std::weak_ptr<Queue>(queue_)] {
     if (const std::shared_ptr<Queue> queue = weak.lock()) {
       queue->RunJob();

@@ -22,7 +22,7 @@ class StreamDigest {
   explicit StreamDigest(WorkPool& pool);
 
   // Returns when at most `waiting_bytes_max` are not yet hashed. With 0 no other thread is used.
-  void Add(BufferChain piece, size_t waiting_bytes_max);
+  void Add(BufferChain chunk, size_t waiting_bytes_max);
   // The 32 bytes. Once, at the end.
   std::string Finish();
 

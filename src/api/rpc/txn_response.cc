@@ -17,14 +17,14 @@ constexpr size_t kPartBytes = 256 << 10;
 constexpr size_t kCursorBytes = 2 << 10;
 
 struct Sending {
-  std::vector<TxnPiece> pieces;
+  std::vector<TxnPart> parts;
   size_t at = 0;
 
   // The memory of the pieces that are not sent yet. They can hold the previous values of many keys.
   size_t HeldBytes() const {
     size_t bytes = 0;
-    for (size_t i = at; i < pieces.size(); ++i) {
-      bytes += pieces[i].bytes.size() + kCursorBytes;
+    for (size_t i = at; i < parts.size(); ++i) {
+      bytes += parts[i].bytes.size() + kCursorBytes;
     }
     return bytes;
   }
@@ -33,21 +33,21 @@ struct Sending {
 ResponseStreamer::Step NextPart(Sending& sending) {
   ResponseStreamer::Step step;
   BufferChain part;
-  while (sending.at < sending.pieces.size() && part.size() < kPartBytes) {
-    TxnPiece& piece = sending.pieces[sending.at];
-    part.Append(std::move(piece.bytes));
-    if (piece.rest != nullptr && !piece.rest->done()) {
-      step.read_error = piece.rest->Read(kPartBytes, &part);
+  while (sending.at < sending.parts.size() && part.size() < kPartBytes) {
+    TxnPart& next = sending.parts[sending.at];
+    part.Append(std::move(next.bytes));
+    if (next.rest != nullptr && !next.rest->done()) {
+      step.read_error = next.rest->Read(kPartBytes, &part);
       if (!step.read_error.ok()) {
         return step;
       }
     }
-    if (piece.rest == nullptr || piece.rest->done()) {
-      piece.rest = nullptr;
+    if (next.rest == nullptr || next.rest->done()) {
+      next.rest = nullptr;
       ++sending.at;
     }
   }
-  step.done = sending.at == sending.pieces.size();
+  step.done = sending.at == sending.parts.size();
   step.held_bytes = sending.HeldBytes();
   step.parts.push_back(std::move(part));
   return step;
@@ -57,12 +57,12 @@ ResponseStreamer::Step NextPart(Sending& sending) {
 
 Status FinishRange(mvcc::RangeCursor cursor,
                    uint64_t whole_max,
-                   uint64_t* answer_bytes,
+                   uint64_t* response_bytes,
                    mvcc::RangeResult* out) {
   out->count = cursor.count();
   out->more = cursor.more();
-  *answer_bytes += cursor.encoded_bytes();
-  if (*answer_bytes > whole_max && !cursor.done()) {
+  *response_bytes += cursor.encoded_bytes();
+  if (*response_bytes > whole_max && !cursor.done()) {
     out->rest = std::make_shared<mvcc::RangeCursor>(std::move(cursor));
     return out->rest->Detach();
   }
@@ -85,26 +85,26 @@ bool HasDeferred(const mvcc::TxnResult& result) {
 }
 
 Status ReadDeferred(uint64_t whole_max,
-                    uint64_t answer_max,
-                    uint64_t* answer_bytes,
+                    uint64_t response_max,
+                    uint64_t* response_bytes,
                     mvcc::TxnResult* result) {
   for (mvcc::OpResult& op : result->responses) {
-    if (*answer_bytes > answer_max) {
+    if (*response_bytes > response_max) {
       return absl::OkStatus();
     }
     if (auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
-      MS_RETURN_IF_ERROR(ReadDeferred(whole_max, answer_max, answer_bytes, nested->get()));
+      MS_RETURN_IF_ERROR(ReadDeferred(whole_max, response_max, response_bytes, nested->get()));
     } else if (auto* range = std::get_if<mvcc::RangeResult>(&op.result);
                range != nullptr && range->deferred != nullptr) {
       MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open());
       range->deferred = nullptr;
-      MS_RETURN_IF_ERROR(FinishRange(std::move(cursor), whole_max, answer_bytes, range));
+      MS_RETURN_IF_ERROR(FinishRange(std::move(cursor), whole_max, response_bytes, range));
     }
   }
   return absl::OkStatus();
 }
 
-void AnswerTxn(const CallPtr& call,
+void SendTxnResponse(const CallPtr& call,
                const Header& header,
                const mvcc::TxnResult& result,
                Error if_slow) {
@@ -112,23 +112,23 @@ void AnswerTxn(const CallPtr& call,
   if (call->RefusedAsTooLarge(result.record_bytes)) {
     return;
   }
-  TxnPieces answer = EncodeTxnPieces(header, result, &call->loop().arena());
-  if (answer.pieces.size() == 1) {
-    return call->Reply(std::move(answer.pieces.front().bytes));
+  TxnParts encoded = EncodeTxnParts(header, result, &call->loop().arena());
+  if (encoded.parts.size() == 1) {
+    return call->Reply(std::move(encoded.parts.front().bytes));
   }
-  call->SendBegin(answer.size);
+  call->SendBegin(encoded.size);
   if (call->ended()) {
     return;
   }
   int64_t oldest = INT64_MAX;
   bool uses_sort_budget = false;
-  for (const TxnPiece& piece : answer.pieces) {
-    if (piece.rest != nullptr) {
-      oldest = std::min(oldest, piece.rest->read_revision());
-      uses_sort_budget = uses_sort_budget || piece.rest->uses_sort_budget();
+  for (const TxnPart& next : encoded.parts) {
+    if (next.rest != nullptr) {
+      oldest = std::min(oldest, next.rest->read_revision());
+      uses_sort_budget = uses_sort_budget || next.rest->uses_sort_budget();
     }
   }
-  Sending sending{std::move(answer.pieces)};
+  Sending sending{std::move(encoded.parts)};
   const size_t held_bytes = sending.HeldBytes();
   auto handler = std::make_unique<StreamerHandler>(
       *call, ResponseStreamer::Mode::kParts,

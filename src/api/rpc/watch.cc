@@ -30,10 +30,10 @@ watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
 
 // Requests of one stream that the hub has not run: with so many the stream's input stands, and goes
 // on with few. The hub's own limit on a stream is higher.
-constexpr size_t kUntakenMax = 256;
-constexpr size_t kUntakenFew = 64;
+constexpr size_t kPendingRequestsMax = 256;
+constexpr size_t kPendingRequestsResume = 64;
 // The input also pauses while those requests are larger than this together.
-constexpr size_t kUntakenBytesMax = 1 << 20;
+constexpr size_t kPendingRequestBytesMax = 1 << 20;
 
 // etcd gives the refusal's reason with the prefix of Go's gRPC status.
 std::string RefusalReason(Error error) {
@@ -81,9 +81,9 @@ class WatchHandler : public StreamHandler, public HubListener {
     if (!taken) {
       return call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }
-    untaken_.push_back(message.size());
-    untaken_bytes_ += message.size();
-    if (!paused_ && (untaken_.size() >= kUntakenMax || untaken_bytes_ > kUntakenBytesMax)) {
+    pending_.push_back(message.size());
+    pending_bytes_ += message.size();
+    if (!paused_ && (pending_.size() >= kPendingRequestsMax || pending_bytes_ > kPendingRequestBytesMax)) {
       paused_ = true;
       call_.SetInputPaused(true);
     }
@@ -95,14 +95,14 @@ class WatchHandler : public StreamHandler, public HubListener {
  private:
   void OnHubMessage(BufferChain body) override {
     call_.Send(std::move(body));
-    if (untaken_bytes_ > 0) {
-      CountUntaken();  // The transport counts a request only until the next message is sent.
+    if (pending_bytes_ > 0) {
+      ReservePending();  // The transport counts a request only until the next message is sent.
     }
   }
   // Counts the requests that wait in the hub in the connection's memory budget. They wait for as
   // long as the client does not read. Returns false if they do not fit; the call has ended then.
-  bool CountUntaken() {
-    if (call_.ended() || call_.memory().Reserve(untaken_bytes_)) {
+  bool ReservePending() {
+    if (call_.ended() || call_.memory().Reserve(pending_bytes_)) {
       return true;
     }
     call_.FinishUnread(ToStatus(Error::kOverloaded));
@@ -111,12 +111,12 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubFailed(Error error) override { call_.FinishUnread(ToStatus(error)); }
   // May come back here through OnMessage().
   void OnHubRequestHandled() override {
-    untaken_bytes_ -= untaken_.front();
-    untaken_.erase(untaken_.begin());
-    if (!CountUntaken()) {
+    pending_bytes_ -= pending_.front();
+    pending_.erase(pending_.begin());
+    if (!ReservePending()) {
       return;
     }
-    if (paused_ && untaken_.size() <= kUntakenFew && untaken_bytes_ <= kUntakenBytesMax) {
+    if (paused_ && pending_.size() <= kPendingRequestsResume && pending_bytes_ <= kPendingRequestBytesMax) {
       paused_ = false;
       call_.SetInputPaused(false);
     }
@@ -130,14 +130,14 @@ class WatchHandler : public StreamHandler, public HubListener {
         .access = server::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
         .range_end = create.range_end};
-    const Error error = Forbids(call_, {&read, 1});
+    const Error error = CheckPermission(call_, {&read, 1});
     return error == Error::kOk ? std::string() : RefusalReason(error);
   }
 
   Call& call_;
   HubStream stream_;
-  std::vector<size_t> untaken_;  // the sizes of the requests, oldest first
-  size_t untaken_bytes_ = 0;
+  std::vector<size_t> pending_;  // the sizes of the requests, oldest first
+  size_t pending_bytes_ = 0;
   bool paused_ = false;
 };
 

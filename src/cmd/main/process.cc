@@ -224,7 +224,7 @@ class Process {
     AddProcessMetrics(*metrics_);
     AddBuildMetrics(*metrics_, config_);
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
-    long_answer_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
+    long_response_pool_ = NewThreadPool("list", kLongAnswerThreads, kPoolPendingMax, kLongAnswerNice);
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
     // A snapshot that waited behind hashes and defragmentations would be given up as silent.
     image_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
@@ -241,7 +241,7 @@ class Process {
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(
         rpc::Services::Params{RpcOptions(config_), *server_, SystemClock(), *read_pool_,
-                              *long_answer_pool_, *maintenance_pool_, *metrics_, server::OpenSnapshot});
+                              *long_response_pool_, *maintenance_pool_, *metrics_, server::OpenSnapshot});
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;
@@ -385,7 +385,7 @@ class Process {
     // The member has stopped, so nothing uses the links any more.
     peers_.reset();
     read_pool_.reset();
-    long_answer_pool_.reset();
+    long_response_pool_.reset();
     maintenance_pool_.reset();
     image_pool_.reset();
     migration_.reset();
@@ -503,7 +503,7 @@ class Process {
   std::unique_ptr<net::ConnectionLimit> connections_;
   std::unique_ptr<MetricRegistry> metrics_;
   std::unique_ptr<WorkPool> read_pool_;
-  std::unique_ptr<WorkPool> long_answer_pool_;
+  std::unique_ptr<WorkPool> long_response_pool_;
   std::unique_ptr<WorkPool> maintenance_pool_;
   std::unique_ptr<WorkPool> image_pool_;
   std::unique_ptr<Executor> executor_;
