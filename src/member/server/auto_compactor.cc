@@ -18,7 +18,7 @@ AutoCompactionMode EffectiveMode(const Options& o) {
   if (o.auto_compaction_mode == AutoCompactionMode::kRevision && o.auto_compaction_revisions > 0) {
     return AutoCompactionMode::kRevision;
   }
-  return AutoCompactionMode::kOff;  // a retention of 0 switches it off
+  return AutoCompactionMode::kOff;  // A retention of 0 turns auto compaction off.
 }
 
 nanoseconds TickFor(AutoCompactionMode mode, nanoseconds interval) {
@@ -40,7 +40,7 @@ AutoCompactor::AutoCompactor(const Options& options, MonoTime now)
       wait_(period_),
       last_success_(now) {
   if (mode_ == AutoCompactionMode::kPeriodic) {
-    next_tick_ = now;  // the first tick takes the first sample
+    next_tick_ = now;  // Tick immediately, to take the first revision sample.
   } else if (mode_ == AutoCompactionMode::kRevision) {
     next_tick_ = now + tick_;
   }
@@ -59,8 +59,8 @@ std::optional<int64_t> AutoCompactor::TickPeriodic(MonoTime now,
                                                    int64_t current_revision,
                                                    bool leader) {
   std::optional<int64_t> due;
-  // The wait since the last sample ends here; what is due is judged on the window as it stood
-  // during that wait.
+  // Choose the target before adding the new sample. The oldest sample is then at least one
+  // retention period old.
   if (!samples_.empty() && leader && !outstanding_ && now - last_success_ >= wait_ &&
       samples_.front() != last_revision_) {
     due = samples_.front();

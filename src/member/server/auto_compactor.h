@@ -1,7 +1,9 @@
-// When to compact by itself, and to where: --auto-compaction-mode and -retention, as etcd does it
-// (operations 8.6). A pure clockwork: the caller asks, proposes, and says how it went.
+// server::AutoCompactor decides when an automatic compaction is due and which revision it targets.
+// It implements --auto-compaction-mode and --auto-compaction-retention with etcd's behavior. It
+// does no I/O: the caller polls Tick(), proposes the compaction, and reports the result with
+// Done().
 //
-// Threads  The caller's one thread.
+// Threads     The class is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,13 +19,14 @@ class AutoCompactor {
  public:
   AutoCompactor(const Options& options, MonoTime now);
 
-  // The next time at which Tick() has something to do; kNever when off.
+  // Returns the time at which Tick() next has work to do, or kNever if auto compaction is off.
   MonoTime next_tick() const { return next_tick_; }
-  // The revision to compact to now, if any. Samples the revision also while not leading, so that a
-  // new leader has a full window. At most one is outstanding: none is given until Done().
+  // Returns the revision to compact to if a compaction is due and `leader` is true. After returning
+  // a revision, it returns no other until Done() is called. Followers must call it too: it samples
+  // the current revision, so that a new leader already has a full retention window.
   std::optional<int64_t> Tick(MonoTime now, int64_t current_revision, bool leader);
-  // The proposal for `revision` ended; `success` also when it was compacted already. After a
-  // failure it is due again at the next tick.
+  // Reports the result of the compaction to `revision`. Pass `success` = true also if that revision
+  // was already compacted. A failed compaction is due again at the next tick.
   void Done(int64_t revision, bool success, MonoTime now);
 
  private:
@@ -31,17 +34,18 @@ class AutoCompactor {
   std::optional<int64_t> TickRevision(MonoTime now, int64_t current_revision, bool leader);
 
   const AutoCompactionMode mode_;
-  const std::chrono::nanoseconds period_;    // kPeriodic: how much history stays
-  const std::chrono::nanoseconds interval_;  // kPeriodic: between compactions after the first
+  const std::chrono::nanoseconds period_;  // Periodic mode: the retention time.
+  // Periodic mode: the time between compactions, after the first compaction.
+  const std::chrono::nanoseconds interval_;
   const std::chrono::nanoseconds tick_;
-  const int64_t revisions_;   // kRevision: how many stay
-  const size_t samples_max_;  // kPeriodic: one per tick over the period, and one
+  const int64_t revisions_;  // Revision mode: the number of revisions to retain.
+  const size_t samples_max_;  // Periodic mode: the number of samples that span the retention time.
   MonoTime next_tick_ = kNever;
-  std::chrono::nanoseconds wait_;  // from the last success to the next compaction
+  std::chrono::nanoseconds wait_;  // Time from the last successful compaction to the next one.
   MonoTime last_success_;
   int64_t last_revision_ = 0;
   bool outstanding_ = false;
-  std::deque<int64_t> samples_;  // oldest first
+  std::deque<int64_t> samples_;  // The store's revision at each tick, oldest first.
 };
 
 }  // namespace mainstay::server

@@ -10,6 +10,8 @@
 namespace mainstay::server {
 namespace {
 
+// Returns kOk if `target` is exactly one minor version below the cluster version and no downgrade
+// is in progress.
 Error CheckDowngrade(const membership::View& cluster, const Version& target) {
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
   if (!current) {

@@ -1,6 +1,7 @@
-// Maintenance.Downgrade: validates, starts or cancels the cluster's move to the minor version before.
+// Implements the Maintenance.Downgrade RPC, which validates, starts or cancels a downgrade of the
+// cluster to the previous minor version.
 //
-// Threads  Any; see sequence.h.
+// Threads     RunDowngrade() is a coroutine that may be started on any thread (see sequence.h).
 #pragma once
 
 #include <string>
@@ -12,7 +13,8 @@
 
 namespace mainstay::server {
 
-// Answers with a DowngradeResult.
+// Performs `action` and responds with a DowngradeResult that holds the current cluster version.
+// `version` is the target version. It is ignored when `action` is kCancel.
 Sequence RunDowngrade(const membership::Cluster& cluster,
                       Consensus& consensus,
                       Server::DowngradeAction action,

@@ -7,18 +7,20 @@
 namespace mainstay::server {
 namespace {
 
-// A flush is asked for when this much would have to be replayed, or after this time at the latest.
+// A flush is requested when the store has this many unflushed bytes, or when changes have been
+// unflushed for this long.
 constexpr uint64_t kUnflushedBytesMax = 64 << 20;
 constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
-// A start that replayed more than so many entries is followed by a flush: a member that is killed
-// again and again must not replay a log that grows with each start.
+// If startup replays more than this many entries, the store is flushed right after the replay.
+// Otherwise a member in a crash loop would replay a longer WAL at every start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
-// A start and a snapshot take longer the larger the store is, so the log that is kept for followers
-// grows with it. A store below the minimum is sent in seconds.
+// Restarts and snapshot transfers take longer for a larger store, so followers fall further behind.
+// For a store of at least kLargeStoreBytesMin, the WAL that is retained for followers is therefore
+// at least the store's size divided by kLogPartOfStore. A smaller store can be sent in seconds.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
 constexpr uint64_t kSamplesPerSegment = 8;
-// Stands for --max-wals=0, which keeps all segments.
+// Upper bound on --max-wals in the calculation below. It also replaces 0, which means unlimited.
 constexpr uint64_t kSegmentsMax = 1024;
 
 }  // namespace
@@ -56,8 +58,8 @@ void FlushScheduler::Sample(LogPosition end) {
   }
 }
 
-// Returns the newest sampled index that is followed by at least `bytes` of the WAL. If there is
-// none, returns the oldest one.
+// Returns the newest sampled index that is followed by at least `bytes` bytes of WAL. If no sample
+// is that old, returns the oldest sampled index.
 Index FlushScheduler::IndexBefore(uint64_t bytes) const {
   const auto too_new =
       std::partition_point(samples_.begin() + 1, samples_.end(),
@@ -65,15 +67,17 @@ Index FlushScheduler::IndexBefore(uint64_t bytes) const {
   return std::prev(too_new)->index;
 }
 
-// How much of the WAL is kept for slow followers at least, whatever --snapshot-catchup-entries says.
+// Returns the minimum number of WAL bytes to retain for slow followers, regardless of
+// --snapshot-catchup-entries.
 uint64_t FlushScheduler::CatchUpBytesMin() const {
   const int64_t store_bytes = p_.shared.store_used_bytes.load();
   return store_bytes < kLargeStoreBytesMin ? 0
                                            : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
 }
 
-// How much is kept at most. Half of the --max-wals segments leaves the other half for the entries
-// that arrive until the next release.
+// Returns the maximum number of WAL bytes to retain for slow followers. This is normally half of
+// what --max-wals allows, which leaves the other half for entries that arrive before the next
+// release.
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
@@ -92,7 +96,8 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   if (replayed) {
     long_replay_end_.reset();
   }
-  // A refused request, or one without effect, fills the WAL and writes nothing to the store.
+  // Check the WAL's growth as well as the store's, because rejected and no-op requests fill the WAL
+  // without writing to the store.
   const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
                     IndexBefore(p_.options.wal_segment_bytes) > flushed;
   if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
@@ -102,11 +107,12 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   }
 }
 
-// Writes a snapshot record for the flushed index, and releases what no follower should ask for.
+// If a release is due, writes a WAL snapshot record for the flushed index and releases the entries
+// that are too old to retain for slow followers.
 void FlushScheduler::MaybeReleaseLog() {
   const Options& options = p_.options;
   const Index flushed = p_.stores.backend()->flushed_applied_index();
-  // A follower that installs a snapshot continues from the snapshot's index.
+  // A follower that is installing a snapshot will need the entries after the snapshot's index.
   const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
   const bool due = flushed >= snapshot_record_index_ + options.snapshot_count || by_bytes > released_ ||
@@ -118,7 +124,7 @@ void FlushScheduler::MaybeReleaseLog() {
   if (flushed > snapshot_record_index_) {
     item.snapshot_record = p_.meta_at(flushed);
     if (!item.snapshot_record) {
-      return;  // a snapshot has just taken the store's place
+      return;  // A snapshot from another member has just replaced the store.
     }
     item.must_sync = true;
   }

@@ -1,11 +1,13 @@
-// server::FlushScheduler: decides when the store is flushed, and releases the part of the WAL that the
-// flushed store covers.
+// server::FlushScheduler decides when to flush the store to disk, and when to release (allow the
+// deletion of) the part of the WAL that the flushed store makes redundant. The store has no
+// write-ahead log of its own, so a restart replays every WAL entry after the last flush.
 //
-// Invariants  I1 the WAL is released only below the store's flushed index, and never where a
-//                follower that installs a snapshot will need it.
-// Threads     "timer": about once a second and whenever the WAL has grown, while the store is sound.
-// Limits      Clients choose the size of entries, so each limit in entries has one in bytes beside
-//             it (docs/decisions.md, D95 and D103).
+// Invariants  I1 The WAL is released only below the store's flushed index. Entries that a follower
+//                needs after the snapshot that it is installing are not released.
+// Threads     Tick() runs on the timer thread, about once per second and whenever the WAL has
+//             grown. It is not called while the store is faulty.
+// Limits      Clients control the size of entries, so every limit on the number of entries is
+//             paired with a limit in bytes (decisions D95 and D103).
 #pragma once
 
 #include <cstdint>
@@ -39,7 +41,7 @@ class FlushScheduler {
   void Tick(MonoTime now);
 
  private:
-  // A sample of the WAL's growth: it had `bytes` when its last entry was `index`.
+  // A sample of the WAL's growth: `bytes` had been written when `index` was the last entry.
   struct LogPosition {
     Index index;
     uint64_t bytes = 0;
@@ -52,16 +54,17 @@ class FlushScheduler {
   void MaybeReleaseLog();
 
   const Params p_;
-  Index snapshot_record_index_;       // the index of the WAL's newest snapshot record
-  Index released_;     // the WAL was last released below this index
-  Index flush_requested_;  // the applied index when the last flush was requested
-  MonoTime flush_at_;
-  std::optional<Index> long_replay_end_;  // a flush follows when this is applied
-  // Byte counts begin at the first entry that startup recovered.
+  Index snapshot_record_index_;  // Index of the newest snapshot record in the WAL.
+  Index released_;  // The WAL has been released below this index.
+  Index flush_requested_;  // The applied index at the time of the last flush request.
+  MonoTime flush_at_;  // When a flush was last requested, or the store was last seen fully flushed.
+  // Set if startup has a long WAL to replay. The store is flushed once this index is applied.
+  std::optional<Index> long_replay_end_;
+  // These count WAL bytes, starting at the first entry that was recovered at startup.
   uint64_t recovered_bytes_ = 0;
   uint64_t bytes_ = 0;
   uint64_t bytes_at_release_ = 0;
-  std::deque<LogPosition> samples_;  // oldest first; never empty
+  std::deque<LogPosition> samples_;  // Ordered oldest first, and never empty.
 };
 
 }  // namespace mainstay::server

@@ -22,18 +22,19 @@ constexpr size_t kCheckpointsMax = 1000;
 constexpr std::chrono::nanoseconds kSpaceCheck = seconds(1);
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
-// Usage must stay this far below the quota, for this long, before a member takes its own alarm
-// back: long enough for an operator's compact, defragment, disarm to find the alarm that it is
-// about.
+// A member clears its own NOSPACE alarm after its usage has stayed below kLowPercent of the quota
+// for kLowFor. The delay lets an operator who follows etcd's procedure (compact, defragment,
+// disarm) still find the alarm to disarm.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
 constexpr size_t kResultsMax = 65536;
 
-// What a removed member still does for the others: tell them that its removal is committed (etcd's
-// number).
+// A removed member keeps running for this long, so that it can still tell the other members that
+// its removal is committed. etcd uses the same delay.
 constexpr std::chrono::nanoseconds kShutdownDelayAfterRemoval = seconds(1);
 
-// A flag may hold any bytes, but a protobuf string must be UTF-8.
+// Replaces invalid UTF-8 with U+FFFD. A flag may hold any bytes, but a protobuf string must be
+// valid UTF-8.
 std::string ReplaceInvalidUtf8(std::string_view text) {
   std::string out;
   while (!text.empty()) {
@@ -64,7 +65,7 @@ Housekeeper::Housekeeper(Params params)
       leases_expired_(p_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
                                             "The total number of expired leases.")) {}
 
-// ---- answers
+// ---- Results of proposals
 
 bool Housekeeper::DrainResults(MonoTime now) {
   if (!results_.PopAll(&popped_)) {
@@ -80,7 +81,7 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
   const auto slot = static_cast<size_t>(result.task);
   if (result.task == PeriodicTask::kRevoke) {
     leases_expired_.Add(result.error == Error::kOk ? 1 : 0);
-    // The lessor gives a lease again after a while if it is still there.
+    // No retry is needed here. If the lease still exists, the lessor reports it as expired again.
     return;
   }
   if (result.task == PeriodicTask::kPublish && result.error != Error::kOk) {
@@ -106,8 +107,8 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
       ready_.store(true, std::memory_order_release);
       then.swap(on_ready_);
     }
-    // At once, since the member may be killed within the second: what was replayed is flushed, and
-    // the members are noted beside the store.
+    // Run maintenance now instead of at the next round, because the member might be killed before
+    // then. This flushes the replayed entries and saves the member list next to the store.
     Maintain();
     for (auto& call : then) {
       call();
@@ -136,7 +137,8 @@ bool Housekeeper::ProposeForTask(
     outstanding_[slot] = true;
   }
   const auto done = [this, task, revision](const Reply& reply) {
-    results_.Push({task, revision, reply.error});  // bounded by what is outstanding
+    // The number of outstanding proposals bounds this queue.
+    results_.Push({task, revision, reply.error});
     p_.shared.timer.Wake();
   };
   p_.consensus.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
@@ -147,7 +149,7 @@ bool Housekeeper::ProposeForTask(
 void Housekeeper::OnRemoved() {
   MonoTime never = kNever;
   if (shutdown_at_.compare_exchange_strong(never, p_.clock.Now() + kShutdownDelayAfterRemoval)) {
-    MS_LOG(kWarn, "this member was removed from the cluster; it ends in a moment")
+    MS_LOG(kWarn, "this member was removed from the cluster and will shut down")
         .Hex("local-member-id", p_.self.value());
   }
 }
@@ -161,7 +163,7 @@ void Housekeeper::Maintain() {
   p_.maintain();
   const HealthInfo health = p_.health();
   if (std::exchange(was_serving_, health.serving) && !health.serving) {
-    MS_LOG(kWarn, "this member cannot serve; its clients are told to go elsewhere")
+    MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
         .Bool("has-leader", health.has_leader)
         .Bool("disk-stalled", health.disk_stalled)
         .Bool("store-faulty", health.store_faulty);
@@ -171,8 +173,9 @@ void Housekeeper::Maintain() {
   }
 }
 
-// ---- the round
+// ---- Periodic tasks
 
+// Returns true if the time `*at` has come, and then moves `*at` to `now + every`.
 bool Housekeeper::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) {
   if (now < *at) {
     return false;
@@ -241,8 +244,9 @@ MonoTime Housekeeper::NextWake() const {
   return next;
 }
 
-// A forwarded proposal can be lost without notice: on a link, with its leader, or inside a snapshot.
-// Publishing twice is harmless, so a follower repeats it until one of the attempts is applied.
+// Publishes this member's name and client URLs. A follower's forwarded proposal can be lost
+// silently: a connection can drop it, the leader can fail, or the entry can arrive inside a
+// snapshot. Publishing twice is harmless, so a follower retries until one attempt is applied.
 void Housekeeper::Publish(MonoTime now) {
   if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
       !p_.history.MayPublish()) {
@@ -269,7 +273,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
   const uint64_t applied_term = p_.shared.applied_term.load();
   const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
   versions_.Observe(*cluster);
-  // Until an entry of this term is applied, the log may hold a version that the store lacks.
+  // Wait until an entry of the current term is applied. Before that, the Raft log may contain a
+  // version change that the store does not show yet.
   if (!p_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
       Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
     return;
@@ -338,7 +343,8 @@ void Housekeeper::Compact(MonoTime now) {
   }
 }
 
-// Mainstay gives space back by itself, so it also takes its alarm back by itself (case C53).
+// Clears this member's NOSPACE alarm once usage has stayed well below the quota. Unlike etcd,
+// Mainstay frees space without a defragmentation, so the alarm needs no operator either.
 void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   const int64_t quota = p_.options.quota_bytes();
   const AlarmMember own{p_.self, AlarmType::kNoSpace};
@@ -356,7 +362,7 @@ void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
   }
   if (ProposeForTask(PeriodicTask::kClearAlarm, RequestKind::kAlarm, EncodeAlarmRequest(own, /*active=*/false),
                   0, now, Term(0))) {
-    MS_LOG(kInfo, "alarm taken back: the store is well below its quota")
+    MS_LOG(kInfo, "clearing the NOSPACE alarm because the store is well below its quota")
         .Num("quota-size-bytes", quota)
         .Num("store-used-bytes", used);
   }

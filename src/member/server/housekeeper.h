@@ -1,11 +1,14 @@
-// server::Housekeeper: what a member does unasked, by proposing it: publish itself, decide the
-// cluster version, end leases, compact by itself, take back its own NOSPACE alarm, checkpoint
-// leases.
+// server::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
+// entries: publishing the member's name and client URLs, setting the cluster version, revoking
+// expired leases, checkpointing leases, auto compaction, and clearing the member's own NOSPACE
+// alarm. It also drives the timers of other components, such as LeaderCalls and HistoryGuard.
 //
-// Role        Decides by clock and proposes; nothing here changes state but through the log.
-// Threads     RunOnce(), NextWake(): "timer". OnNotServing(): before the start. All else: any.
-// Limits      One proposal of a kind outstanding; lease revocations as many as a round may take
-//             (lease::Lessor::expired_batch_max()).
+// Role        The housekeeper changes replicated state only by proposing Raft entries.
+// Threads     RunOnce() and NextWake() run on the timer thread. OnNotServing() must be called
+//             before the task starts. All other methods are thread-safe.
+// Limits      Each periodic task has at most one proposal outstanding, except for publishing and
+//             lease revocation. One round revokes at most lease::Lessor::expired_batch_max()
+//             leases.
 #pragma once
 
 #include <atomic>
@@ -46,38 +49,44 @@ class Housekeeper : public Task {
     transport::Peers* peers;
     MemberId self;
     std::function<HealthInfo()> health;
-    std::function<void()> maintain;     // flush and log release; called about once a second
-    std::function<void()> free_space;   // called after OnLogGrowth()
-    std::function<bool()> may_publish;  // false: something still has to be looked at first
+    // Runs the member's maintenance, such as flushing the store. Called about once per second.
+    std::function<void()> maintain;
+    std::function<void()> free_space;  // Frees disk space. Called after OnLogGrowth().
+    // Returns false while startup checks must delay publishing the member's name and client URLs.
+    std::function<bool()> may_publish;
   };
   explicit Housekeeper(Params params);
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
 
+  // Returns true once the member has published its name and client URLs through Raft.
   bool ready() const { return ready_.load(std::memory_order_acquire); }
-  // Calls `then` once: when the member has published itself, or at once if it has.
+  // Calls `then` once, when the member becomes ready, or immediately if it is ready already.
   void OnReady(absl::AnyInvocable<void()> then);
-  // As Server::OnNotServing().
+  // Implements Server::OnNotServing().
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
-  // This member was removed from the cluster. It ends a moment later.
+  // Reports that this member was removed from the cluster. The member shuts down a second later.
   void OnRemoved();
-  // Schedules a call of Params::free_space. Large requests can write hundreds of megabytes between
-  // two rounds of maintenance. Any thread.
+  // Reports that the WAL has grown, and schedules a call of Params::free_space. Waiting for the
+  // next maintenance round is not enough, because large requests can write hundreds of megabytes in
+  // one second.
   void OnLogGrowth();
 
  private:
+  // The periodic tasks that propose Raft entries.
   enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kClearAlarm, kCheckpoint };
   static constexpr size_t kPeriodicTaskCount = 6;
+  // The result of a periodic task's proposal.
   struct ProposalResult {
     PeriodicTask task;
-    int64_t revision;  // of kCompact
+    int64_t revision;  // The target revision, if the proposal was a compaction.
     Error error;
   };
-  // The latest proposal of this member's attributes.
+  // State of the latest attempt to publish this member's name and client URLs.
   struct PublishAttempt {
-    uint64_t term = 0;      // 0 = none was made
-    uint64_t installs = 0;  // SharedState::installs at that time
+    uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
+    uint64_t installs = 0;  // The number of snapshots that had been installed before the attempt.
     MonoTime repeat_at = kNever;
     std::chrono::nanoseconds pause{0};
   };
@@ -92,10 +101,13 @@ class Housekeeper : public Task {
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
   void MaybeClearNoSpaceAlarm(MonoTime now);
-  // True if taken; then OnProposalDone() follows. Only kRevoke and kPublish may be outstanding twice.
+  // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
+  // Returns false without proposing if the task has a proposal outstanding or failed a moment ago.
+  // kRevoke and kPublish are exempt from both checks.
   bool ProposeForTask(
       PeriodicTask task, RequestKind kind, Buffer request, int64_t revision, MonoTime now, Term only_term);
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
+  // Returns true if this member is the leader and its Raft thread is not stalled.
   bool IsActiveLeader(MonoTime now) const;
 
   Params p_;
@@ -106,7 +118,7 @@ class Housekeeper : public Task {
   Mutex mu_;
   std::vector<absl::AnyInvocable<void()>> on_ready_ ABSL_GUARDED_BY(mu_);
 
-  // ---- "timer"
+  // The fields below are used only on the timer thread.
   bool outstanding_[kPeriodicTaskCount] = {};
   MonoTime retry_at_[kPeriodicTaskCount] = {};
   PublishAttempt publish_;
@@ -116,10 +128,12 @@ class Housekeeper : public Task {
   MonoTime next_checkpoint_{0};
   MonoTime next_space_check_{0};
   MonoTime next_maintenance_{0};
-  MonoTime low_since_ = kNever;  // usage is well below the quota since then
+  // Since when usage has been well below the quota while this member's NOSPACE alarm is active.
+  MonoTime low_since_ = kNever;
   std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
-  bool was_serving_ = true;  // so that a member that never had a leader is reported too
+  // Starts as true, so that a member that never finds a leader is also reported as not serving.
+  bool was_serving_ = true;
   Counter& leases_expired_;
 };
 

@@ -8,9 +8,10 @@
 namespace mainstay::server {
 namespace {
 
-// etcd's pause between two attempts.
+// The pause before a failed call is retried. etcd uses the same value.
 constexpr std::chrono::nanoseconds kPause = std::chrono::milliseconds(50);
-// A leader may wait so long for its store before it answers; then it says so.
+// An etcd leader may wait this long for its apply loop to catch up before it responds with a
+// timeout error. The timeout of a call allows for that wait.
 constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
@@ -65,7 +66,7 @@ void LeaderCalls::OnResponse(uint64_t id,
     MutexLock lock(mu_);
     const auto at = open_.find(id);
     if (at == open_.end()) {
-      return;  // answered by another leader, or too late
+      return;  // The request has already completed or timed out.
     }
     request = at->second.request;
   }
@@ -105,7 +106,8 @@ bool LeaderCalls::Run(MonoTime now) {
         continue;
       }
       if (leader == raft::kNoMember) {
-        open.sent_to = raft::kNoMember;  // the next one is asked at once, also if it is the same
+        // Resend as soon as a leader is known, even if the same member is elected again.
+        open.sent_to = raft::kNoMember;
       } else if (open.sent_to != leader || open.retry_at <= now) {
         to_send.push_back(MarkSent(at->first, open, leader, now));
       }

@@ -1,15 +1,17 @@
-// server::LeaderCalls: questions that only the leader can answer, asked of it over the links when
-// they reach another member: keep-alives and times to live.
+// server::LeaderCalls forwards requests that only the leader can serve, namely lease keep-alives
+// and time-to-live queries, from a follower to the leader over the peer transport.
 //
-// Role        A question goes to the leader at once, to its successor as soon as
-//             that is known, and again after a moment where no answer came; the first usable answer
-//             counts. So all of them may be carried out twice.
-// Invariants  Each question that was taken is answered once.
-// Threads     SendCall(): any. Run(), NextWake(): "timer". FailAll(): the owner, after the links
-//             stopped.
-// Errors      At its deadline: kNoLeader where none is known, else kTimeout.
-//             kLeaderChanged: this member leads by now, so the caller must answer the question itself.
-// Limits      kRequestsMax at a time, each for Options::request_timeout() at most.
+// Role        A request is sent to the current leader immediately. It is sent again when the leader
+//             changes, fails or does not respond in time, and the first usable response wins.
+//             Requests must therefore be safe to execute twice.
+// Invariants  Every request gets exactly one reply.
+// Threads     SendCall() is thread-safe. Run() and NextWake() run on the timer thread. The owner
+//             calls FailAll() after the peer transport has stopped.
+// Errors      At its deadline a request fails with kNoLeader if no leader is known, and otherwise
+//             with kTimeout. kLeaderChanged means that this member has become the leader, so the
+//             caller must serve the request locally.
+// Limits      At most kRequestsMax requests are pending, each for at most
+//             Options::request_timeout().
 #pragma once
 
 #include <cstdint>
@@ -39,14 +41,21 @@ class LeaderCalls {
   };
   explicit LeaderCalls(Params params) : p_(params) {}
 
+  // An HTTP call to the leader, together with the parser for its response.
   struct Request {
     transport::Call call;
-    // What an answer of the leader means; nullopt: ask again. Pure; any thread.
+    // Converts the leader's response to a Reply, or returns nullopt to retry the call. It may run
+    // on any thread and must have no side effects.
     std::function<std::optional<Reply>(const transport::CallResponse&)> read;
   };
+  // Sends the request to the leader. `responder` receives the reply or an error.
   void SendCall(Request request, Responder responder);
+  // Resends the requests that are due for a retry and fails those that have expired. Returns true
+  // if it did either.
   bool Run(MonoTime now);
+  // Returns the time at which Run() next has work to do, or kNever.
   MonoTime NextWake() const;
+  // Fails all pending requests with `error`.
   void FailAll(Error error);
 
   static constexpr size_t kRequestsMax = 100'000;
@@ -57,13 +66,13 @@ class LeaderCalls {
     Responder responder;
     MonoTime deadline{0};
     MonoTime retry_at{0};
-    MemberId sent_to;  // the leader that has the question; 0 = none
+    MemberId sent_to;  // The leader to which the request was last sent, or 0 if there is none.
   };
   struct Due {
     uint64_t id;
     std::shared_ptr<Request> request;
   };
-  // Marks the question as with `leader`.
+  // Records that the request is being sent to `leader`, and schedules its next retry.
   Due MarkSent(uint64_t id, Open& open, MemberId leader, MonoTime now);
   void Send(const Due& due, MemberId leader);
   void OnResponse(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& response);

@@ -13,7 +13,7 @@ namespace {
 
 constexpr char kLeaseCallType[] = "application/protobuf";
 
-// Both questions are those that etcd's members send to each other.
+// This function and the next build the same HTTP calls that an etcd follower sends to its leader.
 LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
@@ -64,19 +64,20 @@ bool LeaseRouter::ApplyLags() const {
   return p_.shared.commit_index.load(std::memory_order_acquire) > applied;
 }
 
-// A member that was paused still takes itself for the leader, with leases that its successor may
-// have ended long ago.
+// Returns true if this member's leadership is in doubt. A leader whose process was paused still
+// believes that it leads, although a newer leader may have revoked its leases long ago.
 bool LeaseRouter::MustConfirmLeadership() const {
   return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
 }
 
-// Each round answers, or waits for one step and tries again.
+// Each iteration of the loop either responds, or waits for one asynchronous step and tries again.
 Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   using enum lease::RenewResult::Outcome;
   const Leadership& leadership = p_.shared.leadership;
   Step step;
   bool waited = false;
-  uint64_t cleared_round = 0;  // see lease::Lessor::Renew()
+  // Identifies the lease checkpoint that was cleared. See lease::Lessor::Renew().
+  uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
@@ -89,7 +90,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       cleared_round = 0;
       continue;
     }
-    // Taken first, so that a success never carries a revision at or after the lease's end.
+    // Read the revision before renewing, so that a successful reply never carries a revision at
+    // which the lease was already revoked.
     Reply reply = CurrentReply(p_.shared);
     lease::RenewResult result{kNotPrimary};
     if (!leads || waited || !MustConfirmLeadership()) {
@@ -103,7 +105,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
     if (result.outcome == kExpiredWaiting) {
-      // Its revocation is on the way. Either that is applied, or our leadership ends.
+      // The lease has expired and is about to be revoked. Wait until the revocation is applied or
+      // this member loses leadership.
       if (!p_.lessor.WaitSettled(id, [&step] { step.Complete({}); })) {
         co_return responder.Send(Error::kTooManyRequests);
       }
@@ -112,7 +115,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                               leadership.term(), step.responder());
     } else {
-      // Confirms the leadership, and applies the lease's grant or the first entry of the term.
+      // A read barrier confirms the leadership. It also waits until pending entries are applied,
+      // which may include the lease's grant or the first entry of this term.
       p_.consensus.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
@@ -120,7 +124,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
     }
-    // Without a quorum, only the next leader can renew.
+    // The step failed, so this leader has probably lost its quorum and cannot renew the lease.
     if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
@@ -152,7 +156,7 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
   bool primary = false;
   std::optional<lease::TimeToLive> found =
       p_.lessor.GetTimeToLive(id, keys, p_.clock.Now(), &primary);
-  // If leadership went meanwhile the client asks again, as with etcd.
+  // If this member lost leadership in the meantime, the client has to retry, as with etcd.
   if (!p_.shared.leadership.leads() || (found && !primary)) {
     co_return responder.Send(Error::kLeaderChanged);
   }

@@ -1,10 +1,12 @@
-// server::LeaseRouter: the lease calls that do not go through the log. Only the leader's lessor knows
-// the deadlines, so a follower passes a client's call on to the leader.
+// server::LeaseRouter serves lease keep-alives and time-to-live queries, which do not go through
+// the Raft log. Only the leader's lessor knows when leases expire, so a follower forwards these
+// requests to the leader.
 //
-// Invariants  I1 a leader that may have been deposed asks a quorum before it answers.
-//             I2 a call that another member passed on is never passed on again.
-// Threads     Any; see sequence.h.
-// Errors      As Server::LeaseRenew() and Server::LeaseTimeToLive().
+// Invariants  I1 A leader that may have been deposed confirms its leadership with a quorum before
+//                it responds.
+//             I2 A request that another member forwarded is never forwarded again.
+// Threads     The methods are coroutines that may be started on any thread (see sequence.h).
+// Errors      See Server::LeaseRenew() and Server::LeaseTimeToLive().
 #pragma once
 
 #include "member/replication/consensus.h"
@@ -23,10 +25,14 @@ class LeaseRouter {
     Consensus& consensus;
     LeaderCalls& leader_calls;
   };
+  // Whether a request came from a client or was forwarded by another member.
   enum class From { kClient, kMember };
   explicit LeaseRouter(Params params) : p_(params) {}
 
+  // Renews the lease and responds with a LeaseRenewResult, whose TTL is 0 if the lease does not
+  // exist.
   Sequence Renew(LeaseId id, From from, Responder responder);
+  // Responds with a LeaseTimeToLiveResult, which includes the attached keys if `keys` is true.
   Sequence TimeToLive(LeaseId id, bool keys, From from, Responder responder);
 
  private:

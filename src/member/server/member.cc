@@ -12,11 +12,13 @@
 namespace mainstay::server {
 namespace {
 
-// As for streams with `hasleader` metadata.
+// A member reports that it is not serving after this many election timeouts without a leader.
+// Streams that require a leader (`hasleader` metadata) are closed after the same time.
 constexpr int kLeaderlessTimeouts = 3;
-// A member that could not read its files at startup waits this long for a leader to replace them.
+// A member that could not read its store or WAL at startup waits this long for a leader to repair
+// it from. See RestartIfDiskErrorsMayHavePassed().
 constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
-// Rounds that Stop() gives the tasks to finish what is under way.
+// Maximum number of times that Stop() runs the tasks to finish in-flight work.
 constexpr int kDrainRoundsMax = 10000;
 
 watch::HubOptions HubOptionsOf(const Options& options) {
@@ -27,6 +29,7 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   return out;
 }
 
+// Returns a Responder that converts a HashKv reply to a PeerHashResponse and passes it to `then`.
 Responder AsHashResponder(CorruptionMonitor::HashThen then) {
   return Responder::Calling([then = std::move(then)](const Reply& reply) mutable {
     PeerHashResponse response{.error = reply.error, .revision = reply.revision};
@@ -50,25 +53,8 @@ Member::Member(Options options, Environment env, BootResult boot)
       history_([this] { return boot_.store->View(); }),
       pool_(env_.pool),
       maintenance_pool_(env_.maintenance_pool),
-      history_guard_({.clock = env_.clock,
-                      .random = env_.random,
-                      .metrics = env_.metrics,
-                      .files = env_.files,
-                      .pool = pool_,
-                      .shared = shared_,
-                      .cluster = *boot_.cluster,
-                      .peers = env_.peers,
-                      .self = boot_.self,
-                      .member_dir = boot_.dir.member,
-                      .stored = boot_.history}),
-      hub_({.options = HubOptionsOf(options_),
-            .header = *this,
-            .history = history_,
-            .clock = env_.clock,
-            .random = env_.random,
-            .metrics = env_.metrics,
-            .pool = &pool_,
-            .revision = boot_.store->revision()}),
+      history_guard_(HistoryGuardParams()),
+      hub_(HubParams()),
       driver_(DriverParams()),
       proposer_({.options = options_,
                  .clock = env_.clock,
@@ -98,17 +84,9 @@ Member::Member(Options options, Environment env, BootResult boot)
       snapshot_receiver_(ReceiverParams()),
       repairs_{LogRepair(LogRepairParams()), CorruptionMonitor(CorruptionParams()),
                StoreRepair(StoreRepairParams())},
-      peer_host_({.driver = driver_,
-                  .snapshots_out = snapshot_sender_,
-                  .snapshots_in = snapshot_receiver_,
-                  .calls = PeerCalls(*this),
-                  .log_repair = repairs_.log,
-                  .history = history_guard_,
-                  .shared = shared_,
-                  .cluster = *boot_.cluster,
-                  .removed = [this] { housekeeper_.OnRemoved(); }}),
+      peer_host_(PeerHostParams()),
       metrics_(env_.metrics, boot_.self, options_.quota_bytes(), MetricSources()) {
-  // The driver has its own copy of the entries.
+  // Free the recovered entries. RaftDriver has made its own copy.
   boot_.initial.entries.clear();
 }
 
@@ -118,7 +96,34 @@ Member::~Member() {
   maintenance_pool_.Close();
 }
 
-// Called while members are made: what these name by reference is declared before its user.
+// The ...Params() methods below run during construction. They may pass a reference to a component
+// that is constructed later, as long as nothing uses that reference before Start().
+
+HistoryGuard::Params Member::HistoryGuardParams() {
+  return {.clock = env_.clock,
+          .random = env_.random,
+          .metrics = env_.metrics,
+          .files = env_.files,
+          .pool = pool_,
+          .shared = shared_,
+          .cluster = *boot_.cluster,
+          .peers = env_.peers,
+          .self = boot_.self,
+          .member_dir = boot_.dir.member,
+          .stored = boot_.history};
+}
+
+watch::Hub::Params Member::HubParams() {
+  return {.options = HubOptionsOf(options_),
+          .header = *this,
+          .history = history_,
+          .clock = env_.clock,
+          .random = env_.random,
+          .metrics = env_.metrics,
+          .pool = &pool_,
+          .revision = boot_.store->revision()};
+}
+
 RaftDriver::Params Member::DriverParams() {
   return {.options = options_,
           .clock = env_.clock,
@@ -157,7 +162,7 @@ SnapshotSender::Params Member::SenderParams() {
   return {.clock = env_.clock,
           .pool = maintenance_pool_,
           .driver = driver_,
-          .running = [this] { return shared_.accepting.load(); },
+          .control = WorkControl::While([this] { return shared_.accepting.load(); }),
           .pin = [this] { return PinState(); },
           .log_bytes = [this] { return wal_task_.log_bytes(); },
           .limits = {}};
@@ -282,6 +287,19 @@ StoreRepair::Params Member::StoreRepairParams() {
           .raise_alarm = [this](MemberId member) { RaiseCorruptAlarm(member); }};
 }
 
+PeerHost::Params Member::PeerHostParams() {
+  return {.driver = driver_,
+          .snapshots_out = snapshot_sender_,
+          .snapshots_in = snapshot_receiver_,
+          .calls = PeerCalls(*this),
+          .log_repair = repairs_.log,
+          .history = history_guard_,
+          .shared = shared_,
+          .cluster = *boot_.cluster,
+          .removed = [this] { housekeeper_.OnRemoved(); }};
+}
+
+// Returns the members that the peer transport should connect to, and those that it must reject.
 transport::Members Member::PeerMembers() const {
   const std::shared_ptr<const membership::View> view = boot_.cluster->view();
   transport::Members out;
@@ -294,7 +312,8 @@ transport::Members Member::PeerMembers() const {
       out.members.push_back({peer.id, peer.peer_urls});
     }
   }
-  // From the first moment on, not only when their removal is applied: they may still have a leader.
+  // Reject the members that --force-new-cluster removed right away, even before their removal is
+  // applied. They may still be running with a leader of their own.
   for (const MemberId id : boot_.forced_out) {
     std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
     out.removed.push_back(id);
@@ -326,7 +345,7 @@ raft::CoreOptions Member::CoreOptions() const {
   return core;
 }
 
-// ---- life
+// ---- Startup and shutdown
 
 void Member::Start() {
   MS_CHECK(tasks_.empty() && !stopped_);
@@ -343,7 +362,7 @@ void Member::Start() {
   shared_.wal.Open(*tasks_.emplace_back(env_.executor.Start("wal", wal_task_)));
   shared_.raft.Open(*tasks_.emplace_back(env_.executor.Start("raft", driver_)));
   shared_.timer.Open(*tasks_.emplace_back(env_.executor.Start("timer", housekeeper_)));
-  // Wake-ups from before a task had its handle were lost.
+  // Wake every task once, because Wake() calls made before the Open() calls above had no effect.
   shared_.apply.Wake();
   shared_.wal.Wake();
   shared_.raft.Wake();
@@ -366,7 +385,7 @@ void Member::Stop() {
   while (!tasks_.empty()) {
     tasks_.pop_back();
   }
-  // No thread runs the tasks now: this one finishes what was under way, in their place.
+  // The task threads have exited. Run the tasks on this thread to finish the in-flight work.
   bool busy = started;
   for (int round = 0; busy && round < kDrainRoundsMax; ++round) {
     busy = driver_.RunOnce();
@@ -374,27 +393,30 @@ void Member::Stop() {
     busy = applier_.RunOnce() || busy;
   }
   leader_calls_.FailAll(Error::kStopped);
-  boot_.lessor->Demote();  // answers the renewals that wait for a revocation
+  // This completes the keep-alives that are waiting for a lease revocation.
+  boot_.lessor->Demote();
   jobs_.Stop();
   driver_.FailAll(Error::kStopped);
   applier_.FailAll(Error::kStopped);
   if (shared_.fatal.raised()) {
-    return;  // what is in memory is no better than what replay will give
+    return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
   }
   const Status flushed = stores_.backend()->Flush();
   if (!flushed.ok()) {
-    MS_LOG(kError, "the store could not be flushed; the next start replays the log")
+    MS_LOG(kError, "failed to flush the store; the next startup will replay the WAL")
         .Error(Message(flushed));
   }
   if (const Status status = boot_.log->Close(); !status.ok()) {
-    MS_LOG(kError, "the log could not be closed").Error(Message(status));
+    MS_LOG(kError, "failed to close the WAL").Error(Message(status));
   }
   if (flushed.ok() && store_ok()) {
-    jobs_.CheckpointIndexAtShutdown();  // last, so that a supervisor's SIGKILL costs only this
+    // This step comes last, so that a SIGKILL during a slow shutdown loses only the index
+    // checkpoint.
+    jobs_.CheckpointIndexAtShutdown();
   }
 }
 
-// ---- upkeep and repair
+// ---- Maintenance and repair
 
 void Member::Maintain() {
   const MonoTime now = env_.clock.Now();
@@ -414,14 +436,16 @@ void Member::Maintain() {
 void Member::FreeSpace() {
   const MonoTime now = env_.clock.Now();
   jobs_.Tick(now);
-  // While the store is faulty, the WAL must reach back to the store that will replace it.
+  // Do not release the WAL while the store is faulty. The replacement store may need older entries
+  // to catch up.
   if (store_ok()) {
     flush_scheduler_.Tick(now);
   }
 }
 
-// If the errors hit too many members, no leader will come. Nothing was changed on disk, so another
-// start succeeds once the errors have stopped.
+// Restarts the member if a possibly transient disk error made its store or WAL unreadable at
+// startup and no leader has appeared. If such errors hit a majority, there will never be a leader
+// to repair from. The files are unchanged, so a restart succeeds once the errors have stopped.
 void Member::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
   if (ready() || shared_.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
@@ -453,28 +477,31 @@ bool Member::GiveStore(const StoreRequest& request) {
   return true;
 }
 
-// ---- what others see
+// ---- Status and health
 
 HeaderInfo Member::Header() const {
   return {cluster_id_, boot_.self, shared_.applied_term.load(std::memory_order_acquire)};
 }
 
 StatusOr<std::vector<raft::Entry>> Member::ReadLog(Index from, Index to, size_t bytes_max) const {
-  // A log that replaces a damaged one is opened only by its first write.
+  // A WAL that replaces a damaged one is not opened until its first write, so it cannot be read
+  // yet.
   if (shared_.persisted_seq.load(std::memory_order_acquire) == 0) {
-    return NotFound("nothing was written to the log yet");
+    return NotFound("nothing has been written to the WAL yet");
   }
   return boot_.log->Read(from, to, bytes_max);
 }
 
-// Never less than what is in use: the engine keeps part of it in memory, compressed on disk.
+// Returns the size of the store's files, but never less than DbSizeInUse(). The files can be
+// smaller, because they are compressed and recent writes are still in memory.
 int64_t Member::DbSize() const {
   return std::max(static_cast<int64_t>(stores_.backend()->FilesBytes()), DbSizeInUse());
 }
 
-// Approximates what the rows take in an etcd database file. The quota counts the keys' rows only.
+// Estimates the size that the data would have in an etcd database file. The estimate includes
+// leases, users and roles, although only key-values count toward the quota.
 int64_t Member::DbSizeInUse() const {
-  constexpr size_t kEmptyFileBytes = 4 * 4096;  // includes the rows of members and versions
+  constexpr size_t kEmptyFileBytes = 4 * 4096;  // Includes the membership and version entries.
   constexpr size_t kLeaseEntryBytes = 40;
   constexpr size_t kAuthEntryBytes = 128;
   const std::shared_ptr<const auth::View> users = Users();
@@ -496,7 +523,8 @@ MemberStatus Member::GetStatus() const {
   status.raft_term = shared_.applied_term.load();
   status.is_learner = is_learner();
   status.cluster_version = cluster->cluster_version;
-  // Both are set by the same entry, so that they never differ for long (member/apply/state_machine.cc).
+  // The same Raft entry sets the storage version and the cluster version, so report one value for
+  // both (see member/apply/state_machine.cc).
   status.storage_version = cluster->cluster_version;
   status.downgrade_target = cluster->downgrade.enabled ? cluster->downgrade.target_version : "";
   status.alarms = boot_.alarms->Get(AlarmType::kNone);
@@ -529,7 +557,7 @@ void Member::CheckInvariants() const {
   hub_.CheckInvariants();
 }
 
-// ---- opening
+// ---- Opening a member
 
 StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
                                               Environment env,

@@ -1,5 +1,6 @@
-// server::Member: the Server of production and of the simulator. It builds the parts, starts and
-// stops them, and forwards each call to the part that owns it.
+// server::Member is the implementation of the Server interface, used both in production and in the
+// simulator. It constructs the components of a member, starts and stops them, and forwards each
+// call to the responsible component. server.h documents the methods.
 #pragma once
 
 #include <memory>
@@ -37,6 +38,7 @@ namespace mainstay::server {
 
 class Member : public Server, private watch::HeaderSource {
  public:
+  // Builds a member from the state that Boot() recovered. Nothing runs until Start() is called.
   Member(Options options, Environment env, BootResult boot);
   ~Member() override;
 
@@ -57,7 +59,7 @@ class Member : public Server, private watch::HeaderSource {
   bool has_leader() const override { return shared_.leadership.has_leader(); }
   bool is_learner() const override { return applier_.is_learner(); }
   bool store_ok() const override { return shared_.repair.store_ok(); }
-  // Returns false while reads of the store keep failing. Any thread.
+  // Returns false while reads from the store keep failing with disk errors. Thread-safe.
   bool store_readable() const { return stores_.backend()->read_error().ok(); }
   uint64_t stores_installed() const override { return shared_.installs.load(); }
   const Options& options() const override { return options_; }
@@ -108,22 +110,27 @@ class Member : public Server, private watch::HeaderSource {
     RunDowngrade(*boot_.cluster, proposer_, action, std::string(version), std::move(responder));
   }
 
-  // ---- for PeerCalls
+  // The methods below are used by PeerCalls to serve requests from other members.
   HistoryGuard& history_guard() { return history_guard_; }
   LeaseRouter& lease_router() { return leases_; }
+  // Returns this member's recent state hashes and compaction hashes, for comparison with its peers.
   HashSummary Facts() { return {applier_.hash_samples(), jobs_.compaction_hashes().All()}; }
-  // False if the member that lost its store knows more of the log than this one has applied.
+  // Starts sending a snapshot to a member whose store is faulty. Returns false, and sends nothing,
+  // if this member has not yet applied the index that the request requires.
   bool GiveStore(const StoreRequest& request);
 
  private:
-  // watch::HeaderSource
+  // Implementation of watch::HeaderSource.
   uint64_t cluster_id() const override { return cluster_id_.value(); }
   uint64_t member_id() const override { return boot_.self.value(); }
   uint64_t raft_term() const override {
     return shared_.applied_term.load(std::memory_order_acquire);
   }
 
+  // These methods assemble the constructor arguments of the components.
   raft::CoreOptions CoreOptions() const;
+  HistoryGuard::Params HistoryGuardParams();
+  watch::Hub::Params HubParams();
   RaftDriver::Params DriverParams();
   Housekeeper::Params HousekeeperParams();
   SnapshotSender::Params SenderParams();
@@ -134,14 +141,16 @@ class Member : public Server, private watch::HeaderSource {
   CorruptionMonitor::Params CorruptionParams();
   LogRepair::Params LogRepairParams();
   StoreRepair::Params StoreRepairParams();
+  PeerHost::Params PeerHostParams();
+
   int64_t DbSize() const;
   int64_t DbSizeInUse() const;
   transport::Members PeerMembers() const;
   void RestartIfDiskErrorsMayHavePassed(MonoTime now);
   void RaiseCorruptAlarm(MemberId member);
-  // Runs on "timer", once a second.
+  // Drives the repair components and calls FreeSpace(). Runs on the timer thread once per second.
   void Maintain();
-  // Starts the flush, WAL release and garbage collection that are due. Runs on "timer".
+  // Starts any flush, WAL release or garbage collection that is due. Runs on the timer thread.
   void FreeSpace();
 
   struct Repairs {
@@ -150,19 +159,21 @@ class Member : public Server, private watch::HeaderSource {
     StoreRepair store;
   };
 
-  // ---- constant after construction
+  // These fields are set by the constructor and never reassigned.
   const Options options_;
   Environment env_;
-  StoreRegistry stores_;  // outlives the store in boot_
+  // Declared before boot_, because the backend must outlive the MVCC store in boot_.
+  StoreRegistry stores_;
   BootResult boot_;
   const ClusterId cluster_id_;
 
-  // ---- the parts, in order of construction
+  // The components, in order of construction.
   SharedState shared_;
   Logins logins_;
   const Authorizer authorizer_;
   watch::StoreHistory history_;
-  // Of those parts whose jobs borrow them; closed before they go.
+  // Components submit jobs that refer back to them to these pools. The destructor therefore closes
+  // the pools before any component is destroyed.
   TrackedPool pool_;
   TrackedPool maintenance_pool_;
   HistoryGuard history_guard_;
@@ -183,12 +194,14 @@ class Member : public Server, private watch::HeaderSource {
   PeerHost peer_host_;
   MemberMetrics metrics_;
 
-  // ---- the owner's
-  std::vector<std::unique_ptr<TaskHandle>> tasks_;  // from Start() until Stop()
+  // These fields are used only by the thread that calls Start() and Stop().
+  // The running tasks. Empty before Start() and after Stop().
+  std::vector<std::unique_ptr<TaskHandle>> tasks_;
   bool stopped_ = false;
 };
 
-// Server::Open() with a log of the caller's.
+// Like Server::Open(), but calls `open_log` to open the Raft log instead of opening the default
+// WAL.
 StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
                                               Environment env,
                                               const LogOpener& open_log);

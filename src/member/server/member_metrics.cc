@@ -28,23 +28,26 @@ MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_byt
   AddCallbackGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open read transactions",
           std::move(sources.open_views));
   const auto costs = std::move(sources.reader_costs);
-  AddCallbackGauge("mainstay_readers_waiting", "Reads that wait for their client or in a queue.",
+  AddCallbackGauge("mainstay_readers_waiting",
+          "The number of reads in progress that are waiting for a slow client or in a queue.",
           [costs] { return static_cast<double>(costs().held_views); });
   AddCallbackGauge("mainstay_readers_retained_bytes",
-          "Memory of replaced index nodes that is kept alive for reads in progress.",
+          "Bytes of memory in outdated key index nodes that reads in progress keep alive.",
           [costs] { return static_cast<double>(costs().retained_bytes); });
   AddCallbackGauge("mainstay_readers_compaction_wait_bytes",
-          "Growth of the store since a compaction began to wait for reads; 0 if none waits.",
+          "Bytes by which the store has grown since a compaction began to wait for reads in "
+          "progress. 0 if no compaction is waiting.",
           [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
   AddCallbackGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
           std::move(sources.auth_revision));
 }
 
-// What etcd shows and a member of one, or one without bbolt files, never moves: dashboards expect
-// the series.
+// Registers etcd metrics that always stay at zero in Mainstay, such as those of bbolt and the v2
+// store. They are exported because existing dashboards expect them.
 void MemberMetrics::AddAlwaysZeroMetrics() {
   const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
-  // All of a stream's messages go one way here; rpc shows that one under the watch stream's name.
+  // etcd times control and progress responses separately. Mainstay sends all watch responses
+  // through one path, which api/rpc/services.cc reports in the watch_stream histogram.
   registry_.AddHistogram(
       "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
       "The total duration in seconds of running through the send loop control stream response.",
@@ -96,7 +99,8 @@ void MemberMetrics::AddCallbackGauge(const char* name, const char* help, std::fu
   callback_gauge_names_.push_back(name);
 }
 
-// The registry may be scraped after the member is gone.
+// Unregisters the callback gauges, because the registry may be scraped after the member is
+// destroyed.
 MemberMetrics::~MemberMetrics() {
   for (const std::string& name : callback_gauge_names_) {
     registry_.Remove(name, {});

@@ -1,5 +1,5 @@
-// The member's own instruments: its identity, its quota, and what is read from its state at each
-// scrape.
+// server::MemberMetrics registers the metrics that describe a member as a whole: its ID, its quota,
+// and gauges that are read from its state at each scrape, such as the database size.
 #pragma once
 
 #include <functional>
@@ -14,6 +14,7 @@ namespace mainstay::server {
 
 class MemberMetrics {
  public:
+  // Callbacks that return the current values of the gauges. They run on the scraping thread.
   struct Sources {
     std::function<double()> db_size;
     std::function<double()> db_size_in_use;
@@ -23,7 +24,7 @@ class MemberMetrics {
     std::function<mvcc::Store::ReaderCosts()> reader_costs;
     std::function<double()> auth_revision;
   };
-  // The sources are asked until this object goes.
+  // Registers the metrics. The callbacks in `sources` are called until this object is destroyed.
   MemberMetrics(MetricRegistry& registry, MemberId self, int64_t quota_bytes, Sources sources);
   MemberMetrics(const MemberMetrics&) = delete;
   MemberMetrics& operator=(const MemberMetrics&) = delete;

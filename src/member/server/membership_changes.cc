@@ -7,6 +7,7 @@
 
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "member/server/peer_calls.h"
 #include "store/membership/member.h"
 
@@ -15,9 +16,10 @@ namespace {
 
 using Kind = MemberChange::Kind;
 
-// etcd's rule: a member counts as healthy once it has been connected for so long without a break.
+// As in etcd, a member counts as healthy once it has been connected for this long without a break.
 constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
-// A probe gets an election timeout, within these bounds. etcdctl waits five seconds in all.
+// The timeout of a health probe is the election timeout, clamped to these bounds. It must stay
+// below etcdctl's default command timeout of five seconds.
 constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
 constexpr std::string_view kNotResponding = "is not responding";
@@ -53,7 +55,8 @@ raft::ConfChange ToConfChange(const MemberChange& change) {
   return out;
 }
 
-// Returns the voters after the change, except for a new member: it counts as down until it starts.
+// Returns the voters that remain after `change`. A newly added member is left out, because it
+// counts as down until it starts.
 std::vector<MemberId> RemainingVoters(const membership::View& cluster, const MemberChange& change) {
   std::vector<MemberId> voters = cluster.Voters();
   std::erase(voters, change.id);
@@ -63,9 +66,11 @@ std::vector<MemberId> RemainingVoters(const membership::View& cluster, const Mem
   return voters;
 }
 
-// Returns "member m3 (8e9e05c52164694d)". A member that has never started has only its peer URL.
+// Returns a description such as "member m3 (8e9e05c52164694d)" for error messages. A member that
+// has never started has no name, so its peer URL is used instead.
 std::string NameOf(const membership::Member& member) {
-  constexpr size_t kNameBytesMax = 100;  // clients accept only 8 KiB of trailers
+  // The text is sent in gRPC trailers, which clients limit to 8 KiB.
+  constexpr size_t kNameBytesMax = 100;
   const std::string& name =
       member.name.empty() && !member.peer_urls.empty() ? member.peer_urls.front() : member.name;
   return fmt::format("member {} ({:x})", name.substr(0, kNameBytesMax), member.id.value());
@@ -89,7 +94,7 @@ Reply NotEnoughStarted(const membership::View& cluster) {
 void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal) {
   const auto* detail = std::get_if<ErrorDetail>(&refusal.body);
   if (detail == nullptr) {
-    return;  // the client's error says it all
+    return;  // There is no detail beyond the error that the client receives.
   }
   MS_LOG(kWarn, change.kind == Kind::kAdd      ? "rejecting member add request"
                 : change.kind == Kind::kRemove ? "rejecting member remove request"
@@ -130,7 +135,7 @@ Sequence MembershipChanges::Add(MemberChange change, Responder responder) {
     co_return responder.Send(Error::kMemberBadUrls);
   }
   if (p_.peers == nullptr) {
-    MS_LOG(kWarn, "rejecting member add request; this member has no links to others");
+    MS_LOG(kWarn, "rejecting member add request; this member has no peer transport");
     co_return responder.Send(Error::kUnhealthy);
   }
   change.peer_urls = *std::move(urls);
@@ -146,11 +151,12 @@ Sequence MembershipChanges::Add(MemberChange change, Responder responder) {
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
 }
 
-// The URLs keep their order, as in etcd. Unlike etcd we check them, since a bad one cuts the member off.
+// Updates a member's peer URLs, keeping their order as etcd does. Unlike etcd, Mainstay validates
+// the URLs first, because a malformed URL would make the member unreachable.
 void MembershipChanges::Update(const MemberChange& change, Responder responder) {
   if (change.peer_urls.empty() ||
       !std::all_of(change.peer_urls.begin(), change.peer_urls.end(),
-                   [](const std::string& url) { return membership::CheckUrl(url).ok(); })) {
+                   [](const std::string& url) { return CheckUrl(url, UrlRules::kMembership).ok(); })) {
     return responder.Send(Error::kMemberBadUrls);
   }
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
@@ -168,8 +174,9 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
   } else if (cluster->IsOnlyVoter(change.id)) {
     co_return responder.Send(Error::kLastVoter);
   }
-  // Removing the leader would leave the others without one until they notice. So a leader hands over
-  // first, and a follower takes over itself. If that fails, the removal still goes on.
+  // Removing the leader would leave the cluster leaderless until the next election, so transfer
+  // leadership first. If this member is the leader it picks a successor, and otherwise it becomes
+  // the successor. The removal proceeds even if the transfer fails.
   if (change.id == p_.shared.leadership.leader() && p_.cluster.view()->Voters().size() > 1) {
     const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
     p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
@@ -178,8 +185,9 @@ Sequence MembershipChanges::Remove(MemberChange change, Responder responder) {
   p_.consensus.ProposeConfChange(ToConfChange(change), std::move(responder));
 }
 
-// The probe shows whether the learner is in sync, so a follower need not pass the request to the
-// leader as etcd does. That would need a token, which a client with a certificate does not have.
+// Promotes a learner. etcd forwards this request to the leader, which knows whether the learner is
+// in sync. Here the health probe shows that, so any member can decide. Forwarding would also need
+// an auth token, which a client that authenticates with a certificate does not have.
 Sequence MembershipChanges::Promote(MemberChange change, Responder responder) {
   Step step;
   Check(change, step.responder());
@@ -204,19 +212,23 @@ void MembershipChanges::CountPromotion(Error outcome) {
       .Add();
 }
 
-// ---- checks before a change
+// ---- Safety checks before a membership change
 
 Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   Step step;
-  // A learner may be so new that this member learns of it only with the read barrier.
+  // Reject obviously unsafe changes before probing. Skip this for a promotion, because this member
+  // may not know a newly added learner until the read barrier below completes.
   Reply verdict = change.kind == Kind::kPromote ? Reply() : Evaluate(change, std::nullopt);
-  // A new learner does not change the quorum, so etcd's check of the connections is enough for it.
+  // Adding a learner does not change the quorum, so it needs no probe. The check of the peer
+  // connections above is enough.
   if (verdict.error == Error::kOk && !change.is_learner) {
-    // The barrier is this member's own probe, and brings its list of members up to date.
+    // The read barrier serves as this member's own health probe. It also brings the local member
+    // list up to date.
     p_.consensus.ReadBarrier(step.responder());
     Error own_read = (co_await step).error;
     if (own_read == Error::kLeaderChanged || own_read == Error::kNoLeader) {
-      p_.consensus.ReadBarrier(step.responder());  // an election may be about to end
+      // Retry once, because an election may be about to finish.
+      p_.consensus.ReadBarrier(step.responder());
       own_read = (co_await step).error;
     }
     if (!p_.shared.accepting.load()) {
@@ -237,7 +249,8 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
       co_await step;
     }
     verdict = Evaluate(change, probes);
-    // Without the barrier, only the names of the members that are down are worth reporting.
+    // If this member's own read barrier failed, report that error. The exception is a kUnhealthy
+    // verdict, which is more useful because it names the members that are down.
     if (own_read != Error::kOk && verdict.error != Error::kUnhealthy) {
       verdict = {.error = own_read};
     }
@@ -253,12 +266,13 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
     if (!change.is_learner && !cluster->ReadyToAddVoter()) {
       return NotEnoughStarted(*cluster);
     }
-    // One member may become two, or a cluster could never grow.
+    // Skip the quorum check when adding to a single voter. Otherwise a one-member cluster could
+    // never grow.
     return cluster->Voters().size() > 1 ? EvaluateQuorum(*cluster, change, probes) : Reply();
   }
   if (change.kind == Kind::kRemove) {
     if (member == nullptr || member->is_learner) {
-      return {};  // the voters stay as they are
+      return {};  // The set of voters does not change.
     }
     if (cluster->IsOnlyVoter(change.id)) {
       return Refusal(Error::kMemberNotEnoughStarted,
@@ -283,7 +297,8 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
 Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
                                      const MemberChange& change,
                                      const Probes& probes) const {
-  // As in etcd, a promotion and the removal of a member that is down need no waiting period.
+  // As in etcd, the voters must have been connected for kHealthyFor before a member is added or a
+  // running member is removed. A promotion and the removal of a member that is down need no wait.
   const bool needs_steady_members =
       change.kind == Kind::kAdd ||
       (change.kind == Kind::kRemove && (change.id == p_.self || ActiveSince(change.id) != kNever));
@@ -300,7 +315,7 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
   }
-  // As in etcd, a new learner counts like the voter that it is going to be.
+  // As in etcd, a new learner is counted as the voter that it will become.
   const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
   const size_t healthy = voters.size() - causes.size();
   if (healthy >= Quorum(total)) {
@@ -326,17 +341,17 @@ std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& p
   }
   const auto probe = std::find_if(probes->begin(), probes->end(),
                                   [id](const MemberResponse& one) { return one.member == id; });
-  if (probe == probes->end() || !probe->answer.ok()) {
+  if (probe == probes->end() || !probe->result.ok()) {
     return kNotResponding;
   }
-  return probe->answer->status == kHttpOk ? "" : "is not in sync with a leader";
+  return probe->result->status == kHttpOk ? "" : "is not in sync with a leader";
 }
 
 MonoTime MembershipChanges::ActiveSince(MemberId id) const {
   return p_.peers != nullptr && id != p_.self ? p_.peers->ActiveSince(id) : kNever;
 }
 
-// ---- leadership
+// ---- Leadership transfer
 
 void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
   if (!p_.shared.leadership.leads()) {
@@ -350,7 +365,8 @@ void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
   if (target == p_.self) {
     return responder.Send(Error::kOk);
   }
-  // The attempt would fail in the same way, after holding up all writes for an election timeout.
+  // Fail early if the target is not connected. Attempting the transfer would block all writes for
+  // an election timeout and then fail with the same error.
   if (ActiveSince(target) == kNever) {
     return responder.Send(Refusal(Error::kLeaderTransferTimeout,
                                   fmt::format("{} {}", NameOf(*successor), kNotResponding)));
@@ -372,8 +388,8 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
                                   step.responder());
   Error error = (co_await step).error;
   if (error == Error::kLeaderTransferTimeout && p_.shared.leadership.leads()) {
-    // The successor may have frozen a moment before it was chosen. The heartbeats of a read barrier
-    // show which followers respond now.
+    // The chosen successor may have stopped responding just before it was chosen. A read barrier
+    // sends heartbeats, which reveal the followers that still respond. Then try once more.
     p_.consensus.ReadBarrier(step.responder());
     co_await step;
     p_.consensus.TransferLeadership(raft::kNoMember, p_.options.election_timeout, step.responder());

@@ -1,12 +1,13 @@
-// server::MembershipChanges: decides which changes of the members and of the leader are let into
-// Raft, and leads each through its steps.
+// server::MembershipChanges serves requests to add, remove, update and promote members and to
+// transfer leadership. It checks that a change is safe before proposing it to Raft.
 //
-// Role     An open connection does not show that a member works. So before the set of voters
-//          changes, each future voter is asked to make a linearizable read. A member that succeeds
-//          is running, follows the leader and has applied the log (docs/decisions.md, D103).
-// Threads  Any; see sequence.h.
-// Errors   As Server::ChangeMembers(), Server::MoveLeader() and Server::HandOver().
-// Sources  etcd: server/etcdserver/server.go, for the rules of --strict-reconfig-check.
+// Role        An open connection does not prove that a member works. Before the set of voters
+//             changes, each remaining voter is therefore probed with a request that needs a
+//             linearizable read. A member that passes the probe is running, follows the leader and
+//             has applied the Raft log (decision D103).
+// Threads     The methods may be called on any thread (see sequence.h).
+// Errors      See Server::ChangeMembers(), Server::MoveLeader() and Server::HandOver().
+// Sources     The rules of --strict-reconfig-check follow etcd's server/etcdserver/server.go.
 #pragma once
 
 #include <optional>
@@ -34,32 +35,37 @@ class MembershipChanges {
     const SharedState& shared;
     const membership::Cluster& cluster;
     Consensus& consensus;
-    transport::Peers* peers;  // null: this member is alone
+    transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
   };
   explicit MembershipChanges(Params params);
 
+  // These implement Server::ChangeMembers(), Server::MoveLeader() and Server::HandOver().
   void Change(MemberChange change, Responder responder);
   void MoveLeader(MemberId target, Responder responder);
   Sequence HandOver(absl::AnyInvocable<void(bool handed_over)> done);
 
  private:
-  // The members' responses to the probe; nullopt if they have not been asked yet.
+  // The members' responses to the health probe, or nullopt if they have not been probed yet.
   using Probes = std::optional<std::vector<MemberResponse>>;
 
   Sequence Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
   Sequence Remove(MemberChange change, Responder responder);
   Sequence Promote(MemberChange change, Responder responder);
-  // Responds with kOk if the change may be proposed, and logs a refusal.
+  // Probes the voters and responds with kOk if `change` is safe to propose. Otherwise logs the
+  // reason and responds with the error.
   Sequence Check(MemberChange change, Responder responder);
-  // Returns the refusal, or kOk.
+  // Returns the error with which `change` must be rejected, or kOk if it is allowed.
   Reply Evaluate(const MemberChange& change, const Probes& probes) const;
+  // Returns kUnhealthy if the healthy voters would not form a quorum after `change`, or else kOk.
   Reply EvaluateQuorum(const membership::View& cluster,
                     const MemberChange& change,
                     const Probes& probes) const;
-  // Returns the end of a sentence that says why the member does not count. Empty if it does count.
+  // Returns why member `id` counts as unhealthy, such as "is not responding", or an empty string if
+  // the member is healthy.
   std::string_view UnhealthyReason(MemberId id, const Probes& probes) const;
+  // Returns since when peer `id` has been connected, or kNever if it is not connected.
   MonoTime ActiveSince(MemberId id) const;
   void CountPromotion(Error outcome);
 

@@ -19,14 +19,14 @@ namespace {
 
 using transport::CallResponse;
 
-// etcd's, for the bodies of lease calls.
+// Maximum body size of a forwarded lease request. etcd has the same limit.
 constexpr size_t kLeaseBodyMax = 64 << 10;
 
 constexpr char kJson[] = "application/json";
 constexpr char kProtobuf[] = "application/protobuf";
 constexpr char kBinary[] = "application/octet-stream";
 
-// As Go's http.Error writes it.
+// Returns a plain-text error response in the format of Go's http.Error.
 CallResponse TextResponse(int status, std::string_view text) {
   return {status, "text/plain; charset=utf-8", std::string(text) + "\n"};
 }
@@ -41,8 +41,9 @@ struct ErrorResponse {
   std::string_view text;
 };
 
-// The last two are ours: etcd answers every other error with "Internal Server Error", and the
-// member that asked then goes on asking until its client's time is up.
+// The HTTP responses for a failed promotion. The last two entries are specific to Mainstay. For
+// those errors etcd responds with a generic "Internal Server Error", which hides the cause while
+// the forwarding member retries until its client times out.
 constexpr ErrorResponse kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
     {Error::kMemberNotLearner, kHttpPreconditionFailed,
@@ -108,7 +109,7 @@ std::string MembersToJson(const membership::View& view) {
 std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   leasepb::LeaseInternalResponse outer;
   etcdserverpb::LeaseTimeToLiveResponse& response = *outer.mutable_leasetimetoliveresponse();
-  response.mutable_header();  // present and empty, as etcd's
+  response.mutable_header();  // etcd sends an empty header here too.
   response.set_id(id.value());
   response.set_ttl(result.ttl_s);
   response.set_grantedttl(result.granted_ttl_s);
@@ -116,7 +117,8 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   return outer.SerializeAsString();
 }
 
-// `write` turns the member's reply into the answer for its peer.
+// Returns a Responder that converts a Reply to an HTTP response with `write` and passes that
+// response to `done`.
 template <class Write>
 Responder RespondWith(PeerCalls::Done done, Write write) {
   return Responder::Calling(
@@ -228,14 +230,15 @@ Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
   if (!id) {
     co_return done(TextResponse(kHttpNotFound, "member " + id_text + " not found in cluster"));
   }
-  // A member that is behind, or whose store is faulty, may not know that authentication is on.
+  // Catch up before checking permissions. A member that lags behind or has a faulty store may not
+  // know that authentication is enabled.
   Step step;
   member_.ReadBarrier(step.responder());
   if (const Error error = (co_await step).error; error != Error::kOk) {
     co_return done(PromoteError(error));
   }
   if (const Error error = CheckIsAdmin(token); error != Error::kOk) {
-    MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token of the role root");
+    MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token with the root role");
     co_return done(PromoteError(error));
   }
   const auto write = [](const Reply& reply) -> CallResponse {

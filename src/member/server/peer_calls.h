@@ -1,23 +1,24 @@
-// server::PeerCalls: what members ask each other over HTTP beside Raft's messages, answered as etcd
-// answers it: the same bodies, statuses and texts, so that members of both kinds understand each
-// other.
+// server::PeerCalls serves the HTTP requests, other than Raft messages, that members send to each
+// other's peer URLs. It uses the same bodies, status codes and texts as etcd, so that Mainstay and
+// etcd members can run in one cluster.
 //
-//   GET  /members                 the membership, as JSON
-//   POST /members/promote/<id>    a learner gets its vote; needs a token of the role root
-//   GET  /members/hashkv          the hash of the store at a revision
-//   POST /leases                  a keep-alive; for the leader
-//   POST /leases/internal         a lease's time to live; for the leader
-//   GET  /version                 of server, cluster and store
-//   GET  /downgrade/enabled       whether a downgrade runs
+//   GET  /members                 Returns the member list as JSON.
+//   POST /members/promote/<id>    Promotes a learner. Needs a root token if auth is enabled.
+//   GET  /members/hashkv          Returns the hash of the store at a revision.
+//   POST /leases                  Renews a lease. Only the leader serves it.
+//   POST /leases/internal         Returns a lease's time to live. Only the leader serves it.
+//   GET  /version                 Returns the server, cluster and storage versions.
+//   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
-// And three that only Mainstay's members know (member/repair/history_guard.h, member/repair/store_repair.h):
+// Three more paths exist only in Mainstay (see history_guard.h and store_repair.h in
+// member/repair):
 //
-//   GET  /mainstay/history        this member's claim about its history
-//   GET  /mainstay/state-hash     how this member's state hash has grown
-//   POST /mainstay/store          the asker lost its store and wants this member's
+//   GET  /mainstay/history        Returns which cluster history this member belongs to.
+//   GET  /mainstay/state-hash     Returns this member's recent state hashes.
+//   POST /mainstay/store          Requests a snapshot to replace the caller's faulty store.
 //
-// Threads  Any; nothing here blocks. `done` is called once, from inside the call or later.
-// Sources  docs/peer-protocol.md; the bodies were taken from a running etcd 3.7.1.
+// Threads     The class may be used on any thread and never blocks.
+// Sources     docs/internals/peer-protocol.md. The bodies were captured from etcd 3.7.1.
 #pragma once
 
 #include <string>
@@ -34,15 +35,17 @@ namespace mainstay::server {
 class Member;
 
 inline constexpr char kPromotePath[] = "/members/promote/";
-// etcd and Mainstay both make a linearizable read before they answer this with 200.
+// Both etcd and Mainstay perform a linearizable read before they return 200 on this path, so it
+// also serves as a health probe.
 inline constexpr char kDowngradeEnabledPath[] = "/downgrade/enabled";
 
 class PeerCalls {
  public:
   using Done = absl::AnyInvocable<void(transport::CallResponse)>;
   explicit PeerCalls(Member& member) : member_(member) {}
-  // `from` is the member that the caller claims to be, or kNoMember. Anyone can send that header, so
-  // it grants no permission.
+  // Serves `call` and invokes `done` exactly once with the response, possibly before returning.
+  // `from` is the member ID that the caller sent in a header, or kNoMember. That header is not
+  // authenticated, so it grants no permission.
   void Handle(MemberId from, const transport::Call& call, Done done);
 
  private:
@@ -58,7 +61,7 @@ class PeerCalls {
   Member& member_;
 };
 
-// What a promotion fails with, in etcd's words; empty for kOk.
+// Returns etcd's error text for a learner promotion that failed with `error`, or "" for kOk.
 std::string_view PromoteErrorText(Error error);
 
 }  // namespace mainstay::server

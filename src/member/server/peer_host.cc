@@ -25,7 +25,7 @@ bool PeerHost::OnMessage(raft::Message message) {
     return true;
   }
   if (message.type == raft::MessageType::kProp) {
-    // One message carries the proposals of many clients: only the bad ones are dropped.
+    // One message can carry the proposals of many clients, so drop only the invalid entries.
     size_t kept = 0;
     for (raft::Entry& entry : message.entries) {
       if (Accept(AdmitPeerProposal(p_.cluster, &entry), message.from)) {
@@ -65,19 +65,20 @@ void PeerHost::OnDisconnected(MemberId peer) {
   p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
 }
 
-// One member's word is not enough: it may have been started with --force-new-cluster. A real removal
-// is known to so many that the rest are no majority.
+// Handles a peer's report that this member was removed. A single report is not enough, because that
+// peer may have been restarted with --force-new-cluster. The removal is believed only when the
+// voters that have not reported it no longer form a quorum.
 void PeerHost::OnRemoved(MemberId by) {
   if (Refuses(by)) {
-    return;  // It speaks of another history.
+    return;  // The peer belongs to a different cluster history, so its report does not apply.
   }
   if (removed_by_.insert(by).second) {
-    MS_LOG(kWarn, "a member of the cluster says that this one was removed from it")
+    MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
         .Hex("remote-peer-id", by.value());
   }
   if (p_.shared.repair.store_ok() &&
       p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
-    return;  // the members are not known yet; the link is refused again soon
+    return;  // The member list is not up to date yet. The peer will soon repeat its report.
   }
   std::vector<MemberId> voters = p_.cluster.view()->Voters();
   const size_t quorum = voters.size() / 2 + 1;

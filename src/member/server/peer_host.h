@@ -1,7 +1,8 @@
-// server::PeerHost: what other members may ask of this one.
+// server::PeerHost receives everything that arrives from other members. It implements the callbacks
+// of the peer transport (member/transport/peers.h). It validates Raft messages and passes them to
+// RaftDriver, passes snapshots to SnapshotReceiver, and passes other HTTP requests to PeerCalls.
 //
-// Role        Called by the links (member/transport/peers.h); hands messages to RaftDriver.
-// Threads     As transport::Host says; nothing here blocks.
+// Threads     The methods run on the threads that transport::Host documents, and never block.
 #pragma once
 
 #include <atomic>
@@ -31,7 +32,8 @@ class PeerHost : public transport::Host {
     HistoryGuard& history;
     const SharedState& shared;
     const membership::Cluster& cluster;
-    std::function<void()> removed;  // from the cluster, as enough other members say
+    // Called when enough peers report that this member was removed from the cluster.
+    std::function<void()> removed;
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
@@ -55,12 +57,15 @@ class PeerHost : public transport::Host {
   }
 
  private:
-  // True if `checked` is OK; otherwise logs the refusal, at a limited rate.
+  // Returns true if `checked` is OK. Otherwise logs, with rate limiting, that a message was
+  // dropped.
   bool Accept(const Status& checked, MemberId from);
 
   Params p_;
   std::atomic<uint64_t> refused_{0};
-  std::set<MemberId> removed_by_;  // bounded by the links
+  // The peers that have reported this member as removed. Only peers that the transport connects to
+  // can appear here.
+  std::set<MemberId> removed_by_;
 };
 
 }  // namespace mainstay::server

@@ -19,14 +19,16 @@
 namespace mainstay::server {
 namespace {
 
-// A cluster never runs a version above that of one of its members.
+// Returns true if `text` is a cluster version that this member supports. The cluster version is
+// never higher than the version of any member.
 bool IsClusterVersion(const std::string& text) {
   const std::optional<Version> version = ParseServerVersion(text);
   return version && version->Full() == text && version >= ParseServerVersion(kClusterVersionMin) &&
          version <= ParseServerVersion(kServerVersion);
 }
 
-// Repeats the checks that a correct member makes before it proposes.
+// Returns true if a forwarded request passes the checks that a correct member makes before
+// proposing it.
 bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entry) {
   switch (static_cast<RequestKind>(entry.kind)) {
     case RequestKind::kPut: {
@@ -52,7 +54,8 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     case RequestKind::kMigrate: {
-      // etcd panics at this kind of request. Only a cluster that is still empty may take it.
+      // etcd panics on this Mainstay-only request. Accept it only during a live migration, or if it
+      // is the AWAIT step with which an empty cluster starts one.
       migrationpb::StepRequest step;
       return cluster.migrating() || (wire::Parse(entry.request, &step) &&
                                      step.action() == migrationpb::StepRequest::AWAIT);
@@ -63,7 +66,8 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
 }
 
 Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
-  // A ConfChangeV2 would change the voters without the membership. Neither server proposes one.
+  // Reject ConfChangeV2, which would change the Raft voters without updating the member list.
+  // Neither etcd nor Mainstay proposes one.
   StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry->data);
   if (entry->type != raft::EntryType::kConfChange || !change.ok()) {
     return InvalidArgument("the entry is not a ConfChange");
@@ -74,11 +78,13 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
         (change->node_id == MemberId(0) && change->type != raft::ConfChangeType::kUpdateNode)) {
       return InvalidArgument("the ConfChange does not describe its member");
     }
-    // An etcd member proposes an update without checking its URLs, and all etcd members panic at it.
+    // Validate the peer URLs. etcd proposes a member update without validating them, and every etcd
+    // member then panics when it applies a malformed URL.
     if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
       MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
     }
-    // Go reads JSON with duplicate or differently capitalized keys in another way than we do.
+    // Re-encode the JSON, because Go and Mainstay parse duplicate keys and differently capitalized
+    // keys differently.
     change->context = Buffer::Copy(membership::ChangeContextToJson(*context));
   } else if (cluster.view()->IsOnlyVoter(change->node_id)) {
     return InvalidArgument("the ConfChange removes the only voter");
@@ -96,7 +102,7 @@ Status CheckPeerMessage(const raft::Message& message) {
                 snapshot.index.value()}) >= kPeerCounterMax) {
     return InvalidArgument("a term or an index is out of range");
   }
-  // A store that is sent outside Raft has no term.
+  // A snapshot that is sent to repair a faulty store bypasses Raft, so its message has term 0.
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
@@ -107,7 +113,7 @@ Status CheckPeerMessage(const raft::Message& message) {
   }
   for (const raft::Entry& entry : message.entries) {
     if (entry.data.size() > kPeerEntryBytesMax) {
-      return InvalidArgument("an entry is too large for the log");
+      return InvalidArgument("an entry is too large for the WAL");
     }
     if (entry.is_conf_change() && !raft::DecodeChangeOf(entry).ok()) {
       return InvalidArgument("a configuration change is malformed");
@@ -120,7 +126,7 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (entry->is_conf_change()) {
     return AdmitConfChange(cluster, entry);
   }
-  // A v2 request stays as it is: the 3.5 member that waits for it cannot use another kind's answer.
+  // Do not rewrite a v2 request. The etcd 3.5 member that proposed it expects a v2 result.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
   if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
     return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");

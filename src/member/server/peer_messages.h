@@ -1,9 +1,9 @@
-// Checks a decoded Raft message from another member before the core sees it.
+// Validates Raft messages from other members before they reach the Raft core.
 //
-// Role        Keeps out what no correct member sends and what would stop a Mainstay or etcd member.
-//             It cannot detect a well-formed lie: that needs peer certificates.
-// Threads     Any.
-// Limits      kPeerCounterMax, kPeerEntryBytesMax.
+// Role        The checks reject messages that no correct member sends and that could crash a
+//             Mainstay or etcd member. They cannot detect a forged message that is well-formed.
+//             Only peer certificates protect against that.
+// Threads     The functions are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -15,16 +15,18 @@
 
 namespace mainstay::server {
 
-// No term or index gets this high, and counting on from here cannot overflow.
+// Upper bound on terms and indexes in peer messages. No real cluster reaches it, and it is far
+// enough below 2^64 that later increments cannot overflow.
 inline constexpr uint64_t kPeerCounterMax = 1'000'000'000'000'000'000;
-// An entry must fit into a log record and into a frame between members, 512 MiB each.
+// Maximum size of an entry's data. The entry must fit in a WAL record and in a peer transport
+// frame, both of which are limited to 512 MiB.
 inline constexpr size_t kPeerEntryBytesMax = 511 << 20;
 
-// InvalidArgument with the reason if the whole message must be dropped.
+// Returns InvalidArgument, with the reason, if the whole message must be dropped.
 Status CheckPeerMessage(const raft::Message& message);
 
-// Rewrites an entry that a peer proposes into canonical form. InvalidArgument with the reason if it
-// must not enter the log.
+// Validates an entry that a peer proposes, and rewrites it in its canonical encoding. Returns
+// InvalidArgument, with the reason, if the entry must not be appended to the Raft log.
 Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry);
 
 }  // namespace mainstay::server

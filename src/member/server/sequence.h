@@ -1,4 +1,5 @@
-// A request that takes several steps, written from top to bottom as a C++20 coroutine:
+// Minimal C++20 coroutine support. It lets a request with several asynchronous steps be written as
+// straight-line code:
 //
 //   Sequence Example(Consensus& consensus, Responder responder) {
 //     Step step;
@@ -7,10 +8,11 @@
 //     responder.Send(reply.error);
 //   }
 //
-// Threads    There is no scheduler. A sequence starts in its caller and goes on, like a callback, on
-//            the thread that answers each step. It must not block.
-// Ownership  It frees itself when it returns. Every Responder is answered, so it always gets there.
-//            Arguments that do not outlive the member are taken by value.
+// Threads     There is no scheduler. A coroutine starts on its caller's thread. After each step it
+//             resumes, like a callback, on the thread that completed the step. It must not block.
+// Ownership   A coroutine frees itself when it returns. It always returns, because every Responder
+//             is eventually completed. A coroutine outlives its caller's stack frame, so it must
+//             take by value any argument that does not live as long as the member.
 #pragma once
 
 #include <atomic>
@@ -23,6 +25,7 @@
 
 namespace mainstay::server {
 
+// The return type of a coroutine that starts immediately and that nobody waits for.
 struct Sequence {
   struct promise_type {
     Sequence get_return_object() { return {}; }
@@ -33,12 +36,15 @@ struct Sequence {
   };
 };
 
-// Waits for one answer at a time, which may come before the wait begins.
+// An awaitable for the Reply of one asynchronous operation at a time. The reply may arrive before
+// the co_await begins. A Step can be reused after each co_await.
 class Step {
  public:
+  // Returns a Responder that completes this step.
   Responder responder() {
     return Responder::Calling([this](Reply&& reply) { Complete(std::move(reply)); });
   }
+  // Stores `reply` and, if the coroutine is already waiting, resumes it on this thread.
   void Complete(Reply&& reply) {
     reply_ = std::move(reply);
     if (one_arrived_.exchange(true)) {
@@ -59,11 +65,12 @@ class Step {
  private:
   Reply reply_;
   std::coroutine_handle<> waiting_;
-  // Of the answer and the wait, the one that comes second continues the sequence.
+  // Complete() and await_suspend() may race. The first of them sets this flag, and the second
+  // continues the coroutine.
   std::atomic<bool> one_arrived_ = false;
 };
 
-// A successful reply with the member's present revision and term.
+// Returns a successful reply that carries the member's current revision and term.
 inline Reply CurrentReply(const SharedState& shared, ReplyBody body = {}) {
   return {Error::kOk, shared.revision.load(), shared.applied_term.load(), std::move(body)};
 }

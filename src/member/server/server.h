@@ -1,27 +1,28 @@
-// server::Server: one member. Joins the Raft core, the log, the store, leases, membership and
-// watches, and is all that rpc and http see of them.
+// server::Server is the interface of one cluster member. A member combines the Raft core, the WAL,
+// the store, leases, membership and watches. The gRPC and HTTP layers (src/api) reach all of these
+// through this interface. server::Member in member.h implements it.
 //
-// Role        Above it rpc, http and main; below it every other folder. A write goes Propose() ->
-//             RaftDriver ("raft") -> WalTask ("wal") -> Applier ("apply") -> Responder.
-// Invariants  I1 an acknowledged write is in the synced log of a majority and in the published
-//                view.
-//             I2 views only move forward; View() taken after an answer shows what that answer
-//                reports.
-//             I3 every request is answered exactly once, at the latest after
-//                request_timeout() (but for those that ask for no deadline), or by Stop() with
-//                kStopped.
-//             I4 what apply does depends on the entry and the state before it only: times, ids and
-//                random numbers were chosen by the proposer.
-// Threads     Open(), Start(), Stop(): the owner's. Everything else: any, without blocking and
-//             without touching the disk. Tasks: "raft", "wal", "apply", "timer", on
-//             Environment::executor.
-// Ownership   Owns the store, the log, the hub, the lessor and the cluster record. Borrows the
-//             Environment.
-// Errors      Error values for clients. Fatal conditions of the machine (failed sync, broken file)
-//             end in fatal(): the member has stopped acknowledging; main prints the status and
-//             exits.
-// Limits      kProposalsPendingMax, kReadsPendingMax, kApplyLagMax (base/common/limits.h),
-//             Options::max_request_bytes, Options::quota_backend_bytes.
+// Role        A write passes from Propose() to RaftDriver (raft thread), WalTask (wal thread) and
+//             Applier (apply thread), which sends the result to the write's Responder.
+// Invariants  I1 An acknowledged write is in the synced WAL of a majority, and is visible in
+//                View().
+//             I2 Views only move forward. A View() that is taken after a response reflects
+//                everything that the response reports.
+//             I3 Every request gets exactly one response. Unless the request has no deadline, the
+//                response comes within Options::request_timeout(). Stop() fails pending requests
+//                with kStopped.
+//             I4 Applying an entry is deterministic: the result depends only on the entry and the
+//                previous state. The proposer chooses any times, IDs and random numbers.
+// Threads     Only the owner calls Open(), Start() and Stop(). The other methods are thread-safe,
+//             and neither block nor touch the disk unless their comment says so. The member runs
+//             four tasks on Environment::executor, named raft, wal, apply and timer.
+// Ownership   The server owns the store, the WAL, the watch hub, the lessor and the membership. It
+//             borrows everything in the Environment.
+// Errors      Requests fail with an Error value for the client. After a fatal condition, such as a
+//             failed fsync, the member stops acknowledging writes and invokes the OnFatal()
+//             callback. The process then logs the status and exits.
+// Limits      See kProposalsPendingMax, kReadsPendingMax and kApplyLagMax in base/common/limits.h,
+//             Options::max_request_bytes and Options::quota_backend_bytes.
 #pragma once
 
 #include <cstdint>
@@ -55,182 +56,222 @@
 
 namespace mainstay::server {
 
-// One change of the membership.
+// A request to add, remove, update or promote one member.
 struct MemberChange {
   enum class Kind : uint8_t { kAdd, kRemove, kUpdate, kPromote };
   Kind kind = Kind::kAdd;
-  MemberId id = {};                         // of an existing member; kAdd: chosen by the server
-  std::vector<std::string> peer_urls = {};  // kAdd, kUpdate
-  bool is_learner = false;                  // kAdd
+  MemberId id = {};  // The member to change. For kAdd, the server chooses the ID.
+  std::vector<std::string> peer_urls = {};  // Used by kAdd and kUpdate.
+  bool is_learner = false;  // Used by kAdd.
 };
 
-// What every response header needs beside the revision.
+// The fields of a response header, other than the revision.
 struct HeaderInfo {
   ClusterId cluster_id;
   MemberId member_id;
-  uint64_t raft_term = 0;  // of the last applied entry
+  uint64_t raft_term = 0;  // The term of the last applied entry.
 };
 
-// All that Maintenance.Status and the metrics page tell.
+// The state of a member, as Maintenance.Status reports it.
 struct MemberStatus {
-  std::string version;  // "3.7.4"
+  std::string version;  // The etcd version that the server reports, such as "3.7.4".
   int64_t db_size_bytes = 0;
   int64_t db_size_in_use_bytes = 0;
   int64_t db_size_quota_bytes = 0;
-  MemberId leader;          // 0 = none known
-  uint64_t raft_index = 0;  // committed
+  MemberId leader;  // 0 if no leader is known.
+  uint64_t raft_index = 0;  // The commit index.
   uint64_t raft_term = 0;
   uint64_t raft_applied_index = 0;
   bool is_learner = false;
-  std::string storage_version;      // "3.7.0"; empty if not decided yet
-  std::string cluster_version;      // "3.7.0"; empty if not decided yet
-  std::string downgrade_target;     // "3.6.0"; empty = no job
-  std::vector<AlarmMember> alarms;  // of all members, by member and type
+  std::string storage_version;  // Such as "3.7.0". Empty until the leader has set it.
+  std::string cluster_version;  // Such as "3.7.0". Empty until the leader has set it.
+  std::string downgrade_target;  // Such as "3.6.0". Empty if no downgrade is in progress.
+  std::vector<AlarmMember> alarms;  // The active alarms of all members, sorted by member and type.
   int64_t revision = 0;
 };
 
-// For /health, /livez, /readyz and grpc.health.v1.
+// The facts from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
 struct HealthInfo {
-  bool ready = false;  // published, see ready()
+  bool ready = false;  // See Server::ready().
   bool has_leader = false;
   bool is_leader = false;
   bool is_learner = false;
   bool defragmenting = false;
   bool fatal = false;
-  bool disk_stalled = false;    // the log's disk has not answered for an election timeout
-  bool store_faulty = false;    // see Server::store_ok()
-  bool log_incomplete = false;  // it lost entries and is fetching them; it does not vote
-  bool migrating = false;       // see membership::View
-  // False: clients should use another member, because the disk hangs or there has been no leader
-  // for three election timeouts. An ordinary election is no reason to move.
+  bool disk_stalled = false;  // A WAL write has been pending for an election timeout.
+  bool store_faulty = false;  // See Server::store_ok().
+  // The member lost Raft log entries and does not vote until it has fetched them again.
+  bool log_incomplete = false;
+  bool migrating = false;  // A live migration from etcd is in progress. See membership::View.
+  // False if clients should use another member: this one has had a fatal error, its disk is
+  // stalled, its store is faulty, or it has had no leader for three election timeouts. An ordinary
+  // election does not make it false.
   bool serving = true;
   std::vector<AlarmMember> alarms;
 };
 
 class Server {
  public:
-  // Recovers (or makes, on first boot) the member in `options.data_dir`: opens the store, reads the
-  // log, replays nothing yet. Touches the disk; may take seconds.
-  // Errors  FailedPrecondition and DataLoss, with a text for the operator, for a directory that
-  //         cannot be used or is damaged. Unavailable: another process holds it.
+  // Recovers the member in `options.data_dir`, or creates it on the first boot. Opens the store and
+  // reads the WAL, but does not replay it yet. May block on the disk for seconds.
+  // Returns FailedPrecondition or DataLoss, with a message for the operator, if the directory is
+  // unusable or damaged. Returns Unavailable if another process has locked it.
   static StatusOr<std::unique_ptr<Server>> Open(Options options, Environment env);
   virtual ~Server() = default;
 
-  // Starts the four tasks. Replay of the log's tail, election and publishing go on from there.
+  // Starts the member's four tasks and returns. The tasks then replay the WAL, take part in
+  // elections and publish the member's client URLs.
   virtual void Start() = 0;
-  // Orderly stop: refuses new work with kStopped, finishes or answers what waits, flushes the
-  // store, closes the log. Idempotent. REQUIRES: no other call is running; rpc's loops have
-  // stopped, or make no more calls.
+  // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,
+  // flushes the store and closes the WAL. Calling it again has no effect.
+  // REQUIRES: No other call is in progress, and the RPC event loops make no further calls.
   virtual void Stop() = 0;
 
-  // ---- state of the member
-  // True
-  // once this member has published its name and client URLs through the log: clients may be served.
+  // ---- Member state
+  //
+  // Returns true once this member has published its name and client URLs through Raft. From then on
+  // it may serve clients.
   virtual bool ready() const = 0;
-  // Called once, on thread "apply" (or at once if ready already). Must not block.
+  // Calls `then` once when the member becomes ready, on the timer thread. If the member is ready
+  // already, calls it immediately. `then` must not block.
   virtual void OnReady(absl::AnyInvocable<void()> then) = 0;
-  // Called once, on any task's thread, when the member must not go on (see also WasRemoved()). Must
-  // not call back into the Server.
+  // Calls `then` once, on any of the member's threads, if the member must stop because of a fatal
+  // error or its removal from the cluster (see WasRemoved()). `then` must not call the Server.
   virtual void OnFatal(absl::AnyInvocable<void(const Status&)> then) = 0;
-  // Called on thread "timer" each time that HealthInfo::serving has turned false: clients that can
-  // go elsewhere should. Must not block. Set before Start().
+  // Calls `then` on the timer thread each time HealthInfo::serving becomes false, so that clients
+  // can be directed to other members. `then` must not block. Call this method before Start().
   virtual void OnNotServing(absl::AnyInvocable<void()> then) = 0;
-  virtual HeaderInfo Header() const = 0;  // cheap: atomics
+  // Returns the fields for a response header. Cheap enough to call for every request.
+  virtual HeaderInfo Header() const = 0;
+  // Returns the data for Maintenance.Status.
   virtual MemberStatus GetStatus() const = 0;
+  // Returns the data for the health endpoints.
   virtual HealthInfo GetHealth() const = 0;
-  virtual bool has_leader() const = 0;  // cheap; for `hasleader` metadata
-  virtual bool is_learner() const = 0;  // cheap; for the learner gate
-  // Cheap. False: the store is damaged or has diverged, and another one is on its way from the
-  // leader. Nothing that comes from it may be answered; writes and read barriers are refused with
-  // kStoreFault.
+  // Returns true if this member knows a leader. Cheap enough to call for every request.
+  virtual bool has_leader() const = 0;
+  // Returns true if this member is a learner. Cheap enough to call for every request.
+  virtual bool is_learner() const = 0;
+  // Returns false while the store is damaged or has diverged and is being replaced with a copy from
+  // another member. Nothing read from a faulty store may be sent to a client, and writes and read
+  // barriers fail with kStoreFault. Cheap enough to call for every request.
   virtual bool store_ok() const = 0;
-  // Cheap. How often another member's store has replaced this one's since the start.
+  // Returns how many times a snapshot from another member has replaced the store since startup.
   virtual uint64_t stores_installed() const = 0;
   virtual const Options& options() const = 0;
 
-  // For tests: checks store, leases and watchers. REQUIRES: no task is running.
+  // Checks the invariants of the store, the lessor and the watch hub. Only tests call it.
+  // REQUIRES: No task is running.
   virtual void CheckInvariants() const = 0;
 
-  // ---- writes
-  // Takes proposals that arrived together with one lock and one wake-up. Refuses at once with
-  // kTooManyRequests (apply lags, or the inbox is full), kRequestTooLarge, kNoSpace (the alarm is
-  // being raised) or kStopped. Without a leader proposals wait, and fail with kNoLeader once a known
-  // leader has been gone for an election timeout, else with kContextDeadlineExceeded.
+  // ---- Writes
+  //
+  // Proposes a batch of requests to Raft. Each result goes to the proposal's Responder.
+  // A proposal fails immediately with kTooManyRequests (the apply thread lags or the queue is
+  // full), kRequestTooLarge, kNoSpace or kStopped. While there is no leader, proposals wait. They
+  // fail with kNoLeader once a previously known leader has been gone for an election timeout, and
+  // otherwise with kContextDeadlineExceeded at their deadline.
   virtual void Propose(std::span<Proposal> batch) = 0;
-  // Costs kNoSpace-relevant bytes only for put, txn and lease grant. rpc calls it before its own
-  // checks, since etcd tests the quota first. Raises the alarm when it refuses.
+  // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
+  // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
+  // validates a request, because etcd checks the quota first.
   virtual Error CheckQuota(RequestKind kind, std::string_view request) = 0;
 
-  // ---- reads
-  // The newest published view. Serializable reads use it at once.
+  // ---- Reads
+  //
+  // Returns the newest view of the store. Serializable reads use it without a read barrier.
   virtual mvcc::ReadView View() const = 0;
-  // True if a View() taken after this call shows every write acknowledged before this call: a
-  // linearizable read needs no barrier. Holds while this member is the sole voter and has applied
+  // Returns true if a linearizable read can skip ReadBarrier(), because a View() taken now shows
+  // every acknowledged write. That is the case while this member is the only voter and has applied
   // an entry of its own term.
   virtual bool ReadBarrierInline() const = 0;
-  // Answers kOk when a View() taken then is linearizable. Errors: kTooManyRequests, kTimeout,
-  // kNoLeader, kLeaderChanged, kStopped.
+  // Responds with kOk once this member has applied every write that was committed before the call.
+  // A read from a View() taken after that is linearizable. Fails with kTooManyRequests, kTimeout,
+  // kNoLeader, kLeaderChanged, kStoreFault or kStopped.
   virtual void ReadBarrier(Responder responder) = 0;
 
-  // ---- authorisation
-  // The one decision about who may do what: asked here for reads, and again when a write is
-  // applied. Allows all while authentication is off.
+  // ---- Authentication and authorization
+  //
+  // Returns the object that makes all permission checks, both for reads and when a write is
+  // applied. It allows everything while authentication is disabled.
   virtual const Authorizer& authorizer() const = 0;
-  // Who asks.
+  // Returns the object that identifies the user of a request from its token or certificate.
   virtual Logins& logins() = 0;
+  // Returns an immutable view of the current users and roles.
   virtual std::shared_ptr<const auth::View> Users() const = 0;
+  // Returns kOk if the user in `who` may perform all `operations`, or else the error for the
+  // client.
   Error Authorize(const RequestInfo& who, std::span<const Operation> operations) const {
     return authorizer().Check({who.username, who.auth_revision}, operations);
   }
 
-  // ---- leases (grant and revoke are proposals)
-  // Body LeaseRenewResult. Errors: kNoLeader, kTimeout, kNotPrimaryLessor.
+  // ---- Leases (LeaseGrant and LeaseRevoke go through Propose())
+  //
+  // Renews a lease on the leader and responds with a LeaseRenewResult. Fails with kNoLeader,
+  // kTimeout or kNotPrimaryLessor.
   virtual void LeaseRenew(LeaseId id, Responder responder) = 0;
-  // Body LeaseTimeToLiveResult. Errors: kNoLeader, kTimeout, kLeaderChanged.
+  // Queries the leader for a lease's remaining time and, if `keys` is true, its keys. Responds with
+  // a LeaseTimeToLiveResult. Fails with kNoLeader, kTimeout or kLeaderChanged.
   virtual void LeaseTimeToLive(LeaseId id, bool keys, Responder responder) = 0;
-  // Local and not linearizable. On the leader by remaining time.
+  // Returns the IDs of all leases from local state, so the result is not linearizable. On the
+  // leader they are sorted by remaining time.
   virtual std::vector<LeaseId> Leases() const = 0;
-  // Keys attached to a lease, for permission checks.
+  // Returns the keys that are attached to a lease, for permission checks.
   virtual std::vector<std::string> LeaseKeys(LeaseId id) const = 0;
 
-  // ---- watch
+  // ---- Watches
+  //
+  // Returns the hub that serves all watch streams of this member.
   virtual watch::Hub& hub() = 0;
 
-  // ---- cluster
+  // ---- Cluster membership
+  //
+  // Returns an immutable view of the member list and the cluster version, as applied on this
+  // member.
   virtual std::shared_ptr<const membership::View> Members() const = 0;
-  // Returns the history that this member belongs to. Its ID is 0 until the member has learned it,
-  // and does not change afterwards (member/repair/history_guard.h). Any thread.
+  // Returns the cluster history that this member belongs to (see member/repair/history_guard.h).
+  // The history ID is 0 until the member has learned it, and never changes afterward.
   virtual History history() const = 0;
-  // Body MembersResult, once the change is applied here. Errors: kMemberBadUrls, kMemberNotFound,
-  // kMemberExist, kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady, kLastVoter;
-  // with Options::strict_reconfig_check also kMemberNotEnoughStarted and kUnhealthy, whose body is
-  // an ErrorDetail that names the members; and those of a write. A leader that is to go hands over
-  // first. The proposal waits for at most kMemberChangeTimeMax.
+  // Adds, removes, updates or promotes a member. Responds with a MembersResult once this member has
+  // applied the change. The proposal waits for at most kMemberChangeTimeMax. Before the leader is
+  // removed, leadership is transferred to another member.
+  // Fails with the errors of a write, or with kMemberBadUrls, kMemberNotFound, kMemberExist,
+  // kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady or kLastVoter. With
+  // Options::strict_reconfig_check it can also fail with kMemberNotEnoughStarted or kUnhealthy,
+  // whose ErrorDetail names the members at fault.
   virtual void ChangeMembers(MemberChange change, Responder responder) = 0;
 
-  // ---- maintenance (long work runs on Environment::maintenance_pool)
-  // Errors: kTooManyRequests, kStopped, kInternal.
+  // ---- Maintenance (long operations run on Environment::maintenance_pool)
+  //
+  // Frees the disk space of all compacted data while the member keeps serving. Fails with
+  // kTooManyRequests, kStoreFault, kStopped or kInternal.
   virtual void Defragment(Responder responder) = 0;
-  virtual void Hash(Responder responder) = 0;  // body HashResult
-  virtual void HashKv(int64_t revision,
-                      Responder responder) = 0;  // body HashKvResult; kCompacted, kFutureRev
-  virtual PinnedState PinState() const = 0;      // for Maintenance.Snapshot
-  // Entries of [from, to) as the log's files have them now, committed or not: at most `bytes_max`,
-  // but at least one. It waits for the disk. NotFound or DataLoss if they are not written yet, or
-  // are gone. REQUIRES: ready().
+  // Hashes the whole store for Maintenance.Hash and responds with a HashResult.
+  virtual void Hash(Responder responder) = 0;
+  // Hashes the key-values up to `revision` and responds with a HashKvResult. Fails with kCompacted
+  // or kFutureRev if the store does not have that revision.
+  virtual void HashKv(int64_t revision, Responder responder) = 0;
+  // Returns a consistent view of the whole applied state, from which a snapshot can be written.
+  virtual PinnedState PinState() const = 0;
+  // Reads the entries in [from, to) from the WAL files, whether or not they are committed. Returns
+  // at least one entry, and beyond that at most `bytes_max` bytes. Blocks on the disk. Returns
+  // NotFound or DataLoss if the entries are not written yet or have been deleted.
+  // REQUIRES: ready().
   virtual StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
                                                      Index to,
                                                      size_t bytes_max) const = 0;
-  // kOk at once if `target` is this member and it leads; otherwise once `target` leads. kNotLeader,
-  // kBadLeaderTransferee, kLeaderTransferTimeout (it is not responding, or did not take over within
-  // an election timeout).
+  // Transfers leadership to `target` and responds with kOk once `target` is the leader. Fails with
+  // kNotLeader if this member is not the leader, with kBadLeaderTransferee if `target` is not a
+  // voter, and with kLeaderTransferTimeout if `target` is unreachable or does not take over within
+  // an election timeout.
   virtual void MoveLeader(MemberId target, Responder responder) = 0;
-  // Before an orderly stop, while clients are still served: if this member leads others, the
-  // fittest voter takes over. `done` once, from inside this call or on a thread of this member; must
-  // not block. A successor that does not take over costs an election timeout, and then one other
-  // is tried. True: this member does not lead others now.
+  // Transfers leadership to the most suitable voter before a graceful shutdown, if this member
+  // leads a cluster with other voters. If the successor does not take over within an election
+  // timeout, one more transfer is attempted.
+  // Calls `done` once, possibly before returning, with false if the transfer failed and true
+  // otherwise. `done` must not block.
   virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
+  // Implements Maintenance.Downgrade to the target `version`, and responds with a DowngradeResult.
   virtual void Downgrade(DowngradeAction action, std::string_view version, Responder responder) = 0;
 };
 

@@ -10,18 +10,21 @@
 namespace mainstay::server {
 namespace {
 
-// The index is saved when this part of it has changed. That bounds what a start replays, and costs
-// each write the same at any size.
+// An index checkpoint is written after 1/kIndexPart of the key index has changed, and at least
+// kIndexChangesMin changes. This bounds the work at startup, and keeps the checkpoint cost per
+// write independent of the store's size. At shutdown, 1/kIndexPartAtStop is enough.
 constexpr int64_t kIndexPart = 8;
 constexpr int64_t kIndexChangesMin = 200'000;
 constexpr int64_t kIndexPartAtStop = 64;
-// Supervisors kill a member that takes ten seconds to stop.
+// Time limit for the index checkpoint at shutdown. Supervisors commonly kill a process that takes
+// ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
-// Less dead space is left alone.
+// Garbage collection starts only when the value log contains at least this much garbage.
 constexpr int64_t kGarbageBytesMin = 64 << 20;
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
-// Each hash at a compaction reads all rows, and delays the removal of rows. A follower that
-// catches up meets compactions faster than it can hash a large store.
+// A compaction is not hashed while earlier hashes cover this many entries. Each hash reads the
+// whole store and delays the deletion of compacted entries, and a follower that is catching up
+// applies compactions faster than it can hash a large store.
 constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
@@ -49,7 +52,7 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
   const uint64_t installs = p_.shared.installs.load();
   const bool usable = !stopping_.load() && p_.shared.repair.store_ok();
   if (std::exchange(installs_, installs) != installs || !usable) {
-    canceled_->store(true);  // I1
+    canceled_->store(true);  // Invariant I1: stop the jobs that use the old or faulty store.
   }
   if (usable && canceled_->load()) {
     canceled_ = std::make_shared<Canceled>(false);
@@ -60,7 +63,7 @@ std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
 Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   for (auto canceled = FollowStore(); !canceled->load(); canceled = FollowStore()) {
     Reply reply = work(*canceled);
-    FollowStore();  // what has come to its end on a faulty store is no answer either
+    FollowStore();  // Discard the result if the store became faulty or was replaced during the job.
     if (!canceled->load()) {
       return reply;
     }
@@ -68,7 +71,8 @@ Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
   return {.error = stopping_.load() ? Error::kStopped : Error::kStoreFault};
 }
 
-// The responder stays here, because a pool drops its work without a word when it is closed.
+// Runs a client's job on the pool. The responder is kept in waiting_ instead of in the job, because
+// a pool that is closed drops its queued jobs silently and Stop() must still respond.
 void StoreJobs::Run(Responder responder, ClientJob work) {
   uint64_t job = 0;
   {
@@ -92,7 +96,7 @@ Responder StoreJobs::TakeResponder(uint64_t job) {
 
 void StoreJobs::Stop() {
   stopping_.store(true);
-  FollowStore();  // what runs ends early
+  FollowStore();  // Cancels the running jobs.
   pool_.Close();
   std::map<uint64_t, Responder> dropped;
   {
@@ -132,19 +136,20 @@ void StoreJobs::Tick(MonoTime now) {
   }
   if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
       lag.changes >= std::max(kIndexChangesMin, lag.size / kIndexPart)) {
-    StartBackgroundJob(next_index_checkpoint_, now, "failed to save the key index; a start would take longer",
+    StartBackgroundJob(next_index_checkpoint_, now, "failed to write the index checkpoint; startup will be slower",
                [this](Canceled& canceled) {
-                 return p_.store.WriteIndexCheckpoint([&] { return !canceled.load(); });
+                 return p_.store.WriteIndexCheckpoint(WorkControl(canceled));
                });
   }
-  // Records are copied less often if a compaction that is under way is waited for.
+  // Collect garbage when it reaches half the size of the live data. During a compaction, wait for
+  // three quarters: more garbage is about to appear, and waiting avoids copying records twice.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >=
       std::max(kGarbageBytesMin, live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
-    StartBackgroundJob(next_garbage_collection_, now, "failed to give back the space of compacted records",
+    StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
                [this](Canceled& canceled) {
-                 return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false, &canceled);
+                 return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false, WorkControl(canceled));
                });
   }
 }
@@ -155,8 +160,10 @@ void StoreJobs::CheckpointIndexAtShutdown() {
     return;
   }
   const MonoTime end = p_.clock.Now() + kShutdownCheckpointTimeMax;
-  if (const Status saved = p_.store.WriteIndexCheckpoint([&] { return p_.clock.Now() < end; }); !saved.ok()) {
-    MS_LOG(kInfo, "the next start takes longer: the key index was not saved").Error(Message(saved));
+  const WorkControl in_time = WorkControl::While([&] { return p_.clock.Now() < end; });
+  if (const Status saved = p_.store.WriteIndexCheckpoint(in_time); !saved.ok()) {
+    MS_LOG(kInfo, "did not write the index checkpoint; the next startup will be slower")
+        .Error(Message(saved));
   }
 }
 
@@ -175,7 +182,7 @@ void StoreJobs::Defragment(Responder responder) {
     defrag_inflight_.Set(1);
     const std::string dir = p_.stores.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
-    const Status status = mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, &canceled);
+    const Status status = mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, WorkControl(canceled));
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
@@ -197,7 +204,7 @@ void StoreJobs::Defragment(Responder responder) {
 void StoreJobs::Hash(Responder responder) {
   Run(std::move(responder), [this](Canceled& canceled) {
     const MonoTime start = p_.clock.Now();
-    StatusOr<uint32_t> hash = p_.store.View().HashAll(&canceled);
+    StatusOr<uint32_t> hash = p_.store.View().HashAll(WorkControl(canceled));
     hash_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());
@@ -208,30 +215,31 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
-// Where no hash is kept, HashKV computes one with the new watermark.
+// Skipping a hash is safe. HashKv() then computes one on demand, with the new compaction revision.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
-    MS_LOG(kInfo, "the store is not hashed at a compaction: an earlier hash is still under way")
+    MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")
         .Num("compact-revision", begun.revision);
     return;
   }
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t entries = p_.store.index_lag().size;
   entries_to_hash_ += entries;
-  // Clients can fill the pool with long jobs, so the view is put aside until this job's turn.
+  // The job may wait behind long client jobs in the pool. Queue it with a HeldView, which does not
+  // keep old index memory alive as a ReadView would.
   const bool taken = p_.pool.TrySubmit(
       [this, generation, entries, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
        revision = begun.revision, previous = begun.previous]() mutable {
         StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
         if (!view.ok()) {
           entries_to_hash_ -= entries;
-          MS_LOG(kInfo, "the store is not hashed at a compaction: the hash waited for too long")
+          MS_LOG(kInfo, "skipped the hash for a compaction because it was queued for too long")
               .Num("compact-revision", revision);
           return;
         }
         const std::shared_ptr<const void> delay = view->DelayRemoval();
         const StatusOr<mvcc::ReadView::KvHash> hash =
-            std::move(*view).HashKvWith(revision, previous, canceled.get());
+            std::move(*view).HashKvWith(revision, previous, WorkControl(*canceled));
         entries_to_hash_ -= entries;
         if (!hash.ok()) {
           HashFailed(hash.status());
@@ -245,7 +253,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
       });
   if (!taken) {
     entries_to_hash_ -= entries;
-    MS_LOG(kWarn, "the store is not hashed at a compaction: the pool is full");
+    MS_LOG(kWarn, "skipped the hash for a compaction because the maintenance pool is full");
   }
 }
 
@@ -260,7 +268,7 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     const MonoTime start = p_.clock.Now();
     mvcc::ReadView view = p_.store.View();
     const int64_t newest = view.revision();
-    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, &canceled);
+    StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash = std::move(view).HashKv(revision, WorkControl(canceled));
     hash_rev_seconds_.Observe(Seconds(p_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());

@@ -1,10 +1,13 @@
-// server::StoreJobs: work that grows with the store. Clients ask for defragmentation and hashes;
-// saving the index and giving back space begin by themselves.
+// server::StoreJobs runs operations whose duration grows with the size of the store. Clients
+// request defragmentation and hashes. Index checkpoints and garbage collection of the value log
+// start automatically.
 //
-// Invariants  I1 no job goes on with a store that is faulty or has been replaced. A client's job
-//                begins again on the new store.
-// Threads     Any; the work runs on the pool. Tick(): "timer". Stop(): the owner.
-// Errors      kTooManyRequests if the pool is full, kStopped, kStoreFault, kInternal if the engine
+// Invariants  I1 A job is canceled when the store becomes faulty or is replaced. A client's job
+//                then restarts on the new store, if there is one.
+// Threads     The jobs run on Params::pool. Tick() runs on the timer thread, and only the owner
+//             calls Stop(). The other methods are thread-safe.
+// Errors      A client's job fails with kTooManyRequests if the pool is full, with kStopped during
+//             shutdown, with kStoreFault if the store is faulty, and with kInternal if the backend
 //             fails.
 #pragma once
 
@@ -33,35 +36,40 @@ class StoreJobs {
     const SharedState& shared;
     StoreRegistry& stores;
     const mvcc::Store& store;
-    WorkPool& pool;  // must drop its work before this object goes
+    // Must be closed before this object is destroyed, because its jobs refer to this object.
+    WorkPool& pool;
   };
   explicit StoreJobs(Params params);
 
+  // These implement the Server methods of the same names.
   void Defragment(Responder responder);
   void Hash(Responder responder);
   void HashKv(int64_t revision, Responder responder);
-  // Keeps the hash at a compaction for later comparisons. No row is removed until that is done.
-  // Does nothing while the hashes of earlier compactions have many rows left to read.
+  // Computes the hash of the store at a compaction and saves it for later comparison with other
+  // members. The compaction deletes no entries until the hash is done. The hash is skipped if the
+  // hashes of earlier compactions still have many entries to read.
   void HashCompaction(CompactionBegun begun);
-  // About once a second.
+  // Starts an index checkpoint or a garbage collection if one is due. Called about once per second.
   void Tick(MonoTime now);
-  // Waits for the requests that run, and answers the others with kStopped.
+  // Cancels the running jobs, waits for them to exit, and fails all pending requests with kStopped.
   void Stop();
-  // On the caller's thread, for some seconds at the most.
+  // Writes an index checkpoint to speed up the next startup, unless the last checkpoint is nearly
+  // current. Blocks the calling thread, and gives up after five seconds.
   void CheckpointIndexAtShutdown();
 
   bool defragmenting() const { return defragmenting_.load() > 0; }
   CompactionHashes& compaction_hashes() { return compaction_hashes_; }
 
  private:
-  // Is set when the jobs that share it are to end early.
+  // A cancellation flag that is shared by all jobs on the same store.
   using Canceled = std::atomic<bool>;
   using ClientJob = absl::AnyInvocable<Reply(Canceled&)>;
 
-  // Cancels the jobs of a store that is no longer of use, and returns the flag for a job that is
-  // about to begin. That is set already if there is no store to work on.
+  // Cancels the running jobs if the store was replaced or is faulty, or if the member is stopping.
+  // Returns the cancellation flag for a new job, which is already set if there is no usable store.
   std::shared_ptr<Canceled> FollowStore();
-  // Runs `work` unless that chore is under way or has just failed.
+  // Submits `work` to the pool unless the same job is still running or failed recently. `next`
+  // holds the job's earliest next start, and `failure` is the message to log if it fails.
   void StartBackgroundJob(std::atomic<MonoTime>& next,
                   MonoTime now,
                   std::string_view failure,
@@ -77,14 +85,17 @@ class StoreJobs {
   Histogram& hash_seconds_;
   Histogram& hash_rev_seconds_;
   CompactionHashes compaction_hashes_;
-  std::atomic<int64_t> entries_to_hash_{0};  // by HashCompaction()'s jobs that have not ended
+  // Total number of entries that the unfinished HashCompaction() jobs have to hash.
+  std::atomic<int64_t> entries_to_hash_{0};
   std::atomic<int> defragmenting_{0};
   std::atomic<bool> stopping_{false};
-  // When each chore may begin again; kNever while it runs.
+  // The earliest next start of an index checkpoint and of a garbage collection. The value is kNever
+  // while that job is running.
   std::atomic<MonoTime> next_index_checkpoint_{MonoTime(0)}, next_garbage_collection_{MonoTime(0)};
   Mutex mu_;
   std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
-  uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;  // SharedState::installs when `canceled_` was made
+  // The value of SharedState::installs when `canceled_` was last checked.
+  uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);
   TrackedPool pool_;

@@ -11,13 +11,14 @@
 namespace mainstay::server {
 namespace {
 
-// etcd's period, and a shorter one until there is a version at all.
+// The time between polling rounds. kPeriod is etcd's value. The shorter kFirstPeriod applies until
+// the cluster has a version.
 constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
-// At the first start members come up one after the other. etcd settles for the lowest version there
-// is when one is missing, and raises it later; this waits for so many rounds first.
+// The members of a new cluster start one after another. If one has not responded yet, etcd sets the
+// lowest supported cluster version and raises it later. Mainstay first waits this many rounds.
 constexpr int kUnknownRoundsMax = 5;
 
 std::optional<Version> ReadVersion(const transport::CallResponse& response) {
@@ -74,7 +75,8 @@ void VersionMonitor::OnResponse(uint64_t round,
   }
 }
 
-// An old one is of an earlier leadership: its answers may not hold any more.
+// Returns true if a recent round is in progress. An older round is left over from an earlier term
+// as leader, and its responses may be out of date.
 bool VersionMonitor::RoundRuns(MonoTime now) const {
   MutexLock lock(mu_);
   return open_ && now - open_->began < kRoundAgeMax;
@@ -88,14 +90,16 @@ void VersionMonitor::Observe(const membership::View& cluster) {
   }
 }
 
-// A cluster that came from an older etcd keeps its version, so that this etcd can return (D57).
+// Limits the version that all members support (`possible`) to the version that the cluster already
+// had. A cluster that was migrated from an older etcd thereby keeps its version, which allows a
+// rollback to that etcd (decision D57). --raise-cluster-version lifts the limit.
 Version VersionMonitor::HoldBack(Version current, Version possible) {
   const Version found = std::max(current, before_downgrade_);
   if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
     return possible;
   }
   if (!std::exchange(logged_holding_, true)) {
-    MS_LOG(kInfo, "the cluster version stays as it was found; --raise-cluster-version raises it")
+    MS_LOG(kInfo, "keeping the current cluster version; use --raise-cluster-version to raise it")
         .Str("cluster-version", current.Short())
         .Str("possible-version", possible.Short());
   }

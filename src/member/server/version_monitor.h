@@ -1,10 +1,10 @@
-// server::VersionMonitor: which version the cluster should run, from what its members say of
-// themselves.
+// server::VersionMonitor decides which cluster version the leader should set. It polls every
+// member's /version endpoint in rounds. Housekeeper calls it and proposes the result.
 //
-// Role        Housekeeper asks it on the leader and proposes what it says.
-// Threads     Observe(), Next(): "timer". Answers of other members come on the links' thread.
-// Limits      One round of questions at a time, one question for each member.
-// Sources     etcd: server/etcdserver/version/monitor.go.
+// Threads     Observe() and Next() run on the timer thread. Responses arrive on the peer
+//             transport's thread.
+// Limits      Only one round is in progress at a time, with one request per member.
+// Sources     etcd, server/etcdserver/version/monitor.go.
 #pragma once
 
 #include <map>
@@ -31,13 +31,16 @@ class VersionMonitor {
   };
   explicit VersionMonitor(Params params) : p_(params) {}
 
-  // Called on every member, so that any later leader can undo a downgrade that is cancelled.
+  // Remembers the cluster version from before a downgrade. It must be called on every member, so
+  // that any future leader can restore that version if the downgrade is canceled.
   void Observe(const membership::View& cluster);
-  // The cluster version to propose now, "3.7.0"; nullopt: none, or not known yet. REQUIRES: this
-  // member leads.
+  // Starts a polling round if one is due. Returns the cluster version to propose, such as "3.7.0",
+  // or nullopt if no change is needed or the round has not finished.
+  // REQUIRES: This member is the leader.
   std::optional<std::string> Next(const membership::View& cluster, MonoTime now);
 
  private:
+  // One poll of all members' versions. A member that did not respond has the version nullopt.
   struct Round {
     MonoTime began{0};
     size_t expected = 0;
@@ -50,9 +53,10 @@ class VersionMonitor {
 
   const Params p_;
 
-  // ---- "timer"
+  // The fields below are used only on the timer thread.
   MonoTime next_round_{0};
-  int unknown_rounds_ = 0;  // at the start of a cluster: rounds in which a member did not answer
+  // Number of rounds in which a member did not respond while the cluster had no version yet.
+  int unknown_rounds_ = 0;
   Version before_downgrade_;
   bool logged_holding_ = false;
 

@@ -322,7 +322,7 @@ class DiskFaultTest(TestCase):
         for member in leader, third:
             self.assertTrue(member.wait_ready())
             self.assertEqual(member.contents(), before | after)
-            self.assertNotIn('it ends in a moment', member.log())
+            self.assertNotIn('removed from the cluster and will shut down', member.log())
 
     def wipe_one_of_two_up_to_date_members(self, *flags):
         """Leaves m1 stopped with the latest writes, m2 running on an empty directory, and m3 running without those writes."""

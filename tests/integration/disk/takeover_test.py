@@ -101,7 +101,7 @@ class TakeoverTest(TestCase):
                 member.call('cluster/member/remove', {'ID': learner['ID']})
         member.stop()
         member.start()
-        self.assertTrue(member.wait_for_log('the cluster version stays as it was found'))
+        self.assertTrue(member.wait_for_log('keeping the current cluster version'))
         self.assertEqual(cluster_version(member), '3.5')
         member.stop()
         member.start('--raise-cluster-version')
