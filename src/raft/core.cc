@@ -167,17 +167,17 @@ bool Core::StepNewerTerm(const Message& message) {
 void Core::StepOlderTerm(const Message& message) {
   // The sender is behind. With pre-vote or check-quorum on, only this answer brings the higher term
   // to a leader: the others ignore this member's vote requests, and it ignores the leader.
-  const bool tells = options_.check_quorum || options_.pre_vote || recovering();
-  if (tells && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
-    Message answer = Make(MessageType::kAppResp, message.from);
+  const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
+  if (reveals_term && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
+    Message response = Make(MessageType::kAppResp, message.from);
     if (recovering()) {
-      answer.context = Buffer::Static(kCampaignTransfer);
+      response.context = Buffer::Static(kCampaignTransfer);
     }
-    Send(std::move(answer));
+    Send(std::move(response));
   } else if (message.type == MessageType::kPreVote) {
-    Message refusal = Make(MessageType::kPreVoteResp, message.from);
-    refusal.reject = true;
-    Send(std::move(refusal));
+    Message rejection = Make(MessageType::kPreVoteResp, message.from);
+    rejection.reject = true;
+    Send(std::move(rejection));
   }
 }
 
@@ -436,14 +436,14 @@ bool Core::HasOutput() const {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
   const bool reads_to_start =
       reads_.waiting() && !reads_.round() && (role_ != Role::kLeader || CommittedInOwnTerm());
-  const bool wishes = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
+  const bool sends_pending = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.pending_send != PendingSend::kNone;
   });
   return conflict_ || !messages_.empty() || !after_persist_.empty() ||
          log_.has_entries_to_persist() || snapshot_ || now != prev_hard_state_ ||
          !loaded_.empty() || log_.has_committed() ||
          (!apply_log_requested_ && log_.NeededForApply(options_.id)) || !read_results_.empty() ||
-         reads_to_start || wishes || !log_requests_.empty() || !snapshot_requests_.empty() ||
+         reads_to_start || sends_pending || !log_requests_.empty() || !snapshot_requests_.empty() ||
          SoftState{.role = role_, .leader = leader_, .term = term_} != prev_soft_state_;
 }
 

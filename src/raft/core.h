@@ -196,16 +196,16 @@ class Core {
   ProposeResult AppendProposals(std::vector<Proposal>&& proposals);
   bool ConfChangeFits(const Entry& entry) const;
   void HandleAppendResponse(const Message& message);
-  void HandleRefusal(const Message& message, Progress* progress);
+  void HandleRejection(const Message& message, Progress* progress);
   void HandleHeartbeatResponse(const Message& message);
   void MaybeCommit();
-  void ScheduleSends(PendingSend wish);
+  void ScheduleSends(PendingSend send);
   void FlushAppends();
   void FlushPeer(MemberId id, Progress* progress);
   bool SendAppend(MemberId id, Progress* progress, bool even_empty);
   void SendEntries(MemberId id, Progress* progress, std::vector<Entry>&& entries);
-  void AskForLog(MemberId id, Progress* progress);
-  void AskForSnapshot(MemberId id, Progress* progress);
+  void RequestLogRead(MemberId id, Progress* progress);
+  void RequestSnapshot(MemberId id, Progress* progress);
   void LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries);
   void MaybeFinishTransfer(MemberId id, const Progress& progress);
   void HandleTransfer(MemberId to);
@@ -231,7 +231,7 @@ class Core {
   void FlushReads();
   bool CommittedInOwnTerm() const { return log_.TermAt(log_.committed()) == term_; }
   void StartLeaderRound();
-  void AskLeader();
+  void RequestReadIndex();
   void MaybeFinishRound();
   void FinishRound();
   void FailReads(ReadOutcome outcome);

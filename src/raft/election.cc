@@ -18,8 +18,8 @@ void Core::TickFollower() {
 }
 
 bool Core::Promotable() const {
-  const bool snapshot_on_its_way = snapshot_ || snapshot_seq_ != 0;
-  return config_.IsVoter(options_.id) && !snapshot_on_its_way && !DiskStalled() && may_lead_ &&
+  const bool snapshot_pending = snapshot_ || snapshot_seq_ != 0;
+  return config_.IsVoter(options_.id) && !snapshot_pending && !DiskStalled() && may_lead_ &&
          !recovering();
 }
 
@@ -83,13 +83,13 @@ void Core::HandleVoteRequest(const Message& message) {
   const bool pre_vote = message.type == MessageType::kPreVote;
   const bool free_to_vote = vote_ == message.from || (vote_ == kNoMember && leader_ == kNoMember) ||
                             (pre_vote && message.term > term_);
-  Message answer =
+  Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
   const bool up_to_date =
       log_.IsUpToDate({message.log_term, message.index}) || MS_FAULT(kIgnoreUpToDate);
   if (!free_to_vote || !up_to_date || recovering()) {
-    answer.reject = true;
-    Send(std::move(answer));
+    response.reject = true;
+    Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
       // The one that asks cannot win, this one may: no need to wait for its own timeout.
       Voters rivals = config_.voters.All();
@@ -100,14 +100,14 @@ void Core::HandleVoteRequest(const Message& message) {
     return;
   }
   // A grant carries the term that was asked for, which after a pre-vote is not this member's own.
-  answer.term = message.term;
+  response.term = message.term;
   if (pre_vote) {
-    Send(std::move(answer));
+    Send(std::move(response));
     return;
   }
   election_elapsed_ = 0;
   vote_ = message.from;
-  SendAfterPersist(std::move(answer));
+  SendAfterPersist(std::move(response));
 }
 
 void Core::HandleVoteResponse(const Message& message) {

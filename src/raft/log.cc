@@ -213,8 +213,8 @@ void Log::Trim() {
   }
 }
 
-void Log::TrimTo(size_t bytes, Index may_go) {
-  while (tail_bytes_ > bytes && !entries_.empty() && memory_begin() <= may_go) {
+void Log::TrimTo(size_t bytes, Index evictable_up_to) {
+  while (tail_bytes_ > bytes && !entries_.empty() && memory_begin() <= evictable_up_to) {
     tail_bytes_ -= entries_.front().cost_bytes();
     entries_.pop_front();
   }
@@ -329,8 +329,8 @@ void Log::Compact(Index index) {
   }
   // The run that `index` lies in goes on behind it, if it does.
   while (!term_runs_.empty() && term_runs_.front().index <= index) {
-    const bool goes_on = last_ > index && *TermAt(index.Next()) == term_runs_.front().term;
-    if (goes_on && (term_runs_.size() == 1 || term_runs_[1].index > index)) {
+    const bool continues_run = last_ > index && *TermAt(index.Next()) == term_runs_.front().term;
+    if (continues_run && (term_runs_.size() == 1 || term_runs_[1].index > index)) {
       term_runs_.front().index = index.Next();
       break;
     }

@@ -123,7 +123,7 @@ class Log {
   // that entry must not move with each of them. Entries that are not applied yet stay longer, up to
   // apply_bytes_max.
   void Trim();
-  void TrimTo(size_t bytes, Index may_go);
+  void TrimTo(size_t bytes, Index evictable_up_to);
   // How far apply may go now.
   Index ApplyLimit() const;
   // The last index that could be handed out from memory; applying_ if none.

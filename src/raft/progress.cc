@@ -53,10 +53,10 @@ void Progress::Enter(ProgressState state) {
 
 void Progress::BecomeProbe() {
   // After a snapshot that may have arrived, probing starts right behind it.
-  const Index behind_snapshot = pending_snapshot_.Next();
+  const Index after_snapshot = pending_snapshot_.Next();
   const bool from_snapshot = state_ == ProgressState::kSnapshot;
   Enter(ProgressState::kProbe);
-  next_ = from_snapshot ? std::max(match_.Next(), behind_snapshot) : match_.Next();
+  next_ = from_snapshot ? std::max(match_.Next(), after_snapshot) : match_.Next();
   commit_sent_ = std::min(commit_sent_, match_);
 }
 

@@ -15,9 +15,9 @@ Index MajorityIndex(const Voters& voters, MatchOf match) {
     matches.push_back(match(id));
   }
   // Of n sorted indexes the one at n - (n/2 + 1) is held by n/2 + 1 members.
-  const auto place = static_cast<ptrdiff_t>(voters.size() - (voters.size() / 2 + 1));
-  std::nth_element(matches.begin(), matches.begin() + place, matches.end());
-  return matches[static_cast<size_t>(place)];
+  const auto position = static_cast<ptrdiff_t>(voters.size() - (voters.size() / 2 + 1));
+  std::nth_element(matches.begin(), matches.begin() + position, matches.end());
+  return matches[static_cast<size_t>(position)];
 }
 
 VoteResult MajorityVote(const Voters& voters, const std::map<MemberId, bool>& votes) {

@@ -18,7 +18,7 @@ void Core::FlushReads() {
   if (role_ == Role::kLeader) {
     StartLeaderRound();
   } else if (leader_ != kNoMember) {
-    AskLeader();
+    RequestReadIndex();
   } else {
     FailReads(ReadOutcome::kNoLeader);
   }
@@ -55,31 +55,31 @@ void Core::FinishRound() {
     read_results_.push_back({.token = token, .outcome = ReadOutcome::kOk, .index = round.index});
   }
   for (RemoteRead& remote : round.remotes) {
-    Message answer = Make(MessageType::kReadIndexResp, remote.from);
-    answer.index = round.index;
-    answer.entries.resize(1);
-    answer.entries[0].data = std::move(remote.context);
-    Send(std::move(answer));
+    Message response = Make(MessageType::kReadIndexResp, remote.from);
+    response.index = round.index;
+    response.entries.resize(1);
+    response.entries[0].data = std::move(remote.context);
+    Send(std::move(response));
   }
   // What came meanwhile starts the next round.
   FlushReads();
 }
 
-void Core::AskLeader() {
+void Core::RequestReadIndex() {
   const uint64_t id = (reads_.round() ? reads_.Restart() : reads_.Start(Index(0))).id;
-  Message question = Make(MessageType::kReadIndex, leader_);
-  question.entries.resize(1);
-  question.entries[0].data = ReadRounds::ContextOf(id);
-  Send(std::move(question));
+  Message request = Make(MessageType::kReadIndex, leader_);
+  request.entries.resize(1);
+  request.entries[0].data = ReadRounds::ContextOf(id);
+  Send(std::move(request));
 }
 
 void Core::TickReads() {
   reads_.Tick();
   // The question or its answer may be lost.
   const int retry_ticks = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
-  const bool asked = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
-  if (asked && reads_.round()->age_ticks >= retry_ticks) {
-    AskLeader();
+  const bool awaits_leader = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
+  if (awaits_leader && reads_.round()->age_ticks >= retry_ticks) {
+    RequestReadIndex();
   }
 }
 

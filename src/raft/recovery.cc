@@ -25,9 +25,9 @@ void Core::BeginRecovery() {
 
 void Core::StepWhileFindingLeader(const Message& message) {
   if (message.type == MessageType::kHeartbeat) {
-    Message question = Make(MessageType::kReadIndex, message.from);
-    question.entries.push_back({.data = recovery_nonce_});
-    Send(std::move(question));
+    Message request = Make(MessageType::kReadIndex, message.from);
+    request.entries.push_back({.data = recovery_nonce_});
+    Send(std::move(request));
   } else if (message.type == MessageType::kReadIndexResp && !message.entries.empty() &&
              message.entries[0].data == recovery_nonce_) {
     recovery_ = Recovery::kCatchingUp;

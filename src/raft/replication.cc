@@ -31,8 +31,8 @@ bool AreInOrder(const Message& append) {
   return before.term <= append.term;
 }
 
-void Raise(PendingSend* wish, PendingSend to) {
-  *wish = std::max(*wish, to);
+void Raise(PendingSend* send, PendingSend to) {
+  *send = std::max(*send, to);
 }
 
 }  // namespace
@@ -159,10 +159,10 @@ void Core::AppendOwn(std::vector<Entry>&& entries) {
 
 // ---- sending ----------------------------------------------------------------------------------
 
-void Core::ScheduleSends(PendingSend wish) {
+void Core::ScheduleSends(PendingSend send) {
   for (auto& [id, progress] : progress_) {
     if (id != options_.id) {
-      Raise(&progress.pending_send, wish);
+      Raise(&progress.pending_send, send);
     }
   }
 }
@@ -174,11 +174,11 @@ void Core::FlushAppends() {
 }
 
 void Core::FlushPeer(MemberId id, Progress* progress) {
-  const PendingSend wish = std::exchange(progress->pending_send, PendingSend::kNone);
-  if (wish == PendingSend::kNone) {
+  const PendingSend send = std::exchange(progress->pending_send, PendingSend::kNone);
+  if (send == PendingSend::kNone) {
     return;
   }
-  bool even_empty = wish == PendingSend::kAlways;
+  bool even_empty = send == PendingSend::kAlways;
   while (SendAppend(id, progress, even_empty)) {
     even_empty = false;
   }
@@ -190,14 +190,14 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
   }
   const Index previous = progress->next().Prev();
   if (!log_.TermAt(previous)) {
-    AskForSnapshot(id, progress);
+    RequestSnapshot(id, progress);
     return false;
   }
   const bool replicating = progress->state() == ProgressState::kReplicate;
   bool entries_ready = progress->next() <= log_.last_index() && !progress->window().full();
   if (entries_ready && progress->next() < log_.memory_begin()) {
     if (replicating) {
-      AskForLog(id, progress);
+      RequestLogRead(id, progress);
       return false;
     }
     // While probing an empty append finds out as much, without reading the disk.
@@ -225,7 +225,7 @@ void Core::SendEntries(MemberId id, Progress* progress, std::vector<Entry>&& ent
   Send(std::move(append));
 }
 
-void Core::AskForLog(MemberId id, Progress* progress) {
+void Core::RequestLogRead(MemberId id, Progress* progress) {
   progress->log_requested = true;
   log_requests_.push_back(
       {.reader = id,
@@ -234,7 +234,7 @@ void Core::AskForLog(MemberId id, Progress* progress) {
        .bytes_max = std::min(4 * options_.message_bytes_max, progress->window().bytes_free())});
 }
 
-void Core::AskForSnapshot(MemberId id, Progress* progress) {
+void Core::RequestSnapshot(MemberId id, Progress* progress) {
   // Made for a member that is there; one that is not asks for it by its next answer.
   if (progress->recent_active) {
     progress->snapshot_requested = true;
@@ -254,7 +254,7 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
     return;
   }
   if (entries.empty()) {
-    AskForSnapshot(request.reader, progress);
+    RequestSnapshot(request.reader, progress);
     return;
   }
   std::vector<Entry> chunk;
@@ -298,13 +298,13 @@ void Core::HandleAppendResponse(const Message& message) {
   }
   progress->recent_active = true;
   if (message.reject) {
-    HandleRefusal(message, progress);
+    HandleRejection(message, progress);
     return;
   }
-  const bool probe_answered =
+  const bool probe_acknowledged =
       progress->state() == ProgressState::kProbe && progress->match() == message.index;
   if (message.index > log_.last_index() ||
-      (!progress->MaybeUpdate(message.index) && !probe_answered)) {
+      (!progress->MaybeUpdate(message.index) && !probe_acknowledged)) {
     return;
   }
   if (progress->state() == ProgressState::kProbe) {
@@ -319,7 +319,7 @@ void Core::HandleAppendResponse(const Message& message) {
   MaybeFinishTransfer(message.from, *progress);
 }
 
-void Core::HandleRefusal(const Message& message, Progress* progress) {
+void Core::HandleRejection(const Message& message, Progress* progress) {
   // The follower names its last entry that may match; this leader's own terms may rule out more
   // (Raft paper 5.3, "the protocol can be optimized").
   Index hint = message.reject_hint;
@@ -367,9 +367,9 @@ void Core::TransferLeader(MemberId to) {
   if (role_ == Role::kLeader) {
     HandleTransfer(to);
   } else if (leader_ != kNoMember) {
-    Message wish = Make(MessageType::kTransferLeader, leader_);
-    wish.from = to;  // as etcd's: the sender field names the successor
-    Send(std::move(wish));
+    Message send = Make(MessageType::kTransferLeader, leader_);
+    send.from = to;  // as etcd's: the sender field names the successor
+    Send(std::move(send));
   }
 }
 
@@ -449,26 +449,26 @@ void Core::HandleAppend(Message&& message) {
     conflict_ = Conflict::kHistoryDiffers;
     return;
   }
-  Message answer = Make(MessageType::kAppResp, message.from);
+  Message response = Make(MessageType::kAppResp, message.from);
   if (message.index < log_.committed()) {
     // What is committed agrees with any leader; it may go on from there.
-    answer.index = log_.committed();
-    SendAfterPersist(std::move(answer));
+    response.index = log_.committed();
+    SendAfterPersist(std::move(response));
     return;
   }
   const Index last_new = message.index + message.entries.size();
   if (log_.MaybeAppend({message.log_term, message.index}, std::move(message.entries))) {
     log_.CommitTo(std::min(message.commit, last_new));
-    answer.index = last_new;
-    SendAfterPersist(std::move(answer));
+    response.index = last_new;
+    SendAfterPersist(std::move(response));
     return;
   }
   const EntryId hint = log_.LastNotAbove(message.index, message.log_term);
-  answer.index = message.index;
-  answer.reject = true;
-  answer.reject_hint = hint.index;
-  answer.log_term = hint.term;
-  Send(std::move(answer));
+  response.index = message.index;
+  response.reject = true;
+  response.reject_hint = hint.index;
+  response.log_term = hint.term;
+  Send(std::move(response));
 }
 
 void Core::HandleHeartbeat(const Message& message) {
@@ -478,9 +478,9 @@ void Core::HandleHeartbeat(const Message& message) {
     return;
   }
   log_.CommitTo(message.commit);
-  Message answer = Make(MessageType::kHeartbeatResp, message.from);
-  answer.context = message.context;
-  Send(std::move(answer));
+  Message response = Make(MessageType::kHeartbeatResp, message.from);
+  response.context = message.context;
+  Send(std::move(response));
 }
 
 void Core::HandleSnapshot(Message&& message) {
@@ -488,9 +488,9 @@ void Core::HandleSnapshot(Message&& message) {
     return;
   }
   const bool restored = Restore(*std::move(message.snapshot));
-  Message answer = Make(MessageType::kAppResp, message.from);
-  answer.index = restored ? log_.last_index() : log_.committed();
-  SendAfterPersist(std::move(answer));
+  Message response = Make(MessageType::kAppResp, message.from);
+  response.index = restored ? log_.last_index() : log_.committed();
+  SendAfterPersist(std::move(response));
 }
 
 bool Core::Restore(Snapshot&& snapshot) {

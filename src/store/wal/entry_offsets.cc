@@ -16,24 +16,24 @@ void EntryOffsets::Record(Index index, uint64_t offset, uint32_t crc) {
   MutexLock lock(mu_);
   const bool follows = index == last_.Next();
   if (!follows) {
-    while (!marks_.empty() && (marks_.back().first >= index || index > last_)) {
-      marks_.pop_back();
+    while (!run_starts_.empty() && (run_starts_.back().first >= index || index > last_)) {
+      run_starts_.pop_back();
     }
   }
   last_ = index;
   const uint64_t sequence = segments_.back().sequence;
-  const bool goes_on = follows && !marks_.empty() && marks_.back().sequence == sequence &&
-                       offset - marks_.back().offset < kRunBytes;
-  if (!goes_on) {
-    MS_CHECK(marks_.empty() || marks_.back().first < index);  // Runs ascend.
-    marks_.push_back({index, sequence, offset, crc});
+  const bool continues_run = follows && !run_starts_.empty() && run_starts_.back().sequence == sequence &&
+                       offset - run_starts_.back().offset < kRunBytes;
+  if (!continues_run) {
+    MS_CHECK(run_starts_.empty() || run_starts_.back().first < index);  // Runs ascend.
+    run_starts_.push_back({index, sequence, offset, crc});
   }
 }
 
 void EntryOffsets::Release(uint64_t sequence) {
   MutexLock lock(mu_);
-  while (!marks_.empty() && marks_.front().sequence < sequence) {
-    marks_.pop_front();
+  while (!run_starts_.empty() && run_starts_.front().sequence < sequence) {
+    run_starts_.pop_front();
   }
   while (!segments_.empty() && segments_.front().sequence < sequence) {
     segments_.pop_front();
@@ -42,7 +42,7 @@ void EntryOffsets::Release(uint64_t sequence) {
 
 void EntryOffsets::Clear() {
   MutexLock lock(mu_);
-  marks_.clear();
+  run_starts_.clear();
   segments_.clear();
   last_ = Index(0);
 }
@@ -52,23 +52,23 @@ std::optional<EntryOffsets::Run> EntryOffsets::Find(Index index) const {
   if (index > last_) {
     return std::nullopt;
   }
-  const auto after = std::upper_bound(marks_.begin(), marks_.end(), index,
-                                      [](Index i, const Mark& mark) { return i < mark.first; });
-  if (after == marks_.begin()) {
+  const auto after = std::upper_bound(run_starts_.begin(), run_starts_.end(), index,
+                                      [](Index i, const RunStart& start) { return i < start.first; });
+  if (after == run_starts_.begin()) {
     return std::nullopt;
   }
-  const Mark& mark = *std::prev(after);
-  const auto segment = std::find_if(segments_.begin(), segments_.end(), [&](const Segment& one) {
-    return one.sequence == mark.sequence;
+  const RunStart& start = *std::prev(after);
+  const auto segment = std::find_if(segments_.begin(), segments_.end(), [&](const Segment& candidate) {
+    return candidate.sequence == start.sequence;
   });
   if (segment == segments_.end()) {
     return std::nullopt;
   }
   return Run{.segment = segment->name,
-             .offset = mark.offset,
-             .crc = mark.crc,
-             .first = mark.first,
-             .end = after == marks_.end() ? last_.Next() : after->first};
+             .offset = start.offset,
+             .crc = start.crc,
+             .first = start.first,
+             .end = after == run_starts_.end() ? last_.Next() : after->first};
 }
 
 }  // namespace mainstay::wal

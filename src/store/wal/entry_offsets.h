@@ -40,7 +40,7 @@ class EntryOffsets {
   std::optional<Run> Find(Index index) const;
 
  private:
-  struct Mark {
+  struct RunStart {
     Index first;
     uint64_t sequence;
     uint64_t offset;
@@ -52,7 +52,7 @@ class EntryOffsets {
   };
   mutable Mutex mu_;
   std::deque<Segment> segments_ ABSL_GUARDED_BY(mu_);
-  std::deque<Mark> marks_ ABSL_GUARDED_BY(mu_);
+  std::deque<RunStart> run_starts_ ABSL_GUARDED_BY(mu_);
   Index last_ ABSL_GUARDED_BY(mu_);
 };
 

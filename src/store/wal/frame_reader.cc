@@ -49,18 +49,18 @@ Status FrameReader::Load(size_t wanted) {
 }
 
 StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
-  constexpr size_t kPieceBytes = 256 << 10;
+  constexpr size_t kChunkBytes = 256 << 10;
   uint64_t end = offset;
-  std::string piece;
+  std::string chunk;
   do {
-    MS_RETURN_IF_ERROR(file.ReadAt(offset, kPieceBytes, &piece));
+    MS_RETURN_IF_ERROR(file.ReadAt(offset, kChunkBytes, &chunk));
     // Each byte equals the next: one comparison of the piece with itself.
-    if (!piece.empty() &&
-        (piece[0] != '\0' || std::memcmp(piece.data(), piece.data() + 1, piece.size() - 1) != 0)) {
-      end = offset + piece.find_last_not_of('\0') + 1;
+    if (!chunk.empty() &&
+        (chunk[0] != '\0' || std::memcmp(chunk.data(), chunk.data() + 1, chunk.size() - 1) != 0)) {
+      end = offset + chunk.find_last_not_of('\0') + 1;
     }
-    offset += piece.size();
-  } while (piece.size() == kPieceBytes);
+    offset += chunk.size();
+  } while (chunk.size() == kChunkBytes);
   return end;
 }
 

@@ -33,7 +33,7 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
   size_t bytes = 0;
   Index next = from;
   while (next < to) {
-    const std::optional<EntryOffsets::Run> run = places_->Find(next);
+    const std::optional<EntryOffsets::Run> run = entry_offsets_->Find(next);
     if (!run) {
       break;
     }

@@ -41,7 +41,7 @@ bool HasLostSector(std::string_view segment, uint64_t from, uint64_t to) {
 }
 
 // The sector that holds `at` has been written beyond `at`.
-bool SectorGoesOn(std::string_view segment, uint64_t at) {
+bool SectorHasDataAfter(std::string_view segment, uint64_t at) {
   const uint64_t end = std::min<uint64_t>(segment.size(), (at / kSectorBytes + 1) * kSectorBytes);
   return !AllZero(segment.substr(at, end - at));
 }
@@ -91,7 +91,7 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   if (word == 0) {
     // A sector is written whole or not at all: zeros before bytes that are there are damage, not an
     // end.
-    return SectorGoesOn(segment, offset) ? FrameResult::kBad : FrameResult::kEnd;
+    return SectorHasDataAfter(segment, offset) ? FrameResult::kBad : FrameResult::kEnd;
   }
   const uint64_t length = word & 0x00FF'FFFF'FFFF'FFFF;
   const uint64_t padding = (word >> 63) != 0 ? (word >> 56) & 7 : 0;
@@ -157,7 +157,7 @@ void AppendFrame(
   out->append(padding, '\0');
 }
 
-Status PreallocateIfRoom(FileSystem& fs, File& file, uint64_t size) {
+Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size) {
   return CheckFreeSpace(fs, file.path(), size).ok() ? file.Preallocate(size) : absl::OkStatus();
 }
 

@@ -45,7 +45,7 @@ Status Zero(File& file, uint64_t from, uint64_t to);
 
 // Preallocates a segment to `size` bytes. Does nothing on a nearly full disk, where the store needs
 // the space more: the file then grows as it is written.
-Status PreallocateIfRoom(FileSystem& fs, File& file, uint64_t size);
+Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size);
 
 std::string EncodeMetadata(const Metadata& metadata);
 std::optional<Metadata> DecodeMetadata(std::string_view bytes);

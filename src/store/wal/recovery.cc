@@ -32,7 +32,7 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
 }
 
 // A record's place, for errors: put into words only when there is one.
-struct Where {
+struct RecordLocation {
   const std::string& path;
   uint64_t offset;
   std::string Text() const { return fmt::format("{} at offset {}", path, offset); }
@@ -56,7 +56,7 @@ class Replay {
   // Records were skipped: the next entry need not follow the last one.
   void AllowGap() { first_ = Index(0); }
 
-  Status Add(const FrameView& frame, const Where& where) {
+  Status Add(const FrameView& frame, const RecordLocation& where) {
     switch (frame.type) {
       case kMetadata: {
         const auto metadata = DecodeMetadata(frame.data);
@@ -124,7 +124,7 @@ class Replay {
     first_ = id.index.Next();
   }
 
-  Status AddEntry(std::string_view bytes, const Where& where) {
+  Status AddEntry(std::string_view bytes, const RecordLocation& where) {
     // Most entries are in the store already: only those that stay get memory of their own.
     StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
     if (!decoded.ok()) {
@@ -197,7 +197,7 @@ class Recovery {
     writer->synced_to_ = writer->offset_ = end_;
     writer->crc_ = crc_;
     writer->last_ = replay_.last();
-    writer->places_ = std::move(places_);
+    writer->entry_offsets_ = std::move(entry_offsets_);
     Contents contents = replay_.Finish();
     writer->state_ = contents.hard_state;
     MS_RETURN_IF_ERROR(writer->OpenMarks());
@@ -290,12 +290,12 @@ class Recovery {
   }
 
   Status ReadSegment(const Segment& segment) {
-    previous_end_ = path_.empty() ? "" : Where{path_, end_}.Text();
+    previous_end_ = path_.empty() ? "" : RecordLocation{path_, end_}.Text();
     path_ = dir_ + "/" + segment.name;
     end_ = 0;
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path_, OpenMode::kRead));
     replay_.BeginSegment(segment.first);
-    places_->BeginSegment(segment.sequence, segment.name);
+    entry_offsets_->BeginSegment(segment.sequence, segment.name);
     Status status = ReadFrames(*file, segment);
     std::string bytes;
     while (absl::IsDataLoss(status) && skips_damage_ && replay_.last() < after_) {
@@ -329,12 +329,12 @@ class Recovery {
       MS_RETURN_IF_ERROR(frame.type == kCrc ? CheckChain(frame.crc)
                                             : replay_.Add(frame, {path_, end_}));
       if (frame.type == kEntry) {
-        places_->Record(replay_.last(), end_, crc_before);
+        entry_offsets_->Record(replay_.last(), end_, crc_before);
       }
       if (end_ < synced && frames.offset() >= synced &&
           (frames.offset() != synced || crc_ != mark_->crc || replay_.last() != mark_->last ||
            replay_.term() != mark_->term)) {
-        return Flaw("the records up to here are not those that were synced");
+        return Corruption("the records up to here are not those that were synced");
       }
     }
   }
@@ -346,31 +346,31 @@ class Recovery {
     if (stated == crc_) {
       return absl::OkStatus();
     }
-    return Flaw(end_ > 0 ? "walpb: crc mismatch"
+    return Corruption(end_ > 0 ? "walpb: crc mismatch"
                          : "the checksum does not go on from the end of " + previous_end_);
   }
 
   // Whether a segment may end at `end_`. A power cut tears only what was not synced yet.
   Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
     if (result == FrameResult::kBad) {
-      return Flaw("walpb: crc mismatch");
+      return Corruption("walpb: crc mismatch");
     }
     if (end_ < synced) {
-      return Flaw(fmt::format("records are missing; the file was synced up to offset {}", synced));
+      return Corruption(fmt::format("records are missing; the file was synced up to offset {}", synced));
     }
     if (end_ == 0 || !replay_.has_metadata()) {
-      return Flaw("the head of the segment is missing");
+      return Corruption("the head of the segment is missing");
     }
     if (is_last) {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
     return data_end == end_ ? absl::OkStatus()
-                            : Flaw("records are missing, but later segments follow");
+                            : Corruption("records are missing, but later segments follow");
   }
 
-  Status Flaw(const std::string& what) const {
-    return DataLoss("wal: " + Where{path_, end_}.Text() + ": " + what);
+  Status Corruption(const std::string& what) const {
+    return DataLoss("wal: " + RecordLocation{path_, end_}.Text() + ": " + what);
   }
 
   // Reads the place where the records ended once more. A read that returned zeros by mistake must not
@@ -380,7 +380,7 @@ class Recovery {
     uint32_t crc = crc_;
     FrameView frame;
     MS_ASSIGN_OR_RETURN(const FrameResult again, FrameReader(file, end_, &crc).Next(&frame));
-    return again == FrameResult::kFrame ? Flaw("two reads returned different bytes")
+    return again == FrameResult::kFrame ? Corruption("two reads returned different bytes")
                                         : absl::OkStatus();
   }
 
@@ -400,7 +400,7 @@ class Recovery {
       MS_RETURN_IF_ERROR(Zero(file, end_, data_end));
     }
     MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
-    return size < options_.segment_bytes ? PreallocateIfRoom(fs_, file, options_.segment_bytes)
+    return size < options_.segment_bytes ? PreallocateIfSpace(fs_, file, options_.segment_bytes)
                                          : absl::OkStatus();
   }
 
@@ -412,7 +412,7 @@ class Recovery {
   std::vector<Segment> segments_;
   std::optional<SyncMark> mark_;
   Replay replay_;
-  std::unique_ptr<EntryOffsets> places_ = std::make_unique<EntryOffsets>();
+  std::unique_ptr<EntryOffsets> entry_offsets_ = std::make_unique<EntryOffsets>();
   std::string damage_;
   // How far the log has been read.
   std::string path_;

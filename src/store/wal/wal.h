@@ -129,8 +129,8 @@ class Writer {
   Status RemoveOldest(size_t count, uint64_t kept);
   Status Start(uint64_t sequence, Index first);
   Status Cut();
-  bool BetterFileWaits() const;
-  Status Leave();
+  bool ShouldSwitchToZeroedSegment() const;
+  Status CutEarly();
   StatusOr<std::unique_ptr<File>> NextFile(uint64_t sequence);
   Status Fail(Status status);
 
@@ -154,7 +154,7 @@ class Writer {
   Index last_;
   raft::HardState state_;
   Status failed_;
-  std::unique_ptr<EntryOffsets> places_;
+  std::unique_ptr<EntryOffsets> entry_offsets_;
 
   mutable Mutex mu_;
   // The spare file, next.tmp. Only kNone lets PrepareNext() touch it; a new segment ends kBlocked.

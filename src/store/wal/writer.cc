@@ -19,7 +19,7 @@ constexpr std::chrono::milliseconds kSlowSync{1000};
 // everything twice.
 constexpr uint64_t kLargeSync = 64 << 10;
 // A large batch is written in such pieces, so that the disk works on one while the next is framed.
-constexpr size_t kPieceBytes = 512 << 10;
+constexpr size_t kWriteChunkBytes = 512 << 10;
 // A start replays from the newest two segments, and followers and backups seldom lag further.
 constexpr size_t kCachedSegments = 2;
 
@@ -34,7 +34,7 @@ Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions op
       dir_(std::move(dir)),
       metadata_(metadata),
       options_(std::move(options)),
-      places_(std::make_unique<EntryOffsets>()) {}
+      entry_offsets_(std::make_unique<EntryOffsets>()) {}
 
 Writer::~Writer() = default;
 
@@ -66,7 +66,7 @@ Status Writer::Rebuild(FileSystem& fs,
   const uint64_t sequence =
       1 + std::max(old.empty() ? 0 : old.back().sequence, mark ? mark->sequence : 0);
   Writer writer(fs, dir, contents.metadata, std::move(options));
-  writer.places_->BeginSegment(sequence, {});
+  writer.entry_offsets_->BeginSegment(sequence, {});
   writer.FrameHead();
   MS_RETURN_IF_ERROR(writer.SaveSnapshot(contents.snapshot));
   MS_RETURN_IF_ERROR(writer.Append(contents.entries, contents.hard_state));
@@ -133,7 +133,7 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
   const std::string temp = TempName(dir_, sequence);
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, fs_.Open(temp, OpenMode::kCreateOrOpen));
   MS_RETURN_IF_ERROR(file->Truncate(0));
-  MS_RETURN_IF_ERROR(PreallocateIfRoom(fs_, *file, options_.segment_bytes));
+  MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
   return file;
 }
 
@@ -157,7 +157,7 @@ Status Writer::Start(uint64_t sequence, Index first) {
   // there now.
   MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
   segments_.push_back({sequence, first, name});
-  places_->BeginSegment(sequence, name);
+  entry_offsets_->BeginSegment(sequence, name);
   synced_to_ = offset_ = pending_.size();
   pending_.clear();
   {
@@ -178,12 +178,12 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
       MS_RETURN_IF_ERROR(Sync());
     }
-    places_->Record(entry.index, offset_ + pending_.size(), crc_);
+    entry_offsets_->Record(entry.index, offset_ + pending_.size(), crc_);
     scratch_.resize(raft::EntrySize(entry));
     raft::PutEntry(scratch_.data(), entry);
     Frame(kEntry, scratch_, true);
     last_ = entry.index;
-    if (pending_.size() >= kPieceBytes && file_ != nullptr) {  // Rebuild() has none yet
+    if (pending_.size() >= kWriteChunkBytes && file_ != nullptr) {  // Rebuild() has none yet
       MS_RETURN_IF_ERROR(Write());
     }
   }
@@ -211,7 +211,7 @@ Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& st
   FrameState();
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
-  places_->Clear();
+  entry_offsets_->Clear();
   // Named by the snapshot's index, not the next one, so that etcd's tools find it for that
   // snapshot.
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
@@ -270,11 +270,11 @@ Status Writer::Sync() {
   if (offset_ >= options_.segment_bytes) {
     return Cut();
   }
-  return BetterFileWaits() ? Leave() : absl::OkStatus();
+  return ShouldSwitchToZeroedSegment() ? CutEarly() : absl::OkStatus();
 }
 
 // Syncs are cheaper in a zeroed segment.
-bool Writer::BetterFileWaits() const {
+bool Writer::ShouldSwitchToZeroedSegment() const {
   if (zeroed_) {
     return false;
   }
@@ -283,7 +283,7 @@ bool Writer::BetterFileWaits() const {
 }
 
 // Goes on in the next segment, and gives back what this one has not used.
-Status Writer::Leave() {
+Status Writer::CutEarly() {
   const std::unique_ptr<File> left = std::move(file_);
   const uint64_t end = offset_;
   MS_RETURN_IF_ERROR(Cut());
@@ -361,13 +361,13 @@ Status Writer::Release(Index index) {
   const uint64_t kept = SegmentsKept();
   const size_t readable =
       std::min<uint64_t>({kept == 0 ? kReadableMax : kept, kReadableMax, segments_.size()});
-  places_->Release(segments_[std::min(count, segments_.size() - readable)].sequence);
+  entry_offsets_->Release(segments_[std::min(count, segments_.size() - readable)].sequence);
   return RemoveOldest(count, kept);
 }
 
 uint64_t Writer::SegmentsKept() const {
-  const bool has_room = CheckFreeSpace(fs_, dir_, options_.segment_bytes).ok();
-  return has_room ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
+  const bool has_space = CheckFreeSpace(fs_, dir_, options_.segment_bytes).ok();
+  return has_space ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
 }
 
 Status Writer::RemoveOldest(size_t count, uint64_t kept) {
