@@ -11,7 +11,7 @@
 namespace mainstay::raft {
 namespace {
 
-// For fields that etcd 3.7 writes although they are zero.
+// Appends a varint field even if its value is zero, as etcd 3.7 does for some fields.
 void AppendAlways(std::string* to, uint32_t field, uint64_t v) {
   AppendVarint(to, WireTag(field, WireType::kVarint));
   AppendVarint(to, v);
@@ -46,7 +46,8 @@ char* PutEntryHead(char* to, const Entry& entry) {
   return PutVarintField(to, field::entry::kIndex, entry.index.value());
 }
 
-// Collects a message as a chain: text grows in a string until a payload is worth referencing.
+// Builds a BufferChain. Small fields accumulate in a string, and large payloads are added by
+// reference.
 class ChainWriter {
  public:
   std::string* text() { return &text_; }
@@ -123,13 +124,14 @@ void WriteMessage(ChainWriter* out, const Message& message) {
   AppendData(text, field::message::kContext, message.context.view());
 }
 
-// ---- reading ----------------------------------------------------------------------------------
+// ---- Decoding
 
 Status Malformed(std::string_view what) {
   return DataLoss(std::string("raftpb: malformed ").append(what));
 }
 
-// An enum's last value counts, so it is checked after the whole message has been read.
+// Converts `number` to an enum, and returns false if it is out of range. Call this after reading
+// the whole message, because protobuf uses the last occurrence of a field.
 template <class Enum>
 bool ToEnum(int32_t number, Enum max, Enum* out) {
   *out = static_cast<Enum>(number);
@@ -299,7 +301,7 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
         break;
     }
   }
-  // The types between these two never leave an etcd process.
+  // Reject the types between kPreVoteResp and kForgetLeader, which etcd uses only internally.
   return ok && r.ok() && ToEnum(type, MessageType::kForgetLeader, &out->type) &&
          (out->type <= MessageType::kPreVoteResp || out->type == MessageType::kForgetLeader);
 }

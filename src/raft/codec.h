@@ -1,15 +1,17 @@
-// raftpb's wire format, written and read by hand: no copy of entry payloads when reading, none but
-// the last when writing.
+// Encodes and decodes the Raft types in the protobuf wire format of etcd's raftpb. The code is
+// written by hand to avoid copies: decoding never copies an entry's payload, and encoding copies it
+// at most once.
 //
-// Writing follows etcd 3.7, as seen in its files: zero scalars are left out, save in HardState and
-// in ConfChange's type and node_id; fields go in number order; a message inside is always written.
-// Reading follows Go's protobuf, except that it refuses an enum number that it does not know and
-// does not look into Message.responses, which etcd never sends.
+// Encoding produces the same bytes as etcd 3.7. Fields are written in field number order. Zero
+// scalars are omitted, except in HardState and for the type and node_id of a configuration change.
+// Nested messages are written even if they are empty. Decoding accepts what Go's protobuf library
+// accepts, but it rejects unknown enum values and skips Message.responses, which etcd never sends.
 //
-// Threads     Any; no state.
-// Ownership   Decoded Buffers are slices of the input Buffer and keep its owner alive.
-// Errors      DataLoss for bytes that are no such message. Never CHECK-fails on input.
-// Limits      kDecodedEntriesMax, kDecodedMembersMax; the caller bounds the input's size.
+// Threads     The functions keep no state, and any thread may call them.
+// Ownership   Decoded Buffers are slices of the input Buffer and keep it alive.
+// Errors      Malformed input yields DataLoss. No input can crash the process.
+// Limits      kDecodedEntriesMax and kDecodedMembersMax limit repeated fields. The caller must
+//             limit the size of the input.
 #pragma once
 
 #include <string>
@@ -20,15 +22,18 @@
 
 namespace mainstay::raft {
 
-// Two bytes of input can stand for a whole struct in memory, so lists have limits of their own.
+// Limits on the length of repeated fields. Limiting the input size is not enough, because two bytes
+// of input can expand to a whole struct in memory.
 inline constexpr size_t kDecodedEntriesMax = 1 << 20;
 inline constexpr size_t kDecodedMembersMax = 1024;
 
-// Exact size of the encoded entry, and the encoding at `to`; returns the end. `to` has room for
-// EntrySize(entry).
+// Returns the exact size of the encoded entry.
 size_t EntrySize(const Entry& entry);
+// Encodes the entry at `to`, which must have space for EntrySize(entry) bytes. Returns the end of
+// the output.
 char* PutEntry(char* to, const Entry& entry);
 
+// Each Append function appends the encoding of its second argument to `*to`.
 void AppendEntry(std::string* to, const Entry& entry);
 void AppendHardState(std::string* to, const HardState& state);
 void AppendConfState(std::string* to, const ConfState& state);
@@ -38,15 +43,16 @@ void AppendSnapshotMeta(std::string* to, const SnapshotMeta& meta);
 void AppendSnapshot(std::string* to, const Snapshot& snapshot);
 void AppendMessage(std::string* to, const Message& message);
 
-// As one Buffer of exactly the right size.
+// Each Encode function returns the encoding in a Buffer of exactly that size.
 Buffer EncodeEntry(const Entry& entry);
 Buffer EncodeConfChange(const ConfChange& change);
 Buffer EncodeConfChangeV2(const ConfChangeV2& change);
 
-// The message as a chain: small fields are joined, entry payloads and snapshot data of at least
-// kReferenceBytesMin are referenced. Same bytes as AppendMessage.
+// Returns the same bytes as AppendMessage(), as a chain of buffers. Entry payloads and snapshot
+// data of at least kReferenceBytesMin are referenced instead of copied.
 BufferChain EncodeMessage(const Message& message);
 
+// Each Decode function parses one message, and returns DataLoss if the bytes are malformed.
 StatusOr<Entry> DecodeEntry(const Buffer& bytes);
 StatusOr<HardState> DecodeHardState(std::string_view bytes);
 StatusOr<ConfState> DecodeConfState(std::string_view bytes);
@@ -56,7 +62,8 @@ StatusOr<SnapshotMeta> DecodeSnapshotMeta(std::string_view bytes);
 StatusOr<Snapshot> DecodeSnapshot(const Buffer& bytes);
 StatusOr<Message> DecodeMessage(const Buffer& bytes);
 
-// The change in a kConfChange or kConfChangeV2 entry. REQUIRES: entry.is_conf_change().
+// Decodes the configuration change in an entry. A ConfChange is converted to a ConfChangeV2.
+// REQUIRES: entry.is_conf_change().
 StatusOr<ConfChangeV2> DecodeChangeOf(const Entry& entry);
 
 }  // namespace mainstay::raft

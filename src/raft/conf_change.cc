@@ -20,8 +20,8 @@ void Remove(Config* config, MemberId id) {
 
 void MakeLearner(Config* config, MemberId id) {
   Remove(config, id);
-  // A voter of the outgoing half goes on voting there; it becomes a learner when the joint
-  // configuration is left.
+  // An outgoing voter must keep voting while the configuration is joint. It becomes a learner only
+  // when the joint configuration is left.
   if (HasMember(config->voters.outgoing, id)) {
     InsertMember(&config->learners_next, id);
   } else {
@@ -80,6 +80,8 @@ StatusOr<Config> EnterJoint(Config config, const ConfChangeV2& change, bool auto
   return config;
 }
 
+// Applies a change without joint consensus. This is safe only if at most one voter is added or
+// removed, because any old majority then overlaps any new majority (Raft thesis 4.1).
 StatusOr<Config> Simple(Config config, const ConfChangeV2& change) {
   if (config.voters.is_joint()) {
     return FailedPrecondition("can't apply simple config change in joint config");

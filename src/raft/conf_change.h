@@ -1,12 +1,14 @@
-// Configurations and how a change turns one into the next. Pure functions.
+// Cluster configurations (the sets of voters and learners), and pure functions that apply a
+// membership change to them. A joint configuration has two sets of voters, outgoing and incoming,
+// and every decision needs a majority of each.
 //
-// Invariants  CheckConfig(): learners are not voters of either half; learners_next are voters of the
-//             outgoing half and only there; a plain configuration has no learners_next and no
-//             auto_leave.
-// Errors      FailedPrecondition, with the reason, for a change that does not fit. Every member
-//             computes the same.
-// Sources     Thesis 4.1 (one voter at a time), 4.3 (joint consensus); etcd's raft/confchange for
-//             the rules on learners.
+// Invariants  CheckConfig() enforces these. A learner is not a voter. Each member of learners_next
+//             is an outgoing voter and not an incoming one. Only a joint configuration may have
+//             learners_next or auto_leave.
+// Errors      An invalid change yields FailedPrecondition. The result is deterministic, so all
+//             members reject the same changes.
+// Sources     Raft thesis 4.1 (single-server changes) and 4.3 (joint consensus). The rules for
+//             learners follow etcd's raft/confchange.
 #pragma once
 
 #include <optional>
@@ -17,10 +19,13 @@
 
 namespace mainstay::raft {
 
+// The in-memory form of a ConfState. All member lists are sorted.
 struct Config {
   JointVoters voters;
   Voters learners;
+  // Outgoing voters that become learners when the joint configuration is left.
   Voters learners_next;
+  // If true, the leader leaves the joint configuration without a further request.
   bool auto_leave = false;
 
   bool IsVoter(MemberId id) const { return voters.Contains(id); }
@@ -28,20 +33,23 @@ struct Config {
   friend bool operator==(const Config&, const Config&) = default;
 };
 
+// Converts a configuration to the form in which it is stored and sent.
 ConfState ToConfState(const Config& config);
-// Sorts what a foreign sender may not have sorted. FailedPrecondition if the result breaks an
-// invariant.
+// Converts a ConfState, and sorts its member lists in case the sender did not. Returns
+// FailedPrecondition if the configuration is invalid.
 StatusOr<Config> FromConfState(const ConfState& state);
+// Returns FailedPrecondition if `config` violates one of the invariants above.
 Status CheckConfig(const Config& config);
 
-// The configuration after `change`.
+// Returns the configuration that results from applying `change` to `config`.
 StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
 
-// The same on ConfStates. The store keeps its own by this: the configuration at its applied index,
-// which the core's may have left behind when a snapshot arrives.
+// Like ChangeConfig(), for a ConfState. The store uses this to track the configuration at its own
+// applied index, because the core's configuration can jump ahead when a snapshot arrives.
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
 
-// Whether `change` goes through a joint configuration; then whether that is left by itself.
+// Returns nullopt if `change` does not enter a joint configuration. Otherwise returns whether that
+// configuration is left automatically.
 std::optional<bool> EntersJoint(const ConfChangeV2& change);
 
 }  // namespace mainstay::raft

@@ -17,7 +17,8 @@ bool IsVoteRequest(MessageType type) {
   return type == MessageType::kVote || type == MessageType::kPreVote;
 }
 
-// Requests to the leader travel without a term: they are good at any.
+// Returns true for the client requests that followers forward to the leader. As in etcd, these
+// messages carry no term, because they are valid in any term.
 bool HasNoTerm(MessageType type) {
   return type == MessageType::kProp || type == MessageType::kReadIndex;
 }
@@ -39,8 +40,8 @@ Core::Core(const CoreOptions& options, InitialState initial)
   StatusOr<Config> config = FromConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
-  // A store ahead of the log counts as a snapshot, so its term is known
-  // (CoreOptions::apply_before_persisted).
+  // The store may be ahead of the WAL (see CoreOptions::apply_before_persisted). Its last entry can
+  // then have a term that the hard state does not record yet, so adopt that term.
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
@@ -49,13 +50,15 @@ Core::Core(const CoreOptions& options, InitialState initial)
   ResetTimers();
 }
 
-// ---- terms ------------------------------------------------------------------------------------
+// ---- Terms and roles
 
 void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    vote_ = recovering() ? options_.id : kNoMember;  // it may have voted in this term before
+    // A recovering member may have voted in this term and forgotten it. Recording a vote for itself
+    // ensures that it never casts a second vote in the term.
+    vote_ = recovering() ? options_.id : kNoMember;
   }
 }
 
@@ -121,7 +124,7 @@ void Core::SetMayLead(bool may_lead) {
   }
 }
 
-// ---- messages ---------------------------------------------------------------------------------
+// ---- Message handling
 
 void Core::Step(Message message) {
   if (message.from == options_.id || message.from == kNoMember) {
@@ -143,20 +146,22 @@ void Core::Step(Message message) {
 }
 
 bool Core::StepNewerTerm(const Message& message) {
-  // A member that hears its leader ignores candidates, so that one that was cut off or removed
-  // cannot disrupt the others (thesis 4.2.3), unless the leader itself sent them.
+  // Ignore vote requests while the current leader is alive. This keeps a partitioned or removed
+  // member from deposing it (Raft thesis 4.2.3). A leadership transfer is exempt, because the
+  // leader itself requested that election.
   if (IsVoteRequest(message.type) && InLease() && message.context.view() != kCampaignTransfer) {
     return false;
   }
-  // A pre-vote asks about a term that no member has entered; only its refusal can carry a real one
-  // (thesis 9.6).
+  // A pre-vote request or grant carries a term that the candidate has not entered yet, so it must
+  // not advance this member's term (Raft thesis 9.6). A rejection carries the sender's real term.
   const bool pre_vote_grant = message.type == MessageType::kPreVoteResp && !message.reject;
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
   const bool led = role_ == Role::kLeader;
   BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNoMember);
-  // A recovering member needs a new term, not a new leader: there is no timeout to wait for.
+  // A recovering follower marks its response to say that it only needs the term to advance. The
+  // former leader then campaigns at once, instead of waiting for an election timeout.
   if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
     StartCampaign(/*transfer=*/true);
     return false;
@@ -165,8 +170,9 @@ bool Core::StepNewerTerm(const Message& message) {
 }
 
 void Core::StepOlderTerm(const Message& message) {
-  // The sender is behind. With pre-vote or check-quorum on, only this answer brings the higher term
-  // to a leader: the others ignore this member's vote requests, and it ignores the leader.
+  // Respond to a leader with a stale term, so that it learns of the newer term. With pre-vote or
+  // check-quorum enabled, nothing else would tell it, because its followers ignore this member's
+  // vote requests. This member would then be unable to rejoin.
   const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
   if (reveals_term && (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Message response = Make(MessageType::kAppResp, message.from);
@@ -213,7 +219,8 @@ void Core::StepAsFollower(Message&& message) {
   if (ComesFromLeader(message.type)) {
     election_elapsed_ = 0;
     if (leader_lost_ || election_timeout_ < options_.election_ticks) {
-      ResetTimers();  // the timeout was shortened only because there was no leader
+      // The timeout was shortened while the leader seemed lost. Restore a normal one.
+      ResetTimers();
     }
     SetLeader(message.from);
   }
@@ -236,7 +243,7 @@ void Core::StepAsFollower(Message&& message) {
     case MessageType::kProp:
     case MessageType::kReadIndex:
     case MessageType::kTransferLeader:
-      // Passed on, but not back to where it came from.
+      // Forward the request to the leader, unless it came from the leader.
       if (leader_ != kNoMember && message.from != leader_) {
         message.to = leader_;
         Send(std::move(message));
@@ -295,7 +302,8 @@ void Core::SendAfterPersist(Message message) {
        message.to != options_.id)) {
     return Send(std::move(message));
   }
-  // Acknowledgements of one leader add up: the later one says it all.
+  // Merge consecutive acknowledgments to the same leader, because the higher index implies the
+  // lower.
   if (message.type == MessageType::kAppResp && !after_persist_.empty()) {
     Message& before = after_persist_.back();
     if (before.type == message.type && before.to == message.to && before.term == message.term) {
@@ -306,7 +314,7 @@ void Core::SendAfterPersist(Message message) {
   after_persist_.push_back(std::move(message));
 }
 
-// ---- the disk and the store -------------------------------------------------------------------
+// ---- Reports from the WAL and the store
 
 void Core::Persisted(uint64_t seq) {
   MS_CHECK_LT(seq, next_seq_);
@@ -320,7 +328,8 @@ void Core::Persisted(uint64_t seq) {
     snapshot_seq_ = 0;
   }
   ReleaseHeld(seq);
-  // The leader's own disk is one vote among others (thesis 10.2.1).
+  // The leader writes to its own WAL in parallel with replicating. Its own copy counts toward the
+  // quorum only now that it is durable (Raft thesis 10.2.1).
   if (role_ == Role::kLeader && FindProgress(options_.id)->MaybeUpdate(log_.persisted())) {
     MaybeCommit();
   }
@@ -374,7 +383,7 @@ void Core::LogRead(const LogRequest& request, std::vector<Entry> entries) {
   std::move(entries.begin(), entries.end(), std::back_inserter(loaded_));
 }
 
-// ---- outputs ----------------------------------------------------------------------------------
+// ---- Outputs
 
 Output Core::TakeOutput() {
   FlushReads();
@@ -480,12 +489,12 @@ CoreStatus Core::GetStatus() const {
 void Core::CheckInvariants() const {
   log_.CheckInvariants();
   MS_CHECK(CheckConfig(config_).ok());
-  // A member names itself as leader exactly when it leads.
+  // A member considers itself the leader exactly when it has the leader role.
   MS_CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   MS_CHECK(role_ != Role::kCandidate || vote_ == options_.id);
   MS_CHECK(role_ == Role::kFollower || role_ == Role::kLeader || leader_ == kNoMember);
   MS_CHECK(!recovering() || role_ == Role::kFollower);
-  // No entry is from a term that this member has not entered.
+  // The log has no entry from a term later than the current term.
   MS_CHECK_LE(log_.last_id().term, term_);
   MS_CHECK(prev_hard_state_.term <= term_ && prev_hard_state_.commit <= log_.committed());
   MS_CHECK(persisted_seq_ < next_seq_ && last_sync_seq_ < next_seq_);
@@ -501,7 +510,7 @@ void Core::CheckInvariants() const {
     MS_CHECK(config_.IsVoter(options_.id));
     MS_CHECK_EQ(FindMatch(options_.id), log_.persisted());
     MS_CHECK(transferee_ == kNoMember || config_.IsVoter(transferee_));
-    // What the acknowledgements commit in this term is committed.
+    // If a quorum has acknowledged an entry of the current term, that entry is committed.
     const Index quorum =
         config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
     MS_CHECK(quorum <= log_.committed() || log_.TermAt(quorum) != term_);

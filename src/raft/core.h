@@ -1,25 +1,26 @@
-// raft::Core: one member's side of the Raft protocol, as a state machine: no clock, thread, socket,
-// disk or hidden randomness.
+// raft::Core implements the Raft protocol for one member, like RawNode in etcd's raft library. It
+// is a deterministic state machine without clocks, threads, sockets or disk access. Its caller, the
+// "driver", feeds it inputs and then carries out the resulting Output (see output.h):
 //
-// Role        The driver feeds it messages, ticks, proposals and the disk's acknowledgements, and
-//             after each batch takes one Output and carries it out (output.h says in which order):
+//     for each queued input: call Step(), Propose(), ReadIndex(), Tick(), Persisted(), ...
+//     Output out = core.TakeOutput();
+//     send, persist and apply what `out` contains, and repeat
 //
-//                 drain inbox { Step / Propose / ReadIndex / Tick / Persisted / AppliedTo / ... }
-//                 Output out = core.TakeOutput();      // then carry it out; repeat
+// Work is batched per TakeOutput(). All new proposals share the append messages to each peer, and
+// all new reads share one ReadIndex round.
 //
-//             Work is batched per TakeOutput: one append message to each peer for all proposals
-//             since the last, one read round for all reads.
-// Invariants  CheckInvariants() lists them in code; tests run it after every step.
-// Threads     One caller at a time: thread "raft", or a test.
-// Ownership   Owns everything it holds; entry payloads are shared Buffers.
-// Errors      Malformed, stale and foreign messages are dropped. One that proves lost data is reported
-//             as Output::conflict. A wrong call by the driver CHECK-fails.
-// Limits      CoreOptions: message, in-flight, uncommitted, apply and tail bytes. Reads waiting are
-//             bounded by the driver (kReadsPendingMax); those of peers by kRemoteReadsMax. Messages
-//             held back for the disk are bounded by the writes in flight, so by the driver.
-// Sources     Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm" ("Raft
-//             paper"); Ongaro's dissertation ("thesis"); etcd's raft for messages and reactions
-//             that its members expect.
+// Invariants  CheckInvariants() checks them. Tests call it after every step.
+// Threads     Core is not thread-safe. In the server, the "raft" thread drives it.
+// Ownership   Entry payloads are shared Buffers. The core owns all its other state.
+// Errors      Malformed, stale and unexpected messages are dropped. A message that proves that a
+//             member has lost data is reported in Output::conflict. Misuse by the driver aborts the
+//             process.
+// Limits      CoreOptions limits the bytes in messages, in flight, uncommitted, being applied and
+//             cached. kRemoteReadsMax limits the pending reads of peers. The driver must limit its
+//             own pending reads and its WAL writes in flight.
+// Sources     "Raft paper" is Ongaro and Ousterhout, "In Search of an Understandable Consensus
+//             Algorithm". "Raft thesis" is Ongaro, "Consensus: Bridging Theory and Practice". The
+//             messages follow etcd's raft library, so that a peer can be an etcd member.
 #pragma once
 
 #include <cstdint>
@@ -41,112 +42,120 @@ namespace mainstay::raft {
 
 class Core {
  public:
-  // REQUIRES: options.id is not kNoMember, 0 < heartbeat_ticks < election_ticks, `initial` is
-  // consistent. The core starts as a follower. A member with an empty configuration waits to be
-  // contacted.
+  // Creates a follower from the state recovered from disk. If the configuration is empty, the
+  // member waits for a leader to contact it.
+  // REQUIRES: options.id is not kNoMember, 0 < heartbeat_ticks < election_ticks, and `initial`
+  // meets the conditions documented in InitialState.
   Core(const CoreOptions& options, InitialState initial);
 
-  // One heartbeat-interval fraction has passed (election_ticks and heartbeat_ticks are counted in
-  // these).
+  // Advances the logical clock by one tick. All timeouts in CoreOptions are measured in ticks.
   void Tick();
-  // A message from another member. Unknown or stale senders are handled as the protocol says, never
-  // an error.
+  // Processes a message from another member. A stale message or an unknown sender is not an error.
   void Step(Message message);
 
-  // Appends to the log when leader, forwards when follower. A batch is taken whole or not at all. A
-  // conf change that comes too early (one is unapplied, or the joint state does not fit) is
-  // replaced by an empty normal entry, which the proposer recognises by its empty data.
+  // Proposes a batch of entries. A leader appends them to its log, and a follower forwards them to
+  // the leader. The batch is accepted or dropped as a whole. As in etcd, the leader replaces a
+  // configuration change by an empty entry if another change is still unapplied, or if the change
+  // is not valid in the current joint state.
   ProposeResult Propose(std::vector<Proposal> proposals);
-  // Asks for an index up to which everything acknowledged before this call is contained. The answer
-  // comes in Output::reads under `token`, exactly once. Any role may ask; followers ask the leader.
+  // Starts a linearizable read. Its result appears exactly once in Output::reads, under `token`.
+  // The result's index covers every write that was acknowledged before this call. A follower
+  // obtains the index from the leader.
   void ReadIndex(uint64_t token);
-  // Starts an election now (with a pre-vote first where that is on), if this member may lead.
+  // Starts an election now, beginning with a pre-vote if that is enabled. Does nothing if this
+  // member is not eligible to lead.
   void Campaign();
-  // No leader is known and a majority can be reached: this member campaigns early, the n-th voter
-  // by id after 3 + 2n ticks. A live leader's heartbeat arrives before that.
+  // Makes this member campaign early if it knows no leader. Call it when a majority of the members
+  // has become reachable. The voter with the n-th lowest ID (from 0) campaigns within 3 + 2n ticks.
+  // If a leader exists, its heartbeat arrives before that.
   void ShortenElectionTimeout();
-  // Hands leadership to `to` once it has the whole log (thesis 3.10); given up after an election
-  // timeout. Followers forward the wish. GetStatus().transferee shows it.
+  // Transfers leadership to `to` as soon as that member's log is up to date (Raft thesis 3.10). The
+  // leader abandons the transfer after one election timeout. A follower forwards the request to the
+  // leader.
   void TransferLeader(MemberId to);
-  // Gives up leadership without a successor: the driver knows a reason (its disk, a fence).
+  // Makes a leader become a follower without choosing a successor. Does nothing in other roles.
   void StepDown();
-  // A member that may not lead still keeps the log and votes; its applied state is not trusted.
+  // Sets whether this member may become leader. Passing false also makes a leader step down. The
+  // member still replicates and votes, so use this when its log is intact but its store is suspect.
   void SetMayLead(bool may_lead);
-  // This member may have lost entries that it acknowledged and votes that it gave. It neither votes
-  // nor campaigns until recovering() is false again; recovery.cc has the steps.
+  // Starts the protocol for rejoining after this member may have lost acknowledged entries or
+  // votes. The member neither votes nor campaigns until recovering() is false again. See
+  // recovery.cc.
   void BeginRecovery();
   bool recovering() const { return recovery_ != Recovery::kNone; }
 
-  // ---- the disk and the store -----------------------------------------------------------------
+  // ---- Reports from the WAL and the store
 
-  // Everything in Outputs with persist_seq <= seq is durable. REQUIRES: seq was handed out; never
-  // smaller than before.
+  // Reports that all Outputs with persist_seq <= `seq` are durable.
+  // REQUIRES: `seq` came from an Output, and is not smaller than in the previous call.
   void Persisted(uint64_t seq);
-  // The store has applied everything up to `index`. REQUIRES: handed out by TakeOutput. Smaller
-  // than before: ignored.
+  // Reports that the store has applied all entries up to `index`. An index below an earlier one is
+  // ignored. REQUIRES: TakeOutput() has returned the entry or snapshot at `index`.
   void AppliedTo(Index index);
-  // To be called when apply has reached the conf-change entry at `index`, before AppliedTo of it.
-  // Changes of kNoMember are skipped, so a refused change is passed as ConfChangeV2 with one of
-  // those. Returns the new configuration. FailedPrecondition, with nothing changed, if it does not
-  // fit the present one: every member then sees the same. A change below a snapshot that arrived
-  // meanwhile is skipped, since the snapshot holds it: the store, which is not there yet, keeps its
-  // own ConfState by ChangeConfState (conf_change.h).
+  // Applies the configuration change in the entry at `index`, and returns the new configuration.
+  // Call it when the applier reaches that entry, before AppliedTo(index). To reject a change, pass
+  // it with the node ID kNoMember, which makes it a no-op. If the change is invalid for the current
+  // configuration, every member gets FailedPrecondition and nothing changes. A change that a
+  // received snapshot already includes is skipped.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
-  // Whether a store that stands at `meta` can replace this member's while the log stays: it is of
-  // no earlier than what is applied, and of an entry that the log holds as committed.
+  // Returns true if a store at position `meta` can replace this member's store without changing the
+  // Raft log. `meta` must be a committed entry of this log, at or after the applied index.
   bool FitsStore(const SnapshotMeta& meta) const;
-  // That was done: apply goes on behind it, and AppliedTo(meta.index) follows. REQUIRES:
-  // FitsStore(meta).
+  // Reports that the store was replaced by one at position `meta`. Applying continues after that
+  // index. The caller must call AppliedTo(meta.index) next. REQUIRES: FitsStore(meta).
   void AdoptStore(const SnapshotMeta& meta);
-  // The log on disk may no longer be asked for entries up to `index`. REQUIRES: index <= applied.
-  // Smaller than before: ignored.
+  // Discards the Raft log up to and including `index`. The core will not request these entries from
+  // the WAL again. An index below an earlier one is ignored. REQUIRES: `index` has been applied.
   void CompactLog(Index index);
-  // The answer to a LogRequest: entries from request.first on, in order, as many as were allowed;
-  // empty if they are gone or unreadable. For a follower an empty answer means: send it a snapshot.
+  // Delivers the entries that a LogRequest asked for, in order from request.first. Pass an empty
+  // list if they are deleted or unreadable. The follower that needs them is then sent a snapshot.
   void LogRead(const LogRequest& request, std::vector<Entry> entries);
 
-  // ---- peers and the network ------------------------------------------------------------------
+  // ---- Reports from the transport
 
-  // The answer to a snapshot request: `snapshot` becomes a kSnap message. meta.index must be
-  // applied here, and its conf_state the one at that index. The transport must report its fate by
-  // ReportSnapshot: until then, or until the peer acknowledges it, the peer gets no appends.
+  // Sends a snapshot that Output::snapshot_requests asked for, as a kSnap message. Its index must
+  // be applied on this member, and its conf_state must be the configuration at that index. The peer
+  // receives no entries until it acknowledges the snapshot or ReportSnapshot() is called.
   void SendSnapshot(MemberId to, Snapshot snapshot);
-  // A snapshot's fate: delivered, or failed (also: could not be made).
+  // Reports whether a snapshot was delivered to `peer`. Also call it with `ok` = false if the
+  // snapshot could not be created.
   void ReportSnapshot(MemberId peer, bool ok);
-  // The transport could not deliver the last message to `peer`.
+  // Reports that a message to `peer` could not be delivered. A leader then probes that peer's log.
   void ReportUnreachable(MemberId peer);
-  // A connection to `peer` is up: a paused probe goes out at once.
+  // Reports a new connection to `peer`. A leader that is probing the peer retries immediately.
   void ReportConnected(MemberId peer);
-  // The network itself said that `peer` is gone (reset, refused). If it was the leader, this member
-  // no longer honours its lease and campaigns early: the n-th voter by id after 1 + 2n ticks, so
-  // that two seldom collide.
+  // Reports that the connection to `peer` was reset or refused. If `peer` is the leader, this
+  // member becomes willing to vote for another candidate and campaigns early. The remaining voter
+  // with the n-th lowest ID (from 0) campaigns within 1 + 2n ticks, which makes split votes rare.
   void ReportDisconnected(MemberId peer);
 
-  // ---- results --------------------------------------------------------------------------------
+  // ---- Results
 
-  // Everything to be done since the last call.
+  // Returns all work that has accumulated for the driver since the last call.
   Output TakeOutput();
-  // True if TakeOutput would return something to do.
+  // Returns true if TakeOutput() would return any work.
   bool HasOutput() const;
 
+  // Returns a copy of the current state, for metrics and diagnostics.
   CoreStatus GetStatus() const;
   Role role() const { return role_; }
   MemberId leader() const { return leader_; }
   bool disk_stalled() const { return DiskStalled(); }
-  // The target of a leader transfer; kNoMember if none is under way.
+  // Returns the target of the leadership transfer in progress, or kNoMember if there is none.
   MemberId transferee() const { return transferee_; }
   Term term() const { return term_; }
   Index commit_index() const { return log_.committed(); }
 
-  // CHECK-fails if one of the invariants does not hold.
+  // Aborts the process if an invariant does not hold.
   void CheckInvariants() const;
 
-  // kReadIndex requests of other members that wait here; more are dropped, and asked again by their
-  // sender.
+  // The maximum number of queued kReadIndex requests from other members. Further requests are
+  // dropped, and their senders retry.
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
   enum class Recovery : uint8_t { kNone, kFindingLeader, kCatchingUp };
+  // A message that may be sent once the WAL write numbered `seq` is durable.
   struct HeldMessage {
     uint64_t seq;
     Message message;
@@ -156,14 +165,16 @@ class Core {
     uint64_t since_tick;
   };
 
-  // ---- core.cc: terms, routing, outputs
+  // ---- Terms, message routing and outputs (core.cc)
   void BecomeFollower(Term term, MemberId leader);
   void EnterTerm(Term term);
   void ResetTimers();
   void SetLeader(MemberId leader);
-  // The lease: a message of the leader arrived within the last election timeout.
+  // Returns true if this member has heard from a leader within the minimum election timeout. During
+  // this "leader lease", it ignores vote requests (Raft thesis 4.2.3). Reads do not rely on it.
   bool InLease() const;
-  bool StepNewerTerm(const Message& message);  // false if the message ends here
+  // Returns false if the message needs no further processing.
+  bool StepNewerTerm(const Message& message);
   void StepOlderTerm(const Message& message);
   void StepByRole(Message&& message);
   void StepAsCandidate(Message&& message);
@@ -171,13 +182,13 @@ class Core {
   void StepAsLeader(Message&& message);
   Message Make(MessageType type, MemberId to) const;
   void Send(Message message) { messages_.push_back(std::move(message)); }
-  // Leaves when all that is in memory now is on disk.
+  // Queues a message that is sent only after the current term, vote and entries are durable.
   void SendAfterPersist(Message message);
   void CollectPersist(Output* out);
   void ReleaseHeld(uint64_t seq);
   bool DiskStalled() const;
 
-  // ---- election.cc
+  // ---- Elections (election.cc)
   bool Promotable() const;
   void CampaignWithin(int ticks, const Voters& rivals);
   void StartCampaign(bool transfer);
@@ -188,7 +199,7 @@ class Core {
   void TallyVotes();
   void TickFollower();
 
-  // ---- replication.cc: the leader
+  // ---- Replication on the leader (replication.cc)
   void TickLeader();
   void BroadcastHeartbeat();
   bool QuorumActive() const;
@@ -209,25 +220,25 @@ class Core {
   void LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries);
   void MaybeFinishTransfer(MemberId id, const Progress& progress);
   void HandleTransfer(MemberId to);
-  Progress* FindProgress(MemberId id);  // null for strangers
+  Progress* FindProgress(MemberId id);  // Returns null if `id` is not tracked.
   Index FindMatch(MemberId id) const;
 
-  // ---- replication.cc: the follower
+  // ---- Replication on a follower (replication.cc)
   void HandleAppend(Message&& message);
   void HandleHeartbeat(const Message& message);
   void HandleSnapshot(Message&& message);
   bool Restore(Snapshot&& snapshot);
 
-  // ---- recovery.cc
+  // ---- Rejoining after data loss (recovery.cc)
   void StepWhileFindingLeader(const Message& message);
   void MaybeFinishRecovery();
   bool ContradictsCommitted(const Message& append) const;
 
-  // ---- membership.cc
+  // ---- Membership changes (membership.cc)
   void SetConfig(Config config);
   void MaybeLeaveJoint();
 
-  // ---- read_index.cc
+  // ---- Linearizable reads (read_index.cc)
   void FlushReads();
   bool CommittedInOwnTerm() const { return log_.TermAt(log_.committed()) == term_; }
   void StartLeaderRound();
@@ -239,52 +250,56 @@ class Core {
   void HandleReadIndex(Message&& message);
   void HandleReadIndexResponse(const Message& message);
 
-  // Constant after construction.
   const CoreOptions options_;
 
-  // The protocol's state.
+  // State that is used in every role.
   SeededJitter jitter_;
   Log log_;
   Config config_;
-  Index config_index_;  // where config_ came from at start or by snapshot; changes up to it are
-                        // part of it
+  // The index of the last configuration that was loaded at startup or from a snapshot. config_
+  // already includes all changes up to this index.
+  Index config_index_;
   Role role_ = Role::kFollower;
   Term term_;
   MemberId vote_;
   MemberId leader_;
-  bool leader_lost_ = false;  // the network said that the leader is gone; it has not spoken since
+  // True if the connection to the leader broke, and no message from it has arrived since.
+  bool leader_lost_ = false;
   bool may_lead_ = true;
   Recovery recovery_ = Recovery::kNone;
   Buffer recovery_nonce_;
   int election_elapsed_ = 0;
   int heartbeat_elapsed_ = 0;
-  int election_timeout_ = 0;  // this time's random one, in [election_ticks, 2 * election_ticks)
+  // The randomized timeout, normally in [election_ticks, 2 * election_ticks).
+  int election_timeout_ = 0;
   uint64_t ticks_ = 0;
 
-  // Of candidates.
+  // The votes that this member has received as a candidate or pre-candidate.
   std::map<MemberId, bool> votes_;
 
-  // Of leaders.
+  // State that is used only while this member is the leader.
   std::map<MemberId, Progress> progress_;
   MemberId transferee_;
-  Index pending_conf_index_;  // no configuration change may be appended before this one is applied
+  // A new configuration change is accepted only once this index is applied.
+  Index pending_conf_index_;
 
   ReadRounds reads_;
 
-  // Towards the disk.
+  // State of the WAL writes. Each write has a sequence number, Output::persist_seq.
   uint64_t next_seq_ = 1;
   uint64_t persisted_seq_ = 0;
-  uint64_t last_sync_seq_ = 0;      // the last write that has to be durable
-  std::deque<SyncInFlight> syncs_;  // those of them that are not yet
-  uint64_t snapshot_seq_ = 0;       // the write that holds a received snapshot; 0 = none in flight
-  std::optional<Snapshot> snapshot_;    // received, not yet handed out
-  HardState prev_hard_state_;           // as last handed out
-  std::vector<Message> after_persist_;  // since the last Output
+  uint64_t last_sync_seq_ = 0;  // The latest write that requires a sync.
+  std::deque<SyncInFlight> syncs_;  // The writes that require a sync and are not durable yet.
+  uint64_t snapshot_seq_ = 0;  // The write in flight that holds a received snapshot, or 0.
+  std::optional<Snapshot> snapshot_;  // A received snapshot for the next Output.
+  HardState prev_hard_state_;  // The hard state as of the last Output.
+  // Messages passed to SendAfterPersist() since the last Output.
+  std::vector<Message> after_persist_;
   std::deque<HeldMessage> held_;
 
-  // Towards the next Output.
+  // Work that is collected for the next Output.
   std::vector<Message> messages_;
-  std::vector<Entry> loaded_;  // committed entries that came back from disk
+  std::vector<Entry> loaded_;  // Committed entries that were read back from the WAL to be applied.
   bool apply_log_requested_ = false;
   std::vector<ReadResult> read_results_;
   std::vector<LogRequest> log_requests_;

@@ -1,4 +1,6 @@
-// Elections: campaigns, votes, timeouts (Raft paper 5.2, 5.4.1; thesis 3.10, 4.2.3, 9.6).
+// Implements leader election in raft::Core: election timeouts, pre-votes, campaigns and voting.
+//
+// Sources     Raft paper 5.2 and 5.4.1. Raft thesis 3.10, 4.2.3 and 9.6.
 #include <algorithm>
 #include <utility>
 
@@ -9,7 +11,7 @@
 namespace mainstay::raft {
 
 void Core::TickFollower() {
-  // Grows no further than it is compared with.
+  // Cap the counter at the longest possible timeout, so that it cannot overflow.
   election_elapsed_ = std::min(election_elapsed_ + 1, 2 * options_.election_ticks);
   if (election_elapsed_ >= election_timeout_ && Promotable()) {
     election_elapsed_ = 0;
@@ -28,12 +30,13 @@ void Core::Campaign() {
 }
 
 void Core::StartCampaign(bool transfer) {
-  // With a committed configuration change still unapplied it would campaign in an outdated
-  // configuration, and could lead two majorities that do not overlap.
+  // Do not campaign while a committed configuration change is unapplied. This member would count
+  // votes in an outdated configuration, whose majority need not overlap that of the current one.
   if (role_ == Role::kLeader || !Promotable() || log_.HasUnappliedConfChange()) {
     return;
   }
-  // A transfer comes from a live leader, so there is nothing for a pre-vote to protect.
+  // A leadership transfer skips the pre-vote. Pre-votes protect a healthy leader from disruption,
+  // but here the leader itself requested the election.
   StartElection(options_.pre_vote && !transfer, transfer);
 }
 
@@ -49,7 +52,8 @@ void Core::StartElection(bool pre_vote, bool transfer) {
   SetLeader(kNoMember);
   ResetTimers();
   if (early) {
-    // The others may notice the loss of the leader a little later, and refuse until then.
+    // Retry soon. The other members may notice the loss of the leader slightly later, and they do
+    // not grant pre-votes until then.
     const auto soon = static_cast<int>(2 * config_.voters.All().size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -66,9 +70,9 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     if (transfer) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
-    // Vote requests leave only when this term and the vote for itself are on disk. Otherwise a
-    // crash could make this member forget that it led this term, and lead it again with other
-    // entries.
+    // Send vote requests only after the new term and this member's own vote are durable. Otherwise
+    // it could win, crash, forget the term, and win the same term again. It could then create two
+    // different entries with the same index and term, which would violate Log Matching.
     pre_vote ? Send(std::move(request)) : SendAfterPersist(std::move(request));
   }
   if (pre_vote) {
@@ -81,17 +85,22 @@ void Core::StartElection(bool pre_vote, bool transfer) {
 
 void Core::HandleVoteRequest(const Message& message) {
   const bool pre_vote = message.type == MessageType::kPreVote;
+  // Election Safety: a member votes for at most one candidate per term (Raft paper 5.2). A pre-vote
+  // for a later term is not binding, so it can always be granted.
   const bool free_to_vote = vote_ == message.from || (vote_ == kNoMember && leader_ == kNoMember) ||
                             (pre_vote && message.term > term_);
   Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
+  // Leader Completeness: vote only for a candidate whose log is at least as up to date as ours.
+  // Every committed entry is on a majority, so the winner has them all (Raft paper 5.4.1).
   const bool up_to_date =
       log_.IsUpToDate({message.log_term, message.index}) || MS_FAULT(kIgnoreUpToDate);
   if (!free_to_vote || !up_to_date || recovering()) {
     response.reject = true;
     Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
-      // The one that asks cannot win, this one may: no need to wait for its own timeout.
+      // This member may have a more recent log than the rejected candidate, and so a better chance
+      // to win. Campaign soon instead of waiting for the full election timeout.
       Voters rivals = config_.voters.All();
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);
@@ -99,7 +108,7 @@ void Core::HandleVoteRequest(const Message& message) {
     }
     return;
   }
-  // A grant carries the term that was asked for, which after a pre-vote is not this member's own.
+  // A grant carries the term of the request. For a pre-vote, that differs from this member's term.
   response.term = message.term;
   if (pre_vote) {
     Send(std::move(response));
@@ -118,7 +127,7 @@ void Core::HandleVoteResponse(const Message& message) {
   if (role_ != (pre_vote ? Role::kPreCandidate : Role::kCandidate)) {
     return;
   }
-  // A grant of an earlier pre-vote names an earlier term.
+  // Ignore a late grant that belongs to a pre-vote for a different term.
   if (pre_vote && !message.reject && message.term != term_.Next()) {
     return;
   }
@@ -154,10 +163,11 @@ void Core::BecomeLeader() {
   for (auto& [id, progress] : progress_) {
     progress.recent_active = false;
   }
-  // There may be a configuration change among the entries that it does not know to be applied.
+  // The log may hold an unapplied configuration change from an earlier leader. To be safe, accept
+  // no new change until the whole existing log is applied.
   pending_conf_index_ = log_.last_index();
-  // An entry of its own term, without which it can commit nothing of earlier terms (Raft
-  // paper 5.4.2, 8).
+  // Append an empty entry in the new term. A leader can commit entries from earlier terms only by
+  // committing an entry of its own term (Raft paper 5.4.2 and 8).
   AppendOwn(std::vector<Entry>(1));
   ScheduleSends(PendingSend::kAlways);
 }
@@ -179,7 +189,8 @@ void Core::ShortenElectionTimeout() {
   }
 }
 
-// In turn, by id, so that two seldom collide.
+// Shortens the election timeout to `ticks` from now, plus two ticks for each rival with a lower ID.
+// Staggering the candidates in this way makes split votes rare.
 void Core::CampaignWithin(int ticks, const Voters& rivals) {
   const auto rank = std::lower_bound(rivals.begin(), rivals.end(), options_.id) - rivals.begin();
   const int soon = election_elapsed_ + ticks + 2 * static_cast<int>(rank);

@@ -43,7 +43,8 @@ std::optional<Term> Log::TermAt(Index index) const {
   if (index < compacted_.index || index > last_) {
     return std::nullopt;
   }
-  // The last run that starts at or before `index`; appends ask for the end, so look there first.
+  // Find the last term run that starts at or before `index`. Most lookups are near the end of the
+  // log, so try the newest run first.
   if (!term_runs_.empty() && term_runs_.back().index <= index) {
     return term_runs_.back().term;
   }
@@ -109,6 +110,8 @@ bool Log::MaybeAppend(EntryId previous, std::vector<Entry>&& entries) {
   if (!Matches(previous)) {
     return false;
   }
+  // Skip the entries that the log already has, and truncate only at a real conflict. A delayed or
+  // duplicated message must not delete entries that this follower has already acknowledged.
   Index index = previous.index;
   size_t known = 0;
   while (known < entries.size() && Matches({entries[known].term, index.Next()})) {
@@ -144,9 +147,8 @@ void Log::TruncateFrom(Index index) {
   while (!conf_changes_.empty() && conf_changes_.back() > keep) {
     conf_changes_.pop_back();
   }
-  // Writes in flight hold entries that are gone: of them only those kept count when they come back.
-  // What replaces the rest is in a later write, so no acknowledgement of an old entry can stand for
-  // a new one at the same index.
+  // Writes in flight may contain the deleted entries, so limit them to the entries that remain.
+  // Otherwise, the completion of an old write would mark a new entry at the same index as durable.
   in_progress_ = std::min(in_progress_, keep);
   persisted_ = std::min(persisted_, keep);
   for (Write& write : writes_) {
@@ -250,13 +252,13 @@ std::vector<Entry> Log::BeginApply() {
   if (!out.empty()) {
     RecordApplying(out.back().index, bytes);
   }
-  // Only now, so that what can be applied at once need not be read back.
+  // Evict only after collecting the entries, so that they need not be read back from the WAL.
   Trim();
   return out;
 }
 
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
-  // Not a read for each entry that was applied.
+  // Wait until a quarter of the apply budget is free, to avoid many tiny WAL reads.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
       !worth_it) {
@@ -327,7 +329,7 @@ void Log::Compact(Index index) {
     tail_bytes_ -= entries_.front().cost_bytes();
     entries_.pop_front();
   }
-  // The run that `index` lies in goes on behind it, if it does.
+  // Drop the compacted term runs. A run that extends past `index` now starts at index + 1.
   while (!term_runs_.empty() && term_runs_.front().index <= index) {
     const bool continues_run = last_ > index && *TermAt(index.Next()) == term_runs_.front().term;
     if (continues_run && (term_runs_.size() == 1 || term_runs_[1].index > index)) {

@@ -1,25 +1,27 @@
-// raft::Log: the core's view of the log: its end in memory, the terms of all of it, and how far
-// each stage has come.
+// raft::Log is the core's view of the Raft log. It keeps the most recent entries in memory and
+// knows the term of every retained entry. Older entries are only in the WAL. It tracks these
+// positions:
 //
-//     compacted < ... < memory begin ... in_progress ... last
-//             on disk only  |  entries here
+//   compacted     The last entry that was discarded.
+//   committed     The last entry that is known to be committed.
+//   applying      The last entry that was handed to the driver to be applied.
+//   applied       The last entry that the store has applied.
+//   in_progress   The last entry that was handed to the driver to be written to the WAL.
+//   persisted     The last entry that is durable in this member's WAL.
 //
-//   committed     a quorum has it
-//   applying      given out to be applied
-//   applied       the store has it
-//   in_progress   given out to be persisted
-//   persisted     this member's disk has it
-//
-// Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. (A received
-//                snapshot moves compacted and applying ahead of applied until the store has it.)
+// Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. After a
+//                snapshot is received, compacted is ahead of applied until the store has installed
+//                it.
 //             I2 compacted <= persisted <= in_progress <= last.
-//             I3 everything above min(committed, persisted) is in memory.
-//             I4 term runs ascend in term and index and cover (compacted, last].
-// Threads     The core's.
-// Errors      CHECK-fails if asked to overwrite a committed entry: some member broke the protocol.
-// Limits      Memory beyond I3: CoreOptions::tail_bytes_max, and apply_bytes_max of what is not
-//             applied. Term runs: one per term in the log.
-// Sources     Raft paper 5.3, 5.4; thesis 10.2.1.
+//             I3 All entries after min(committed, persisted) are in memory.
+//             I4 The term runs (ranges of entries with the same term) ascend in term and index, and
+//                cover (compacted, last].
+// Threads     Log is not thread-safe. Only the Core that owns it uses it.
+// Errors      An attempt to overwrite a committed entry aborts the process, because it means that
+//             some member has violated the protocol.
+// Limits      Apart from the entries of I3, memory is limited by CoreOptions::tail_bytes_max, or by
+//             apply_bytes_max while entries wait to be applied.
+// Sources     Raft paper 5.3 and 5.4. Raft thesis 10.2.1.
 #pragma once
 
 #include <cstddef>
@@ -35,7 +37,7 @@ namespace mainstay::raft {
 
 class Log {
  public:
-  // Takes the entries out of what recovery found.
+  // Builds the log from the recovered state. Moves the entries out of `*initial`.
   Log(const CoreOptions& options, InitialState* initial);
 
   EntryId compacted() const { return compacted_; }
@@ -46,64 +48,76 @@ class Log {
   Index applying() const { return applying_; }
   Index applied() const { return applied_; }
   Index persisted() const { return persisted_; }
-  // The first index whose entry is in memory; last_index() + 1 if none is.
+  // Returns the index of the first entry in memory, or last_index() + 1 if there is none.
   Index memory_begin() const { return last_.Next() - entries_.size(); }
+  // Returns the total size of the entries in memory.
   size_t tail_bytes() const { return tail_bytes_; }
-  // Payload of the entries above the commit index.
+  // Returns the payload size of the entries after the commit index.
   size_t uncommitted_bytes() const { return uncommitted_bytes_; }
-  // The payload of the entries that this member's disk does not have yet, committed or not.
+  // Returns the payload size of the entries that are not yet durable on this member.
   size_t unpersisted_bytes() const { return unpersisted_bytes_; }
 
-  // Term of the entry at `index`; nothing below compacted().index or above last_index().
+  // Returns the term of the entry at `index`, or nullopt if `index` is below compacted().index or
+  // above last_index().
   std::optional<Term> TermAt(Index index) const;
   bool Matches(EntryId id) const { return TermAt(id.index) == id.term; }
-  // Whether a log ending in `other` holds all that this one does (Raft paper 5.4.1).
+  // Returns true if a log whose last entry is `other` is at least as up to date as this log (Raft
+  // paper 5.4.1).
   bool IsUpToDate(EntryId other) const;
-  // The last entry at or below `index` whose term is not above `term`: below it logs may agree.
-  // Term 0 where unknown.
+  // Returns the last entry at or before `index` whose term is at most `term`. If another log has
+  // `term` at `index`, this is the latest point where the two logs can match. The returned term is
+  // 0 if that entry is compacted.
   EntryId LastNotAbove(Index index, Term term) const;
 
-  // Appends; sets each entry's index. REQUIRES: terms do not fall.
+  // Appends a leader's new entries and assigns their indexes. REQUIRES: terms do not decrease.
   void Append(std::vector<Entry>&& entries);
-  // A follower's append: `entries` follow `previous`. False if `previous` is not here. Conflicting
-  // entries go first.
+  // Handles AppendEntries on a follower (Raft paper 5.3). Returns false if the log does not contain
+  // `previous`. Otherwise deletes any conflicting entries, appends the new ones, and returns true.
   bool MaybeAppend(EntryId previous, std::vector<Entry>&& entries);
-  // False if it moves nothing. REQUIRES: index <= last_index().
+  // Advances the commit index to `index`. Returns false if it was already at least that high.
+  // REQUIRES: index <= last_index().
   bool CommitTo(Index index);
-  // Replaces everything by a snapshot. REQUIRES: beyond committed().
+  // Discards all entries and restarts the log after a snapshot. REQUIRES: meta.index > committed().
   void Restore(const SnapshotMeta& meta);
 
-  // Returns the entries that are not in progress yet, and marks them so.
+  // Returns the entries that still have to be handed to the WAL, and marks them as in progress.
   std::vector<Entry> BeginPersist();
   bool has_entries_to_persist() const { return in_progress_ < last_; }
-  // The write with number `seq` covers all entries in progress. Called once for each, in order.
+  // Records that the WAL write numbered `seq` covers all entries in progress. Call it once for each
+  // write, in order.
   void RecordWrite(uint64_t seq) { writes_.push_back({seq, in_progress_}); }
-  // Writes with numbers <= seq are durable.
+  // Marks the entries of all writes up to number `seq` as durable.
   void Persisted(uint64_t seq);
 
-  // Committed entries to be applied, in order, as the apply budget allows. Marks them and
-  // shortens the tail in memory.
+  // Returns the next committed entries to apply, limited by CoreOptions::apply_bytes_max, and marks
+  // them as applying. May also evict old entries from memory.
   std::vector<Entry> BeginApply();
-  // Whether BeginApply would return something.
+  // Returns true if BeginApply() would return any entries.
   bool has_committed() const { return ApplicableTo() > applying_ && budget_left() > 0; }
-  // The range that must come back from disk before apply can go on; empty if none.
+  // If the next entries to apply are no longer in memory, returns a request to read them from the
+  // WAL. Returns nullopt if no read is needed now.
   std::optional<LogRequest> NeededForApply(MemberId self) const;
-  // Hands out entries read back for apply. REQUIRES: they follow applying().
+  // Marks entries that were read back from the WAL as applying.
+  // REQUIRES: the entries directly follow applying().
   void BeginApplyLoaded(const std::vector<Entry>& entries);
+  // Records that the store has applied all entries up to `index`.
   void AppliedTo(Index index);
-  // Entries up to `index` need not be handed out any more. REQUIRES: index <= committed().
+  // Marks the entries up to `index` as applying without returning them, because a replacement store
+  // already contains them. REQUIRES: index <= committed().
   void SkipTo(Index index);
-  // Whether a committed configuration change awaits its turn in apply.
+  // Returns true if a configuration change is committed but not yet applied.
   bool HasUnappliedConfChange() const {
     return !conf_changes_.empty() && conf_changes_.front() <= committed_;
   }
 
-  // Entries from `from`, up to `bytes_max` of payload but at least one. REQUIRES: memory_begin() <=
-  // from <= last_index().
+  // Returns entries starting at `from`, with at most `bytes_max` of payload, but at least one
+  // entry.
+  // REQUIRES: memory_begin() <= from <= last_index().
   std::vector<Entry> Read(Index from, size_t bytes_max) const;
-  // Forgets everything up to `index`. REQUIRES: index <= applied().
+  // Discards the entries up to and including `index`. REQUIRES: index <= applied().
   void Compact(Index index);
 
+  // Aborts the process if one of the invariants above does not hold.
   void CheckInvariants() const;
 
  private:
@@ -118,15 +132,15 @@ class Log {
   const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
-  // Drops persisted entries from memory when they exceed the bound, down to half of it. A reader
-  // that catches up from disk must reach the first entry in memory while new entries arrive, so
-  // that entry must not move with each of them. Entries that are not applied yet stay longer, up to
+  // Evicts persisted entries from memory when their size exceeds the limit, down to half the limit.
+  // Evicting in large steps keeps memory_begin() still for a while, so that a follower that is
+  // catching up from the WAL can reach it. Entries that wait to be applied are kept longer, up to
   // apply_bytes_max.
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
-  // How far apply may go now.
+  // Returns the highest index that may be applied now.
   Index ApplyLimit() const;
-  // The last index that could be handed out from memory; applying_ if none.
+  // Returns the highest index that can be applied from memory, or applying_ if there is none.
   Index ApplicableTo() const;
   size_t budget_left() const;
   void RecordApplying(Index last, size_t bytes);
@@ -136,18 +150,19 @@ class Log {
   const bool apply_before_persisted_;
 
   EntryId compacted_;
-  std::deque<EntryId>
-      term_runs_;              // the first entry of each run of equal terms in (compacted, last]
-  std::deque<Entry> entries_;  // ends at last_
-  std::deque<Index> conf_changes_;  // configuration changes above applied_
+  // The first entry of each term in (compacted, last].
+  std::deque<EntryId> term_runs_;
+  std::deque<Entry> entries_;  // The entries in memory. The last one has the index last_.
+  // Indexes of the configuration changes that are not applied yet.
+  std::deque<Index> conf_changes_;
   Index last_;
   Index committed_;
-  Index applying_;  // applied_ <= applying_ <= committed_
+  Index applying_;
   Index applied_;
   Index persisted_;
-  Index in_progress_;                     // persisted_ <= in_progress_ <= last_
-  std::deque<Write> writes_;              // in flight
-  std::deque<ApplyBatch> apply_batches_;  // not yet applied
+  Index in_progress_;
+  std::deque<Write> writes_;  // WAL writes that are not durable yet.
+  std::deque<ApplyBatch> apply_batches_;  // Batches that were handed out and are not applied yet.
   size_t applying_bytes_ = 0;
   size_t tail_bytes_ = 0;
   size_t uncommitted_bytes_ = 0;

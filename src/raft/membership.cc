@@ -1,4 +1,7 @@
-// Configuration changes as the core sees them (thesis 4): applied when their entry is.
+// Implements membership changes in raft::Core (Raft thesis, chapter 4). As in etcd, and unlike in
+// the thesis, a configuration takes effect when its entry is applied and not when it is appended.
+// This is safe because only one change can be pending at a time, and because a member does not
+// campaign while a committed change is unapplied.
 #include <utility>
 
 #include "raft/core.h"
@@ -19,7 +22,7 @@ void Core::SetConfig(Config config) {
     return;
   }
   if (!config_.IsVoter(options_.id)) {
-    // Removed or demoted by a change that is committed: its work is done (Raft paper 6).
+    // A leader steps down once the change that removes or demotes it is committed (Raft paper 6).
     BecomeFollower(term_, kNoMember);
     return;
   }
@@ -30,7 +33,8 @@ void Core::SetConfig(Config config) {
     const auto [at, is_new] = progress_.try_emplace(
         id, log_.last_index().Next(), options_.inflight_count_max, options_.inflight_bytes_max);
     if (is_new) {
-      // A new member counts as active for one round, so that it does not fail check-quorum.
+      // Treat a new member as active, so that check-quorum does not depose the leader before that
+      // member has had a chance to respond.
       at->second.recent_active = true;
       at->second.pending_send = PendingSend::kAlways;
     }
@@ -43,7 +47,7 @@ void Core::SetConfig(Config config) {
   if (transferee_ != kNoMember && !config_.IsVoter(transferee_)) {
     transferee_ = kNoMember;
   }
-  // A smaller quorum may be complete already.
+  // Under the new configuration, the existing acknowledgments may already form a quorum.
   MaybeCommit();
   MaybeFinishRound();
 }

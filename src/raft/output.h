@@ -1,20 +1,18 @@
-// What goes into and comes out of the Raft core. Core never calls out: it returns effects, and
-// the driver carries them out.
+// The input and output types of raft::Core. The core performs no I/O. It returns an Output, the
+// counterpart of Ready in etcd's raft library, and the driver carries it out in this order:
 //
-// How a driver carries out one Output (core.h has the loop):
-//   1. messages         Hand to the transport at once. All of them: what must wait for the disk
-//                       (votes, vote requests, acknowledgements) the core holds back itself until
-//                       Persisted() says so. A leader's appends are among them before its own disk
-//                       has the entries (thesis 10.2.1).
-//   2. persist_seq > 0  Hand snapshot, entries and hard_state to the log writer, in this order and
-//                       in order of Outputs; sync if must_sync; then Core::Persisted(persist_seq).
-//                       Several may be in flight.
-//   3. snapshot         Install it into the store before any entry of `committed` of this or a
-//                       later Output, then Core::AppliedTo(snapshot index). The store must have it
-//                       on disk before the log does: the log then starts after it.
-//   4. committed        Hand to apply, in order. Core::ApplyConfChange for conf-change entries when
-//                       apply has reached them; then Core::AppliedTo, as often as convenient.
-//   5. the rest         Answer reads, log_requests and snapshot_requests.
+// 1. Pass all `messages` to the transport immediately. The core itself holds back votes, vote
+//    requests and acknowledgments until Persisted() reports that they are safe to send. A leader
+//    may send entries before they are in its own WAL (Raft thesis 10.2.1).
+// 2. If persist_seq > 0, write `snapshot`, `entries` and `hard_state` to the WAL, in that order.
+//    Sync if must_sync is set, and then call Core::Persisted(persist_seq). Several writes may be in
+//    flight, but they must keep the order of their Outputs.
+// 3. If there is a `snapshot`, install it in the store before applying any entry of this or a later
+//    Output. Then call Core::AppliedTo() with its index. The snapshot must be durable in the store
+//    before step 2 records it in the WAL, because that discards the earlier entries.
+// 4. Apply the `committed` entries in order. Call Core::ApplyConfChange() for each configuration
+//    change, and report progress with Core::AppliedTo().
+// 5. Handle `reads`, `log_requests` and `snapshot_requests`.
 #pragma once
 
 #include <cstdint>
@@ -25,107 +23,116 @@
 
 namespace mainstay::raft {
 
-// One thing to append. The core gives it term and index.
+// A proposed log entry. The leader assigns its term and index.
 struct Proposal {
   EntryType type = EntryType::kNormal;
   Buffer data{};
 };
 
+// The result of Core::Propose(). In the last three cases, the proposals were dropped and the caller
+// may retry.
 enum class ProposeOutcome : uint8_t {
-  kAccepted,      // appended here as [first, last]; committed or overwritten later
-  kForwarded,     // sent to the leader, which may still drop it
-  kNoLeader,      // dropped, as all below: the caller may try again
-  kTransferring,  // leadership is being handed over
-  kTooMuchUncommitted,
+  kAccepted,  // Appended to this leader's log. A later leader may still overwrite them.
+  kForwarded,  // Sent to the leader, which may still drop them.
+  kNoLeader,  // No leader is known.
+  kTransferring,  // A leadership transfer is in progress.
+  kTooMuchUncommitted,  // CoreOptions::uncommitted_bytes_max would be exceeded.
 };
 
 struct ProposeResult {
   ProposeOutcome outcome = ProposeOutcome::kNoLeader;
-  Index first{};  // set when kAccepted
+  // The index range [first, last] and the term of the new entries. Set only for kAccepted.
+  Index first{};
   Index last{};
   Term term{};
 };
 
 enum class ReadOutcome : uint8_t {
-  kOk,             // serve the read once applied >= index
-  kNoLeader,       // there is none to ask
-  kLeaderChanged,  // leadership moved before the round was confirmed
+  kOk,  // The read may be served once the store has applied ReadResult::index.
+  kNoLeader,  // No leader is known.
+  kLeaderChanged,  // The leader changed before the read index was confirmed.
 };
 
 struct ReadResult {
-  uint64_t token = 0;  // as given to Core::ReadIndex
+  uint64_t token = 0;  // The token that was passed to Core::ReadIndex().
   ReadOutcome outcome = ReadOutcome::kNoLeader;
   Index index{};
 };
 
-// "Read [first, end) back from the log on disk": answer with Core::LogRead. Asked where a slow
-// follower or apply needs entries older than the tail kept in memory. At most one is open per
-// reader.
+// Asks the driver to read the entries [first, end) from the WAL and pass them to Core::LogRead().
+// The core needs this when a slow follower or the applier requires entries that are no longer in
+// memory. Each reader has at most one request outstanding.
 struct LogRequest {
-  MemberId reader{};  // a peer; or this member itself, for apply
+  // The follower that needs the entries, or this member if they are to be applied.
+  MemberId reader{};
   Index first{};
-  Index end{};           // exclusive; all of it is persisted
-  size_t bytes_max = 0;  // stop before the entry that would pass it, but return at least one
+  Index end{};  // Exclusive. All requested entries are durable.
+  size_t bytes_max = 0;  // The size limit for the result, which must still hold at least one entry.
 };
 
+// The role, leader and term, which the driver is notified of whenever one of them changes.
 struct SoftState {
   Role role = Role::kFollower;
-  MemberId leader{};  // kNoMember when unknown
+  MemberId leader{};  // kNoMember if no leader is known.
   Term term{};
   friend bool operator==(const SoftState&, const SoftState&) = default;
 };
 
-// What a message proves that cannot happen while all members keep what they have written.
+// A violation of Raft's safety properties that an incoming message has revealed. It can happen only
+// if some member has lost data that it had made durable.
 enum class Conflict : uint8_t {
-  kLogIsOlder,      // the leader counts on entries that this member acknowledged and does not have
-  kHistoryDiffers,  // the leader lacks entries that this member knows to be committed
-  kTwoLeaders,      // another member leads the same term
+  kLogIsOlder,  // This member lacks entries that it has acknowledged to the leader.
+  kHistoryDiffers,  // The leader's log contradicts entries that this member has committed.
+  kTwoLeaders,  // Another member is the leader of the same term.
 };
 
+// The work that the driver must carry out. The top of this file describes the order.
 struct Output {
-  // Set: the member must stop, and carry out nothing else. The message had no effect on the log.
+  // If set, the member must stop and ignore the rest of this Output. The offending message has not
+  // changed the log.
   std::optional<Conflict> conflict{};
 
-  // 0 when nothing has to be persisted; else the number to give to Core::Persisted. Grows by one
-  // each time.
+  // The sequence number of this WAL write, to pass to Core::Persisted(). It is 0 if there is
+  // nothing to write, and otherwise increases by one with each write.
   uint64_t persist_seq = 0;
-  // Replaces the whole log up to its index.
+  // A snapshot received from the leader. It replaces the whole log.
   std::optional<Snapshot> snapshot{};
-  // Contiguous. An entry whose index is already in the log replaces it and everything after it.
+  // Entries to append to the WAL, with consecutive indexes. An entry whose index is already in the
+  // WAL replaces that entry and all later ones.
   std::vector<Entry> entries{};
-  // The newest state, when it changed.
+  // The new hard state, if it has changed.
   std::optional<HardState> hard_state{};
-  // Entries, a snapshot, or a new term or vote: the write must be durable before Persisted(). False
-  // for a mere move of the commit index, which needs no sync (Raft paper, figure 2: commitIndex is
-  // volatile).
+  // True if the write must be synced before Persisted() is called, because it has entries, a
+  // snapshot, or a new term or vote. A new commit index alone needs no sync, because Raft treats it
+  // as volatile state (Raft paper, figure 2).
   bool must_sync = false;
 
   std::vector<Message> messages{};
   std::vector<Entry> committed{};
   std::vector<ReadResult> reads{};
   std::vector<LogRequest> log_requests{};
-  // Peers that need a whole snapshot: answer with Core::SendSnapshot, or Core::ReportSnapshot(peer,
-  // false).
+  // The peers that need a snapshot. For each one, call Core::SendSnapshot(), or
+  // Core::ReportSnapshot(peer, false) if no snapshot can be created.
   std::vector<MemberId> snapshot_requests{};
-  // Set when role, leader or term changed.
+  // Set if the role, the leader or the term has changed.
   std::optional<SoftState> soft_state{};
 };
 
-// What recovery found on disk.
+// The state that was recovered from the WAL and the store at startup.
 struct InitialState {
   HardState hard_state{};
-  // The configuration at `applied`.
+  // The configuration as of the index `applied`.
   ConfState conf_state{};
-  // The entry just below the first one retained; {0, 0} for a log from the start. After a snapshot:
-  // the snapshot's.
+  // The entry just before the first retained entry. It is {0, 0} for a log that was never
+  // compacted, and the snapshot's last entry after a snapshot was installed.
   EntryId compacted{};
-  // The first entry of every run of equal terms among those retained entries that `entries` leaves
-  // out; empty if `entries` begins at compacted.index + 1.
+  // The first entry of each term among the retained entries that precede `entries`. It is empty if
+  // `entries` begins at compacted.index + 1.
   std::vector<EntryId> term_starts{};
-  // The end of the log, contiguous, all persisted: at least everything after `applied`, and never
-  // empty unless the log is empty.
+  // The tail of the log, with consecutive indexes and all durable. It must include every entry
+  // after `applied`, and may be empty only if the log is empty.
   std::vector<Entry> entries{};
-  // The store's applied index. >= compacted.index, <= the last entry's index.
+  // The store's applied index. It lies between compacted.index and the index of the last entry.
   Index applied{};
 };
 
@@ -133,45 +140,51 @@ struct CoreOptions {
   MemberId id{};
   int election_ticks = 10;
   int heartbeat_ticks = 1;
-  // Of all randomness: timeouts and the first read round id. Must differ at every start of a
-  // member, since read round ids must not repeat over a restart.
+  // The seed for election timeouts and read round IDs. It must differ on every startup, so that a
+  // response to a read from before a restart cannot match a new round.
   uint64_t seed = 0;
-  bool pre_vote = true;      // thesis 9.6
-  bool check_quorum = true;  // thesis 6.2, and the lease of 4.2.3
-  // Payload bytes of one kApp (at least one entry goes).
+  bool pre_vote = true;  // Hold a pre-vote before each election (Raft thesis 9.6).
+  // A leader steps down if it loses contact with a quorum (Raft thesis 6.2), and followers ignore
+  // vote requests while they hear from a leader (Raft thesis 4.2.3).
+  bool check_quorum = true;
+  // The maximum payload of one kApp message. A single larger entry is still sent.
   size_t message_bytes_max = 1 << 20;
-  // kApp messages and payload bytes on their way to one follower.
+  // The maximum number and total payload of unacknowledged kApp messages to one follower.
   size_t inflight_count_max = 512;
   size_t inflight_bytes_max = 64 << 20;
-  // Payload bytes a leader takes on beyond the committed ones.
+  // A leader drops proposals while the payload of its uncommitted entries would exceed this size.
   size_t uncommitted_bytes_max = 256 << 20;
-  // Bytes of entries kept in memory although disk has them; half of it after each clearing.
+  // The maximum size of the durable entries that stay cached in memory. When it is exceeded, the
+  // cache shrinks to half this size.
   size_t tail_bytes_max = 4 << 20;
-  // Bytes of committed entries handed out and not yet reported by AppliedTo; as many that could not
-  // be handed out yet may stay in memory.
+  // The maximum size of the entries that are handed out to be applied and not yet reported by
+  // AppliedTo(). Committed entries that wait for their turn may use the same amount of memory
+  // again.
   size_t apply_bytes_max = 64 << 20;
-  // False: apply sees an entry when it is committed and on this member's own disk, so after a crash
-  // the log always reaches the store's applied index. True: committed is enough; then recovery may
-  // find the store ahead of the log. That is safe, since what was applied stays committed and
-  // the store stands for it as a snapshot does: recovery gives compacted = the store's applied
-  // entry and no entries. The log writer must then restart behind that entry.
+  // If false, an entry is applied only once it is committed and also durable in this member's WAL.
+  // If true, it is applied as soon as it is committed, so the store may be ahead of the WAL after a
+  // crash. That is safe because a committed entry never changes, and the store then acts as a
+  // snapshot. In that case, startup must set InitialState::compacted to the store's applied entry,
+  // pass no entries, and restart the WAL after that entry.
   bool apply_before_persisted = false;
-  // While a sync has been outstanding for this many ticks, a leader of several members steps down
-  // and this member does not campaign. 0 = never.
+  // If a WAL sync has been pending for this many ticks, this member does not campaign. If it is the
+  // leader, it steps down, unless it is the only voter. 0 disables this check.
   int disk_stall_ticks = 0;
 };
 
+// A leader's view of one member's replication progress. See progress.h.
 struct PeerStatus {
   MemberId id{};
   bool is_learner = false;
   bool recent_active = false;
-  const char* state = "probe";  // "probe", "replicate", "snapshot"
+  const char* state = "probe";  // One of "probe", "replicate" and "snapshot".
   Index match{};
   Index next{};
   size_t inflight_count = 0;
   size_t inflight_bytes = 0;
 };
 
+// The result of Core::GetStatus().
 struct CoreStatus {
   MemberId id{};
   Role role = Role::kFollower;
@@ -189,7 +202,7 @@ struct CoreStatus {
   size_t reads_pending = 0;
   bool disk_stalled = false;
   ConfState conf_state{};
-  std::vector<PeerStatus> peers{};  // of a leader; sorted by id, itself included
+  std::vector<PeerStatus> peers{};  // Set only on a leader. Sorted by ID, and includes the leader.
 };
 
 }  // namespace mainstay::raft

@@ -52,7 +52,7 @@ void Progress::Enter(ProgressState state) {
 }
 
 void Progress::BecomeProbe() {
-  // After a snapshot that may have arrived, probing starts right behind it.
+  // If a snapshot was just sent, assume that it arrived, and probe from the entry after it.
   const Index after_snapshot = pending_snapshot_.Next();
   const bool from_snapshot = state_ == ProgressState::kSnapshot;
   Enter(ProgressState::kProbe);
@@ -84,7 +84,7 @@ bool Progress::MaybeUpdate(Index index) {
 
 bool Progress::MaybeDecrease(Index rejected, Index hint) {
   if (state_ == ProgressState::kReplicate) {
-    // Entries up to match are known to be there, so this refusal is of an older append.
+    // The follower is known to have all entries up to match_, so this rejection is stale.
     if (rejected <= match_) {
       return false;
     }
@@ -92,7 +92,7 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
     commit_sent_ = std::min(commit_sent_, match_);
     return true;
   }
-  // While probing there is one append out, and it went after next - 1.
+  // Only one probe is outstanding, and its previous index is next_ - 1. Other rejections are stale.
   if (next_.Prev() != rejected) {
     return false;
   }
@@ -114,8 +114,8 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
     next_ = last.Next();
     window_.Add(last, bytes);
   }
-  // Full: nothing more goes, save an empty append after each heartbeat's answer, which finds out
-  // about losses.
+  // Pause while the window is full. Each heartbeat response then allows one empty append message,
+  // whose response reveals whether messages were lost.
   paused_ = window_.full();
 }
 

@@ -1,14 +1,15 @@
-// Progress: what a leader knows of one follower's log and how it sends to it.
+// Progress is what a leader knows about one follower's log. It also controls how the leader sends
+// entries to that follower, which is in one of three states:
 //
-//   probe      Where the logs agree is not known: one append at a time, the next after an answer or
-//              a heartbeat's answer.
-//   replicate  The match point is known: appends are pipelined, bounded by the window.
-//   snapshot   A snapshot is on its way: no appends.
+// - Probe: the leader does not know where the two logs match. It sends one append message, and then
+//   waits for a response to that message or to a heartbeat.
+// - Replicate: the logs are known to match. Appends are pipelined, up to the in-flight window.
+// - Snapshot: a snapshot is being sent, and appends are paused.
 //
-// Invariants  match < next. The window holds something only in replicate; its items' indexes grow
-//             and lie in (match, next).
-// Threads     The core's.
-// Sources     etcd's raft/tracker; Raft paper 5.3 (nextIndex, matchIndex); thesis 10.2.1.
+// Invariants  match < next. The window is empty except in the replicate state. Its indexes ascend
+//             and lie strictly between match and next.
+// Threads     Progress is not thread-safe. Only the Core that owns it uses it.
+// Sources     etcd's raft/tracker. Raft paper 5.3 (nextIndex and matchIndex). Raft thesis 10.2.2.
 #pragma once
 
 #include <cstddef>
@@ -19,16 +20,16 @@
 
 namespace mainstay::raft {
 
-// Appends on their way to a follower, bounded by count and bytes.
+// The unacknowledged append messages to one follower, limited by count and by bytes.
 class InflightWindow {
  public:
-  // bytes_max 0 = no byte bound.
+  // A `bytes_max` of 0 means that only the count is limited.
   InflightWindow(size_t count_max, size_t bytes_max)
       : count_max_(count_max), bytes_max_(bytes_max) {}
-  // An append ending in `last`. One more is allowed while the window is not full, however big it
-  // is. REQUIRES: !full(); last > that of the append before.
+  // Records a sent append message whose last entry is `last`. The message may exceed the remaining
+  // byte limit. REQUIRES: !full(), and `last` is greater than in the previous call.
   void Add(Index last, size_t bytes);
-  // Everything up to `last` has been acknowledged.
+  // Removes the messages whose entries the follower has acknowledged, up to index `last`.
   void FreeUpTo(Index last);
   void Clear();
   bool full() const {
@@ -39,7 +40,7 @@ class InflightWindow {
   bool empty() const { return items_.empty(); }
   Index first() const { return items_.front().last; }
   Index last() const { return items_.back().last; }
-  // Bytes that may be added before it is full; at least 1 unless full.
+  // Returns the number of bytes that can be added until the window is full, or 0 if it is full.
   size_t bytes_free() const;
 
  private:
@@ -56,7 +57,8 @@ class InflightWindow {
 enum class ProgressState : uint8_t { kProbe, kReplicate, kSnapshot };
 const char* ProgressStateName(ProgressState state);
 
-// What the next flush owes a follower.
+// Whether the next TakeOutput() sends an append message to a follower. kIfNews sends one if there
+// are new entries or a new commit index. kAlways sends one even if it is empty.
 enum class PendingSend : uint8_t { kNone, kIfNews, kAlways };
 
 class Progress {
@@ -65,38 +67,42 @@ class Progress {
       : next_(next), window_(inflight_count_max, inflight_bytes_max) {}
 
   ProgressState state() const { return state_; }
+  // Returns the highest index up to which the follower's log is known to match the leader's.
   Index match() const { return match_; }
+  // Returns the index of the next entry to send.
   Index next() const { return next_; }
-  // The highest commit index that the follower will know once what was sent arrives.
+  // Returns the commit index that the follower will have once all messages sent so far arrive.
   Index commit_sent() const { return commit_sent_; }
   const InflightWindow& window() const { return window_; }
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
 
-  // Back to one append at a time, from where the follower is known to be (or will be after its
-  // snapshot).
+  // Enters the probe state. Probing starts after match(), or after the snapshot that was just sent.
   void BecomeProbe();
+  // Enters the replicate state, and continues sending after match().
   void BecomeReplicate();
+  // Enters the snapshot state, for a snapshot at `snapshot_index`.
   void BecomeSnapshot(Index snapshot_index);
-  // The follower acknowledged `index`: frees the window up to it and resumes. False if that is no
-  // news.
+  // Handles an acknowledgment of all entries up to `index`: advances match(), frees the window and
+  // resumes sending. Returns false, and does nothing, if `index` is not above match().
   bool MaybeUpdate(Index index);
-  // The follower refused an append after `rejected`, and its log may match at `hint`. False if this
-  // answer is stale.
+  // Handles the rejection of an append message whose previous index was `rejected`, by lowering
+  // next(). `hint` is the last index at which the logs may match. Returns false for a stale
+  // rejection.
   bool MaybeDecrease(Index rejected, Index hint);
-  // An append of `count` entries with `bytes` of payload left, carrying `commit`. REQUIRES:
-  // !paused(), and an empty one if the window is full.
+  // Records a sent append message with `count` entries, `bytes` of payload and the commit index
+  // `commit`. REQUIRES: !paused(), and `count` is 0 if the window is full.
   void Sent(size_t count, size_t bytes, Index commit);
   void Pause() { paused_ = true; }
   void Resume() { paused_ = false; }
-  // The snapshot on its way is lost.
+  // Returns to the probe state after a snapshot could not be delivered.
   void SnapshotFailed();
 
   void CheckInvariants() const;
 
-  // Plain facts that the core keeps here.
-  bool recent_active = false;       // it answered since the last check-quorum round
-  bool log_requested = false;       // a LogRequest for it is open
-  bool snapshot_requested = false;  // a snapshot for it was asked of the driver
+  // Flags that Core reads and writes directly.
+  bool recent_active = false;  // The follower has responded since the last quorum check.
+  bool log_requested = false;  // A LogRequest for this follower is outstanding.
+  bool snapshot_requested = false;  // The driver has been asked for a snapshot for this follower.
   PendingSend pending_send = PendingSend::kNone;
 
  private:

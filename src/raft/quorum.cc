@@ -14,7 +14,8 @@ Index MajorityIndex(const Voters& voters, MatchOf match) {
   for (MemberId id : voters) {
     matches.push_back(match(id));
   }
-  // Of n sorted indexes the one at n - (n/2 + 1) is held by n/2 + 1 members.
+  // A majority is n/2 + 1 members. In ascending order, exactly that many indexes are at or after
+  // position n - (n/2 + 1).
   const auto position = static_cast<ptrdiff_t>(voters.size() - (voters.size() / 2 + 1));
   std::nth_element(matches.begin(), matches.begin() + position, matches.end());
   return matches[static_cast<size_t>(position)];

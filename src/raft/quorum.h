@@ -1,10 +1,10 @@
-// Majorities, plain and joint: what a set of acknowledgements commits and what a set of votes
-// decides.
+// Quorum arithmetic: which index a set of acknowledgments commits, and whether a set of votes wins
+// an election. A joint configuration needs a majority of both its old and its new voters.
 //
-// Invariants  Voter lists are sorted and hold no member twice. An empty list agrees to everything,
-//             so that a joint configuration with an empty outgoing half is a plain one.
-// Threads     Any; no state.
-// Sources     Raft paper 5.2, 5.3; thesis 4.3 (joint consensus: a majority of each half).
+// Invariants  Voter lists are sorted and have no duplicates. An empty list approves everything, so
+//             a configuration without outgoing voters behaves like a simple majority.
+// Threads     The functions keep no state, and any thread may call them.
+// Sources     Raft paper 5.2 and 5.3. Raft thesis 4.3 (joint consensus).
 #pragma once
 
 #include <map>
@@ -19,34 +19,38 @@ namespace mainstay::raft {
 enum class VoteResult : uint8_t { kPending, kLost, kWon };
 
 using Voters = std::vector<MemberId>;
+// Returns the highest log index that the given member has acknowledged.
 using MatchOf = absl::FunctionRef<Index(MemberId)>;
 
-// Larger than any index: what an empty list commits.
+// A value above every log index. MajorityIndex() returns it for an empty list of voters.
 inline constexpr Index kAllIndexes{~uint64_t{0}};
 
-// The largest index that a majority of `voters` has.
+// Returns the highest index that a majority of `voters` has acknowledged.
 Index MajorityIndex(const Voters& voters, MatchOf match);
-// kWon when a majority said yes, kLost when it no longer can, else kPending. Voters not in `votes`
-// have not voted.
+// Returns kWon if a majority of `voters` voted yes, kLost if that has become impossible, and
+// kPending otherwise. A voter that is missing from `votes` has not voted yet.
 VoteResult MajorityVote(const Voters& voters, const std::map<MemberId, bool>& votes);
 
-// Voters of a configuration: `outgoing` is not empty only while it is joint.
+// The voters of a configuration. `outgoing` holds the old voters during joint consensus, and is
+// empty otherwise.
 struct JointVoters {
   Voters incoming;
   Voters outgoing;
 
   bool is_joint() const { return !outgoing.empty(); }
   bool Contains(MemberId id) const;
-  // Members of either half, sorted, each once.
+  // Returns the union of the incoming and outgoing voters, sorted.
   Voters All() const;
-  // Whether `id` decides alone.
+  // Returns true if `id` is the only voter.
   bool IsSole(MemberId id) const { return outgoing.empty() && incoming == Voters{id}; }
+  // Returns the highest index that majorities of both voter sets have acknowledged.
   Index CommittedIndex(MatchOf match) const;
+  // Returns the result of an election that needs a majority of both voter sets.
   VoteResult Vote(const std::map<MemberId, bool>& votes) const;
   friend bool operator==(const JointVoters&, const JointVoters&) = default;
 };
 
-// Sorted-list set operations, shared with conf_change.cc.
+// Set operations on a sorted list of members.
 bool HasMember(const Voters& list, MemberId id);
 void InsertMember(Voters* list, MemberId id);
 void EraseMember(Voters* list, MemberId id);

@@ -1,4 +1,5 @@
-// The core's own randomness (SplitMix64): one seed, one sequence, on every machine.
+// A small pseudo-random generator (SplitMix64) for the Raft core. A given seed yields the same
+// sequence on every platform, which keeps tests and simulations reproducible.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +15,8 @@ class SeededJitter {
     z = (z ^ z >> 27) * 0x94D049BB133111EB;
     return z ^ z >> 31;
   }
-  // In [0, bound). REQUIRES: bound > 0. The bias of bound / 2^64 does not matter for timeouts.
+  // Returns a number in [0, bound). The slight modulo bias does not matter for timeouts.
+  // REQUIRES: bound > 0.
   uint64_t Below(uint64_t bound) { return Next64() % bound; }
 
  private:

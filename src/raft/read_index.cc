@@ -1,4 +1,7 @@
-// Linearizable reads without writing to the log (Raft paper 8; thesis 6.4).
+// Implements linearizable reads in raft::Core with the ReadIndex protocol (Raft thesis 6.4). The
+// leader notes its commit index, and then confirms with a round of heartbeats that it is still the
+// leader. If a quorum responds, no newer leader can have committed anything before the round began.
+// The noted index therefore covers every write that completed before the read.
 #include <algorithm>
 #include <utility>
 
@@ -25,8 +28,8 @@ void Core::FlushReads() {
 }
 
 void Core::StartLeaderRound() {
-  // Until an entry of its own term is committed, its commit index may be behind what an earlier
-  // leader acknowledged.
+  // Wait until an entry of the current term is committed. Until then, this leader's commit index
+  // may be lower than that of an earlier leader, and a read could miss acknowledged writes.
   if (!CommittedInOwnTerm() && !MS_FAULT(kReadOldTerm)) {
     return;
   }
@@ -61,7 +64,7 @@ void Core::FinishRound() {
     response.entries[0].data = std::move(remote.context);
     Send(std::move(response));
   }
-  // What came meanwhile starts the next round.
+  // Start the next round for the reads that arrived during this one.
   FlushReads();
 }
 
@@ -75,7 +78,7 @@ void Core::RequestReadIndex() {
 
 void Core::TickReads() {
   reads_.Tick();
-  // The question or its answer may be lost.
+  // A follower repeats its request to the leader, because the request or the response may be lost.
   const int retry_ticks = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
   const bool awaits_leader = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
   if (awaits_leader && reads_.round()->age_ticks >= retry_ticks) {

@@ -30,7 +30,8 @@ const ReadRound& ReadRounds::Restart() {
   MS_CHECK(round_);
   round_->id = next_id_++;
   round_->age_ticks = 0;
-  // What waits may as well come along: the answer will be newer than its question either way.
+  // The queued reads can safely join. Only a response to the new ID is accepted, and that request
+  // is sent after these reads arrived.
   round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
   tokens_.clear();
   return *round_;

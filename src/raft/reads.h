@@ -1,14 +1,14 @@
-// Rounds of linearizable reads: who waits, for which round, and who has confirmed it.
+// ReadRounds batches linearizable reads into ReadIndex rounds, and tracks the round in progress.
 //
-// A leader runs one round at a time: the commit index at its start, and a heartbeat under a fresh
-// id that a quorum has to echo. Reads that arrive meanwhile go into the next round. A follower
-// likewise has one request in flight to its leader.
+// A leader runs one round at a time. It notes its commit index and sends heartbeats with a new
+// round ID, which a quorum must echo. Reads that arrive during a round wait for the next one,
+// because the current round's index may be too old for them. Likewise, a follower has at most one
+// request to its leader outstanding.
 //
-// Invariants  A round id is used once in the life of this object, and starts from a random number,
-//             so that an answer from before a restart is not mistaken for a new one. A token is
-//             answered exactly once.
-// Threads     The core's.
-// Sources     Raft paper 8; thesis 6.4.
+// Invariants  Round IDs are never reused. They start at a random number, so that a response from
+//             before a restart is not mistaken for a new one. Each token gets exactly one result.
+// Threads     ReadRounds is not thread-safe. Only the Core that owns it uses it.
+// Sources     Raft paper 8. Raft thesis 6.4.
 #pragma once
 
 #include <cstdint>
@@ -20,18 +20,20 @@
 
 namespace mainstay::raft {
 
-// A kReadIndex of another member: its own id of its round goes back with the answer.
+// A kReadIndex request from another member. `context` identifies the request for its sender, and is
+// echoed in the response.
 struct RemoteRead {
   MemberId from;
   Buffer context;
 };
 
+// A batch of reads that share one confirmation of leadership.
 struct ReadRound {
   uint64_t id = 0;
-  Index index;
-  std::vector<uint64_t> tokens;
+  Index index;  // On a leader, the commit index when the round started.
+  std::vector<uint64_t> tokens;  // This member's own reads.
   std::vector<RemoteRead> remotes;
-  std::map<MemberId, bool> acks;
+  std::map<MemberId, bool> acks;  // The members that have echoed this round's ID.
   int age_ticks = 0;
 };
 
@@ -39,8 +41,10 @@ class ReadRounds {
  public:
   explicit ReadRounds(uint64_t first_id) : next_id_(first_id) {}
 
+  // Queues a read of this member for the next round.
   void Add(uint64_t token) { tokens_.push_back(token); }
-  // False if too many wait.
+  // Queues another member's read for the next round. Returns false, and drops the read, if
+  // `count_max` such reads are already queued.
   bool AddRemote(RemoteRead read, size_t count_max);
 
   bool waiting() const { return !tokens_.empty() || !remotes_.empty(); }
@@ -50,24 +54,28 @@ class ReadRounds {
            (round_ ? round_->tokens.size() + round_->remotes.size() : 0);
   }
 
-  // Moves all that waits into a new round. REQUIRES: no round is open.
+  // Starts a round with all queued reads, and returns it. REQUIRES: no round is in progress.
   const ReadRound& Start(Index index);
-  // The open round asks again, under a new id. REQUIRES: a round is open.
+  // Gives the round in progress a new ID, so that a follower can repeat its request. Queued reads
+  // join the round. REQUIRES: a round is in progress.
   const ReadRound& Restart();
   void Tick() {
     if (round_) {
       ++round_->age_ticks;
     }
   }
-  // Notes `from`'s echo. Whether `context` is that of the open round.
+  // Records a heartbeat response from `from`. Returns false, and ignores the response, if `context`
+  // does not belong to the round in progress.
   bool Ack(MemberId from, const Buffer& context);
+  // Returns true if `context` is the ID of the round in progress.
   bool IsOpen(const Buffer& context) const;
-  // The open round, which is over. REQUIRES: a round is open.
+  // Ends the round in progress and returns it. REQUIRES: a round is in progress.
   ReadRound Finish();
-  // Everything open and waiting; remote reads are forgotten (their sender asks again).
+  // Cancels all reads, whether queued or in progress, and returns the tokens of this member's own
+  // reads. Other members' reads are dropped, and their senders retry.
   std::vector<uint64_t> Abandon();
 
-  // A round id as heartbeats and kReadIndex carry it.
+  // Encodes a round ID for use in heartbeats and kReadIndex messages.
   static Buffer ContextOf(uint64_t id);
 
  private:

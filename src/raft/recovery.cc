@@ -1,15 +1,18 @@
-// A member that has lost part of its log rejoins. Raft assumes that no member forgets, so the member
-// stays out until its old votes and acknowledgements cannot matter any more:
+// Lets a member rejoin the cluster after it has lost part of its WAL. Raft's safety depends on
+// members never forgetting their votes or the entries that they acknowledged. So this member stays
+// out of elections until whatever it forgot can no longer matter:
 //
-//   1. It answers nothing and writes nothing. It asks each leader that it hears for a read index.
-//      An answer proves that a majority without this member followed that leader after the loss.
-//   2. It moves to the next term. The leader steps down and so forgets how far this member's log
-//      went. The others elect a leader, which has every committed entry.
-//   3. It follows that leader, and votes again once it has applied an entry of the leader's term.
+// 1. It acknowledges nothing and writes nothing. It sends a ReadIndex request with a random nonce
+//    to each leader that it hears from. A response proves that, after the data loss, a majority
+//    without this member still followed that leader.
+// 2. It moves to the next term. This forces the leader to step down and forget which entries this
+//    member had acknowledged. The other members elect a leader, which has every committed entry.
+// 3. It follows that leader. It votes again once it has persisted and applied an entry of the
+//    leader's term, because its log then holds all earlier committed entries too.
 //
-// Only etcd's messages are used, so the leader may be an etcd.
+// The protocol uses only standard messages, so the leader may be an etcd member.
 //
-// Sources  Liskov & Cowling, "Viewstamped Replication Revisited", 4.3; docs/decisions.md, D27.
+// Sources     Liskov and Cowling, "Viewstamped Replication Revisited", section 4.3. Decision D27.
 #include <algorithm>
 #include <utility>
 
@@ -43,8 +46,9 @@ void Core::MaybeFinishRecovery() {
   }
 }
 
-// The leader of the newest term has every committed entry (Raft paper 5.4), unless a majority has
-// lost its data. By Log Matching it is enough to compare the last entry that both cover.
+// Returns true if an append message conflicts with an entry that this member has committed. Leader
+// Completeness (Raft paper 5.4) rules that out, unless a majority has lost data. By Log Matching,
+// it is enough to compare the last committed entry that the message covers.
 bool Core::ContradictsCommitted(const Message& append) const {
   if (append.index > log_.committed()) {
     return false;
@@ -53,7 +57,7 @@ bool Core::ContradictsCommitted(const Message& append) const {
   const EntryId theirs =
       covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
   const std::optional<Term> ours = log_.TermAt(theirs.index);
-  // Of a compacted entry only an upper bound of its term is known; 0 is an unknown term.
+  // If our entry is compacted, we know only an upper bound for its term. A term of 0 means unknown.
   const Term bound = ours.value_or(log_.compacted().term);
   return bound != Term(0) && theirs.term != Term(0) &&
          (ours ? theirs.term != bound : theirs.term > bound);

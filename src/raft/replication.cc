@@ -1,5 +1,7 @@
-// Replication: the leader's sending and counting, the follower's taking in (Raft paper 5.3, 5.4.2,
-// 7; thesis 10.2.1).
+// Implements log replication in raft::Core. The leader sends entries, heartbeats and snapshots, and
+// advances the commit index. Followers append the entries and acknowledge them.
+//
+// Sources     Raft paper 5.3, 5.4.2 and 7. Raft thesis 10.2.
 #include <algorithm>
 #include <utility>
 
@@ -19,7 +21,8 @@ size_t PayloadBytes(const std::vector<Entry>& entries) {
   return bytes;
 }
 
-// Entries that follow the one before them, in index and in term, up to the sender's term.
+// Returns true if the entries of an append message are well formed. Their indexes must be
+// consecutive, and their terms must neither decrease nor exceed the sender's term.
 bool AreInOrder(const Message& append) {
   EntryId before{append.log_term, append.index};
   for (const Entry& entry : append.entries) {
@@ -37,13 +40,14 @@ void Raise(PendingSend* send, PendingSend to) {
 
 }  // namespace
 
-// ---- the leader's clock -----------------------------------------------------------------------
+// ---- Leader: timers and heartbeats
 
 void Core::TickLeader() {
   ++heartbeat_elapsed_;
   if (++election_elapsed_ >= options_.election_ticks) {
     election_elapsed_ = 0;
-    // A leader that a majority no longer answers may have a successor (thesis 6.2).
+    // Step down if a majority has not responded for an election timeout. The other members may have
+    // elected a new leader, and clients should go there (Raft thesis 6.2).
     if (options_.check_quorum && !QuorumActive()) {
       BecomeFollower(term_, kNoMember);
       return;
@@ -77,7 +81,8 @@ void Core::BroadcastHeartbeat() {
       continue;
     }
     Message heartbeat = Make(MessageType::kHeartbeat, id);
-    // No further than the follower's log is known to agree.
+    // Cap the commit index at the follower's match index. Beyond that, the follower may hold
+    // entries from an old leader, which it must not commit.
     heartbeat.commit = std::min(progress.match(), log_.committed());
     if (reads_.round()) {
       heartbeat.context = ReadRounds::ContextOf(reads_.round()->id);
@@ -86,7 +91,7 @@ void Core::BroadcastHeartbeat() {
   }
 }
 
-// ---- appending --------------------------------------------------------------------------------
+// ---- Leader: appending proposals
 
 ProposeResult Core::Propose(std::vector<Proposal> proposals) {
   MS_CHECK(!proposals.empty());
@@ -113,9 +118,11 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   for (Proposal& proposal : proposals) {
     entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
   }
-  // One batch is always let in, however big, and so is one without payload.
+  // The size limit does not apply to a batch without payload, or when nothing else is pending. A
+  // single oversized batch can therefore still make progress.
   const size_t bytes = PayloadBytes(entries);
-  // Followers can commit entries that the leader's slow disk has not written. Those stay in memory.
+  // Also count committed entries that the leader's own WAL has not synced yet. Followers can commit
+  // entries ahead of a slow leader, and those entries must stay in memory.
   const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
   if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
@@ -138,6 +145,9 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
           .term = term_};
 }
 
+// Returns true if the leader may append this configuration change. Only one change may be pending
+// at a time, so that the majorities of all active configurations overlap (Raft thesis 4.1). A joint
+// configuration accepts only the empty change that leaves it.
 bool Core::ConfChangeFits(const Entry& entry) const {
   const StatusOr<ConfChangeV2> change = DecodeChangeOf(entry);
   if (!change.ok() || pending_conf_index_ > log_.applied()) {
@@ -157,7 +167,7 @@ void Core::AppendOwn(std::vector<Entry>&& entries) {
   ScheduleSends(PendingSend::kIfNews);
 }
 
-// ---- sending ----------------------------------------------------------------------------------
+// ---- Leader: sending entries
 
 void Core::ScheduleSends(PendingSend send) {
   for (auto& [id, progress] : progress_) {
@@ -200,7 +210,8 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
       RequestLogRead(id, progress);
       return false;
     }
-    // While probing an empty append finds out as much, without reading the disk.
+    // The entries are no longer in memory. An empty probe finds the match point just as well, and
+    // needs no WAL read.
     entries_ready = false;
   }
   if (entries_ready) {
@@ -235,7 +246,8 @@ void Core::RequestLogRead(MemberId id, Progress* progress) {
 }
 
 void Core::RequestSnapshot(MemberId id, Progress* progress) {
-  // Made for a member that is there; one that is not asks for it by its next answer.
+  // Request a snapshot only for a follower that has responded recently. If an unreachable follower
+  // comes back, its next response triggers the request.
   if (progress->recent_active) {
     progress->snapshot_requested = true;
     snapshot_requests_.push_back(id);
@@ -260,7 +272,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   std::vector<Entry> chunk;
   size_t bytes = 0;
   for (Entry& entry : entries) {
-    // An answer to an older question may hold entries that have been replaced since.
+    // Stop at an entry that no longer matches the log. The result of an old request may contain
+    // entries that have since been overwritten.
     if (entry.index != progress->next() + chunk.size() || !log_.Matches(entry.id())) {
       break;
     }
@@ -279,7 +292,7 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   }
 }
 
-// ---- counting ---------------------------------------------------------------------------------
+// ---- Leader: handling responses
 
 Progress* Core::FindProgress(MemberId id) {
   const auto at = progress_.find(id);
@@ -311,7 +324,8 @@ void Core::HandleAppendResponse(const Message& message) {
     progress->BecomeReplicate();
   } else if (progress->state() == ProgressState::kSnapshot &&
              progress->match().Next() >= log_.first_index()) {
-    // Caught up with the log, by this snapshot or otherwise.
+    // The follower can now continue from the leader's log, whether or not the snapshot brought it
+    // there.
     progress->BecomeReplicate();
   }
   Raise(&progress->pending_send, PendingSend::kIfNews);
@@ -320,8 +334,9 @@ void Core::HandleAppendResponse(const Message& message) {
 }
 
 void Core::HandleRejection(const Message& message, Progress* progress) {
-  // The follower names its last entry that may match; this leader's own terms may rule out more
-  // (Raft paper 5.3, "the protocol can be optimized").
+  // The rejection names the follower's last entry that may match. Also skip this leader's entries
+  // with a higher term than that entry, because they cannot match. Probing then takes about one
+  // round trip per term instead of one per entry (Raft paper 5.3).
   Index hint = message.reject_hint;
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
@@ -343,7 +358,8 @@ void Core::HandleHeartbeatResponse(const Message& message) {
   progress->recent_active = true;
   progress->Resume();
   if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {
-    // Appends may have been lost; the answer to one more will tell.
+    // Append messages may have been lost. Send another one, even if empty, to find out from its
+    // response.
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
   if (reads_.Ack(message.from, message.context)) {
@@ -353,23 +369,24 @@ void Core::HandleHeartbeatResponse(const Message& message) {
 
 void Core::MaybeCommit() {
   const Index quorum = config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
-  // Counting copies commits only entries of our own term; older ones ride along (Raft paper 5.4.2,
-  // figure 8).
+  // Commit by counting replicas only for an entry of the current term. An entry from an earlier
+  // term can still be overwritten even if a majority stores it. Such entries become committed
+  // indirectly, together with a later entry (Raft paper 5.4.2 and figure 8).
   if (quorum > log_.committed() && (log_.TermAt(quorum) == term_ || MS_FAULT(kCommitOldTerm))) {
     log_.CommitTo(quorum);
     ScheduleSends(PendingSend::kIfNews);
   }
 }
 
-// ---- transfer and reports ---------------------------------------------------------------------
+// ---- Leadership transfer, snapshots and transport reports
 
 void Core::TransferLeader(MemberId to) {
   if (role_ == Role::kLeader) {
     HandleTransfer(to);
   } else if (leader_ != kNoMember) {
-    Message send = Make(MessageType::kTransferLeader, leader_);
-    send.from = to;  // as etcd's: the sender field names the successor
-    Send(std::move(send));
+    Message request = Make(MessageType::kTransferLeader, leader_);
+    request.from = to;  // As in etcd, the `from` field names the new leader.
+    Send(std::move(request));
   }
 }
 
@@ -382,7 +399,7 @@ void Core::HandleTransfer(MemberId to) {
   if (to == options_.id) {
     return;
   }
-  election_elapsed_ = 0;  // it has one election timeout
+  election_elapsed_ = 0;  // The transfer must complete within one election timeout.
   transferee_ = to;
   Raise(&progress->pending_send, PendingSend::kIfNews);
   MaybeFinishTransfer(to, *progress);
@@ -412,11 +429,13 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
     return;
   }
   if (progress->snapshot_requested) {
-    // It could not be made; the next heartbeat's answer asks again.
+    // The driver has not sent the requested snapshot. If creating it failed, the next heartbeat
+    // response triggers a new request.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {
-    // Delivered: probing starts behind it once the follower speaks. Lost: from where it was.
+    // Resume probing when the follower next responds. Probe from the snapshot's index if it was
+    // delivered, and from the old match index otherwise.
     ok ? progress->BecomeProbe() : progress->SnapshotFailed();
     progress->Pause();
   }
@@ -424,7 +443,7 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
 
 void Core::ReportUnreachable(MemberId peer) {
   Progress* progress = FindProgress(peer);
-  // What was sent optimistically may be lost.
+  // Pipelined append messages were probably lost, so find the match point again.
   if (progress != nullptr && progress->state() == ProgressState::kReplicate &&
       peer != options_.id) {
     progress->BecomeProbe();
@@ -439,7 +458,7 @@ void Core::ReportConnected(MemberId peer) {
   }
 }
 
-// ---- the follower -----------------------------------------------------------------------------
+// ---- Follower
 
 void Core::HandleAppend(Message&& message) {
   if (!AreInOrder(message)) {
@@ -451,13 +470,16 @@ void Core::HandleAppend(Message&& message) {
   }
   Message response = Make(MessageType::kAppResp, message.from);
   if (message.index < log_.committed()) {
-    // What is committed agrees with any leader; it may go on from there.
+    // By Leader Completeness, the leader has all entries that this member has committed. So it is
+    // safe to acknowledge the commit index, and the leader continues from there.
     response.index = log_.committed();
     SendAfterPersist(std::move(response));
     return;
   }
   const Index last_new = message.index + message.entries.size();
   if (log_.MaybeAppend({message.log_term, message.index}, std::move(message.entries))) {
+    // Commit only up to the last entry of this message. Later entries in this log have not been
+    // checked against the leader's log (Raft paper, figure 2).
     log_.CommitTo(std::min(message.commit, last_new));
     response.index = last_new;
     SendAfterPersist(std::move(response));
@@ -472,7 +494,8 @@ void Core::HandleAppend(Message&& message) {
 }
 
 void Core::HandleHeartbeat(const Message& message) {
-  // A heartbeat's commit index is never beyond what this member has acknowledged.
+  // A leader never sends a commit index beyond what this member has acknowledged. If the log is
+  // shorter than that, this member has lost acknowledged entries.
   if (message.commit > log_.last_index()) {
     conflict_ = Conflict::kLogIsOlder;
     return;
@@ -502,7 +525,8 @@ bool Core::Restore(Snapshot&& snapshot) {
   if (!config.ok() || !config->Contains(options_.id)) {
     return false;
   }
-  // The log holds all that the snapshot does: no need to throw it away.
+  // The log already contains the snapshot's last entry, and by Log Matching all earlier ones. Keep
+  // the log and only advance the commit index.
   if (log_.Matches(meta.id())) {
     log_.CommitTo(meta.index);
     return false;

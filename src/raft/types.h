@@ -1,8 +1,9 @@
-// The plain structs of the Raft core: log entries, durable state, configurations, messages. They
-// follow etcd's raftpb in fields and numbers, so that a stock etcd can be a peer, but know no
-// protobuf (codec.h writes and reads its bytes).
+// The data types of the Raft core: log entries, hard state, configurations and messages. They have
+// the same fields and enum values as etcd's raftpb, so that a peer can be an etcd member. They are
+// plain structs, and codec.h converts them to and from the protobuf wire format.
 //
-// Ownership   Entry payloads are Buffers: log, disk, network and apply share the same bytes.
+// Ownership   Entry payloads are reference-counted Buffers, which the Raft log, the WAL writer, the
+//             transport and the applier share.
 #pragma once
 
 #include <cstddef>
@@ -19,8 +20,8 @@ namespace mainstay::raft {
 
 inline constexpr MemberId kNoMember{0};
 
-// Names one entry of the log: no two different entries ever share it (Raft paper 5.3, Log
-// Matching).
+// Identifies a log entry. Two entries with the same index and term are identical, by the Log
+// Matching property (Raft paper 5.3).
 struct EntryId {
   Term term{};
   Index index{};
@@ -36,13 +37,15 @@ struct Entry {
   Buffer data{};
   EntryId id() const { return {term, index}; }
   bool is_conf_change() const { return type != EntryType::kNormal; }
-  // What the entry costs in the byte limits: its payload and a fixed overhead.
+  // Returns the size that this entry counts for in memory limits: its payload plus a fixed
+  // overhead.
   size_t cost_bytes() const { return data.size() + kOverheadBytes; }
   friend bool operator==(const Entry&, const Entry&) = default;
   static constexpr size_t kOverheadBytes = 24;
 };
 
-// What must be on disk before a promise made in it leaves this member.
+// The state that a member stores in its WAL. The term and the vote must be durable before the
+// member sends a vote or an acknowledgment that depends on them.
 struct HardState {
   Term term{};
   MemberId vote{};
@@ -50,9 +53,9 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
-// A configuration as snapshots carry it. Lists are sorted by id. voters_outgoing is not empty only
-// in a joint configuration; learners_next are voters of the outgoing half that become learners when
-// it is left.
+// The cluster configuration as it is stored in snapshots. Each list is sorted by ID. During joint
+// consensus, voters_outgoing holds the old voters, and learners_next holds those of them that will
+// become learners. Otherwise, both are empty.
 struct ConfState {
   std::vector<MemberId> voters{};
   std::vector<MemberId> learners{};
@@ -62,6 +65,7 @@ struct ConfState {
   friend bool operator==(const ConfState&, const ConfState&) = default;
 };
 
+// The last entry that a snapshot includes, and the configuration at that entry.
 struct SnapshotMeta {
   ConfState conf_state{};
   Index index{};
@@ -83,7 +87,7 @@ enum class ConfChangeType : uint8_t {
   kAddLearnerNode = 3
 };
 
-// One change of one member, as etcd proposes it.
+// A membership change that affects one member. etcd proposes its changes in this form.
 struct ConfChange {
   uint64_t id = 0;
   ConfChangeType type = ConfChangeType::kAddNode;
@@ -98,24 +102,27 @@ struct ConfChangeSingle {
   friend bool operator==(const ConfChangeSingle&, const ConfChangeSingle&) = default;
 };
 
-// kAuto: one change goes the simple way, several go through a joint configuration that is left by
-// itself. kJointImplicit: joint, left by itself. kJointExplicit: joint, left by a later change
-// without `changes`.
+// Selects whether a ConfChangeV2 uses joint consensus:
+// - kAuto applies a single change directly, and treats several changes like kJointImplicit.
+// - kJointImplicit enters a joint configuration, which the leader then leaves automatically.
+// - kJointExplicit enters a joint configuration, which a later empty change must leave.
 enum class ConfChangeTransition : uint8_t { kAuto = 0, kJointImplicit = 1, kJointExplicit = 2 };
 
+// A membership change that can affect several members at once.
 struct ConfChangeV2 {
   ConfChangeTransition transition = ConfChangeTransition::kAuto;
   std::vector<ConfChangeSingle> changes{};
   Buffer context{};
-  // A change that leaves a joint configuration.
+  // Returns true if this is the empty change that leaves a joint configuration.
   bool leaves_joint() const { return transition == ConfChangeTransition::kAuto && changes.empty(); }
   friend bool operator==(const ConfChangeV2&, const ConfChangeV2&) = default;
 };
 
+// Converts a ConfChange to the equivalent ConfChangeV2.
 ConfChangeV2 ToV2(const ConfChange& change);
 
-// Numbers are etcd's. kHup, kBeat, kUnreachable, kSnapStatus and kCheckQuorum never travel between
-// members: they are methods of Core, and ignored when received.
+// The values are those of etcd's raftpb.MessageType. kHup, kBeat, kUnreachable, kSnapStatus and
+// kCheckQuorum are local events in etcd. Core does not use them, and ignores them if they arrive.
 enum class MessageType : uint8_t {
   kHup = 0,
   kBeat = 1,
@@ -139,16 +146,18 @@ enum class MessageType : uint8_t {
   kForgetLeader = 23,
 };
 
-// What one member tells another. Which fields count depends on the type:
-//   kApp           index, log_term = the entry before `entries`; commit
-//   kAppResp       index = last entry held; or reject with index = the refused kApp's index,
-//                  reject_hint and log_term = where the sender's log may agree
-//   kVote/kPreVote index, log_term = the candidate's last entry; context "CampaignTransfer" beats a
-//                  leader's lease
-//   kHeartbeat     commit; context comes back in kHeartbeatResp
-//   kSnap          snapshot
-//   kProp          entries without term and index
-//   kReadIndex     entries[0].data = the asker's id of the round; kReadIndexResp echoes it
+// A message between two members. The meaning of the fields depends on the type:
+//
+// - kApp (AppendEntries): `index` and `log_term` identify the entry before `entries`. `commit` is
+//   the leader's commit index.
+// - kAppResp: `index` is the last entry that matches the leader's log. If `reject` is set, `index`
+//   is that of the rejected kApp, and `reject_hint` and `log_term` identify the last entry that may
+//   match.
+// - kVote and kPreVote: `index` and `log_term` identify the candidate's last entry.
+// - kHeartbeat: `commit` is a commit index, and `context` is echoed in kHeartbeatResp.
+// - kSnap: `snapshot` is set.
+// - kProp: `entries` holds the proposals, without terms and indexes.
+// - kReadIndex: entries[0].data is the sender's request ID, which kReadIndexResp echoes.
 struct Message {
   MessageType type = MessageType::kHup;
   MemberId to{};
@@ -165,13 +174,14 @@ struct Message {
   friend bool operator==(const Message&, const Message&) = default;
 };
 
-// kVote and kPreVote carry this where a leader handed over on purpose: it overrules the lease
-// (thesis 4.2.3).
+// The context of a vote request that is part of a leadership transfer. A member considers such a
+// request even though it has recently heard from the leader (Raft thesis 4.2.3).
 inline constexpr std::string_view kCampaignTransfer = "CampaignTransfer";
 
 enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
 
-// Names for logs, metrics and golden files: "follower", "MsgApp" without the Msg: "App".
+// Return names for logs, metrics and golden files, such as "follower" and "App". A message type has
+// etcd's name without the prefix "Msg".
 std::string_view RoleName(Role role);
 std::string_view MessageTypeName(MessageType type);
 
