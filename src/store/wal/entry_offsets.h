@@ -1,10 +1,14 @@
-// wal::Places: maps entry indexes to file offsets, so that reading a range needs no scan.
+// EntryOffsets is a sparse in-memory index from Raft indexes to positions in the WAL. It lets
+// Writer::Read() fetch a range of entries without scanning whole segments. The entries are divided
+// into runs, and only the position of each run's first entry is stored.
 //
-// Role        Filled by Writer and Recovery, used by Writer::Read().
-// Invariants  Runs ascend in index. A run holds its entries consecutively in one segment,
-//             each in its last version: an entry that replaces others begins a run.
-// Threads     Any.
-// Limits      One run for each kRunBytes of the log, each segment, and each replaced entry.
+// Role        Writer and Recovery fill the index, and Writer::Read() uses it.
+// Invariants  Runs are sorted by Raft index. The entries of a run are consecutive, lie in one
+//             segment, and have not been overwritten. An entry that overwrites earlier entries
+//             starts a new run.
+// Threads     All methods are thread-safe.
+// Limits      A new run starts after every kRunBytes of WAL, in each segment, and at each
+//             overwrite.
 #pragma once
 
 #include <cstdint>
@@ -21,22 +25,26 @@ class EntryOffsets {
  public:
   static constexpr uint64_t kRunBytes = 128 << 10;
 
+  // The entries [first, end), which can be read sequentially from one position in a segment.
   struct Run {
-    std::string segment;  // file name
-    uint64_t offset;      // of the first entry's frame
-    uint32_t crc;         // running checksum before that frame
+    std::string segment;  // File name of the segment.
+    uint64_t offset;  // File offset of the first entry's frame.
+    uint32_t crc;  // The WAL's running checksum just before that frame.
     Index first;
     Index end;
   };
 
-  // Entries noted from here on stand in this segment.
+  // Starts a new segment. Later calls of Record() refer to this segment.
   void BeginSegment(uint64_t sequence, std::string name);
-  // The entry's frame begins at `offset`, where the running checksum is `crc`. An index that is
-  // there already replaces that entry and all behind it; one that leaves a gap, everything.
+  // Records that the frame of entry `index` starts at `offset`, where the running checksum is
+  // `crc`. If `index` is already known, it replaces that entry and all later ones. If `index`
+  // leaves a gap, all earlier entries are forgotten.
   void Record(Index index, uint64_t offset, uint32_t crc);
-  // Segments before `sequence` are gone.
+  // Forgets all segments whose sequence number is below `sequence`.
   void Release(uint64_t sequence);
+  // Forgets all segments and entries.
   void Clear();
+  // Returns the run that contains entry `index`, or nullopt if the entry is not known.
   std::optional<Run> Find(Index index) const;
 
  private:

@@ -30,7 +30,7 @@ StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
       if (result != FrameResult::kTorn || at_end_) {
         return result;
       }
-      // Perhaps only cut by the end of the piece.
+      // The frame may look torn only because the buffer ends inside it, so read more.
     } else if (at_end_) {
       return FrameResult::kEnd;
     }
@@ -39,7 +39,8 @@ StatusOr<FrameResult> FrameReader::Next(FrameView* frame) {
   }
 }
 
-// `wanted` bytes from the sector on that the next frame begins in: ReadFrame() looks at sectors.
+// Refills the buffer with `wanted` bytes. The buffer starts at the sector boundary before the next
+// frame, because ReadFrame() relies on sector alignment to detect torn writes.
 Status FrameReader::Load(size_t wanted) {
   base_ += at_ / kSectorBytes * kSectorBytes;
   at_ %= kSectorBytes;
@@ -54,7 +55,8 @@ StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset) {
   std::string chunk;
   do {
     MS_RETURN_IF_ERROR(file.ReadAt(offset, kChunkBytes, &chunk));
-    // Each byte equals the next: one comparison of the piece with itself.
+    // Comparing the chunk with itself shifted by one byte is a fast test of whether all its bytes
+    // are equal to the first one.
     if (!chunk.empty() &&
         (chunk[0] != '\0' || std::memcmp(chunk.data(), chunk.data() + 1, chunk.size() - 1) != 0)) {
       end = offset + chunk.find_last_not_of('\0') + 1;

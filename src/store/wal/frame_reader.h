@@ -1,7 +1,8 @@
-// FrameReader: the frames of a segment in order, read a piece at a time. What is checked stays in
-// the processor's cache, and a segment of any size takes little memory.
+// FrameReader reads the frames of a WAL segment in order. It reads the file in small chunks, so it
+// needs little memory for a segment of any size, and the data stays in the CPU cache while its
+// checksum is verified.
 //
-// Threads  One at a time.
+// Threads     A FrameReader is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,11 +16,12 @@ namespace mainstay::wal {
 
 class FrameReader {
  public:
-  // Both are borrowed; `*crc` is the running checksum before the frame at `offset`, and moves on.
+  // Starts reading at `offset`. `*crc` must be the running checksum at that offset, and the reader
+  // updates it with each frame. `file` and `crc` must outlive the reader.
   FrameReader(const File& file, uint64_t offset, uint32_t* crc);
 
-  // What ReadFrame() says of the frame at offset(); kEnd also at the end of the file. `*frame` is
-  // valid until the next call. After kFrame offset() is that of the next one.
+  // Reads the frame at offset(), and returns the result of ReadFrame(), or kEnd at the end of the
+  // file. On kFrame, offset() advances to the next frame. `*frame` is valid until the next call.
   StatusOr<FrameResult> Next(FrameView* frame);
   uint64_t offset() const { return base_ + at_; }
 
@@ -28,13 +30,14 @@ class FrameReader {
 
   const File& file_;
   uint32_t* const crc_;
-  uint64_t base_;  // file offset of bytes_, at a sector
-  uint64_t at_;    // in bytes_
+  uint64_t base_;  // File offset at which bytes_ starts. It is a multiple of the sector size.
+  uint64_t at_;  // Position of the next frame within bytes_.
   std::string bytes_;
   bool at_end_ = false;
 };
 
-// The end of the last byte from `offset` on that is not zero; `offset` if there is none.
+// Returns the offset just past the file's last nonzero byte, or `offset` if the file holds only
+// zeros from `offset` on.
 StatusOr<uint64_t> EndOfData(const File& file, uint64_t offset);
 
 }  // namespace mainstay::wal

@@ -1,4 +1,4 @@
-// Reading entries back while the log is written.
+// Implements Writer::Read(), which reads entries from the WAL while another thread appends to it.
 #include <algorithm>
 
 #include "fmt/format.h"
@@ -10,7 +10,8 @@
 namespace mainstay::wal {
 namespace {
 
-// NotFound where nothing was written yet.
+// Returns the next frame. Returns NotFound at the end of the written data, and DataLoss if the
+// frame is torn or corrupt.
 StatusOr<FrameView> NextOf(FrameReader& frames, const std::string& path) {
   FrameView frame;
   MS_ASSIGN_OR_RETURN(const FrameResult result, frames.Next(&frame));
@@ -49,10 +50,10 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
       }
       MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(Buffer::Copy(frame.data)));
       if (entry.index < next) {
-        continue;  // the run begins before `from`
+        continue;  // Skip the entries of the run that precede `from`.
       }
       if (entry.index > next) {
-        return DataLoss(fmt::format("wal: {}: index {} stands where {} should", file->path(),
+        return DataLoss(fmt::format("wal: {}: found index {} but expected {}", file->path(),
                                     entry.index.value(), next.value()));
       }
       bytes += entry.cost_bytes();

@@ -12,23 +12,24 @@
 namespace mainstay::wal {
 namespace {
 
-// walpb.Record
+// Field numbers of walpb.Record.
 constexpr uint32_t kRecordTypeField = 1, kRecordCrcField = 2, kRecordDataField = 3;
-// etcdserverpb.Metadata. The instance is our addition; etcd skips it.
+// Field numbers of etcdserverpb.Metadata. Mainstay adds the instance field, which etcd ignores.
 constexpr uint32_t kMemberField = 1, kClusterField = 2, kInstanceField = 20000;
-// walpb.Snapshot
+// Field numbers of walpb.Snapshot.
 constexpr uint32_t kIndexField = 1, kTermField = 2, kConfStateField = 3;
 
-// The page cache keeps what one call wrote in one piece (a large folio) and walks all of it for
-// each small write and sync: pieces of 1 MB cost 20 us more each time (tests/bench/micro, LogSync).
+// Segments are zeroed in small writes. The page cache stores the data of one write as one large
+// folio, and each later write and sync has to walk that whole folio. With writes of 1 MB, every WAL
+// sync took 20 microseconds longer (LogSync in tests/bench/micro).
 constexpr size_t kZeroChunk = 32 << 10;
 
 bool AllZero(std::string_view bytes) {
   return std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; });
 }
 
-// Segments are zeroed before they are written: a sector of zeros inside a record never reached the
-// disk.
+// Returns true if the part of [from, to) in some sector is all zeros. Segments read as zeros before
+// they are written, so this indicates a sector of the record that never reached the disk.
 bool HasLostSector(std::string_view segment, uint64_t from, uint64_t to) {
   for (uint64_t at = from; at < to;) {
     const uint64_t sector_end = std::min(to, (at / kSectorBytes + 1) * kSectorBytes);
@@ -40,17 +41,18 @@ bool HasLostSector(std::string_view segment, uint64_t from, uint64_t to) {
   return false;
 }
 
-// The sector that holds `at` has been written beyond `at`.
+// Returns true if there is a nonzero byte between `at` and the end of its sector.
 bool SectorHasDataAfter(std::string_view segment, uint64_t at) {
   const uint64_t end = std::min<uint64_t>(segment.size(), (at / kSectorBytes + 1) * kSectorBytes);
   return !AllZero(segment.substr(at, end - at));
 }
 
-// A type, a checksum and the head of the data take no more.
+// The maximum size of a record's header: three tags and three varints, for the type, the checksum
+// and the length of the data.
 constexpr uint64_t kHeadBytesMax = 1 + 10 + 1 + 10 + 1 + 10;
 
-// The length that a record has by its own fields: type, checksum and, if there is one, the head of
-// the data. Nothing if the bytes do not begin as a record does.
+// Computes a record's length from the record's own header, without using the frame's length word.
+// Returns nullopt if `bytes` does not start like a record.
 std::optional<uint64_t> LengthByContent(std::string_view bytes) {
   size_t at = 0;
   const auto field = [&](char tag, uint64_t* value) {
@@ -89,8 +91,8 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   }
   const auto word = LoadLE<uint64_t>(segment.data() + offset);
   if (word == 0) {
-    // A sector is written whole or not at all: zeros before bytes that are there are damage, not an
-    // end.
+    // Sectors are written atomically. So a zero length word that is followed by data in the same
+    // sector is corruption, and not the end of the WAL.
     return SectorHasDataAfter(segment, offset) ? FrameResult::kBad : FrameResult::kEnd;
   }
   const uint64_t length = word & 0x00FF'FFFF'FFFF'FFFF;
@@ -99,8 +101,8 @@ FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, 
   if ((length + padding) % 8 != 0 || length > kRecordBytesMax) {
     return FrameResult::kBad;
   }
-  // A length word that was damaged may point behind the end or over sectors of zeros, which would
-  // look like a torn record: believe it only if the record itself says the same.
+  // A corrupt length word could point past the end of the file or into zeros, and the frame would
+  // then be mistaken for a torn write. So check the length against the record's own header.
   const uint64_t head_end =
       std::min<uint64_t>(begin + std::min(length, kHeadBytesMax), segment.size());
   const bool head_is_there = begin + std::min(length, kHeadBytesMax) <= segment.size() &&

@@ -1,4 +1,6 @@
-// Records of a segment: framing, types and the small messages inside them.
+// The encoding of a WAL segment, which is the same as in etcd. A segment is a sequence of frames.
+// Each frame holds an 8-byte length word, one walpb.Record, and padding to a multiple of 8 bytes.
+// This file also has helpers for the payloads of the records and for segment files.
 #pragma once
 
 #include <cstdint>
@@ -13,50 +15,58 @@
 
 namespace mainstay::wal {
 
+// The values of walpb.Record.type.
 enum RecordType : int64_t { kMetadata = 1, kEntry = 2, kState = 3, kCrc = 4, kSnapshot = 5 };
 
+// The unit that a disk is assumed to write atomically.
 inline constexpr size_t kSectorBytes = 512;
 
+// A decoded frame. `data` points into the bytes that were passed to ReadFrame().
 struct FrameView {
   int64_t type = 0;
   uint32_t crc = 0;
   std::string_view data;
-  uint64_t end = 0;  // offset of the next frame
+  uint64_t end = 0;  // Offset of the next frame.
 };
 
 enum class FrameResult {
-  kFrame,
-  kEnd,   // a zero length word: nothing was written here
-  kTorn,  // cut by the end of the file, or written in part: a sector of it is all zero
-  kBad,   // whole, but no valid record
+  kFrame,  // A valid frame.
+  kEnd,  // The length word is zero, so nothing was written here.
+  // An incomplete write: the file ends inside the frame, or the frame has an all-zero sector.
+  kTorn,
+  kBad,  // The frame was written completely, but is corrupt.
 };
-// Reads the frame at `offset` of a segment's bytes and checks it against the running checksum,
-// which it moves on. The checksum of a kCrc record is checked by the caller, who knows the segment
-// before.
+// Decodes the frame at `offset` in `segment` into `*out`. Verifies the frame against the running
+// checksum `*crc`, and updates `*crc` if the frame is valid. A kCrc record is not verified here.
+// The caller must compare it with the checksum at the end of the previous segment.
 FrameResult ReadFrame(std::string_view segment, uint64_t offset, uint32_t* crc, FrameView* out);
 
-// Appends one frame: length word, record, padding.
+// Appends one frame to `out`. If `with_data` is false, the record has no data field.
 void AppendFrame(
     std::string* out, int64_t type, uint32_t crc, std::string_view data, bool with_data);
 
-// Writes zeros, not only allocates: blocks that were allocated but never written change metadata at
-// their first sync.
+// Writes zeros to the byte range [from, to). This is better than only allocating the blocks,
+// because the first sync of an allocated but unwritten block must also update file system metadata.
 Status Zero(File& file, uint64_t from, uint64_t to);
 
 // Preallocates a segment to `size` bytes. Does nothing on a nearly full disk, where the store needs
-// the space more: the file then grows as it is written.
+// the space more. The file then grows as it is written.
 Status PreallocateIfSpace(FileSystem& fs, File& file, uint64_t size);
 
+// Encode and decode the payloads of kMetadata records (etcdserverpb.Metadata) and kSnapshot records
+// (walpb.Snapshot). The decoders fail if the bytes are malformed.
 std::string EncodeMetadata(const Metadata& metadata);
 std::optional<Metadata> DecodeMetadata(std::string_view bytes);
 std::string EncodeSnapshot(const raft::SnapshotMeta& meta);
 StatusOr<raft::SnapshotMeta> DecodeSnapshotRecord(std::string_view bytes);
 
+// Returns the file name of a segment, "<sequence>-<first index>.wal", in hexadecimal as in etcd.
 std::string SegmentName(uint64_t sequence, Index first);
 struct SegmentId {
   uint64_t sequence;
   Index first;
 };
+// Parses a result of SegmentName(). Returns nullopt for any other file name.
 std::optional<SegmentId> ParseSegmentName(std::string_view name);
 
 }  // namespace mainstay::wal

@@ -1,3 +1,5 @@
+// Implements Recover(), Salvage() and Shrink() of wal.h. They read the WAL at startup, and use the
+// sync marks to distinguish a harmless torn write from the loss of acknowledged entries.
 #include <algorithm>
 
 #include "fmt/format.h"
@@ -10,8 +12,9 @@
 namespace mainstay::wal {
 namespace {
 
-// The first frame behind `offset` that continues the checksum stated by the frame before it. Sets
-// `*crc` to that checksum.
+// Finds a point from which reading can continue after corruption at `offset`. Returns the offset of
+// the first frame whose checksum correctly continues the checksum stored in the frame before it.
+// Sets `*crc` to that stored checksum.
 std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offset, uint32_t* crc) {
   for (; offset + 8 <= segment.size(); offset += 8) {
     FrameView frame, next;
@@ -19,7 +22,8 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
       continue;
     }
     uint32_t running = 0;
-    ReadFrame(segment, offset, &running, &frame);  // fails by its checksum, but fills `frame`
+    // The running checksum is unknown, so this call fails verification. It still fills in `frame`.
+    ReadFrame(segment, offset, &running, &frame);
     running = frame.crc;
     if (frame.end > offset &&
         ReadFrame(segment, frame.end, &running, &next) == FrameResult::kFrame &&
@@ -31,29 +35,29 @@ std::optional<uint64_t> NextIntactFrame(std::string_view segment, uint64_t offse
   return std::nullopt;
 }
 
-// A record's place, for errors: put into words only when there is one.
+// The location of a WAL record. It is formatted only if an error message needs it.
 struct RecordLocation {
   const std::string& path;
   uint64_t offset;
   std::string Text() const { return fmt::format("{} at offset {}", path, offset); }
 };
 
-// Builds the contents of a log from its records, in order.
+// Reconstructs the Contents of a WAL from its records, which are added in order.
 class Replay {
  public:
   explicit Replay(Index after) : after_(after) {}
 
-  // The records that follow are those of the next segment.
+  // Starts the next segment. `first` is the Raft index in the segment's file name.
   void BeginSegment(Index first) {
     segment_first_ = first;
     segment_has_entries_ = false;
     if (first_ == Index(0) && last_ == Index(0) && first > Index(0)) {
-      last_ = first.Prev();  // what came before is released
+      last_ = first.Prev();  // The earlier entries are in segments that are not read.
       before_.index = last_;
     }
   }
 
-  // Records were skipped: the next entry need not follow the last one.
+  // Allows a gap before the next entry. Call this after skipping corrupt records.
   void AllowGap() { first_ = Index(0); }
 
   Status Add(const FrameView& frame, const RecordLocation& where) {
@@ -104,15 +108,17 @@ class Replay {
     }
     out.before = before_;
     if (entries_.empty() && before_.index < out.snapshot.index && first_ == Index(0)) {
-      out.before = out.snapshot.id();  // a log that was emptied after a snapshot
+      // The WAL has no entries, so it continues after the snapshot.
+      out.before = out.snapshot.id();
     }
     out.entries = std::move(entries_);
     return out;
   }
 
  private:
-  // Mostly a mere mark: the log holds the entry, or did. But a snapshot that was installed replaces
-  // the log (wal.h, I4).
+  // Handles a snapshot record. Usually the record only notes a local snapshot, and the entries
+  // stay. But if it records a snapshot from the leader, all earlier entries are discarded (I4 in
+  // wal.h).
   void AddSnapshot(raft::EntryId id) {
     const bool heads_segment = id.index == segment_first_ && !segment_has_entries_;
     if (id.index == Index(0) || (id.index <= last_ && !heads_segment)) {
@@ -125,7 +131,7 @@ class Replay {
   }
 
   Status AddEntry(std::string_view bytes, const RecordLocation& where) {
-    // Most entries are in the store already: only those that stay get memory of their own.
+    // Decode without copying the payload. Most entries are already in the store and are dropped.
     StatusOr<raft::Entry> decoded = raft::DecodeEntry(Buffer::Static(bytes));
     if (!decoded.ok()) {
       return DataLoss("wal: " + where.Text() + ": an entry does not decode");
@@ -135,7 +141,8 @@ class Replay {
       return DataLoss(fmt::format("wal: {}: gap: index {} follows {}", where.Text(),
                                   entry.index.value(), last_.value()));
     }
-    // A new leader's entry may replace entries of a segment that has been released since.
+    // Track the first entry of the WAL. It can move backwards, because a new leader's entry may
+    // overwrite entries in a segment that has since been deleted.
     if (first_ == Index(0) || (entry.index < first_ && before_.term == Term(0))) {
       first_ = entry.index;
       before_ = {Term(0), entry.index.Prev()};
@@ -148,7 +155,7 @@ class Replay {
     last_ = entry.index;
     segment_has_entries_ = true;
     if (entry.index <= after_) {
-      // What came behind it is overwritten with it.
+      // The store already has this entry. It still overwrites all later entries read so far.
       entries_.clear();
       before_ = entry.id();
       return absl::OkStatus();
@@ -176,7 +183,7 @@ class Replay {
 
 }  // namespace
 
-// Reads the segments and holds them against the sync mark.
+// Reads the segments of a WAL and checks them against the sync mark.
 class Recovery {
  public:
   Recovery(FileSystem& fs, const std::string& dir, Index after, LogOptions options)
@@ -190,7 +197,8 @@ class Recovery {
     std::unique_ptr<Writer> writer(new Writer(fs_, dir_, replay_.metadata(), options_));
     MS_ASSIGN_OR_RETURN(writer->file_, fs_.Open(path_, OpenMode::kReadWrite));
     MS_RETURN_IF_ERROR(CutTail(*writer->file_));
-    // What a killed process wrote may be in the page cache alone, and counts as durable from here.
+    // Sync what was read. A killed process may have left data only in the page cache, and Raft
+    // treats all recovered entries as durable.
     MS_RETURN_IF_ERROR(writer->file_->DataSync());
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
     writer->segments_ = std::move(segments_);
@@ -218,7 +226,8 @@ class Recovery {
     const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
     for (const Segment& segment : std::span(segments_).first(unneeded)) {
       const std::string path = dir_ + "/" + segment.name;
-      // Remove() frees the blocks of a large file in the background. Truncate() does it at once.
+      // Remove() frees the blocks of a large file in the background. The space is needed now, so
+      // the open file is also truncated.
       MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, fs_.Open(path, OpenMode::kReadWrite));
       MS_RETURN_IF_ERROR(fs_.Remove(path));
       MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
@@ -240,13 +249,15 @@ class Recovery {
     return first;
   }
 
-  // Fails if the folder cannot be listed or is another member's. All other flaws go to `damage_`.
+  // Reads the WAL. Returns an error if the directory cannot be listed or belongs to another member.
+  // Any other problem is recorded in `damage_`.
   Status Scan() {
     MS_ASSIGN_OR_RETURN(segments_, ListSegments(fs_, dir_));
     Status mark_error;
     mark_ = ReadSyncMark(fs_, options_.marks_dir, &mark_error);
     RecordDamage(ReadSegments());
-    // Without the mark, a hole in synced records would be cut off as a torn write.
+    // An unreadable sync mark counts as damage. Without the mark, missing synced records would be
+    // mistaken for a torn write and cut off.
     RecordDamage(mark_error);
     if (mark_ && replay_.has_metadata() && replay_.metadata() != mark_->metadata) {
       return FailedPrecondition(fmt::format(
@@ -262,7 +273,7 @@ class Recovery {
       return;
     }
     damage_ = Message(status);
-    fs_.Evict(path_);  // so that a second attempt gets the bytes from the disk
+    fs_.Evict(path_);  // Drop the cached pages, so that a second attempt reads from the disk.
     const Index intact = std::max(replay_.last(), after_);
     if (mark_ && mark_->last > intact) {
       damage_ += fmt::format("; acknowledged entries {} to {} may be lost", intact.value() + 1,
@@ -315,7 +326,8 @@ class Recovery {
     return status;
   }
 
-  // From `end_` on, which is left at the first frame that does not verify.
+  // Replays the frames from offset `end_` on. Leaves `end_` at the first position without a valid
+  // frame.
   Status ReadFrames(const File& file, const Segment& segment) {
     const uint64_t synced = mark_ && mark_->sequence == segment.sequence ? mark_->offset : 0;
     FrameReader frames(file, end_, &crc_);
@@ -341,16 +353,17 @@ class Recovery {
 
   Status CheckChain(uint32_t stated) {
     if (end_ == 0 && previous_end_.empty()) {
-      crc_ = stated;  // the first segment that is read starts the chain
+      crc_ = stated;  // The first segment that is read provides the initial checksum.
     }
     if (stated == crc_) {
       return absl::OkStatus();
     }
     return Corruption(end_ > 0 ? "walpb: crc mismatch"
-                         : "the checksum does not go on from the end of " + previous_end_);
+                         : "the checksum does not continue from the end of " + previous_end_);
   }
 
-  // Whether a segment may end at `end_`. A power cut tears only what was not synced yet.
+  // Returns OK if `end_` is a legitimate end of the segment. A power failure can tear only unsynced
+  // data, so a torn frame is acceptable only in the last segment and at or after offset `synced`.
   Status CheckEnd(const File& file, FrameResult result, uint64_t synced, bool is_last) const {
     if (result == FrameResult::kBad) {
       return Corruption("walpb: crc mismatch");
@@ -373,8 +386,8 @@ class Recovery {
     return DataLoss("wal: " + RecordLocation{path_, end_}.Text() + ": " + what);
   }
 
-  // Reads the place where the records ended once more. A read that returned zeros by mistake must not
-  // cost the records that follow.
+  // Reads the end of the WAL from the disk a second time before it is cut off. A faulty read that
+  // returned zeros must not cause valid records to be erased.
   Status ConfirmEnd(const File& file) const {
     fs_.Evict(path_);
     uint32_t crc = crc_;
@@ -384,8 +397,8 @@ class Recovery {
                                         : absl::OkStatus();
   }
 
-  // Zeroes what stands behind `end_`, since old bytes behind new records would look like damage.
-  // That takes no space, so it works on a full disk.
+  // Removes a torn write by zeroing everything after `end_`. Leftover bytes after new records would
+  // later look like corruption. Zeroing needs no free space, so this works on a full disk.
   Status CutTail(File& file) {
     MS_ASSIGN_OR_RETURN(const uint64_t data_end, EndOfData(file, end_));
     if (data_end > end_) {
@@ -393,7 +406,7 @@ class Recovery {
       std::string bytes;
       MS_RETURN_IF_ERROR(file.ReadAt(end_, data_end - end_, &bytes));
       const Status kept = WriteFileAtomically(fs_, path_ + ".broken", bytes);
-      MS_LOG(kWarn, "found a torn record at the end of the log; cutting it off")
+      MS_LOG(kWarn, "found a torn record at the end of the WAL; cutting it off")
           .Str("path", path_)
           .Unsigned("offset", end_)
           .Str("kept-as", kept.ok() ? path_ + ".broken" : "nothing: " + std::string(Message(kept)));
@@ -414,11 +427,11 @@ class Recovery {
   Replay replay_;
   std::unique_ptr<EntryOffsets> entry_offsets_ = std::make_unique<EntryOffsets>();
   std::string damage_;
-  // How far the log has been read.
+  // The read position: the current segment, the offset in it, and the running checksum.
   std::string path_;
   uint64_t end_ = 0;
   uint32_t crc_ = 0;
-  std::string previous_end_;  // of the segment before, in words
+  std::string previous_end_;  // Where the previous segment ended, formatted for error messages.
 };
 
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir) {
@@ -428,7 +441,8 @@ StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& d
     return out;
   }
   MS_RETURN_IF_ERROR(names.status());
-  for (const std::string& name : *names) {  // sorted, which is the order of sequences
+  // The names are sorted, which puts them in sequence order.
+  for (const std::string& name : *names) {
     if (const auto id = ParseSegmentName(name)) {
       out.push_back({id->sequence, id->first, name});
     }

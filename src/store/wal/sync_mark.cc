@@ -12,7 +12,7 @@
 namespace mainstay::wal {
 namespace {
 
-constexpr size_t kMarkWords = 9;  // and their checksum
+constexpr size_t kMarkWords = 9;  // A mark is nine 64-bit fields, followed by their checksum.
 constexpr size_t kMarkBytes = 8 * (kMarkWords + 1);
 
 StatusOr<SyncMark> ReadMarkFile(FileSystem& fs, const std::string& path) {
@@ -61,7 +61,7 @@ std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir, Sta
       if (error != nullptr && IsTransientDiskError(Message(mark.status()))) {
         *error = mark.status();
       } else if (!absl::IsNotFound(mark.status())) {
-        MS_LOG(kWarn, "ignoring a damaged sync mark of the log").Error(Message(mark.status()));
+        MS_LOG(kWarn, "ignoring a damaged sync mark of the WAL").Error(Message(mark.status()));
       }
     } else if (!out ||
                std::tie(mark->sequence, mark->offset) > std::tie(out->sequence, out->offset)) {

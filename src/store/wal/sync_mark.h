@@ -1,13 +1,14 @@
-// Sync marks: two small files outside the log that say how far it went. Without them a log that
-// lost its end looks like one that ends there.
+// A sync mark records how far the WAL has been synced. Without it, recovery could not distinguish a
+// WAL that has lost its tail from a WAL that really ends there. The mark is stored in two small
+// files outside the WAL directory:
 //
-//   log.newest   Replaced and synced when a segment begins, and at every start.
-//   log.synced   Overwritten after each sync of the log, before anything is acknowledged, and never
-//                synced itself. It survives a kill; after a power cut it may be out of date.
+// - log.newest is replaced and synced at startup and whenever a new segment begins.
+// - log.synced is overwritten after each WAL sync, before anything is acknowledged. This file is
+//   not synced itself. It survives a process crash, but may be stale after a power failure.
 //
-// Threads  The log writer's.
-// Errors   A mark that cannot be read or fails its checksum is logged and counts as absent.
-// Sources  docs/on-disk-format.md, "Sync marks".
+// Threads     Only the thread that writes the WAL updates the marks.
+// Errors      A mark that is unreadable or corrupt is logged and ignored.
+// Sources     docs/internals/on-disk-format.md describes the encoding.
 #pragma once
 
 #include <cstdint>
@@ -22,32 +23,35 @@ namespace mainstay::wal {
 inline constexpr char kNewestMarkFile[] = "/log.newest";
 inline constexpr char kSyncedMarkFile[] = "/log.synced";
 
-// Whose log it is.
+// Identifies the member that a WAL belongs to.
 struct Metadata {
   MemberId member;
   ClusterId cluster;
-  // Drawn when the member's directory is made, since equal flags give equal member and cluster ids.
-  // 0 in a log that etcd or format 1 began.
+  // A random number chosen when the data directory is created. It is needed because the same flags
+  // always produce the same member and cluster IDs. It is 0 in a WAL created by etcd.
   uint64_t instance = 0;
   std::string ToString() const;
   friend bool operator==(const Metadata&, const Metadata&) = default;
 };
 
+// A position in the WAL up to which all data is durable.
 struct SyncMark {
   Metadata metadata;
-  uint64_t sequence = 0;  // of the segment
-  Index first;            // in the segment's name
-  uint64_t offset = 0;    // everything before it is durable
-  // The state of a reader that has reached `offset`.
+  uint64_t sequence = 0;  // Sequence number of the segment.
+  Index first;  // The Raft index in the segment's file name.
+  uint64_t offset = 0;  // Offset in the segment. Everything before it is durable.
+  // The running checksum, last entry index and current term that replay must find at `offset`.
   uint32_t crc = 0;
   Index last;
   Term term;
 };
 
-// Always the same length, less than a sector.
+// Returns the encoding of `mark`. It has a fixed length below one sector, so it is written
+// atomically.
 std::string EncodeSyncMark(const SyncMark& mark);
-// The further one of the two marks in `dir`; nothing if `dir` is empty or holds none.
-// A mark that fails with a transient disk error is skipped too, and `*error` gets that error.
+// Reads both mark files in `dir` and returns the more advanced mark. Returns nullopt if there is no
+// valid mark, or if `dir` is the empty string. If a read fails with a transient disk error, that
+// mark is skipped and the error is stored in `*error`.
 std::optional<SyncMark> ReadSyncMark(FileSystem& fs,
                                      const std::string& dir,
                                      Status* error = nullptr);

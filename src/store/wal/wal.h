@@ -1,25 +1,27 @@
-// The Raft log on disk, in etcd's framing: segments of checksummed records, read by etcd's own
-// tools.
+// The write-ahead log (WAL) stores the Raft log on disk. It uses etcd's format, a sequence of
+// segment files with checksummed records, so etcd's own tools can read it.
 //
-// Role        Written by thread "wal" through Writer; read at boot by Recover(), later by
-//             Writer::Read() for slow followers and a store that is behind.
-// Invariants  I1 what was appended before a Sync() that returned OK is found by Recover() after any
-//                crash.
-//             I2 indexes inside a log are contiguous; a record whose index is already there
-//                replaces it and all later ones. I4 is the exception.
-//             I3 the running checksum goes through all segments.
-//             I4 a segment named by index S that begins with a snapshot record of S starts the log
-//                again after S; so does a snapshot record beyond the log's end.
-//             I5 the sync marks (sync_mark.h) never name a place beyond what is durable.
-//             I6 segment numbers ascend, and a segment is fully synced before the next one begins.
-// Threads     Writer: one, except for PrepareNext() and Read(), which may run elsewhere at the same
-//             time.
-// Errors      A failed write or sync poisons the Writer: each later call returns that error,
-//             nothing is retried. Recover() cuts off a torn tail after the sync marks. Any other
-//             flaw is DataLoss naming file and offset, and a log that the marks were not written
-//             for is FailedPrecondition; in both cases no file is changed.
+// Role        The "wal" thread appends through Writer. Recover() reads the WAL at startup. Later,
+//             Writer::Read() serves entries to slow followers and to a store that is behind.
+// Invariants  I1 After any crash, Recover() finds everything that was appended before a successful
+//                Sync().
+//             I2 Entry indexes are contiguous, except as in I4. An entry whose index is already in
+//                the WAL replaces that entry and all later ones.
+//             I3 One running checksum continues across all segments.
+//             I4 The WAL restarts after index S if a segment named for S begins with a snapshot
+//                record for S. It also restarts at a snapshot record that is beyond the last entry.
+//             I5 The sync marks (sync_mark.h) never point beyond the durable data.
+//             I6 Segment sequence numbers ascend, and a segment is fully synced before the next one
+//                begins.
+// Threads     One thread uses a Writer. Only PrepareNext() and Read() may run concurrently on other
+//             threads.
+// Errors      After a failed write or sync, every later write returns that error, and nothing is
+//             retried. Recover() cuts off a torn write that lies beyond the sync marks. For any
+//             other corruption it returns DataLoss with the file and offset. If the WAL and the
+//             sync marks belong to different members, it returns FailedPrecondition. In both cases
+//             it changes no file.
 // Limits      A record holds at most kRecordBytesMax.
-// Sources     docs/on-disk-format.md, "Log".
+// Sources     docs/internals/on-disk-format.md describes the format.
 #pragma once
 
 #include <cstdint>
@@ -44,75 +46,88 @@ namespace mainstay::wal {
 inline constexpr uint64_t kRecordBytesMax = 512 << 20;
 
 struct LogOptions {
+  // A new segment is started once the current one reaches this size.
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
-  // The newest so many segments stay although they are released, unless the disk is nearly full.
-  // 0: all stay in any case.
+  // The number of newest segments to keep even after Release(). On a nearly full disk, only one is
+  // kept. If 0, segments are never deleted.
   uint64_t segments_kept = 1;
-  // Where the sync marks lie; empty for a log without them, such as one of etcd.
+  // The directory of the sync marks. Empty for a WAL that has none, such as one written by etcd.
   std::string marks_dir{};
+  // Optional metrics that the Writer updates.
   Histogram* sync_seconds = nullptr;
   Histogram* write_seconds = nullptr;
   Gauge* bytes_written = nullptr;
 };
 
+// One segment file. `sequence` and `first`, its first Raft index, come from the file name.
 struct Segment {
   uint64_t sequence;
   Index first;
   std::string name;
 };
 
-// What a log holds.
+// The state that is recovered from a WAL.
 struct Contents {
   Metadata metadata;
   raft::HardState hard_state;
-  raft::SnapshotMeta snapshot;  // newest snapshot record that the commit index covers; zero if none
-  raft::EntryId before;         // the entry before the first of `entries`; its term is 0 if unknown
-  std::vector<raft::Entry> entries;  // contiguous
+  // The newest snapshot record at or below the commit index, or zero if there is none.
+  raft::SnapshotMeta snapshot;
+  raft::EntryId before;  // The entry that precedes `entries`. Its term is 0 if unknown.
+  std::vector<raft::Entry> entries;  // Entries with consecutive indexes.
 };
 
+// Appends to a WAL. Use Create() for a new WAL, and Recover() for an existing one.
 class Writer {
  public:
-  // A new log in `dir`, which exists and holds none.
+  // Creates a new WAL in the existing directory `dir`. Returns FailedPrecondition if it has a WAL.
   static StatusOr<std::unique_ptr<Writer>> Create(FileSystem& fs,
                                                   std::string dir,
                                                   Metadata metadata,
                                                   LogOptions options);
-  // Replaces whatever `dir` holds by a log of `contents`, whose entries follow its snapshot. The
-  // old segments are kept as *.damaged. A crash leaves the old log or the new one.
+  // Replaces the WAL in `dir` by a new one with `contents`, whose entries must follow its snapshot.
+  // The old segments are renamed to *.damaged. A crash leaves either the old WAL or the new one.
   static Status Rebuild(FileSystem& fs,
                         std::string dir,
                         const Contents& contents,
                         LogOptions options);
   ~Writer();
 
-  // May write a part of them already, and sync that part if the segment is full.
+  // Appends entries and, if given, a new hard state. They are durable only after Sync(). A large
+  // batch may be partly written and synced already during this call.
   Status Append(std::span<const raft::Entry> entries, const std::optional<raft::HardState>& state);
-  // Says that the store holds everything up to `meta`.
+  // Appends a snapshot record, which states that the store holds all entries up to `meta`. The
+  // record is durable after the next Sync().
   Status SaveSnapshot(const raft::SnapshotMeta& meta);
-  // Restarts the log behind `meta`: recovery finds no older entry, whatever its index. The store
-  // must hold everything up to `meta` durably. Syncs; a crash leaves the old log or the new.
+  // Discards all entries and restarts the WAL after the snapshot `meta`. The change is durable on
+  // return, and a crash leaves either the old WAL or the new one.
+  // REQUIRES: the store durably holds everything up to `meta`.
   Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state);
-  // Writes what was appended without a sync: it then survives the process, but not a power cut.
+  // Writes the appended records to the file without syncing. They then survive a process crash, but
+  // not a power failure.
   Status Write();
-  // Writes and syncs everything since the last call; starts a new segment when this one is full, or
-  // when it was not zeroed and the next one is.
+  // Writes all appended records and makes them durable. Then starts a new segment if the current
+  // one is full, or if the current one was not zeroed in advance and a zeroed one is ready.
   Status Sync();
-  // True if the segment after this one is to be prepared: run PrepareNext() somewhere. Not for the
-  // first writes of a member that starts: its clients wait for them, and they for the disk. Not
-  // either while there is much room in a segment that was itself prepared, or where syncs are so
-  // large that zeroing costs more than it saves.
+  // Returns true if the caller should now run PrepareNext() in the background. It returns false
+  // during the first writes after startup, which should not compete with zeroing for the disk. It
+  // also returns false while a zeroed segment is still mostly empty, and while syncs are so large
+  // that zeroing would cost more than it saves.
   bool wants_next() const;
-  // Makes the next segment, zeroed to size, so that later syncs change no metadata. Failing is
-  // harmless: the next cut makes the file itself and says why if it cannot.
+  // Creates the next segment file and fills it with zeros, so that syncing it later needs no file
+  // system metadata updates. A failure is harmless: the Writer then creates the file when it needs
+  // it.
   void PrepareNext();
-  // The path of a segment that will hardly be read again, once; else empty. Its place in the page
-  // cache is better given to the store.
+  // Returns the path of a segment that has just become old enough that it is unlikely to be read,
+  // or an empty string. Each path is returned once. The caller can evict that file from the page
+  // cache.
   std::string TakeColdSegment() { return std::exchange(cold_segment_, {}); }
-  // Removes segments that hold only entries below `index`, but for LogOptions::segments_kept.
+  // Deletes the segments that hold only entries below `index`, except for those that
+  // LogOptions::segments_kept retains.
   Status Release(Index index);
-  // Entries of [from, to), at most `bytes_max` of them but at least one. NotFound if `from` is not
-  // in the log (any more). The cost is linear in the bytes returned. REQUIRES: they were synced.
+  // Reads the entries in [from, to), up to a total of `bytes_max` but at least one. Returns
+  // NotFound if `from` is not in the WAL. The cost is linear in the bytes returned.
+  // REQUIRES: the requested entries have been synced.
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const;
   const std::string& dir() const { return dir_; }
   size_t segment_count() const { return segments_.size(); }
@@ -139,15 +154,15 @@ class Writer {
   const Metadata metadata_;
   const LogOptions options_;
 
-  std::vector<Segment> segments_;  // oldest first; the last one is written
+  std::vector<Segment> segments_;  // Oldest first. New records go to the last segment.
   std::unique_ptr<File> file_;
-  std::unique_ptr<File> mark_file_;  // null without LogOptions::marks_dir
-  bool zeroed_ = false;              // the segment that is written came from PrepareNext()
-  uint64_t offset_ = 0;              // end of what is in the file
-  uint64_t synced_to_ = 0;           // end of what is durable in it
-  uint64_t synced_bytes_ = 0;        // since this writer was made
-  uint64_t sync_bytes_ = 0;          // by one sync, on average of the last hundred or so
-  std::string pending_;              // framed, not written yet
+  std::unique_ptr<File> mark_file_;  // Null if LogOptions::marks_dir is empty.
+  bool zeroed_ = false;  // True if PrepareNext() zeroed the current segment.
+  uint64_t offset_ = 0;  // End of the data written to the current segment.
+  uint64_t synced_to_ = 0;  // End of the durable data in the current segment.
+  uint64_t synced_bytes_ = 0;  // Total bytes that this Writer has synced.
+  uint64_t sync_bytes_ = 0;  // Moving average of the bytes per sync.
+  std::string pending_;  // Encoded frames that are not written yet.
   std::string scratch_;
   std::string cold_segment_;
   uint32_t crc_ = 0;
@@ -157,38 +172,45 @@ class Writer {
   std::unique_ptr<EntryOffsets> entry_offsets_;
 
   mutable Mutex mu_;
-  // The spare file, next.tmp. Only kNone lets PrepareNext() touch it; a new segment ends kBlocked.
+  // The state of next.tmp, the file that PrepareNext() zeroes. PrepareNext() runs only in state
+  // kNone. kBlocked means that the file is being renamed or that preparing it failed, and lasts
+  // until the next segment starts.
   enum class Spare : uint8_t { kNone, kPreparing, kReady, kBlocked };
   Spare spare_ ABSL_GUARDED_BY(mu_) = Spare::kNone;
   std::unique_ptr<File> prepared_ ABSL_GUARDED_BY(mu_);
 };
 
+// The result of Recover().
 struct Recovered : Contents {
   std::unique_ptr<Writer> writer;
 };
 
+// The result of Salvage().
 struct Salvaged : Contents {
-  std::string damage;              // the first flaw, with file and offset; empty if there is none
-  std::optional<SyncMark> synced;  // how far the log is known to have gone
+  // Describes the first corruption, with file and offset. Empty if there is none.
+  std::string damage;
+  std::optional<SyncMark> synced;  // The sync mark, which tells how far the WAL had been synced.
 };
 
-// The segments in `dir`, oldest first. A folder that does not exist has none; one that cannot be
-// listed is an error.
+// Returns the segments in `dir`, oldest first. Returns an empty list if `dir` does not exist, and
+// an error if it cannot be listed.
 StatusOr<std::vector<Segment>> ListSegments(FileSystem& fs, const std::string& dir);
-// Reads the entries behind `after` (all of them if the log begins later) and leaves the log ready
-// to be written on. Segments that end before `after` are not read.
+// Reads the entries after index `after`, and returns them with a Writer for further appends. If the
+// WAL begins later than that, returns all its entries. Segments that end before `after` are not
+// read.
 StatusOr<Recovered> Recover(FileSystem& fs,
                             const std::string& dir,
                             Index after,
                             LogOptions options);
-// Frees disk space without writing anything, so that a member on a full disk can open its store.
-// Removes the segments that Recover() does not read for `after`, unless `segments_kept` is 0, and
-// the unused end of the newest segment. Changes nothing if the rest of the WAL is damaged, does not
-// reach `after`, or has no sync marks to prove whose it is. Returns the errors of the file system.
+// Frees disk space without writing any data, so that a member on a full disk can open its store. It
+// deletes the segments that Recover() would not read for `after`, unless `segments_kept` is 0, and
+// truncates the unused end of the newest segment. It changes nothing if the remaining WAL is
+// damaged, ends before `after`, or has no sync marks that prove which member owns it.
 // REQUIRES: the store durably holds the entries up to `after`, and no Writer is open.
 Status Shrink(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
-// Reads the same entries as Recover(), as far as they are intact, and changes nothing. Damage among
-// the entries up to `after` is reported and skipped.
+// Reads as much of a damaged WAL as possible, without changing any file. It returns the same
+// entries as Recover(), up to the first corrupt one. Corruption among the entries up to `after` is
+// reported but skipped, because the store already has those entries.
 StatusOr<Salvaged> Salvage(FileSystem& fs, const std::string& dir, Index after, LogOptions options);
 
 }  // namespace mainstay::wal

@@ -15,12 +15,14 @@ namespace mainstay::wal {
 namespace {
 
 constexpr std::chrono::milliseconds kSlowSync{1000};
-// Where a sync writes more than this, a zeroed segment saves it less than it costs to write
-// everything twice.
+// If the average sync is larger than this, segments are not zeroed in advance. Writing every block
+// twice would cost more than the faster syncs save.
 constexpr uint64_t kLargeSync = 64 << 10;
-// A large batch is written in such pieces, so that the disk works on one while the next is framed.
+// A large batch is written in chunks of this size, so that the disk can work on one chunk while the
+// next is being encoded.
 constexpr size_t kWriteChunkBytes = 512 << 10;
-// A start replays from the newest two segments, and followers and backups seldom lag further.
+// The number of newest segments worth keeping in the page cache. Startup replays from the last two,
+// and followers and backups rarely lag further behind.
 constexpr size_t kCachedSegments = 2;
 
 std::string TempName(const std::string& dir, uint64_t sequence) {
@@ -48,14 +50,14 @@ StatusOr<std::unique_ptr<Writer>> Writer::Create(FileSystem& fs,
   }
   std::unique_ptr<Writer> out(new Writer(fs, std::move(dir), metadata, options));
   out->FrameHead();
-  // etcd's first segment says that there is a snapshot at index 0.
+  // As in etcd, the first segment starts with a snapshot record for index 0.
   out->Frame(kSnapshot, EncodeSnapshot({}), true);
   MS_RETURN_IF_ERROR(out->Start(0, Index(0)));
   return out;
 }
 
-// Recovery begins at the newest segment that reaches back far enough, so the new one hides all
-// others from the moment it has its name.
+// The switch to the new WAL is atomic. Recovery starts at the newest segment that reaches back far
+// enough, so it ignores the old segments as soon as the new one is renamed into place.
 Status Writer::Rebuild(FileSystem& fs,
                        std::string dir,
                        const Contents& contents,
@@ -102,7 +104,7 @@ void Writer::FrameState() {
 }
 
 SyncMark Writer::Mark() const {
-  MS_CHECK(pending_.empty() && synced_to_ == offset_);  // I5
+  MS_CHECK(pending_.empty() && synced_to_ == offset_);  // Invariant I5 in wal.h.
   const Segment& newest = segments_.back();
   return {metadata_, newest.sequence, newest.first, offset_, crc_, last_, state_.term};
 }
@@ -126,7 +128,8 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
     MutexLock lock(mu_);
     zeroed_ = spare_ == Spare::kReady;
     if (zeroed_) {
-      spare_ = Spare::kBlocked;  // until it has its new name
+      // PrepareNext() must not reuse next.tmp until Start() has renamed it.
+      spare_ = Spare::kBlocked;
       return std::move(prepared_);
     }
   }
@@ -137,24 +140,25 @@ StatusOr<std::unique_ptr<File>> Writer::NextFile(uint64_t sequence) {
   return file;
 }
 
-// Writes what is pending as the head of a new segment and makes the segment part of the log.
+// Creates a new segment that begins with the pending frames, and makes it the current segment. The
+// file is synced under a temporary name and then renamed.
 Status Writer::Start(uint64_t sequence, Index first) {
-  MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);  // I6
-  MS_CHECK_EQ(synced_to_, offset_);                                          // I6
+  // Invariant I6 in wal.h.
+  MS_CHECK(segments_.empty() || sequence == segments_.back().sequence + 1);
+  MS_CHECK_EQ(synced_to_, offset_);  // Invariant I6 in wal.h.
   MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, NextFile(sequence));
   MS_RETURN_IF_ERROR(file->WriteAt(0, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
   if (fs_.Exists(dir_ + "/" + name)) {
     return FailedPrecondition(
-        fmt::format("wal: {}/{} exists already; does another member use this folder?", dir_, name));
+        fmt::format("wal: {}/{} exists already; does another member use this directory?", dir_, name));
   }
   MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
   if (!MS_FAULT(kSkipDirSync)) {
     MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
   }
-  // The name has changed under the open file; opening it again lets errors say the name that is
-  // there now.
+  // Reopen the file under its new name, so that later error messages show the right path.
   MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
   segments_.push_back({sequence, first, name});
   entry_offsets_->BeginSegment(sequence, name);
@@ -173,8 +177,9 @@ Status Writer::Append(std::span<const raft::Entry> entries,
                       const std::optional<raft::HardState>& state) {
   MS_RETURN_IF_ERROR(failed_);
   for (const raft::Entry& entry : entries) {
-    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // I2
-    // A batch can be several times as large as a segment, and segments are retained by count.
+    MS_CHECK(entry.index <= last_.Next() || last_ == Index(0));  // Invariant I2 in wal.h.
+    // Start a new segment in the middle of a batch if needed. A batch can be several times as large
+    // as a segment, and retention assumes that segments have a bounded size.
     if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
       MS_RETURN_IF_ERROR(Sync());
     }
@@ -183,7 +188,8 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     raft::PutEntry(scratch_.data(), entry);
     Frame(kEntry, scratch_, true);
     last_ = entry.index;
-    if (pending_.size() >= kWriteChunkBytes && file_ != nullptr) {  // Rebuild() has none yet
+    // During Rebuild(), no segment file is open yet.
+    if (pending_.size() >= kWriteChunkBytes && file_ != nullptr) {
       MS_RETURN_IF_ERROR(Write());
     }
   }
@@ -202,18 +208,19 @@ Status Writer::SaveSnapshot(const raft::SnapshotMeta& meta) {
 }
 
 Status Writer::Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) {
-  MS_CHECK_GT(meta.index, Index(0));  // I4
-  // What is framed is part of the running checksum already.
+  MS_CHECK_GT(meta.index, Index(0));  // Required for invariant I4 in wal.h.
+  // First write any pending frames to the old segment, because the running checksum includes them.
   MS_RETURN_IF_ERROR(Sync());
   FrameHead();
-  // Entries beyond the snapshot may be committed, but they are not written yet.
+  // Record the snapshot's index as the commit index. Later entries may be committed, but the new
+  // WAL does not hold them yet.
   state_ = {state.term, state.vote, meta.index};
   FrameState();
   Frame(kSnapshot, EncodeSnapshot(meta), true);
   last_ = meta.index;
   entry_offsets_->Clear();
-  // Named by the snapshot's index, not the next one, so that etcd's tools find it for that
-  // snapshot.
+  // Name the segment after the snapshot's index instead of the next index, so that etcd's tools
+  // find it when they open the WAL at that snapshot.
   if (Status s = Start(segments_.back().sequence + 1, meta.index); !s.ok()) {
     return Fail(std::move(s));
   }
@@ -273,7 +280,8 @@ Status Writer::Sync() {
   return ShouldSwitchToZeroedSegment() ? CutEarly() : absl::OkStatus();
 }
 
-// Syncs are cheaper in a zeroed segment.
+// Returns true if the current segment was not zeroed in advance and a zeroed one is ready.
+// Switching is then worthwhile, because syncs are cheaper in a zeroed segment.
 bool Writer::ShouldSwitchToZeroedSegment() const {
   if (zeroed_) {
     return false;
@@ -282,13 +290,14 @@ bool Writer::ShouldSwitchToZeroedSegment() const {
   return spare_ == Spare::kReady;
 }
 
-// Goes on in the next segment, and gives back what this one has not used.
+// Switches to the next segment before the current one is full, and frees its unused space.
 Status Writer::CutEarly() {
   const std::unique_ptr<File> left = std::move(file_);
   const uint64_t end = offset_;
   MS_RETURN_IF_ERROR(Cut());
   if (const Status s = left->Truncate(end); !s.ok()) {
-    MS_LOG(kWarn, "failed to shorten a log segment").Error(s.ToString());  // it only takes room
+    // The only consequence is wasted disk space.
+    MS_LOG(kWarn, "failed to truncate a WAL segment").Error(s.ToString());
   }
   return absl::OkStatus();
 }
@@ -335,9 +344,9 @@ void Writer::PrepareNext() {
   };
   StatusOr<std::unique_ptr<File>> file = prepare();
   if (!file.ok()) {
-    // On a full disk the part that was written is space that the store needs.
+    // Delete the partial file. If the disk is full, the store needs that space.
     const bool removed = fs_.Remove(path).ok();
-    MS_LOG(kWarn, "failed to prepare the next log segment")
+    MS_LOG(kWarn, "failed to prepare the next WAL segment")
         .Bool("removed", removed)
         .Error(file.status().ToString());
   }
@@ -350,13 +359,14 @@ void Writer::PrepareNext() {
 
 Status Writer::Release(Index index) {
   MS_RETURN_IF_ERROR(failed_);
-  // A segment may go when the next one begins at or below the index: the next then holds everything
-  // from there on.
+  // A segment can be deleted if the following segment starts at or before `index`. The later
+  // segments then hold all entries from `index` on.
   size_t count = 0;
   while (count + 1 < segments_.size() && segments_[count + 1].first <= index) {
     ++count;
   }
-  // The segments that stay can still be read, so that a backup that lags needs to hold nothing.
+  // Keep the retained segments readable even though they are released. A lagging backup can then
+  // read them without having to block Release().
   constexpr uint64_t kReadableMax = 1024;
   const uint64_t kept = SegmentsKept();
   const size_t readable =
@@ -376,7 +386,7 @@ Status Writer::RemoveOldest(size_t count, uint64_t kept) {
   }
   for (; count > 0 && segments_.size() > kept; --count) {
     const std::string path = dir_ + "/" + segments_.front().name;
-    // An operator may have archived it.
+    // A missing file is not an error, because an operator may have moved it away.
     if (Status s = fs_.Remove(path); !s.ok() && !absl::IsNotFound(s)) {
       return s;
     }
