@@ -1,12 +1,13 @@
 find_package(RocksDB REQUIRED)
-# Linked in, the engine reaches its thread-local counters without a call each: a fifth less CPU for a put.
-# Sanitizers must be able to tell it from our code.
-set(engine RocksDB::rocksdb)
+# RocksDB is linked statically, so that it reaches its thread-local counters without a function
+# call. That saves a fifth of a put's CPU time. Sanitizer builds use the shared library, because the
+# sanitizers must be able to tell RocksDB's code from ours.
+set(rocksdb_library RocksDB::rocksdb)
 if(MAINSTAY_SANITIZER)
-  set(engine RocksDB::rocksdb-shared)
+  set(rocksdb_library RocksDB::rocksdb-shared)
 endif()
 mainstay_library(backend
-  SRCS rocksdb_file_system.cc file_checksum.cc memory_backend.cc memtable.cc value_log_segment.cc value_log.cc rocks_backend.cc
-       scrubber.cc write_batch.cc
+  SRCS file_checksum.cc memory_backend.cc memtable.cc rocks_backend.cc rocks_support.cc
+       rocksdb_file_system.cc scrubber.cc value_log.cc value_log_segment.cc write_batch.cc
   DEPS common env
-  LIBS ${engine})
+  LIBS ${rocksdb_library})

@@ -1,21 +1,29 @@
-// Backend: an ordered key-value engine without a redo log of its own. The Raft log is the redo log:
-// each batch carries the applied index, and after a crash replay resumes from the index that was
-// flushed. Beside its rows it keeps records: byte strings that are appended, never change, and are
-// found by an address that they keep for life. A record lives while a row refers to it.
+// Backend is the storage engine under the MVCC store, in the place that bbolt has in etcd. It
+// stores two kinds of data:
 //
-// Role        Written by server::Applier; read through mvcc. The only folder that knows RocksDB.
-// Invariants  I1 a batch is applied whole or not at all.
+// - Entries are small key-value pairs, sorted by key. On disk they are kept in RocksDB.
+// - Records are immutable byte strings in an append-only value log. Each record is an encoded
+//   mvccpb.KeyValue and has an address that never changes. A record is kept as long as an entry
+//   refers to it.
+//
+// The backend has no write-ahead log of its own. Each batch is stored together with its Raft index.
+// After a crash, the member replays the Raft log from the last index that was flushed.
+//
+// Role        server::Applier writes to the backend, and mvcc::Store reads from it. No other
+//             directory depends on RocksDB.
+// Invariants  I1 A batch is applied atomically.
 //             I2 flushed_applied_index() <= applied().index.
-//             I3 after a crash the content is that of some batch boundary at or after
+//             I3 After a crash, the backend holds the state after some complete batch, at or after
 //                flushed_applied_index().
-//             I4 the applied index never decreases.
-//             I5 a batch's records follow each other from records_end() on, without gaps.
-// Threads     Write(): "apply". Everything else: any.
+//             I4 The applied index never decreases.
+//             I5 The records of a batch have consecutive addresses, starting at records_end().
+// Threads     Write() runs on the apply thread. All other methods are thread-safe.
 // Ownership   Snapshots and iterators must not outlive the backend.
-// Errors      A failed write or flush is final: the owner stops this member. A failed read is not.
-//             It returns DataLoss if a checksum did not match, but the store is damaged only if
-//             failure() says so.
-// Sources     docs/on-disk-format.md for the keys.
+// Errors      A failed write or flush is fatal, and the caller stops the member. A failed read is
+//             not fatal. A read returns DataLoss on a checksum mismatch, but the store counts as
+//             damaged only when failure() says so.
+// Sources     docs/internals/storage-engine.md explains the design, and
+//             docs/internals/on-disk-format.md lists the keys.
 #pragma once
 
 #include <array>
@@ -34,6 +42,7 @@
 #include "base/common/buffer.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
+#include "base/common/work_control.h"
 
 namespace mainstay {
 class FileSystem;
@@ -41,20 +50,23 @@ class FileSystem;
 
 namespace mainstay::backend {
 
-// The length and checksum in front of a stored record.
+// Size of the header that precedes each record in the value log: its length and its checksum.
 inline constexpr size_t kRecordHeaderBytes = 8;
 
+// Locates a record in the value log.
 struct RecordRef {
   uint64_t address = 0;
-  uint32_t bytes = 0;  // of the record, without its head
-  // The bits of the record's CRC-32C that the caller knows, and which bits these are. A read fails
-  // if they differ. That exposes an intact record that another copy of the store wrote here.
+  uint32_t bytes = 0;  // Size of the record, without its header.
+  // The expected CRC-32C of the record. Only the bits set in `crc_mask` are compared, and a read
+  // fails if they differ. This detects an intact record that a diverged copy of the store wrote at
+  // the same address.
   uint32_t crc = 0;
   uint32_t crc_mask = 0;
-  // The address of the next record.
+  // Returns the address of the record that follows this one.
   uint64_t end() const { return address + kRecordHeaderBytes + bytes; }
 };
 
+// A record that is about to be appended to the value log.
 struct NewRecord {
   uint64_t address = 0;
   uint32_t crc = 0;  // CRC-32C of `bytes`
@@ -62,7 +74,8 @@ struct NewRecord {
   RecordRef ref() const { return {address, static_cast<uint32_t>(bytes.size())}; }
 };
 
-// Gets the position of a reference in the request, and its record, which is valid during the call.
+// Callback for Backend::ReadRecords(). `position` is the record's index in the list of requested
+// references. `record` is valid only during the call.
 using RecordVisitor = absl::FunctionRef<void(size_t position, std::string_view record)>;
 
 // Identifies the content of a Raft entry. Two copies of a data directory that have diverged can have
@@ -72,29 +85,39 @@ struct EntryChecksum {
   uint32_t crc = 0;  // CRC-32C of the entry's data
 };
 
-// Changes that take effect together, in order; a later change of a key wins.
+// A list of changes that Backend::Write() applies atomically. If the batch changes a key more than
+// once, the last change wins.
 class WriteBatch {
  public:
+  // Adds a change that sets the entry `key` to `value`. Copies both arguments.
   void Put(std::string_view key, std::string_view value);
+  // Adds a change that deletes the entry `key`, if it exists.
   void Delete(std::string_view key);
+  // Adds a record for the value log. Records must be added in address order (I5).
   void AddRecord(NewRecord record);
-  // For a batch that was computed from something unreadable: Write() refuses it with `why`.
+  // Marks the batch as invalid, because a read failed while it was being built. Backend::Write()
+  // then fails with `why`. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
-  // Names the newest entry with a request that this batch applies. See Backend::LastEntry().
+  // Sets the checksum of the newest Raft entry in this batch that holds a request. See
+  // Backend::LastEntry().
   void set_last_entry(EntryChecksum entry) { last_entry_ = entry; }
   const std::optional<EntryChecksum>& last_entry() const { return last_entry_; }
+  // Empties the batch, and resets its status and its last Raft entry.
   void Clear();
-  size_t count() const { return changes_.size(); }  // of rows
+  // Returns the number of puts and deletes. Records are not counted.
+  size_t count() const { return changes_.size(); }
   size_t bytes() const { return entry_bytes() + record_bytes_; }
   size_t entry_bytes() const { return data_.size(); }
   bool empty() const { return changes_.empty() && records_.empty(); }
   std::span<const NewRecord> records() const { return records_; }
   const Status& status() const { return status_; }
+  // One put or delete in the batch.
   struct Change {
     bool is_delete;
     std::string_view key, value;
   };
-  // Valid until the batch changes. REQUIRES: i < count().
+  // Returns change number `i`. Its key and value are valid until the batch is modified.
+  // REQUIRES: i < count().
   Change at(size_t i) const {
     const Span& span = changes_[i];
     const std::string_view all(data_);
@@ -117,17 +140,21 @@ class WriteBatch {
   Status status_;
 };
 
-// Rows of the state space (first byte 's'): etcd's buckets beside `key`, with etcd's keys and
-// values.
+// Returns the backend key for `key` in one of etcd's buckets, such as "lease" or "auth". All
+// buckets except "key" are stored under the prefix 's', with the same keys and values as in etcd.
 std::string StateKey(std::string_view bucket, std::string_view key);
+// Adds a put of `key` in `bucket` to the batch.
 void PutBucketEntry(WriteBatch& batch,
             std::string_view bucket,
             std::string_view key,
             std::string_view value);
+// Adds a delete of `key` in `bucket` to the batch.
 void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
-// Words that the owner stores with the mark; zeros if the store has none.
+// Five opaque 64-bit values that are stored atomically with the applied index. The applier keeps
+// its state hash in them. They are all zero if the store has none.
 using AppliedMetadata = std::array<uint64_t, 5>;
+// The last Raft entry that was applied to the store. It corresponds to etcd's consistent index.
 struct AppliedPosition {
   Index index;
   Term term;
@@ -135,136 +162,170 @@ struct AppliedPosition {
   friend bool operator==(const AppliedPosition&, const AppliedPosition&) = default;
 };
 
+// An immutable view of the backend at one point in time. See Backend::NewSnapshot().
 class Snapshot {
  public:
   virtual ~Snapshot() = default;
 };
 
+// Iterates over backend entries in ascending key order. Not thread-safe.
 class Iterator {
  public:
   virtual ~Iterator() = default;
+  // Returns true if the iterator is at an entry. If it returns false, check status().
   virtual bool Valid() const = 0;
+  // Moves to the first entry whose key is at or after `key`.
   virtual void Seek(std::string_view key) = 0;
+  // Moves to the next entry. REQUIRES: Valid().
   virtual void Next() = 0;
-  // Valid until the next move.
+  // Return the current entry's key and value, which are valid until the iterator moves.
   virtual std::string_view key() const = 0;
   virtual std::string_view value() const = 0;
+  // Returns the read error that ended the iteration, or OK.
   virtual Status status() const = 0;
 };
 
-// What Backend::CollectGarbage() is to do.
+// Arguments of Backend::CollectGarbage().
 struct GarbageCollectionJob {
-  // Only the rows in [lower, upper) refer to records, one each, in the order of their addresses.
+  // The key range [lower, upper) of the entries that refer to records. Each entry in the range
+  // refers to exactly one record, and the addresses of the records ascend with the keys.
   std::string_view lower, upper;
+  // Extracts the record reference from an entry's value. Returns nullopt if the value is malformed.
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
-  // True: all dead records and rows go. False: only where a quarter of a file is dead.
+  // If true, all garbage is removed from the value log, and RocksDB is fully compacted. If false, a
+  // value log segment is rewritten once more than a quarter of it is garbage.
   bool everything = false;
-  // The job ends with an error soon after this is set. Null: never.
-  std::atomic<bool>* canceled = nullptr;
+  // Lets the caller cancel the job, which then returns an error.
+  WorkControl control{};
 };
 
-// What Backend::CheckFiles() is to do.
+// Arguments of Backend::CheckFiles().
 struct CheckJob {
-  // As in GarbageCollectionJob. Only the records that these rows refer to are checked. The bounds must stay
-  // valid for as long as the backend exists.
+  // The key range [lower, upper) of the entries that refer to records, as in GarbageCollectionJob.
+  // Only those records are checked. The bounds must stay valid as long as the backend exists.
   std::string_view lower, upper;
   std::optional<RecordRef> (*decode)(std::string_view value) = nullptr;
-  // Returns true while a compaction that was already requested may still remove rows. The verdict
-  // on a damaged record waits for that. It is called on any thread, until the backend is destroyed.
+  // Returns true while an MVCC compaction is requested but not finished. That compaction may make a
+  // corrupt record obsolete, so the store is not declared damaged until then. Any thread may call
+  // this function until the backend is destroyed.
   std::function<bool()> compaction_pending;
-  // True: the whole check finishes before CheckFiles() returns, however large the store is.
+  // If true, CheckFiles() finishes the whole check before it returns, even for a large store.
   bool synchronous = false;
 };
 
+// The interface of the storage engine. OpenRocks() and NewMemoryBackend() create implementations.
 class Backend {
  public:
   virtual ~Backend() = default;
+  // Applies `batch` atomically, and stores `position` with it. Readers see the changes at once, but
+  // they are durable only after a flush. Fails with the batch's status if the batch was
+  // invalidated.
   virtual Status Write(const WriteBatch& batch, AppliedPosition position) = 0;
-  // Of the last Write(), or found at open; {0, 0} in a new store.
+  // Returns the position of the last Write(), or the stored position if there was no write since
+  // the backend was opened. A new store is at index 0 and term 0.
   virtual AppliedPosition applied() const = 0;
+  // Returns the applied index up to which the store is durable.
   virtual Index flushed_applied_index() const = 0;
-  // Starts a flush of what is in memory; flushed_applied_index() moves when it is done.
+  // Starts a flush without waiting for it. flushed_applied_index() advances when the flush is done.
   virtual void RequestFlush() = 0;
-  // Flushes and waits. At a clean shutdown.
+  // Makes all earlier writes durable, and waits until that is done.
   virtual Status Flush() = 0;
+  // Returns the total size of the batches that have not been flushed yet.
   virtual uint64_t unflushed_bytes() const = 0;
   // Returns DataLoss once repeated reads have shown that a file is damaged. Otherwise returns the
   // first error of a background write, or OK.
   virtual Status failure() const { return absl::OkStatus(); }
-  // Returns an error while a read that has failed keeps failing when the backend repeats it.
+  // The backend retries failed reads in the background. Returns the error while such a retry keeps
+  // failing, and OK otherwise.
   virtual Status read_error() const { return absl::OkStatus(); }
 
-  // A random number that the store got when it was made; 0 for one that lives in memory only.
+  // Returns the random ID that the store received at its creation, or 0 for an in-memory store.
   virtual uint64_t id() const { return 0; }
-  // Compares the table files and the records in use with their checksums. Returns DataLoss for a
-  // mismatch, or the error of a read. A large store is checked in the background instead, and
-  // problems then show in failure() and read_error().
+  // Verifies the checksums of RocksDB's table files and of all live records. Returns DataLoss for a
+  // mismatch, or the error of a failed read. A large store is checked in the background instead,
+  // and failure() and read_error() then report the result.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
-  // Returns the last WriteBatch::last_entry() that was written, if the backend keeps it.
+  // Returns the most recent WriteBatch::last_entry() that was written, or nullopt if none is
+  // stored.
   virtual StatusOr<std::optional<EntryChecksum>> LastEntry() const { return std::nullopt; }
-  // Writes a row that describes this member's files and is no part of the replicated state. Any
-  // thread. The row is durable after the next flush. REQUIRES: id() != 0.
+  // Writes an entry that belongs to this member only and is not part of the replicated state. The
+  // entry is durable after the next flush. Thread-safe. REQUIRES: id() != 0.
   virtual Status PutLocalEntry(std::string_view /*key*/, std::string_view /*value*/) {
-    return FailedPrecondition("store: a store in memory has no local rows");
+    return FailedPrecondition("store: an in-memory store cannot hold local entries");
   }
 
+  // Returns a snapshot of the current entries and of the records that they refer to.
   virtual std::shared_ptr<const Snapshot> NewSnapshot() const = 0;
-  // `snapshot` null: the newest content. False: no such key.
+  // Reads the entry `key` into `*value`, and returns false if it does not exist. Reads from
+  // `snapshot`, or the latest state if `snapshot` is null.
   virtual StatusOr<bool> Get(const Snapshot* snapshot,
                              std::string_view key,
                              std::string* value) const = 0;
-  // Keys in [lower, upper), positioned at the first. Borrows the snapshot.
+  // Returns an iterator over the keys in [lower, upper), positioned at the first of them.
+  // `snapshot` must outlive the iterator. If it is null, the iterator sees the state at the time of
+  // the call.
   virtual std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
                                                 std::string_view lower,
                                                 std::string_view upper) const = 0;
 
-  // The address of the next record.
+  // Returns the address that the next appended record must have.
   virtual uint64_t records_end() const = 0;
-  // Visits the records in order. NotFound: one was reclaimed, which does not happen to those that
-  // the rows of `snapshot` refer to. REQUIRES: the addresses ascend.
+  // Reads the records in `refs` and calls `visit` for each, in order. Returns NotFound if a record
+  // was garbage collected. That cannot happen to a record that an entry of `snapshot` refers to.
+  // REQUIRES: `refs` is sorted by address.
   virtual Status ReadRecords(const Snapshot* snapshot,
                              std::span<const RecordRef> refs,
                              RecordVisitor visit) const = 0;
-  // Empty if the record cannot be had without waiting for the disk.
+  // Returns the record if it is in memory or in the kernel's page cache, and an empty buffer
+  // otherwise. Never waits for the disk.
   virtual Buffer ReadCachedRecord(RecordRef /*ref*/) const { return {}; }
 
-  // What all files take on disk, and what the records among them take, dead ones included.
+  // Returns the total size of the store in bytes, including garbage that has not been collected.
   virtual uint64_t FilesBytes() const = 0;
+  // Returns the part of FilesBytes() that belongs to the value log.
   virtual uint64_t ValueLogBytes() const { return 0; }
-  // Gives back the space of records that no row refers to. May take long; bg-N. A failure leaves
-  // the store usable unless failure() says otherwise.
+  // Frees the disk space of records that no entry refers to. This can take long, so call it on a
+  // background thread. After an error the store is still usable, unless failure() says otherwise.
   virtual Status CollectGarbage(const GarbageCollectionJob& job) = 0;
 };
 
-// All rows of a bucket, in key order: (key, value).
+// Calls `visit(key, value)` for each entry of `bucket`, in key order. Stops at the first error and
+// returns it. If `snapshot` is null, reads the latest state.
 Status ForEachBucketEntry(const Backend& backend,
                   const Snapshot* snapshot,
                   std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& entry);
+                  const std::function<Status(std::string_view, std::string_view)>& visit);
 
+// Options for OpenRocks().
 struct RocksOptions {
   size_t block_cache_bytes = 4 << 20;
-  // A flush begins when the rows in memory take this much, or twice as much with their records.
+  // A flush starts when the unflushed entries reach this size, or when the unflushed entries and
+  // records together reach twice this size.
   size_t memtable_bytes = 8 << 20;
+  // The smallest size at which a value log segment counts as full. Large stores use larger
+  // segments.
   uint64_t segment_bytes_min = 64 << 20;
-  uint64_t synchronous_check_bytes_max = 512 << 20;  // see CheckFiles()
+  // CheckFiles() checks a store that is larger than this in the background.
+  uint64_t synchronous_check_bytes_max = 512 << 20;
   int open_files_max = 512;
   bool unsafe_no_fsync = false;
-  // Called at most once, on any thread, when the engine cannot go on.
+  // Called with the first fatal error. It is called at most once, and on any thread.
   std::function<void(const Status&)> on_error = nullptr;
 };
-// Opens or creates the store in `dir`, whose parent exists.
+// Opens the RocksDB-based store in `dir`, or creates it. The parent directory must exist.
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options);
-// Returns an index up to which the store in `dir` is known to be flushed, without opening it. The
-// store may be further. Returns 0 if nothing is known.
+// Returns a lower bound for the flushed index of the store in `dir`, without opening the store.
+// Returns 0 if the index is unknown.
 Index KnownFlushedIndex(FileSystem& files, const std::string& dir);
 
-// In memory, for tests and the simulator; models what a crash leaves.
+// An in-memory backend for tests and the simulator. It can simulate a crash.
 class MemoryBackend : public Backend {
  public:
-  // What a crash now would leave: the content as of the last flush, in a new backend.
+  // Returns a new backend with the state of the last flush, as a restart after a crash would find
+  // it.
   virtual std::unique_ptr<MemoryBackend> AfterCrash() const = 0;
 };
+// Returns an empty in-memory backend.
 std::unique_ptr<MemoryBackend> NewMemoryBackend();
 
 }  // namespace mainstay::backend

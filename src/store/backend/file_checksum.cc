@@ -28,7 +28,7 @@ class Checksum : public rocksdb::FileChecksumGenerator {
 
 class ChecksumFactory : public rocksdb::FileChecksumGenFactory {
  public:
-  // Null, as the engine wants it, for the sums of another kind.
+  // Returns null if RocksDB requests a different checksum function, as the interface requires.
   std::unique_ptr<rocksdb::FileChecksumGenerator> CreateFileChecksumGenerator(
       const rocksdb::FileChecksumGenContext& context) override {
     auto out = std::make_unique<Checksum>();

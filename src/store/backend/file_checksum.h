@@ -1,5 +1,5 @@
-// Checksums of whole files, for Backend::CheckFiles(): CRC-32C by common/crc32c. The engine's own
-// generator of the same sums has no hardware support in Debian's build.
+// Computes the whole-file checksums of RocksDB's table files, which Backend::CheckFiles() verifies.
+// RocksDB has its own CRC-32C generator, but Debian builds it without hardware acceleration.
 #pragma once
 
 #include <memory>
@@ -10,6 +10,7 @@ class FileChecksumGenFactory;
 
 namespace mainstay::backend {
 
+// Returns a factory of CRC-32C generators, for rocksdb::Options::file_checksum_gen_factory.
 std::shared_ptr<rocksdb::FileChecksumGenFactory> NewFileChecksums();
 
 }  // namespace mainstay::backend

@@ -1,3 +1,4 @@
+// Implements MemoryBackend (backend.h), the in-memory backend for tests and the simulator.
 #include <map>
 #include <set>
 
@@ -11,7 +12,8 @@ namespace {
 
 using Entries = std::map<std::string, std::string, std::less<>>;
 
-// Records are rows here: 'v' and the address. The row 'w' holds the address of the next one.
+// This backend keeps records in the same map as entries, under the key 'v' + address. The key 'w'
+// holds the address of the next record.
 constexpr char kRecordsEndKey[] = "w";
 std::string RecordKey(uint64_t address) {
   std::string out = "v";
@@ -49,7 +51,8 @@ class MemoryIterator : public Iterator {
   Entries::const_iterator at_;
 };
 
-// Rows are copied on write while a reader holds them: slow for big stores, simple for tests.
+// Keeps all data in a std::map. A write copies the whole map if a snapshot or an iterator still
+// uses it. That is slow for a large store, but simple enough for tests.
 class Memory : public MemoryBackend {
  public:
   Memory(std::shared_ptr<const Entries> entries, AppliedPosition position)
@@ -61,7 +64,7 @@ class Memory : public MemoryBackend {
   Status Write(const WriteBatch& batch, AppliedPosition position) override {
     MS_RETURN_IF_ERROR(batch.status());
     MutexLock lock(mu_);
-    MS_CHECK_GE(position.index, applied_.index);  // I4
+    MS_CHECK_GE(position.index, applied_.index);  // Invariant I4 in backend.h.
     if (entries_.use_count() > 1) {
       entries_ = std::make_shared<Entries>(*entries_);
     }
@@ -76,7 +79,7 @@ class Memory : public MemoryBackend {
       }
     }
     for (const NewRecord& record : batch.records()) {
-      MS_CHECK_EQ(record.address, RecordsEnd(*entries_));  // I5
+      MS_CHECK_EQ(record.address, RecordsEnd(*entries_));  // Invariant I5 in backend.h.
       entries_->emplace(RecordKey(record.address), record.bytes.view());
       (*entries_)[kRecordsEndKey] = RecordKey(record.ref().end()).substr(1);
     }
@@ -157,7 +160,7 @@ class Memory : public MemoryBackend {
     for (MemoryIterator entry(entries_, job.lower, job.upper); entry.Valid(); entry.Next()) {
       const std::optional<RecordRef> ref = job.decode(entry.value());
       if (!ref) {
-        return DataLoss("store: a row does not name its record");
+        return DataLoss("store: an entry has an invalid value log reference");
       }
       live.insert(RecordKey(ref->address));
     }

@@ -18,11 +18,12 @@ namespace mainstay::backend {
 namespace {
 
 using Comparator = rocksdb::MemTableRep::KeyComparator;
-// Entries in order. No two are equal: each has a sequence number of its own.
+// A run is a sorted list of memtable entries. No two entries compare equal, because each has its
+// own sequence number.
 using Run = std::vector<const char*>;
 using Runs = std::vector<std::shared_ptr<const Run>>;
 
-// Behind the user key stand its sequence number and its kind.
+// RocksDB appends a trailer to each user key, with the sequence number and the operation type.
 constexpr size_t kTrailerBytes = 8;
 
 std::string_view UserKey(const char* entry) {
@@ -30,8 +31,9 @@ std::string_view UserKey(const char* entry) {
   return {key.data(), key.size() - kTrailerBytes};
 }
 
-// Sorts entries by eight bytes of their keys at a time, so that few comparisons look at the keys
-// themselves, which lie all over the memory.
+// Sorts memtable entries. It copies eight bytes of each key into an array and sorts by those, then
+// repeats that for groups that are still tied. This avoids most of the cache misses that comparing
+// the scattered keys would cause.
 class Sorter {
  public:
   explicit Sorter(const Comparator& compare) : compare_(compare) {}
@@ -56,22 +58,24 @@ class Sorter {
     uint64_t head;
     const char* entry;
   };
-  // Fewer are compared by their keys at once.
+  // A group of at most this many entries is sorted by comparing the full keys.
   static constexpr ptrdiff_t kFew = 12;
-  // Keys that are still equal so deep are long and strange.
+  // The recursion limit. Keys that are still tied at this depth are sorted by comparing them in
+  // full.
   static constexpr int kDepthMax = 8;
 
-  // The first `shared` bytes of all keys are known to be the same.
+  // Sorts [begin, end). All keys in that range are known to have the same first `shared` bytes.
   void SortItems(Item* begin, Item* end, size_t shared, int depth) const {
     const auto by_key = [this](const Item& a, const Item& b) {
       return compare_(a.entry, b.entry) < 0;
     };
     if (std::is_sorted(begin, end, by_key)) {
-      return;  // as revision rows come
+      return;  // This is the usual case for revision entries, which arrive in order.
     }
     if (std::is_sorted(std::make_reverse_iterator(end), std::make_reverse_iterator(begin),
                        by_key)) {
-      std::reverse(begin, end);  // one key again and again, the newest first
+      // Repeated writes of one key arrive in reverse order, because the newest sorts first.
+      std::reverse(begin, end);
       return;
     }
     if (end - begin <= kFew || depth == kDepthMax) {
@@ -103,7 +107,8 @@ class Sorter {
     }
     return shared;
   }
-  // Keys that end sooner count as if zeros followed: equal heads say nothing.
+  // Returns the first eight bytes of `key` as a big-endian number, padded with zeros. Different
+  // keys can therefore have the same head.
   static uint64_t Head(std::string_view key) {
     uint64_t out = 0;
     for (size_t i = 0; i < sizeof out; ++i) {
@@ -115,12 +120,12 @@ class Sorter {
   const Comparator& compare_;
 };
 
-// The entries of one space.
+// Holds all memtable entries whose keys start with the same byte.
 class Partition {
  public:
   Partition() : last_(blocks_.emplace_back(std::make_unique<Block>()).get()), read_(last_) {}
 
-  // The writer's.
+  // Appends an entry without locking. Only the writer thread may call this.
   void Add(const char* entry) {
     const size_t count = count_.load(std::memory_order_relaxed);
     if (count % kBlockEntries == 0 && count > 0) {
@@ -128,11 +133,12 @@ class Partition {
       last_ = last_->next;
     }
     last_->entries[count % kBlockEntries] = entry;
-    count_.store(count + 1, std::memory_order_release);  // after what it counts
+    // The release store publishes the new entry to readers.
+    count_.store(count + 1, std::memory_order_release);
   }
 
-  // All that were added before the call. Any thread. Each run is more than twice as long as the
-  // next, so there are few.
+  // Returns all entries added so far, as sorted runs. Each run is more than twice as long as the
+  // next one, so the number of runs is logarithmic. Thread-safe.
   std::shared_ptr<const Runs> Sorted(const Comparator& compare) {
     MutexLock lock(mu_);
     const size_t count = count_.load(std::memory_order_acquire);
@@ -180,7 +186,7 @@ class Partition {
     return out;
   }
 
-  // The writer's.
+  // Only the writer thread modifies the next three fields.
   std::vector<std::unique_ptr<Block>> blocks_;
   Block* last_;
   std::atomic<size_t> count_ = 0;
@@ -193,9 +199,10 @@ class Partition {
 
 class Table;
 
-// Memory of iterators that were destroyed but not deleted. The engine expects them in an arena,
-// whose type is not public, and only calls their destructors. The caller may still touch the memory
-// afterwards, so it is freed when the thread destroys its next iterator.
+// Frees the memory of an iterator that is being destroyed, but not immediately. RocksDB expects
+// iterators to live in its arena and only calls their destructors. The arena type is not public, so
+// our iterators are on the heap. RocksDB may still touch the memory after the destructor, so it is
+// freed when this thread destroys its next iterator.
 void FreeLater(void* memory) {
   struct Last {
     void* memory = nullptr;
@@ -205,11 +212,13 @@ void FreeLater(void* memory) {
   ::operator delete(std::exchange(last.memory, memory));
 }
 
-// Goes through the spaces in order, each as it stood when the iterator came there: what was added
-// since belongs to later sequence numbers than its reader sees.
+// Iterates over the partitions in key order. It does not see entries that are added to a partition
+// after it has entered that partition. This is safe, because their sequence numbers are too new for
+// the reader anyway.
 class TableIterator final : public rocksdb::MemTableRep::Iterator {
  public:
-  // `deleted`: by who gets it, as usual; else only its destructor is called.
+  // `deleted` is true if the owner will delete the iterator, and false if the owner will only call
+  // its destructor.
   TableIterator(Table& table, bool deleted) : table_(table), deleted_(deleted) {}
   TableIterator(const TableIterator&) = delete;
   TableIterator& operator=(const TableIterator&) = delete;
@@ -222,13 +231,13 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   bool Valid() const override { return entry_ != nullptr; }
   const char* key() const override { return entry_; }
   void Next() override {
-    RunCursor& place = cursors_[current_];
-    ++place.at;
-    if (place.at + kAhead < place.run->size()) {
-      // Neighbours in order lie far apart: they are asked for before they are needed.
-      __builtin_prefetch((*place.run)[place.at + kAhead]);
-      __builtin_prefetch((*place.run)[place.at + kAhead] + 64);
-      __builtin_prefetch((*place.run)[place.at + kAhead] + 128);
+    RunCursor& cursor = cursors_[current_];
+    ++cursor.at;
+    if (cursor.at + kAhead < cursor.run->size()) {
+      // Entries that are adjacent in key order are scattered in memory, so prefetch them.
+      __builtin_prefetch((*cursor.run)[cursor.at + kAhead]);
+      __builtin_prefetch((*cursor.run)[cursor.at + kAhead] + 64);
+      __builtin_prefetch((*cursor.run)[cursor.at + kAhead] + 128);
     }
     SelectLeast();
     EnterNextPartitions();
@@ -237,8 +246,8 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
     SelectGreatestBefore();
     EnterPartitionsBefore();
   }
-  void Seek(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
-  void SeekForPrev(const rocksdb::Slice& internal_key, const char* /*the same*/) override;
+  void Seek(const rocksdb::Slice& internal_key, const char* /*memtable_key*/) override;
+  void SeekForPrev(const rocksdb::Slice& internal_key, const char* /*memtable_key*/) override;
   void SeekToFirst() override {
     Enter(0, /*at_end=*/false);
     SelectLeast();
@@ -254,7 +263,7 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   static constexpr size_t kAhead = 4;
 
  private:
-  // In each run: the first entry that is not before the current one.
+  // The iterator's position in one run: the first entry that is at or after the current entry.
   struct RunCursor {
     const Run* run;
     size_t at;
@@ -278,9 +287,9 @@ class TableIterator final : public rocksdb::MemTableRep::Iterator {
   Table& table_;
   const bool deleted_;
   size_t partition_ = 0;
-  std::shared_ptr<const Runs> runs_;  // of the space
+  std::shared_ptr<const Runs> runs_;  // The sorted runs of the current partition.
   std::vector<RunCursor> cursors_;
-  size_t current_ = 0;  // place of entry_
+  size_t current_ = 0;  // Index of the cursor that points to entry_.
   const char* entry_ = nullptr;
 };
 
@@ -288,7 +297,7 @@ class Table : public rocksdb::MemTableRep {
  public:
   Table(const Comparator& compare, rocksdb::Allocator* allocator)
       : MemTableRep(allocator), compare_(compare) {
-    bytes_.store(0, std::memory_order_release);  // for Bytes()
+    bytes_.store(0, std::memory_order_release);  // Pairs with the acquire load in Bytes().
   }
   Table(const Table&) = delete;
   Table& operator=(const Table&) = delete;
@@ -301,11 +310,11 @@ class Table : public rocksdb::MemTableRep {
   void Insert(rocksdb::KeyHandle handle) override {
     const size_t bytes = Bytes();
     const char* const entry = static_cast<const char*>(handle);
-    std::atomic<Partition*>& place = partitions_[PartitionOf(rocksdb::GetLengthPrefixedSlice(entry))];
-    Partition* partition = place.load(std::memory_order_relaxed);
+    std::atomic<Partition*>& slot = partitions_[PartitionOf(rocksdb::GetLengthPrefixedSlice(entry))];
+    Partition* partition = slot.load(std::memory_order_relaxed);
     if (partition == nullptr) {
       partition = new Partition();
-      place.store(partition, std::memory_order_release);
+      slot.store(partition, std::memory_order_release);
     }
     partition->Add(entry);
     bytes_.store(bytes + kBytesPerEntry, std::memory_order_release);
@@ -320,7 +329,8 @@ class Table : public rocksdb::MemTableRep {
            });
   }
   size_t ApproximateMemoryUsage() override { return Bytes(); }
-  // The engine's own, but for one thing: it never deletes the iterator that it asks for.
+  // Calls RocksDB's default Get(), and then frees the iterator that the default implementation
+  // obtains from GetDynamicPrefixIterator() and never deletes.
   void Get(const rocksdb::LookupKey& key,
            void* arguments,
            bool (*wants_more)(void*, const char*)) override {
@@ -341,7 +351,7 @@ class Table : public rocksdb::MemTableRep {
   static size_t PartitionOf(const rocksdb::Slice& internal_key) {
     return internal_key.size() > kTrailerBytes ? static_cast<unsigned char>(internal_key[0]) : 0;
   }
-  // Null if the space is empty.
+  // Returns the sorted runs of a partition, or null if the partition is empty.
   std::shared_ptr<const Runs> Sorted(size_t partition) const {
     Partition* const found = Bytes() > 0 ? partitions_[partition].load(std::memory_order_acquire) : nullptr;
     return found != nullptr ? found->Sorted(compare_) : nullptr;
@@ -349,15 +359,16 @@ class Table : public rocksdb::MemTableRep {
   const Comparator& compare() const { return compare_; }
 
  private:
-  // Each use begins with this. The thread that asks for a flush makes the next table, and the engine
-  // hands it over by locks that ThreadSanitizer does not see.
+  // Returns the memory used for bookkeeping. Every operation calls this first, because the acquire
+  // load orders it after the constructor. A memtable can be constructed on another thread, and
+  // ThreadSanitizer does not see the locks with which RocksDB hands it over.
   size_t Bytes() const { return bytes_.load(std::memory_order_acquire); }
 
   static std::unique_ptr<TableIterator>& IteratorOfGet() {
     static thread_local std::unique_ptr<TableIterator> iterator;
     return iterator;
   }
-  // In a block and in a run.
+  // Each entry costs two pointers: one in a Block and one in a Run.
   static constexpr size_t kBytesPerEntry = 2 * sizeof(const char*);
 
   const Comparator& compare_;
@@ -380,11 +391,11 @@ void TableIterator::Enter(size_t partition, bool at_end) {
 void TableIterator::SelectLeast() {
   entry_ = nullptr;
   for (size_t i = 0; i < cursors_.size(); ++i) {
-    const RunCursor& place = cursors_[i];
-    if (place.at == place.run->size()) {
+    const RunCursor& cursor = cursors_[i];
+    if (cursor.at == cursor.run->size()) {
       continue;
     }
-    const char* const entry = (*place.run)[place.at];
+    const char* const entry = (*cursor.run)[cursor.at];
     if (entry_ == nullptr || table_.compare()(entry, entry_) < 0) {
       entry_ = entry;
       current_ = i;
@@ -395,11 +406,11 @@ void TableIterator::SelectLeast() {
 void TableIterator::SelectGreatestBefore() {
   entry_ = nullptr;
   for (size_t i = 0; i < cursors_.size(); ++i) {
-    const RunCursor& place = cursors_[i];
-    if (place.at == 0) {
+    const RunCursor& cursor = cursors_[i];
+    if (cursor.at == 0) {
       continue;
     }
-    const char* const entry = (*place.run)[place.at - 1];
+    const char* const entry = (*cursor.run)[cursor.at - 1];
     if (entry_ == nullptr || table_.compare()(entry, entry_) > 0) {
       entry_ = entry;
       current_ = i;
@@ -412,13 +423,13 @@ void TableIterator::SelectGreatestBefore() {
 
 void TableIterator::Seek(const rocksdb::Slice& internal_key, const char*) {
   Enter(Table::PartitionOf(internal_key), /*at_end=*/false);
-  for (RunCursor& place : cursors_) {
-    place.at =
-        static_cast<size_t>(std::partition_point(place.run->begin(), place.run->end(),
+  for (RunCursor& cursor : cursors_) {
+    cursor.at =
+        static_cast<size_t>(std::partition_point(cursor.run->begin(), cursor.run->end(),
                                                  [&](const char* entry) {
                                                    return table_.compare()(entry, internal_key) < 0;
                                                  }) -
-                            place.run->begin());
+                            cursor.run->begin());
   }
   SelectLeast();
   EnterNextPartitions();

@@ -1,8 +1,9 @@
-// A RocksDB memtable for rows that are written far more often than read. It appends rows and sorts
-// them on the first read, whereas the default skip list searches on every insert.
+// A RocksDB memtable for entries that are written far more often than they are read. An insert only
+// appends, and the entries are sorted when they are first read. RocksDB's default memtable, a skip
+// list, performs a search on every insert.
 //
-// Threads     One writer, any readers beside it.
-// Sources     rocksdb/memtablerep.h; its contract includes the form of an entry.
+// Threads     One writer and any number of readers can use a memtable concurrently.
+// Sources     rocksdb/memtablerep.h defines the interface and the encoding of an entry.
 #pragma once
 
 #include <memory>
@@ -13,7 +14,9 @@ class MemTableRepFactory;
 
 namespace mainstay::backend {
 
-// For a store with bytewise order whose keys mostly lie in a few spaces, told by the first byte.
+// Returns a factory for rocksdb::Options::memtable_factory. The database must use bytewise key
+// order. Entries are partitioned by the first byte of their key, so that a read sorts only the
+// partitions that it visits.
 std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables();
 
 }  // namespace mainstay::backend

@@ -1,3 +1,5 @@
+// Implements the on-disk Backend (backend.h), which keeps entries in RocksDB and records in a
+// ValueLog. RocksDB's own write-ahead log is disabled, because the Raft log takes its place.
 #include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
@@ -11,21 +13,16 @@
 #include <rocksdb/write_batch.h>
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 #include <chrono>
-#include <cstdarg>
-#include <cstdio>
 #include <deque>
 #include <optional>
 #include <thread>
-#include <tuple>
 
 #include "fmt/format.h"
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/crc32c.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/env/disk_errors.h"
@@ -35,6 +32,7 @@
 #include "store/backend/backend.h"
 #include "store/backend/file_checksum.h"
 #include "store/backend/memtable.h"
+#include "store/backend/rocks_support.h"
 #include "store/backend/rocksdb_file_system.h"
 #include "store/backend/scrubber.h"
 #include "store/backend/value_log.h"
@@ -42,37 +40,10 @@
 namespace mainstay::backend {
 namespace {
 
-// The applied mark's own key: in the state space, sorted before every bucket.
-constexpr std::string_view kAppliedPositionKey = "s";
-// Holds Backend::LastEntry(): the index and the checksum, 8 bytes each.
+// The key under which Backend::LastEntry() is stored. The value is the Raft index followed by the
+// checksum, 8 bytes each.
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
-
-rocksdb::Slice ToSlice(std::string_view s) {
-  return {s.data(), s.size()};
-}
-std::string_view FromSlice(const rocksdb::Slice& s) {
-  return {s.data(), s.size()};
-}
-
-Status Convert(const rocksdb::Status& s, std::string_view what) {
-  if (s.ok()) {
-    return absl::OkStatus();
-  }
-  const std::string text = "store: " + std::string(what) + ": " + s.ToString();
-  return s.IsCorruption() ? DataLoss(text)
-         : s.IsNoSpace()  ? ResourceExhausted(text)
-                          : Internal(text);
-}
-
-// Converts the status of a write or a flush. A flush reads its new table back. If that fails, RocksDB
-// takes no more writes, but the table is not part of the store, so opening the store again helps.
-Status ConvertWrite(const rocksdb::Status& s, std::string_view what) {
-  const Status status = Convert(s, what);
-  return s.IsCorruption() || (!s.ok() && IsTransientDiskError(Message(status)))
-             ? RestartNeeded(Message(status))
-             : status;
-}
 
 // Repeats a read that has found a checksum mismatch, because a disk or a controller can return wrong
 // bytes for a moment. Returns the first other status, or DataLoss after about 1.5 seconds.
@@ -87,153 +58,35 @@ Status RereadAfterMismatch(absl::FunctionRef<Status()> read) {
   return status;
 }
 
-// Engine compactions step back for requests. Not to the last place: writes wait for them in the
-// end.
+// RocksDB's compactions run at a lower priority than requests. They do not get the lowest priority,
+// because writes stall if compactions fall too far behind.
 constexpr int kCompactionNice = 10;
-// What CheckFiles() reads of a table and of the value log at a time.
+// CheckFiles() reads table files and the value log in chunks of these two sizes.
 constexpr size_t kCheckedBytes = 256 << 10;
 constexpr size_t kCheckedValueBytes = 2 << 20;
-// Records in memory: at the first size "records" writes them, at the second the writer waits.
+// Limits for records that are buffered in memory. At kPendingWakeBytes, the "records" thread wakes
+// up to write them. At kPendingBytesMax, Write() writes them itself and so blocks.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
 constexpr uint64_t kPendingBytesMax = 16 << 20;
 
-// What is written with each batch.
-struct StoredPosition {
-  AppliedPosition applied;
-  uint64_t records_end = 0;
-  uint64_t store_id = 0;
-};
-// Earlier formats end after the term or after the notes.
-constexpr size_t kMetadataOffset = 16;
-constexpr size_t kRecordsEndOffset = kMetadataOffset + 8 * std::tuple_size_v<AppliedMetadata>;
-using PositionBytes = std::array<char, kRecordsEndOffset + 16>;
-
-PositionBytes EncodePosition(const StoredPosition& position) {
-  PositionBytes out;
-  StoreBE64(out.data(), position.applied.index.value());
-  StoreBE64(out.data() + 8, position.applied.term.value());
-  for (size_t i = 0; i < position.applied.metadata.size(); ++i) {
-    StoreBE64(out.data() + kMetadataOffset + 8 * i, position.applied.metadata[i]);
-  }
-  StoreBE64(out.data() + kRecordsEndOffset, position.records_end);
-  StoreBE64(out.data() + kRecordsEndOffset + 8, position.store_id);
-  return out;
-}
-
-StatusOr<StoredPosition> DecodePosition(std::string_view found) {
-  PositionBytes bytes{};
-  if (found.size() != kMetadataOffset && found.size() != kRecordsEndOffset && found.size() != bytes.size()) {
-    return DataLoss("store: the applied mark is malformed");
-  }
-  std::copy(found.begin(), found.end(), bytes.begin());
-  StoredPosition out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
-                 LoadBE64(bytes.data() + kRecordsEndOffset),
-                 LoadBE64(bytes.data() + kRecordsEndOffset + 8)};
-  for (size_t i = 0; i < out.applied.metadata.size(); ++i) {
-    out.applied.metadata[i] = LoadBE64(bytes.data() + kMetadataOffset + 8 * i);
-  }
-  return out;
-}
-
-// Without its file CURRENT the engine would begin a new database and delete the tables of the old.
-Status CheckTablesAreListed(const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, DataFileSystem().List(dir));
-  const auto is_table = [](const std::string& name) {
-    return name.ends_with(".sst") || ValueLogSegment::ParseName(name);
-  };
-  if (std::any_of(names.begin(), names.end(), is_table) &&
-      !std::binary_search(names.begin(), names.end(), "CURRENT")) {
-    return DataLoss("store: " + dir + "/CURRENT is missing");
-  }
-  return absl::OkStatus();
-}
-
-// The index of the last flush, and its checksum. The file is not synced, so it may say less.
-constexpr char kFlushedFile[] = "/flushed";
-
-std::string EncodeFlushedIndex(Index index) {
-  std::string out;
-  AppendBE64(&out, index.value());
-  AppendBE64(&out, Crc32c(out));
-  return out;
-}
-
-// Returns 0 if the note is missing or damaged.
-Index ParseFlushedIndex(std::string content) {
-  content.resize(16);
-  const Index flushed(LoadBE64(content.data()));
-  return content == EncodeFlushedIndex(flushed) ? flushed : Index(0);
-}
-
-Status WriteFlushedIndex(const std::string& dir, Index index) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
-                      DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
-  return file->WriteAt(0, EncodeFlushedIndex(index));
-}
-
-// A list of tables that has lost its end looks like a crash to the engine. Opening it for writing
-// would delete the newer tables, and then their records.
-Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir) {
-  const std::string path = dir + kFlushedFile;
-  const StatusOr<std::string> content = ReadWholeFile(DataFileSystem(), path, 16);
-  if (IsTransientDiskError(Message(content.status()))) {
-    return content.status();
-  }
-  const Index flushed = ParseFlushedIndex(content.value_or(""));
-  if (flushed == Index(0)) {
-    return absl::OkStatus();
-  }
-  rocksdb::DB* opened = nullptr;
-  MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
-  const std::unique_ptr<rocksdb::DB> db(opened);
-  StoredPosition position;
-  std::string bytes;
-  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes); !read.IsNotFound()) {
-    MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
-    MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
-  }
-  if (position.applied.index >= flushed) {
-    return absl::OkStatus();
-  }
-  return DataLoss(fmt::format(
-      "store: {}/MANIFEST-* ends at index {}, but the store has been at {} (if the log still has "
-      "the entries between, remove {} to have them replayed)",
-      dir, position.applied.index.value(), flushed.value(), path));
-}
-
-// Instead of RocksDB's own log file, which on a full disk ends the process by an assertion.
-class WarningsOnly : public rocksdb::Logger {
- public:
-  WarningsOnly() : Logger(rocksdb::InfoLogLevel::WARN_LEVEL) {}
-  void Logv(const char* format, va_list arguments) override {
-    char line[1024];
-    std::vsnprintf(line, sizeof line, format, arguments);
-    MS_LOG(kWarn, "store engine").Str("says", line);
-  }
-  void Logv(rocksdb::InfoLogLevel level, const char* format, va_list arguments) override {
-    if (level >= GetInfoLogLevel() && level != rocksdb::InfoLogLevel::HEADER_LEVEL) {
-      Logv(format, arguments);
-    }
-  }
-};
-
+// A RocksDB snapshot together with the value log segments that its entries refer to.
 class RocksSnapshot : public Snapshot {
  public:
-  RocksSnapshot(rocksdb::DB* db, const ValueLog& records)
-      : db_(db), snapshot_(db->GetSnapshot()), value_log_(records.Pin()) {}
+  RocksSnapshot(rocksdb::DB* db, const ValueLog& value_log)
+      : db_(db), snapshot_(db->GetSnapshot()), segments_(value_log.Pin()) {}
   RocksSnapshot(const RocksSnapshot&) = delete;
   RocksSnapshot& operator=(const RocksSnapshot&) = delete;
   ~RocksSnapshot() override { db_->ReleaseSnapshot(snapshot_); }
   const rocksdb::Snapshot* get() const { return snapshot_; }
-  const ValueLog::Segments* records() const { return value_log_.get(); }
+  const ValueLog::Segments* segments() const { return segments_.get(); }
 
  private:
   rocksdb::DB* db_;
   const rocksdb::Snapshot* snapshot_;
-  const std::shared_ptr<const ValueLog::Segments> value_log_;
+  const std::shared_ptr<const ValueLog::Segments> segments_;
 };
 
-// Records the first final error: confirmed damage, or a failed write. Thread-safe.
+// Remembers the first fatal error, which is confirmed damage or a failed write. Thread-safe.
 class Faults {
  public:
   explicit Faults(std::function<void(const Status&)> on_error) : on_error_(std::move(on_error)) {}
@@ -241,7 +94,8 @@ class Faults {
     {
       MutexLock lock(mu_);
       if (!first_.ok()) {
-        // Damage must not hide behind an error that may have passed, such as a full disk.
+        // DataLoss replaces an earlier error of another kind, such as a full disk, so that damage
+        // is always reported.
         if (absl::IsDataLoss(status) && !absl::IsDataLoss(first_)) {
           first_ = status;
         }
@@ -266,7 +120,7 @@ class Faults {
 
 class RocksIterator : public Iterator {
  public:
-  // status() calls `on_error` when it returns an error.
+  // `on_error` is called whenever status() returns an error.
   RocksIterator(std::function<void()> on_error,
                 rocksdb::DB* db,
                 const rocksdb::Snapshot* snapshot,
@@ -322,7 +176,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
       writer_.join();
     }
     if (db_ != nullptr) {
-      // Destruction without Flush() is how a crash is tested: nothing is written here.
+      // The destructor does not flush. Tests rely on that to simulate a crash.
       rocksdb::CancelAllBackgroundWork(db_.get(), /*wait=*/true);
       db_.reset();
     }
@@ -336,47 +190,55 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.write_buffer_size = options_.memtable_bytes;
     o.max_write_buffer_number = 4;
     o.max_background_jobs = 2;
-    o.max_background_flushes = 1;  // flushes finish in order, as flushed_applied_index() needs
+    o.max_background_flushes = 1;  // flushed_applied_index() requires that flushes finish in order.
     o.max_background_compactions = 1;
-    // No more than that waits for the disk at a time: the log's syncs wait behind it.
+    // Write table files to disk in small steps, so that a WAL sync never queues behind much data.
     o.bytes_per_sync = 256 << 10;
     o.strict_bytes_per_sync = true;
-    // One such buffer is held for each file that a compaction reads or writes.
+    // Keep these buffers small, because a compaction holds one for each file that it reads or
+    // writes.
     o.compaction_readahead_size = 256 << 10;
     o.writable_file_max_buffer_size = 256 << 10;
-    // New rows are merged with the last file, so that should be small.
+    // Keep table files small, because compacting new entries rewrites the file at the end of their
+    // key range.
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = 24;
-    // One compaction takes all files of level 0, and while it runs RocksDB lets each flush beyond
-    // this slow writes down further, to a few MB/s: seldom to be reached.
+    // Set these limits high, so that they are rarely reached. While a compaction of level 0 runs,
+    // each flush beyond the slowdown limit throttles writes further, down to a few MB/s.
     o.level0_slowdown_writes_trigger = 240;
     o.level0_stop_writes_trigger = 320;
     o.memtable_factory = NewMemtables();
     o.allow_concurrent_memtable_write = false;
-    o.file_checksum_gen_factory = NewFileChecksums();  // for CheckFiles()
-    // From the first write on: until then the store is being loaded, with all cores.
+    o.file_checksum_gen_factory = NewFileChecksums();  // CheckFiles() verifies these checksums.
+    // Compactions stay off until the first Write(), because loading the store needs all cores.
     o.disable_auto_compactions = true;
     o.max_open_files = options_.open_files_max;
-    o.table_cache_numshardbits = 3;          // Each shard rounds its part of that limit up.
-    o.avoid_unnecessary_blocking_io = true;  // such as to delete files where a reader ends
+    // Use few shards, because each rounds its share of max_open_files up.
+    o.table_cache_numshardbits = 3;
+    // Readers leave the deletion of obsolete files to a background thread.
+    o.avoid_unnecessary_blocking_io = true;
     o.use_fsync = false;
-    o.advise_random_on_open = false;  // rows are scanned, so the kernel should read ahead
-    o.info_log = std::make_shared<WarningsOnly>();
-    // Not for what a flush writes: an engine compaction soon rewrites it.
+    // Entries are mostly scanned, so keep the kernel's read-ahead.
+    o.advise_random_on_open = false;
+    o.info_log = NewRocksDbLogger();
+    // Flushed tables are not compressed, because a compaction soon rewrites them.
     o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
     rocksdb::BlockBasedTableOptions table;
     table.block_cache = rocksdb::NewLRUCache(options_.block_cache_bytes);
-    // Rows are scanned and hardly ever looked up: no filters, and an index of a thousandth.
+    // Entries are scanned and rarely looked up. Large blocks keep the block index at about a
+    // thousandth of the data, and new tables need no Bloom filters.
     table.block_size = 32 << 10;
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));  // reads those of earlier formats
+    // A policy with 0 bits writes no filters, but still reads those of older stores.
+    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
     table.format_version = 5;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
     o.statistics = nullptr;
-    // RocksDB keeps listeners by shared pointer; this object outlives the database that it owns.
+    // RocksDB holds listeners by shared_ptr. The deleter does nothing, because this object owns the
+    // database and outlives it.
     o.listeners.emplace_back(static_cast<rocksdb::EventListener*>(this),
                              [](rocksdb::EventListener*) {});
-    // Else the engine warns of a new store that it cannot read it.
+    // Create the directory first. Otherwise RocksDB logs a warning that it cannot read a new store.
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
     MS_RETURN_IF_ERROR(CheckTablesAreListed(dir));
     MS_RETURN_IF_ERROR(CheckNoFlushIsLost(o, dir));
@@ -418,7 +280,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const PositionBytes bytes = EncodePosition({position, end, id_});
     MS_RETURN_IF_ERROR(
         Convert(out.Put(ToSlice(kAppliedPositionKey), rocksdb::Slice(bytes.data(), bytes.size())), "batch"));
-    MS_CHECK_EQ(out.Count(), batch.count() + 1);  // I1
+    // The applied position is in the same atomic batch (I1 in backend.h).
+    MS_CHECK_EQ(out.Count(), batch.count() + 1);
     if (const std::optional<EntryChecksum>& entry = batch.last_entry()) {
       char value[kLastEntryBytes];
       StoreBE64(value, entry->index.value());
@@ -429,10 +292,12 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(WriteEntries(&out));
     records_end_.store(end, std::memory_order_release);
     MutexLock lock(mu_);
-    MS_CHECK_GE(position.index, applied_.index);  // I4
+    MS_CHECK_GE(position.index, applied_.index);  // Invariant I4 in backend.h.
     applied_ = position;
     unflushed_ += batch.bytes();
-    // The newest sequence number is that of this batch's end, or of a local row after it.
+    // Remember the batch's sequence number, so that AdvanceFlushed() can map a flush to a Raft
+    // index. The number may belong to a local entry written just after the batch, which only delays
+    // that.
     unflushed_batches_.push_back({db_->GetLatestSequenceNumber(), position.index, unflushed_});
     if (pending >= kPendingWakeBytes && !std::exchange(write_out_requested_, true)) {
       work_.notify_one();
@@ -446,7 +311,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   }
   Index flushed_applied_index() const override {
     MutexLock lock(mu_);
-    MS_CHECK_LE(flushed_, applied_.index);  // I2
+    MS_CHECK_LE(flushed_, applied_.index);  // Invariant I2 in backend.h.
     return flushed_;
   }
   uint64_t unflushed_bytes() const override {
@@ -469,7 +334,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(ConvertWrite(db_->Flush(flush), "flush"));
     MutexLock lock(mu_);
     if (flushed_ < wanted) {
-      flushed_ = wanted;  // nothing was in memory, or the event is still on its way
+      // Either there was nothing to flush, or OnFlushCompleted() has not run yet.
+      flushed_ = wanted;
     }
     return absl::OkStatus();
   }
@@ -481,11 +347,10 @@ class Rocks : public Backend, public rocksdb::EventListener {
       CheckInBackground();
       return absl::OkStatus();
     }
-    const Pacer unpaced = [](size_t) { return absl::OkStatus(); };
-    MS_RETURN_IF_ERROR(CheckTables(unpaced));
+    MS_RETURN_IF_ERROR(CheckTables({}));
     Status checked;
     for (ValueScan scan{std::string(job.lower), records_end()}; checked.ok() && !scan.done;) {
-      checked = CheckValues(job, &scan, unpaced);
+      checked = CheckValues(job, &scan, {});
     }
     if (absl::IsDataLoss(checked) && !job.synchronous && job.compaction_pending()) {
       MS_LOG(kWarn, "a value is damaged; checking again after a compaction that may remove it")
@@ -544,7 +409,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
     size_t visited = 0;
     const auto read_the_rest = [&] {
-      return value_log_->Read(pinned != nullptr ? pinned->records() : nullptr, refs.subspan(visited),
+      return value_log_->Read(pinned != nullptr ? pinned->segments() : nullptr, refs.subspan(visited),
                             [&](size_t, std::string_view record) { visit(visited++, record); });
     };
     Status status = read_the_rest();
@@ -579,28 +444,28 @@ class Rocks : public Backend, public rocksdb::EventListener {
       return collected;
     }
     rocksdb::CompactRangeOptions options;
-    options.canceled = job.canceled;
+    options.canceled = job.control.canceled_flag();
     options.exclusive_manual_compaction = false;
     options.allow_write_stall = false;
     return Convert(db_->CompactRange(options, nullptr, nullptr), "compact");
   }
 
-  // ---- rocksdb::EventListener, on RocksDB's threads
+  // The next three methods implement rocksdb::EventListener and run on RocksDB's threads.
   void OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
     SetNice(kCompactionNice);
   }
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo& info) override {
     if (const Status written = WriteFlushedIndex(db->GetName(), AdvanceFlushed(info.largest_seqno));
         !written.ok()) {
-      MS_LOG(kWarn, "failed to note the index of a flush").Error(Message(written));
+      MS_LOG(kWarn, "failed to record the flushed index").Error(Message(written));
     }
   }
   void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
     if (reason != rocksdb::BackgroundErrorReason::kCompaction || error->IsNoSpace()) {
       return faults_.Record(ConvertWrite(*error, "background work"));
     }
-    // A failed compaction has changed nothing. Without the error, RocksDB keeps taking writes and
-    // runs the compaction again a second later.
+    // A failed compaction has not changed the database. Clearing the error lets RocksDB keep
+    // accepting writes and retry the compaction a second later.
     *error = rocksdb::Status::OK();
     CheckInBackground();
   }
@@ -612,6 +477,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return ConvertWrite(db_->Write(write, entries), "write");
   }
   void CheckInBackground() const { scrubber_.CheckAll(records_end()); }
+  // Records that RocksDB has flushed everything up to `sequence`. Returns the new flushed index.
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
     MutexLock lock(mu_);
     uint64_t bytes = 0;
@@ -625,6 +491,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return flushed_;
   }
+  // Reads the applied position, opens the value log at that position, and starts its writer thread.
   Status OpenValueLog(const std::string& dir) {
     StoredPosition position;
     std::string bytes;
@@ -649,7 +516,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return synced;
   }
-  // The thread "records". It also asks for flushes, since the engine counts only the rows.
+  // The main loop of the "records" thread, which writes buffered records to the value log. It also
+  // requests flushes, because RocksDB's own flush trigger does not count the size of the records.
   void WriteRecords() {
     NameThisThread("records");
     for (Index flush_requested;;) {
@@ -667,8 +535,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
         flush_requested = flushes ? applied_.index : flush_requested;
       }
       if (const Status written = value_log_->WriteOut(); !written.ok()) {
-        MS_LOG(kError, "failed to write records").Error(Message(written));
-        records_failed_ = true;  // the next Write() learns why
+        MS_LOG(kError, "failed to write to the value log").Error(Message(written));
+        records_failed_ = true;  // This makes the next Write() return the error.
         return faults_.Record(written);
       }
       if (flushes) {
@@ -678,8 +546,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
       write_out_requested_ = false;
     }
   }
-  // A record may go only when the removal of its row is durable. Hence the order: where the records
-  // end, then the rows, then the flush.
+  // A record may be deleted only once the deletion of its entry is durable. So this function first
+  // notes the end of the value log, then opens an iterator over the entries, and then flushes.
+  // Every deletion that the iterator reflects is durable after that flush.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
     MutexLock one_at_a_time(garbage_collection_mu_);
     value_log_->Seal(job.everything ? 0 : options_.segment_bytes_min / 8);
@@ -688,18 +557,17 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const std::unique_ptr<Iterator> entries = NewIterator(nullptr, job.lower, job.upper);
     MS_RETURN_IF_ERROR(Flush());
     YieldWhenPreempted pace;
-    return value_log_->CollectGarbage(
-        job, *entries, end, flushed_applied_index(), [&](size_t written) -> Status {
-          pace.EndStep();
-          if (written > 0) {
-            MS_RETURN_IF_ERROR(CheckFreeSpace(DataFileSystem(), db_->GetName()));
-          }
-          return job.canceled != nullptr && *job.canceled ? absl::CancelledError("store: canceled")
-                                                          : absl::OkStatus();
-        });
+    const WorkControl paced([&](size_t written) -> Status {
+      pace.EndStep();
+      if (written > 0) {
+        MS_RETURN_IF_ERROR(CheckFreeSpace(DataFileSystem(), db_->GetName()));
+      }
+      return job.control.Check(written);
+    });
+    return value_log_->CollectGarbage(job, *entries, end, flushed_applied_index(), paced);
   }
-  // Checks the next few records against the checksums in the rows that refer to them.
-  Status CheckValues(const CheckJob& job, ValueScan* scan, const Pacer& pacer) {
+  // Verifies the next chunk of records against the checksums in their entries, and advances `scan`.
+  Status CheckValues(const CheckJob& job, ValueScan* scan, const WorkControl& control) {
     const RocksSnapshot snapshot(db_.get(), *value_log_);
     RocksIterator entries([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
     std::vector<RecordRef> refs;
@@ -707,35 +575,36 @@ class Rocks : public Backend, public rocksdb::EventListener {
     for (; entries.Valid() && bytes < kCheckedValueBytes; entries.Next()) {
       const std::optional<RecordRef> ref = job.decode(entries.value());
       if (!ref) {
-        return DataLoss("store: a row does not name its record");
+        return DataLoss("store: an entry has an invalid value log reference");
       }
       refs.push_back(*ref);
       bytes += ref->end() - ref->address;
     }
     MS_RETURN_IF_ERROR(entries.status());
-    const Status read = value_log_->Read(snapshot.records(), refs, [](size_t, std::string_view) {});
+    const Status read = value_log_->Read(snapshot.segments(), refs, [](size_t, std::string_view) {});
     if (absl::IsNotFound(read)) {
       return DataLoss(fmt::format("{} in {}", Message(read), db_->GetName()));
     }
     MS_RETURN_IF_ERROR(read);
     if (entries.Valid() && refs.back().end() < scan->end_address) {
       scan->next_key = entries.key();
-      return pacer(bytes);
+      return control.Check(bytes);
     }
     scan->done = true;
     MutexLock no_garbage_collection(garbage_collection_mu_);
     if (const Status removed = value_log_->RemoveCoveredSegments(); !removed.ok()) {
-      MS_LOG(kWarn, "failed to remove a value file that is no longer used").Error(Message(removed));
+      MS_LOG(kWarn, "failed to remove an obsolete value log segment").Error(Message(removed));
     }
     return absl::OkStatus();
   }
-  Status CheckTables(const Pacer& pacer) const {
+  // Verifies the whole-file checksum of each of RocksDB's live table files.
+  Status CheckTables(const WorkControl& control) const {
     MS_RETURN_IF_ERROR(Convert(db_->DisableFileDeletions(), "check"));
     std::vector<rocksdb::LiveFileMetaData> tables;
     db_->GetLiveFilesMetaData(&tables);
     Status checked;
     for (size_t i = 0; i < tables.size() && checked.ok(); ++i) {
-      checked = VerifyTable(tables[i], pacer);
+      checked = VerifyTable(tables[i], control);
     }
 #if ROCKSDB_MAJOR >= 9
     checked.Update(Convert(db_->EnableFileDeletions(), "check"));
@@ -744,9 +613,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
 #endif
     return checked;
   }
-  Status VerifyTable(const rocksdb::LiveFileMetaData& file, const Pacer& pacer) const {
+  Status VerifyTable(const rocksdb::LiveFileMetaData& file, const WorkControl& control) const {
     if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
-      return absl::OkStatus();  // from before there were any; each of its blocks has one
+      return absl::OkStatus();  // Tables from older versions have only per-block checksums.
     }
     const std::string path = file.directory + "/" + file.relative_filename;
     const StatusOr<std::unique_ptr<File>> in = DataFileSystem().Open(path, OpenMode::kRead);
@@ -761,18 +630,20 @@ class Rocks : public Backend, public rocksdb::EventListener {
         break;
       }
       sum->Update(chunk.data(), chunk.size());
-      MS_RETURN_IF_ERROR(pacer(chunk.size()));
+      MS_RETURN_IF_ERROR(control.Check(chunk.size()));
     }
     sum->Finalize();
     if (sum->GetChecksum() == file.file_checksum) {
       return absl::OkStatus();
     }
-    DataFileSystem().Evict(path);  // so that a second check gets the bytes from the disk
-    return DataLoss("store: " + path + " does not fit its checksum");
+    // Drop the cached pages, so that a second check reads from the disk.
+    DataFileSystem().Evict(path);
+    return DataLoss("store: " + path + " does not match its checksum");
   }
   static const rocksdb::Snapshot* Unwrap(const Snapshot* snapshot) {
     return snapshot != nullptr ? static_cast<const RocksSnapshot*>(snapshot)->get() : nullptr;
   }
+  // A batch that is written but not flushed. `bytes` is the unflushed size up to and including it.
   struct UnflushedBatch {
     rocksdb::SequenceNumber sequence;
     Index index;
@@ -782,20 +653,20 @@ class Rocks : public Backend, public rocksdb::EventListener {
   const std::unique_ptr<rocksdb::Env> env_ =
       rocksdb::NewCompositeEnv(NewRocksDbFileSystem([this] { return SyncValueLog(); }));
   std::unique_ptr<rocksdb::DB> db_;
-  bool auto_compaction_enabled_ = false;  // the writer's
-  Status write_failure_;   // the writer's
+  bool auto_compaction_enabled_ = false;  // Used only by Write().
+  Status write_failure_;  // Used only by Write().
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
   std::optional<ValueLog> value_log_;
-  std::atomic<uint64_t> records_end_ = 0;  // of the batches whose rows are written too
+  std::atomic<uint64_t> records_end_ = 0;  // Advances only after a batch's entries are written too.
   std::thread writer_;
   Mutex garbage_collection_mu_;
   mutable Faults faults_;
   mutable Scrubber scrubber_{Scrubber::Params{
-      .check_tables = [this](const Pacer& pacer) { return CheckTables(pacer); },
+      .check_tables = [this](const WorkControl& control) { return CheckTables(control); },
       .check_values = [this](const CheckJob& job,
                              ValueScan* scan,
-                             const Pacer& pacer) { return CheckValues(job, scan, pacer); },
+                             const WorkControl& control) { return CheckValues(job, scan, control); },
       .read_values =
           [this](std::span<const RecordRef> refs) {
             return value_log_->Read(nullptr, refs, [](size_t, std::string_view) {});
@@ -812,10 +683,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
 };
 
 }  // namespace
-
-Index KnownFlushedIndex(FileSystem& files, const std::string& dir) {
-  return ParseFlushedIndex(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
-}
 
 StatusOr<std::unique_ptr<Backend>> OpenRocks(const std::string& dir, RocksOptions options) {
   auto rocks = std::make_unique<Rocks>(std::move(options));

@@ -32,7 +32,7 @@ IOStatus RetryIo(const Call& call) {
         result = call();
         return result.ok() ? Status() : Internal(result.ToString());
       })
-      .IgnoreError();  // `result` holds it
+      .IgnoreError();  // `result` already holds the error.
   return result;
 }
 
@@ -49,8 +49,9 @@ class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
   }
 };
 
-// RocksDB takes zeros or an early end of MANIFEST for a crash, and deletes the tables that the rest
-// would have listed. So bytes count only when two reads in a row have returned them.
+// A sequential file that returns data only after two consecutive reads agree. If one bad read
+// returned zeros or a premature end of MANIFEST, RocksDB would assume a crash and delete the table
+// files that the rest of MANIFEST lists.
 class TwiceReadFile : public rocksdb::FSSequentialFile {
  public:
   explicit TwiceReadFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
@@ -96,8 +97,9 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       : FileSystemWrapper(rocksdb::FileSystem::Default()), sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
-  // Entries become durable only in a table, which is created after the last of them was written. So
-  // this is where their values are synced, and where a failure to do so can still stop the flush.
+  // Syncs the value log before a table file is created. Entries become durable only in table files,
+  // so this ensures that a durable entry never refers to a record that is not durable. If the sync
+  // fails, the flush fails too.
   IOStatus NewWritableFile(const std::string& path,
                            const rocksdb::FileOptions& options,
                            std::unique_ptr<rocksdb::FSWritableFile>* out,

@@ -1,9 +1,10 @@
-// The file system through which RocksDB reaches the disk. It differs from RocksDB's own in these
+// The file system that RocksDB uses to access the disk. It differs from RocksDB's default in four
 // ways:
-//   - The value log is synced before a table file is created.
-//   - Opens and reads that fail with a transient error are retried (base/env/disk_errors.h).
-//   - MANIFEST and the other files that are read from start to end are read twice.
-//   - The space of deleted files is freed gradually.
+//
+// - The value log is synced before a table file is created.
+// - Opens and reads that fail with a transient error are retried (base/env/disk_errors.h).
+// - MANIFEST and other sequentially read files are read twice, to detect a bad read.
+// - The disk space of deleted files is freed gradually.
 #pragma once
 
 #include <functional>
@@ -17,8 +18,8 @@ class FileSystem;
 
 namespace mainstay::backend {
 
-// `sync_values` makes the value log durable. RocksDB's threads call it. If it fails, so does the
-// flush or compaction that needed it.
+// Returns the file system. RocksDB's threads call `sync_values` to make the value log durable
+// before they create a table file. If it fails, the flush or compaction fails too.
 std::shared_ptr<rocksdb::FileSystem> NewRocksDbFileSystem(std::function<Status()> sync_values);
 
 }  // namespace mainstay::backend

@@ -13,7 +13,8 @@ constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
 constexpr std::chrono::milliseconds kPauseAfterFailure{500};
 // A step must find a checksum mismatch this many times in a row before it counts as damage.
 constexpr int kMismatchesForDamage = 4;
-// One failed system call has read less than this, unless it read a single larger value.
+// CheckAgain() retries only this many bytes of the value log. That covers the system call that
+// failed, because reads are smaller than this unless they read a single large record.
 constexpr uint64_t kFailedReadBytesMax = 512 << 10;
 
 }  // namespace
@@ -112,33 +113,34 @@ Scrubber::Outcome Scrubber::Step() {
   }
   if (!failed_values.empty()) {
     const Status read = p_.read_values(failed_values);
-    if (!read.ok() && !absl::IsNotFound(read)) {  // NotFound: garbage collection has removed one
+    // NotFound is not a failure: it means that a record was garbage collected.
+    if (!read.ok() && !absl::IsNotFound(read)) {
       return {read};
     }
     MutexLock lock(mu_);
     failed_values_.clear();
     return {};
   }
-  const Pacer pacer = [this](size_t bytes) {
+  const WorkControl control([this](size_t bytes) {
     return Pause(std::chrono::microseconds(bytes * 1'000'000 / kScrubBytesPerSecond));
-  };
+  });
   if (!tables) {
-    return ScanValues(*job, *std::move(scan), pacer);
+    return ScanValues(*job, *std::move(scan), control);
   }
-  const Status checked = p_.check_tables(pacer);
+  const Status checked = p_.check_tables(control);
   MutexLock lock(mu_);
   tables_wanted_ = tables_wanted_ || !checked.ok();
   return {checked};
 }
 
-Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const Pacer& pacer) {
-  // This is asked first, because the compaction may finish while the values are read.
+Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control) {
+  // Query this before the read, because the compaction may finish while the records are read.
   const bool compaction_pending = job.compaction_pending();
-  if (const Status checked = p_.check_values(job, &scan, pacer); !checked.ok()) {
+  if (const Status checked = p_.check_values(job, &scan, control); !checked.ok()) {
     return {checked, compaction_pending};
   }
   if (scan.done) {
-    MS_LOG(kInfo, "all files of the store fit their checksums");
+    MS_LOG(kInfo, "all files of the store match their checksums");
   }
   MutexLock lock(mu_);
   scan_ = scan.done ? std::nullopt : std::optional(std::move(scan));

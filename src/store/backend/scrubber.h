@@ -1,12 +1,12 @@
-// Scrubber: reads a store's files in the background, and decides whether they are damaged.
+// Scrubber reads a store's files in the background and decides whether they are damaged.
 //
-// It runs after the start of a large store, and whenever a read has failed. A step that fails is
-// repeated until it succeeds, so one bad read never condemns a store. Only checksum mismatches that
-// repeat count as damage. Other errors show in read_error() for as long as they last.
+// It runs after a large store has been opened, and whenever a read has failed. It retries each
+// failed step, so a single bad read never marks a store as damaged. Only repeated checksum
+// mismatches count as damage. Other errors are reported by read_error() for as long as they last.
 //
-// Threads  All methods are thread-safe. The callbacks run on the thread "scrub", which starts with
-//          the first request.
-// Limits   It reads 64 MiB a second, so 50 GB take a quarter of an hour.
+// Threads     All methods are thread-safe. The callbacks run on the "scrub" thread, which the first
+//             request starts.
+// Limits      It reads 64 MiB per second, so checking 50 GB takes about a quarter of an hour.
 #pragma once
 
 #include <chrono>
@@ -20,15 +20,17 @@
 
 #include "base/common/mutex.h"
 #include "base/common/status.h"
+#include "base/common/work_control.h"
 #include "store/backend/backend.h"
 #include "store/backend/value_log_segment.h"
 
 namespace mainstay::backend {
 
-// The position of a check of the value log against the RocksDB entries that refer to it.
+// The progress of a scan that verifies value log records against the entries that refer to them.
 struct ValueScan {
-  std::string next_key;      // of the first entry that has not been checked
-  uint64_t end_address = 0;  // values from here on were written after the check began
+  std::string next_key;  // Key of the first entry that has not been checked yet.
+  // The scan ends here, because later records were written after it began.
+  uint64_t end_address = 0;
   bool done = false;
 };
 
@@ -36,12 +38,12 @@ class Scrubber {
  public:
   struct Params {
     // Compares all RocksDB table files with their checksums.
-    std::function<Status(const Pacer&)> check_tables;
-    // Checks the next few values, and advances the scan if they are intact.
-    std::function<Status(const CheckJob&, ValueScan*, const Pacer&)> check_values;
-    // Reads the given values.
+    std::function<Status(const WorkControl&)> check_tables;
+    // Verifies the next chunk of value log records, and advances the scan if they are intact.
+    std::function<Status(const CheckJob&, ValueScan*, const WorkControl&)> check_values;
+    // Reads the given value log records and returns any error.
     std::function<Status(std::span<const RecordRef>)> read_values;
-    // Is called once, with the damage that was confirmed. The scrubber then stops.
+    // Called once when damage is confirmed. The scrubber then stops.
     std::function<void(const Status&)> on_damage;
   };
   explicit Scrubber(Params params) : p_(std::move(params)) {}
@@ -49,30 +51,34 @@ class Scrubber {
   Scrubber& operator=(const Scrubber&) = delete;
   ~Scrubber() { Stop(); }
 
-  // Says how to find the values that are in use. Until then, CheckAll() checks only the tables.
+  // Tells the scrubber how to find the live records. Before this call, CheckAll() checks only
+  // RocksDB's table files.
   void SetJob(CheckJob job);
-  // Requests a check of the tables, and of the values before `end_address` unless one is under way.
+  // Requests a check of the table files. Also starts a scan of the records before `end_address`,
+  // unless a scan is already running.
   void CheckAll(uint64_t end_address);
-  // Requests that values whose read has failed are read again, before any other work. It is ignored
-  // while an earlier such request is open.
+  // Requests another read of records whose read has failed, ahead of all other work. Does nothing
+  // while an earlier request of this kind is pending.
   void CheckAgain(std::span<const RecordRef> refs);
-  // Returns the error of the step that is being repeated, unless that is a checksum mismatch.
+  // Returns the error of the step that is being retried. Returns OK if no step is failing, or if
+  // the error is a checksum mismatch.
   Status read_error() const;
-  // Ends the thread and waits for it. Later requests are ignored.
+  // Stops the thread and waits for it to exit. Later requests are ignored.
   void Stop();
 
  private:
   struct Outcome {
     Status status;
-    bool may_be_garbage = false;  // a pending compaction may remove the value that failed
+    // True if a pending MVCC compaction may make the failed record obsolete.
+    bool may_be_garbage = false;
   };
   void StartThread() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Run();
   // Waits for a request. Returns false after Stop().
   bool WaitForWork();
   Outcome Step();
-  Outcome ScanValues(const CheckJob& job, ValueScan scan, const Pacer& pacer);
-  // Sleeps. Returns Cancelled as soon as Stop() is called.
+  Outcome ScanValues(const CheckJob& job, ValueScan scan, const WorkControl& control);
+  // Sleeps for `length`. Returns Cancelled as soon as Stop() is called.
   Status Pause(std::chrono::nanoseconds length);
 
   const Params p_;
@@ -81,7 +87,7 @@ class Scrubber {
   CondVar changed_;
   bool stopped_ ABSL_GUARDED_BY(mu_) = false;
   std::optional<CheckJob> job_ ABSL_GUARDED_BY(mu_);
-  // The open requests, in the order in which they are served.
+  // The next three fields are the pending requests, in order of priority.
   std::vector<RecordRef> failed_values_ ABSL_GUARDED_BY(mu_);
   bool tables_wanted_ ABSL_GUARDED_BY(mu_) = false;
   std::optional<ValueScan> scan_ ABSL_GUARDED_BY(mu_);

@@ -16,7 +16,8 @@ using Segments = ValueLog::Segments;
 
 constexpr uint64_t kSegmentBytesMax = 1 << 30;
 constexpr uint64_t kWriteBytes = 1 << 20;
-// Records are read together if copying what lies between them costs less than a system call.
+// Two records are fetched with one read if the gap between them is at most this large. Copying such
+// a gap costs less than another system call.
 constexpr uint64_t kReadGapMax = 4 << 10;
 constexpr uint64_t kReadBytesMax = 256 << 10;
 constexpr uint64_t kEntriesPerStep = 4096;
@@ -25,32 +26,33 @@ uint64_t SegmentBytesFor(uint64_t all_bytes, uint64_t bytes_min) {
   return std::clamp(all_bytes / 16, bytes_min, kSegmentBytesMax);
 }
 
-Segments::const_iterator SegmentOf(const Segments& files, uint64_t address) {
+Segments::const_iterator SegmentOf(const Segments& segments, uint64_t address) {
   return std::prev(
-      std::upper_bound(files.begin(), files.end(), address,
-                       [](uint64_t a, const auto& file) { return a < file->begin(); }));
+      std::upper_bound(segments.begin(), segments.end(), address,
+                       [](uint64_t a, const auto& segment) { return a < segment->begin(); }));
 }
 
 Status NoRecord(RecordRef ref) {
   return NotFound(fmt::format("store: no record has the address {}", ref.address));
 }
 
-// Reads records that are in the files, neighbours with one call.
+// Reads a list of records from the segment files. Records that are close together form a run, which
+// is read with one system call.
 class BatchRead {
  public:
   explicit BatchRead(std::span<const RecordRef> refs) : refs_(refs) {}
 
-  Status Plan(const Segments& files) {
+  Status Plan(const Segments& segments) {
     offsets_.reserve(refs_.size());
     for (const RecordRef& ref : refs_) {
-      const ValueLogSegment* const file = SegmentOf(files, ref.address)->get();
-      const std::optional<uint64_t> offset = file->OffsetOf({ref.address, ref.end()});
+      const ValueLogSegment* const segment = SegmentOf(segments, ref.address)->get();
+      const std::optional<uint64_t> offset = segment->OffsetOf({ref.address, ref.end()});
       if (!offset) {
         return NoRecord(ref);
       }
-      if (runs_.empty() || runs_.back().file != file || *offset - runs_.back().end > kReadGapMax ||
+      if (runs_.empty() || runs_.back().segment != segment || *offset - runs_.back().end > kReadGapMax ||
           runs_.back().bytes() >= kReadBytesMax) {
-        runs_.push_back({file, *offset, 0, 0});
+        runs_.push_back({segment, *offset, 0, 0});
       }
       runs_.back().end = *offset + kRecordHeaderBytes + ref.bytes;
       ++runs_.back().records;
@@ -64,7 +66,7 @@ class BatchRead {
       MS_RETURN_IF_ERROR(Load(i));
       for (const size_t end = next + runs_[i].records; next < end; ++next) {
         const char* const stored = bytes_.data() + (offsets_[next] - runs_[i].offset);
-        MS_RETURN_IF_ERROR(runs_[i].file->Verify(refs_[next], stored));
+        MS_RETURN_IF_ERROR(runs_[i].segment->Verify(refs_[next], stored));
         visit(next, {stored + kRecordHeaderBytes, refs_[next].bytes});
       }
     }
@@ -73,25 +75,26 @@ class BatchRead {
 
  private:
   struct Run {
-    const ValueLogSegment* file;
+    const ValueLogSegment* segment;
     uint64_t offset, end;
     size_t records;
     size_t bytes() const { return end - offset; }
   };
-  // At the first run that is not in memory, the disk is given all the others to work on meanwhile.
+  // Reads run `i` into bytes_. The first time that a run is not in the page cache, all later runs
+  // are prefetched, so that the disk works on them in parallel.
   Status Load(size_t i) {
     const Run& run = runs_[i];
     bytes_.resize(run.bytes());
     if (!prefetched_ && i + 1 < runs_.size()) {
-      if (run.file->file().ReadCached(run.offset, bytes_)) {
+      if (run.segment->file().ReadCached(run.offset, bytes_)) {
         return absl::OkStatus();
       }
       prefetched_ = true;
       for (const Run& later : std::span(runs_).subspan(i + 1)) {
-        later.file->file().Prefetch(later.offset, later.bytes());
+        later.segment->file().Prefetch(later.offset, later.bytes());
       }
     }
-    return run.file->ReadExactly(run.offset, run.bytes(), &bytes_);
+    return run.segment->ReadExactly(run.offset, run.bytes(), &bytes_);
   }
 
   const std::span<const RecordRef> refs_;
@@ -101,53 +104,56 @@ class BatchRead {
   bool prefetched_ = false;
 };
 
-// How much of a file is in use.
+// The size of a segment, and how much of it is live.
 struct SegmentUsage {
   Extent addresses;
   uint64_t bytes = 0;
   uint64_t live_bytes = 0;
-  std::string first_key{};  // that refers to it
+  std::string first_key{};  // Key of the first entry that refers to a record in this segment.
 };
 
-// Reads all rows before anything is dropped, so that one which is out of order costs no record.
+// Computes the live bytes of each segment by scanning all entries. The scan finishes before
+// anything is deleted, so a corrupt or misordered entry cannot cause the loss of a record.
 Status CountLiveBytes(const GarbageCollectionJob& job,
                       Iterator& entries,
-                      std::span<SegmentUsage> files,
-                      const Pacer& pacer) {
+                      std::span<SegmentUsage> segments,
+                      const WorkControl& control) {
   uint64_t previous_end = 0;
   for (uint64_t count = 1; entries.Valid(); entries.Next(), ++count) {
     const std::optional<RecordRef> ref = job.decode(entries.value());
     if (!ref || ref->address < std::exchange(previous_end, ref->end())) {
-      return DataLoss("store: a row does not name its record");
+      return DataLoss("store: an entry has an invalid value log reference");
     }
-    while (!files.empty() && ref->address >= files.front().addresses.end) {
-      files = files.subspan(1);
+    while (!segments.empty() && ref->address >= segments.front().addresses.end) {
+      segments = segments.subspan(1);
     }
-    if (!files.empty()) {
-      if (files.front().live_bytes == 0) {
-        files.front().first_key = entries.key();
+    if (!segments.empty()) {
+      if (segments.front().live_bytes == 0) {
+        segments.front().first_key = entries.key();
       }
-      files.front().live_bytes += ref->end() - ref->address;
+      segments.front().live_bytes += ref->end() - ref->address;
     }
     if (count % kEntriesPerStep == 0) {
-      MS_RETURN_IF_ERROR(pacer(0));
+      MS_RETURN_IF_ERROR(control.Check());
     }
   }
   return entries.status();
 }
 
+// Appends the address ranges of a segment's live records to `out`. Adjacent records of the segment
+// are merged into one extent.
 Status AddLiveExtents(const GarbageCollectionJob& job,
                       Iterator& entries,
-                      const SegmentUsage& file,
+                      const SegmentUsage& segment,
                       std::vector<Extent>* out) {
-  if (file.live_bytes > 0) {
-    entries.Seek(file.first_key);
+  if (segment.live_bytes > 0) {
+    entries.Seek(segment.first_key);
   }
-  for (uint64_t found = 0; found < file.live_bytes; entries.Next()) {
+  for (uint64_t found = 0; found < segment.live_bytes; entries.Next()) {
     const std::optional<RecordRef> ref = entries.Valid() ? job.decode(entries.value()) : std::nullopt;
     if (!ref) {
       MS_RETURN_IF_ERROR(entries.status());
-      return DataLoss("store: a row that was just read is gone");
+      return DataLoss("store: an entry disappeared between two scans of garbage collection");
     }
     if (found == 0 || out->back().end != ref->address) {
       out->push_back({ref->address, 0});
@@ -156,6 +162,58 @@ Status AddLiveExtents(const GarbageCollectionJob& job,
     found += ref->end() - ref->address;
   }
   return absl::OkStatus();
+}
+
+// Returns true if the segment has enough garbage to be rewritten: more than a quarter of its size,
+// or any garbage at all if the job collects everything.
+bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) {
+  return segment.live_bytes < (job.everything ? segment.bytes : segment.bytes - segment.bytes / 4);
+}
+
+// Returns the longest prefix of `segments` that can be merged into one compacted segment with at
+// most `bytes_max` live bytes. The prefix has at least one segment. Small segments are merged even
+// if they have no garbage, which limits the number of files. REQUIRES: !segments.empty().
+std::span<const SegmentUsage> NextMergeGroup(const GarbageCollectionJob& job,
+                                             std::span<const SegmentUsage> segments,
+                                             uint64_t bytes_max) {
+  const auto can_merge = [&](const SegmentUsage& segment) {
+    return NeedsRewrite(job, segment) || segment.bytes < bytes_max / 8;
+  };
+  if (!can_merge(segments.front())) {
+    return segments.first(1);
+  }
+  uint64_t live_bytes = segments.front().live_bytes;
+  size_t count = 1;
+  for (const SegmentUsage& next : segments.subspan(1)) {
+    live_bytes += next.live_bytes;
+    if (!can_merge(next) || live_bytes > bytes_max) {
+      break;
+    }
+    ++count;
+  }
+  return segments.first(count);
+}
+
+// Returns the address ranges of all live records in the segments of `group`, in ascending order.
+StatusOr<std::vector<Extent>> FindLiveExtents(const GarbageCollectionJob& job,
+                                              Iterator& entries,
+                                              std::span<const SegmentUsage> group) {
+  std::vector<Extent> live;
+  for (const SegmentUsage& segment : group) {
+    MS_RETURN_IF_ERROR(AddLiveExtents(job, entries, segment, &live));
+  }
+  return live;
+}
+
+// Returns the addresses and sizes of the segments that end at or before `end`. The active segment
+// is never included.
+std::vector<SegmentUsage> ListCandidates(const Segments& segments, uint64_t end) {
+  std::vector<SegmentUsage> out;
+  for (size_t i = 0; i + 1 < segments.size() && segments[i + 1]->begin() <= end; ++i) {
+    const Extent addresses{segments[i]->begin(), segments[i + 1]->begin()};
+    out.push_back({addresses, segments[i]->BytesUpTo(addresses.end)});
+  }
+  return out;
 }
 
 }  // namespace
@@ -171,35 +229,36 @@ Status ValueLog::Open(uint64_t end, Index applied) {
       leftovers.push_back(dir_.path + "/" + name);
     }
   }
-  // A packed file comes before the files that it was made of.
+  // Sort by first address. On a tie, the compacted segment with the widest range comes first, so
+  // that it is opened instead of the segments that it replaced.
   std::sort(found.begin(), found.end(), [](const Extent& a, const Extent& b) {
     return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
-  Segments files;
+  Segments segments;
   uint64_t covered = 0;
   for (const Extent& named : found) {
-    auto file = std::make_shared<ValueLogSegment>(dir_, named);
+    auto segment = std::make_shared<ValueLogSegment>(dir_, named);
     if (named.end > end) {
-      return DataLoss("store: " + file->path() + " is newer than the rows");
+      return DataLoss("store: " + segment->path() + " is newer than the store's RocksDB entries");
     }
     if (named.begin >= end) {
-      leftovers.push_back(file->path());
-    } else if (named.begin < covered && files.back()->compacted()) {
-      covered_paths_.push_back(file->path());
+      leftovers.push_back(segment->path());
+    } else if (named.begin < covered && segments.back()->compacted()) {
+      covered_paths_.push_back(segment->path());
     } else if (named.begin < covered) {
-      return DataLoss("store: " + files.back()->path() + " is too long");
+      return DataLoss("store: " + segments.back()->path() + " is too long");
     } else if (named.begin == covered) {
-      MS_ASSIGN_OR_RETURN(covered, file->Open(applied));
-      files.push_back(std::move(file));
+      MS_ASSIGN_OR_RETURN(covered, segment->Open(applied));
+      segments.push_back(std::move(segment));
     }
   }
   if (covered < end) {
     return DataLoss(fmt::format(
         "store: {} has lost the records from address {:016x} on{}", dir_.path, covered,
-        files.empty() ? "" : ": " + files.back()->path() + " is cut, or the next file is missing"));
+        segments.empty() ? "" : ": " + segments.back()->path() + " is truncated, or the next segment is missing"));
   }
   if (covered > end) {
-    MS_RETURN_IF_ERROR(files.back()->CutAt(end));
+    MS_RETURN_IF_ERROR(segments.back()->CutAt(end));
   }
   if (!leftovers.empty()) {
     for (const std::string& path : leftovers) {
@@ -207,11 +266,11 @@ Status ValueLog::Open(uint64_t end, Index applied) {
     }
     MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   }
-  if (files.empty() || files.back()->compacted()) {
-    files.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
+  if (segments.empty() || segments.back()->compacted()) {
+    segments.push_back(std::make_shared<ValueLogSegment>(dir_, Extent{end, 0}));
   }
   MutexLock lock(mu_);
-  segments_ = std::make_shared<const Segments>(std::move(files));
+  segments_ = std::make_shared<const Segments>(std::move(segments));
   written_ = end_ = end;
   segment_bytes_max_ = SegmentBytesFor(BytesLocked(), segment_bytes_min_);
   return absl::OkStatus();
@@ -221,14 +280,15 @@ Status ValueLog::RemoveCoveredSegments() {
   if (covered_paths_.empty()) {
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));  // what replaces them must stay
+  // The replacement must be durable before the old segments are removed.
+  MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
   for (; !covered_paths_.empty(); covered_paths_.pop_back()) {
     MS_RETURN_IF_ERROR(dir_.files.Remove(covered_paths_.back()));
   }
   return absl::OkStatus();
 }
 
-// ---- writing
+// ---- Writing
 
 void ValueLog::BeginSegment() {
   auto next = std::make_shared<Segments>(*segments_);
@@ -240,7 +300,7 @@ void ValueLog::BeginSegment() {
 uint64_t ValueLog::Append(std::span<const NewRecord> records) {
   MutexLock lock(mu_);
   for (const NewRecord& record : records) {
-    MS_CHECK_EQ(record.address, end_);  // Backend, I5
+    MS_CHECK_EQ(record.address, end_);  // Invariant I5 in backend.h.
     pending_.push_back(record);
     end_ = record.ref().end();
     if (end_ - segments_->back()->begin() >= segment_bytes_max_) {
@@ -251,9 +311,10 @@ uint64_t ValueLog::Append(std::span<const NewRecord> records) {
 }
 
 Status ValueLog::WritePending() {
-  std::vector<const NewRecord*> chunk;  // a deque does not move them
+  // These pointers stay valid, because appending to a deque does not move its elements.
+  std::vector<const NewRecord*> chunk;
   for (uint64_t wanted = UINT64_MAX; write_failure_.ok();) {
-    std::shared_ptr<ValueLogSegment> file;
+    std::shared_ptr<ValueLogSegment> segment;
     {
       MutexLock lock(mu_);
       if (!chunk.empty()) {
@@ -265,19 +326,19 @@ Status ValueLog::WritePending() {
       if (written_ >= wanted) {
         break;
       }
-      MS_CHECK_EQ(pending_.front().address, written_);  // I2
+      MS_CHECK_EQ(pending_.front().address, written_);  // Invariant I2 in value_log.h.
       const auto at = SegmentOf(*segments_, written_);
-      file = *at;
+      segment = *at;
       const uint64_t end =
           std::min(written_ + kWriteBytes, at + 1 != segments_->end() ? at[1]->begin() : end_);
       for (auto next = pending_.begin(); next != pending_.end() && next->address < end; ++next) {
         chunk.push_back(&*next);
       }
-      dir_unsynced_ = dir_unsynced_ || written_ == file->begin();
+      dir_unsynced_ = dir_unsynced_ || written_ == segment->begin();
     }
-    write_failure_ = file->Append(chunk, &scratch_);
-    if (unsynced_.empty() || unsynced_.back() != file) {
-      unsynced_.push_back(std::move(file));
+    write_failure_ = segment->Append(chunk, &scratch_);
+    if (unsynced_.empty() || unsynced_.back() != segment) {
+      unsynced_.push_back(std::move(segment));
     }
   }
   return write_failure_;
@@ -291,8 +352,8 @@ Status ValueLog::WriteOut() {
 Status ValueLog::Sync() {
   MutexLock lock(write_mu_);
   MS_RETURN_IF_ERROR(WritePending());
-  for (const std::shared_ptr<ValueLogSegment>& file : std::exchange(unsynced_, {})) {
-    write_failure_.Update(file->Sync());
+  for (const std::shared_ptr<ValueLogSegment>& segment : std::exchange(unsynced_, {})) {
+    write_failure_.Update(segment->Sync());
   }
   if (std::exchange(dir_unsynced_, false)) {
     write_failure_.Update(dir_.files.SyncDir(dir_.path));
@@ -300,7 +361,7 @@ Status ValueLog::Sync() {
   return write_failure_;
 }
 
-// ---- reading
+// ---- Reading
 
 std::shared_ptr<const Segments> ValueLog::Pin() const {
   MutexLock lock(mu_);
@@ -317,23 +378,24 @@ Status ValueLog::Read(const Segments* pinned,
                        std::span<const RecordRef> refs,
                        RecordVisitor visit) const {
   std::shared_ptr<const Segments> newest;
-  std::vector<Buffer> unwritten;  // the last one first
-  size_t in_files = refs.size();
+  // The requested records that are still in pending_, in reverse order.
+  std::vector<Buffer> unwritten;
+  size_t on_disk = refs.size();
   {
     MutexLock lock(mu_);
     newest = segments_;
-    for (; in_files > 0 && refs[in_files - 1].address >= written_; --in_files) {
-      unwritten.push_back(FindPending(refs[in_files - 1]));
+    for (; on_disk > 0 && refs[on_disk - 1].address >= written_; --on_disk) {
+      unwritten.push_back(FindPending(refs[on_disk - 1]));
     }
   }
   const auto descends = [](const RecordRef& a, const RecordRef& b) { return a.end() > b.address; };
   if (std::adjacent_find(refs.begin(), refs.end(), descends) != refs.end()) {
     return DataLoss("store: the addresses of records are out of order");
   }
-  BatchRead read(refs.first(in_files));
+  BatchRead read(refs.first(on_disk));
   MS_RETURN_IF_ERROR(read.Plan(pinned != nullptr ? *pinned : *newest));
   MS_RETURN_IF_ERROR(read.Visit(visit));
-  for (size_t i = in_files; i < refs.size(); ++i, unwritten.pop_back()) {
+  for (size_t i = on_disk; i < refs.size(); ++i, unwritten.pop_back()) {
     if (unwritten.back().size() != refs[i].bytes) {
       return NoRecord(refs[i]);
     }
@@ -343,20 +405,21 @@ Status ValueLog::Read(const Segments* pinned,
 }
 
 Buffer ValueLog::ReadCached(RecordRef ref) const {
-  std::shared_ptr<const ValueLogSegment> file;
+  std::shared_ptr<const ValueLogSegment> segment;
   {
     MutexLock lock(mu_);
     if (ref.address >= written_) {
-      return Buffer::Copy(FindPending(ref).view());  // which may be a slice of a large block
+      // Copy the record, because the buffer may be a slice that keeps a large block alive.
+      return Buffer::Copy(FindPending(ref).view());
     }
-    file = *SegmentOf(*segments_, ref.address);
+    segment = *SegmentOf(*segments_, ref.address);
   }
-  const std::optional<uint64_t> offset = file->OffsetOf({ref.address, ref.end()});
+  const std::optional<uint64_t> offset = segment->OffsetOf({ref.address, ref.end()});
   const size_t size = kRecordHeaderBytes + ref.bytes;
   MutableBuffer stored(size);
-  if (!offset || !file->file().ReadCached(*offset, {stored.data(), size}) ||
-      !file->Verify(ref, stored.data()).ok()) {
-    return {};  // Read() says why
+  if (!offset || !segment->file().ReadCached(*offset, {stored.data(), size}) ||
+      !segment->Verify(ref, stored.data()).ok()) {
+    return {};  // The caller falls back to Read(), which reports any error.
   }
   return std::move(stored).Finish(size).Slice(kRecordHeaderBytes, ref.bytes);
 }
@@ -364,8 +427,8 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
 uint64_t ValueLog::BytesLocked() const {
   uint64_t bytes = 0;
   uint64_t end = end_;
-  for (auto file = segments_->rbegin(); file != segments_->rend(); ++file) {
-    bytes += (*file)->BytesUpTo(std::exchange(end, (*file)->begin()));
+  for (auto segment = segments_->rbegin(); segment != segments_->rend(); ++segment) {
+    bytes += (*segment)->BytesUpTo(std::exchange(end, (*segment)->begin()));
   }
   return bytes;
 }
@@ -375,7 +438,7 @@ uint64_t ValueLog::bytes() const {
   return BytesLocked();
 }
 
-// ---- giving space back
+// ---- Garbage collection
 
 void ValueLog::Seal(uint64_t bytes_min) {
   MutexLock lock(mu_);
@@ -387,7 +450,7 @@ void ValueLog::Seal(uint64_t bytes_min) {
 Status ValueLog::Replace(Extent addresses,
                           std::span<const Extent> live,
                           Index flushed,
-                          const Pacer& pacer) {
+                          const WorkControl& control) {
   Segments old;
   {
     MutexLock lock(mu_);
@@ -395,65 +458,54 @@ Status ValueLog::Replace(Extent addresses,
     old.assign(SegmentOf(*segments_, addresses.begin), SegmentOf(*segments_, addresses.end));
   }
   const auto compacted = std::make_shared<ValueLogSegment>(dir_, addresses);
-  MS_RETURN_IF_ERROR(compacted->WriteCompacted(old, live, flushed, pacer));
+  MS_RETURN_IF_ERROR(compacted->WriteCompacted(old, live, flushed, control));
   {
     MutexLock lock(mu_);
     auto next = std::make_shared<Segments>(*segments_);
     const auto first = SegmentOf(*next, addresses.begin);
-    const auto behind = next->erase(first, first + std::ssize(old));
-    MS_CHECK_EQ((*behind)->begin(), addresses.end);  // I1
-    next->insert(behind, compacted);
+    const auto after = next->erase(first, first + std::ssize(old));
+    MS_CHECK_EQ((*after)->begin(), addresses.end);  // Invariant I1 in value_log.h.
+    next->insert(after, compacted);
     segments_ = std::move(next);
   }
   MS_RETURN_IF_ERROR(dir_.files.SyncDir(dir_.path));
-  for (const std::shared_ptr<ValueLogSegment>& file : old) {
-    if (file->path() != compacted->path()) {
-      MS_RETURN_IF_ERROR(dir_.files.Remove(file->path()));  // its readers keep it open
+  for (const std::shared_ptr<ValueLogSegment>& segment : old) {
+    if (segment->path() != compacted->path()) {
+      // Readers that still use the segment keep its file open.
+      MS_RETURN_IF_ERROR(dir_.files.Remove(segment->path()));
     }
   }
   return absl::OkStatus();
 }
 
-Status ValueLog::CollectGarbage(
-    const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const Pacer& pacer) {
-  std::vector<SegmentUsage> files;
-  {
-    MutexLock lock(mu_);
-    for (auto at = segments_->begin(); at + 1 != segments_->end() && at[1]->begin() <= end; ++at) {
-      files.push_back({{at[0]->begin(), at[1]->begin()}, at[0]->BytesUpTo(at[1]->begin())});
+Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
+                                Iterator& entries,
+                                uint64_t end,
+                                Index flushed,
+                                const WorkControl& control) {
+  // Step 1: Find out how much of each segment is live.
+  std::vector<SegmentUsage> segments = ListCandidates(*Pin(), end);
+  MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, segments, control));
+
+  // Step 2: Empty the segments that hold only garbage. This comes first, because it frees disk
+  // space and needs almost none.
+  for (SegmentUsage& segment : segments) {
+    if (segment.live_bytes == 0 && segment.bytes > 0) {
+      MS_RETURN_IF_ERROR(Replace(segment.addresses, {}, flushed, control));
+      segment.bytes = 0;
     }
   }
-  MS_RETURN_IF_ERROR(CountLiveBytes(job, entries, files, pacer));
-  // These go first, because they make room and need none.
-  for (SegmentUsage& file : files) {
-    if (file.live_bytes == 0 && std::exchange(file.bytes, 0) > 0) {
-      MS_RETURN_IF_ERROR(Replace(file.addresses, {}, flushed, pacer));
-    }
-  }
+
+  // Step 3: Rewrite the segments that hold too much garbage, and merge them with small neighbors.
   const uint64_t bytes_max = SegmentBytesFor(bytes(), segment_bytes_min_);
-  const auto wastes = [&](const SegmentUsage& file) {
-    return file.live_bytes < (job.everything ? file.bytes : file.bytes - file.bytes / 4);
-  };
-  // Small neighbours are packed along, which bounds the number of files.
-  const auto joins = [&](const SegmentUsage& file) {
-    return wastes(file) || file.bytes < bytes_max / 8;
-  };
-  for (auto first = files.begin(), behind = first; first != files.end(); first = behind) {
-    uint64_t live_bytes = behind++->live_bytes;
-    for (; joins(*first) && behind != files.end() && joins(*behind) &&
-           live_bytes + behind->live_bytes <= bytes_max;
-         ++behind) {
-      live_bytes += behind->live_bytes;
+  for (std::span<const SegmentUsage> remaining = segments; !remaining.empty();) {
+    const std::span<const SegmentUsage> group = NextMergeGroup(job, remaining, bytes_max);
+    remaining = remaining.subspan(group.size());
+    if (group.size() > 1 || NeedsRewrite(job, group.front())) {
+      MS_ASSIGN_OR_RETURN(const std::vector<Extent> live, FindLiveExtents(job, entries, group));
+      const Extent addresses{group.front().addresses.begin, group.back().addresses.end};
+      MS_RETURN_IF_ERROR(Replace(addresses, live, flushed, control));
     }
-    if (behind - first == 1 && !wastes(*first)) {
-      continue;
-    }
-    std::vector<Extent> live;
-    for (const SegmentUsage& file : std::span(first, behind)) {
-      MS_RETURN_IF_ERROR(AddLiveExtents(job, entries, file, &live));
-    }
-    MS_RETURN_IF_ERROR(
-        Replace({first->addresses.begin, behind[-1].addresses.end}, live, flushed, pacer));
   }
   return absl::OkStatus();
 }

@@ -1,14 +1,20 @@
-// ValueLog: all records of a store, in files that are appended to, and packed when much of them is
-// dead. A record is written once however large the store is, and read with one system call.
+// ValueLog stores the records of a store in a sequence of files called segments. New records are
+// appended to the last segment, which is the active one. The earlier segments are sealed. Garbage
+// collection replaces sealed segments by compacted segments that hold only the live records.
+// Reading a record takes one system call.
 //
-// Role        The owner keeps the rows, and with them the address at which the records end. It calls
-//             Sync() before rows become durable.
-// Invariants  I1 the files cover the addresses from 0 on without gap or overlap; the last is plain.
-//             I2 the records from written_ on are in pending_, those before it in the files.
-// Threads     Append(): one. CollectGarbage(): one at a time. Everything else: any.
-// Errors      A failed write or sync is final. DataLoss as value_log_segment.h says, and for a lost file.
-// Limits      A file takes a sixteenth of all, between the given size and 1 GiB: 50 GB are about a
-//             hundred files. All of them are open.
+// Role        The RocksDB backend owns the value log. It stores the entries that refer to the
+//             records, and the end address of the value log. It calls Sync() before those entries
+//             become durable.
+// Invariants  I1 The segments cover the addresses from 0 on, without gaps or overlaps. The last
+//                segment is never a compacted one.
+//             I2 Records before written_ are in the segments. All later records are in pending_.
+// Threads     Only one thread may call Append(), and only one CollectGarbage() may run at a time.
+//             The other methods are thread-safe.
+// Errors      A failed write or sync is fatal. DataLoss means that a segment is corrupt or missing.
+// Limits      A segment grows to a sixteenth of the value log's size, but at least to
+//             `segment_bytes_min` and at most to 1 GiB. So 50 GB need about a hundred segments. All
+//             segment files are kept open.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +25,7 @@
 #include <vector>
 
 #include "base/common/mutex.h"
+#include "base/common/work_control.h"
 #include "store/backend/backend.h"
 #include "store/backend/value_log_segment.h"
 
@@ -30,46 +37,56 @@ class ValueLog {
 
   ValueLog(ValueLogDir dir, uint64_t segment_bytes_min)
       : dir_(std::move(dir)), segment_bytes_min_(segment_bytes_min) {}
-  // Finds the records before `end`, and removes what a crash left beyond them.
+  // Opens the segments that hold the addresses before `end`, and removes any data that a crash left
+  // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing.
   Status Open(uint64_t end, Index applied);
-  // Removes the files that Open() found to be covered by a packed file. A crash during garbage
-  // collection leaves such files, but so does a packed file from another copy of the store. So call
-  // this only when the records have been verified, and not at the same time as CollectGarbage().
+  // Removes the segments that Open() found to be superseded by a compacted segment. A crash during
+  // garbage collection leaves such segments. But the compacted segment might also come from another
+  // copy of the store, so call this only after the records have been verified. It must not run
+  // concurrently with CollectGarbage().
   Status RemoveCoveredSegments();
 
-  // Keeps the records in memory, and returns how many bytes now wait for WriteOut().
+  // Buffers the records in memory. Returns the total number of bytes that now wait for WriteOut().
   uint64_t Append(std::span<const NewRecord> records);
-  // Writes at least what was appended before the call.
+  // Writes all records appended so far to the segment files, without syncing them.
   Status WriteOut();
-  // The same, durably.
+  // Writes all records appended so far to the segment files, and makes them durable.
   Status Sync();
 
-  // While this is held, all records that can be read now can be read through it.
+  // Returns the current segments. Every record that is readable now stays readable through the
+  // result, even after garbage collection.
   std::shared_ptr<const Segments> Pin() const;
-  // As Backend::ReadRecords(). `pinned` may be null.
+  // Implements Backend::ReadRecords(). `pinned` is a result of Pin(), or null for the current
+  // segments.
   Status Read(const Segments* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
+  // Implements Backend::ReadCachedRecord().
   Buffer ReadCached(RecordRef ref) const;
+  // Returns the total size of all stored records, including their headers and garbage.
   uint64_t bytes() const;
 
-  // Ends the newest file if it has more than `bytes_min`, so that CollectGarbage() may pack it.
+  // Seals the active segment if it is larger than `bytes_min`, and starts a new one.
+  // CollectGarbage() works only on sealed and compacted segments.
   void Seal(uint64_t bytes_min = 0);
-  // Packs files that end at or before `end`. REQUIRES: `rows` are the job's, and name every live
-  // record before `end`; they were durable at index `flushed`.
+  // Removes garbage from the segments that end at or before the address `end`.
+  // REQUIRES: `entries` iterates over the job's key range and refers to every live record before
+  // `end`. That set of entries is durable as of the Raft index `flushed`.
   Status CollectGarbage(
-      const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const Pacer& pacer);
+      const GarbageCollectionJob& job, Iterator& entries, uint64_t end, Index flushed, const WorkControl& control);
 
  private:
   uint64_t BytesLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void BeginSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Buffer FindPending(RecordRef ref) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status WritePending() ABSL_EXCLUSIVE_LOCKS_REQUIRED(write_mu_);
-  Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const Pacer& pacer);
+  // Replaces the segments that cover `addresses` by one compacted segment with the `live` extents.
+  Status Replace(Extent addresses, std::span<const Extent> live, Index flushed, const WorkControl& control);
 
   const ValueLogDir dir_;
   const uint64_t segment_bytes_min_;
-  std::vector<std::string> covered_paths_;  // for RemoveCoveredSegments()
+  std::vector<std::string> covered_paths_;  // The files that RemoveCoveredSegments() will remove.
 
-  Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // held while the disk is waited for
+  // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.
+  Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);
   Status write_failure_ ABSL_GUARDED_BY(write_mu_);
   Segments unsynced_ ABSL_GUARDED_BY(write_mu_);
   bool dir_unsynced_ ABSL_GUARDED_BY(write_mu_) = false;

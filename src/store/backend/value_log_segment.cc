@@ -13,25 +13,27 @@ namespace mainstay::backend {
 namespace {
 
 constexpr size_t kWindowBytes = 256 << 10;
-constexpr size_t kTableEntryBytes = 12;  // address and length
-constexpr size_t kTableEndBytes = 20;    // entries, index, checksum
+constexpr size_t kTableEntryBytes = 12;  // An extent's address (8 bytes) and length (4).
+// Extent count (8 bytes), flushed index (8) and checksum (4).
+constexpr size_t kTableEndBytes = 20;
 
 std::string NameOf(Extent named) {
   return named.end == 0 ? fmt::format("{:016x}.rec", named.begin)
                         : fmt::format("{:016x}-{:016x}.rec", named.begin, named.end);
 }
 
-// Serves small reads at ascending offsets from large ones.
+// A read-ahead buffer. It serves many small reads at ascending offsets from a few large reads.
 class ReadWindow {
  public:
   explicit ReadWindow(const ValueLogSegment& file) : file_(file) {}
-  // Valid until the next call.
+  // Returns `length` bytes at `offset`. The result is valid until the next call.
   StatusOr<std::string_view> Read(uint64_t offset, size_t length) {
     if (offset + length > offset_ + bytes_.size()) {
       offset_ = offset;
       if (length >= kWindowBytes || !file_.file().ReadAt(offset, kWindowBytes, &bytes_).ok() ||
           bytes_.size() < length) {
-        MS_RETURN_IF_ERROR(file_.ReadExactly(offset, length, &bytes_));  // which names the error
+        // Read only the requested bytes. This call also produces the precise error, if any.
+        MS_RETURN_IF_ERROR(file_.ReadExactly(offset, length, &bytes_));
       }
     }
     return std::string_view(bytes_).substr(offset - offset_, length);
@@ -58,13 +60,14 @@ std::optional<Extent> ValueLogSegment::ParseName(std::string_view name) {
 ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, Extent named)
     : dir_(dir), named_(named), path_(dir.path + "/" + NameOf(named)) {}
 
-// Ties a checksum to its place, so that a whole record in the wrong one is damage too.
+// Returns a value that is XORed into the checksum of the record at `address`. An intact record at
+// the wrong address, or from another store, therefore fails its checksum.
 uint32_t ValueLogSegment::Salt(uint64_t address) const {
   return static_cast<uint32_t>((address ^ dir_.store_id) * 0x9E3779B97F4A7C15 >> 32);
 }
 
 Status ValueLogSegment::Damaged(std::string_view how) const {
-  dir_.files.Evict(path_);  // so that a second read gets the bytes from the disk
+  dir_.files.Evict(path_);  // Drop the cached pages, so that a second read goes to the disk.
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 
@@ -72,8 +75,8 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   StatusOr<std::unique_ptr<File>> opened =
       dir_.files.Open(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
   if (!opened.ok()) {
-    return Internal("store: " +
-                    std::string(Message(opened.status())));  // as for the engine's files
+    // Report this as Internal, like an I/O error on one of RocksDB's files.
+    return Internal("store: " + std::string(Message(opened.status())));
   }
   file_ = *std::move(opened);
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file_->Size());
@@ -102,7 +105,7 @@ Status ValueLogSegment::LoadTable(uint64_t file_bytes, Index applied) {
     offsets_.push_back(offsets_.back() + LoadLE<uint32_t>(at + 8));
   }
   if (EncodeTable(flushed) != table || offsets_.back() != file_bytes - table_bytes) {
-    return Damaged("has a table that does not fit its checksum");
+    return Damaged("has a table that does not match its checksum");
   }
   return flushed <= applied ? absl::OkStatus()
                             : Damaged(fmt::format("was written at index {}, but the store is at {}",
@@ -125,7 +128,8 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 Status ValueLogSegment::CutAt(uint64_t address) {
   MS_CHECK(!compacted() && address >= begin());
   MS_RETURN_IF_ERROR(file_->Truncate(address - begin()));
-  return Sync();  // or else the old end might come back, over the addresses of the next file
+  // Without a sync, a crash could restore the old tail, which would overlap the next segment.
+  return Sync();
 }
 
 Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::string* scratch) {
@@ -143,11 +147,12 @@ Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::s
   return file_->WriteAt(records.front()->address - begin(), *scratch);
 }
 
-// Records are copied with their heads, so that WriteCompacted() can verify the copy.
+// Copies the `live` extents from `sources` to the file `to`, and builds this segment's table. The
+// record headers are copied too, so that WriteCompacted() can verify the copy.
 Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         File& to,
-                        const Pacer& pacer) {
+                        const WorkControl& control) {
   std::string chunk;
   uint64_t written = 0;
   std::optional<ReadWindow> window(*sources.front());
@@ -166,12 +171,13 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
           window->Read(*offset + done, std::min(kWindowBytes, extent.bytes() - done)));
       if (chunk.append(bytes).size() >= kWindowBytes) {
         MS_RETURN_IF_ERROR(to.WriteAt(written, chunk));
-        MS_RETURN_IF_ERROR(pacer(chunk.size()));
+        MS_RETURN_IF_ERROR(control.Check(chunk.size()));
         written += chunk.size();
         chunk.clear();
       }
     }
-    // Extents that meet at the border of two sources become one, as OffsetOf() needs.
+    // Merge extents that are adjacent across two sources, because OffsetOf() expects a contiguous
+    // address range to be a single extent.
     if (addresses_.empty() || extent.begin != (&extent - 1)->end) {
       addresses_.push_back(extent.begin);
       offsets_.push_back(0);
@@ -185,7 +191,7 @@ Status ValueLogSegment::Copy(std::span<const std::shared_ptr<ValueLogSegment>> s
 Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
                         std::span<const Extent> live,
                         Index flushed,
-                        const Pacer& pacer) {
+                        const WorkControl& control) {
   MS_CHECK(compacted() && file_ == nullptr);
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);
@@ -193,10 +199,11 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
   MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(unfinished, OpenMode::kCreateOrOpen));
   Status made = [&] {
     MS_RETURN_IF_ERROR(file_->Truncate(0));
-    MS_RETURN_IF_ERROR(Copy(sources, live, *file_, pacer));
+    MS_RETURN_IF_ERROR(Copy(sources, live, *file_, control));
     MS_RETURN_IF_ERROR(file_->WriteAt(offsets_.back(), EncodeTable(flushed)));
-    // The sources are deleted next, so a read that returned wrong bytes would become damage.
-    MS_RETURN_IF_ERROR(VerifyCompacted(pacer));
+    // Verify the copy, because the sources are deleted next. Otherwise one bad read during the copy
+    // would become permanent damage.
+    MS_RETURN_IF_ERROR(VerifyCompacted(control));
     MS_RETURN_IF_ERROR(Sync());
     return dir_.files.Rename(unfinished, path_);
   }();
@@ -239,10 +246,10 @@ Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {
   return Damaged(intact ? fmt::format("holds another value at offset {} than this store wrote; it "
                                       "may be from a copy of the data directory",
                                       offset)
-                        : fmt::format("does not fit its checksum at offset {}", offset));
+                        : fmt::format("does not match its checksum at offset {}", offset));
 }
 
-Status ValueLogSegment::VerifyCompacted(const Pacer& pacer) const {
+Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {
   const uint64_t bytes = offsets_.back();
   ReadWindow window(*this);
   size_t extent = 0;
@@ -261,7 +268,7 @@ Status ValueLogSegment::VerifyCompacted(const Pacer& pacer) const {
     offset += stored.size();
     address = ref.end();
     if (offset - paced >= kWindowBytes) {
-      MS_RETURN_IF_ERROR(pacer(0));  // nothing was written
+      MS_RETURN_IF_ERROR(control.Check());  // Report 0 bytes, because verification writes nothing.
       paced = offset;
     }
   }

@@ -1,10 +1,14 @@
-// ValueLogSegment: the records of one stretch of addresses. A plain file holds all of them, each at its
-// address less the file's first. A packed file holds some, and a table that says where.
+// ValueLogSegment is one file of the value log. It holds the records of one range of addresses. An
+// active or sealed segment holds every record of its range, at the offset "address minus the
+// segment's first address". A compacted segment is written by garbage collection. It holds only the
+// live records, followed by a table that maps addresses to offsets.
 //
-// Threads  Append(), Sync(): one at a time. What is const: any, for records that were appended.
-// Errors   DataLoss if a read returns other bytes than were written. Internal if it fails.
-// Limits   Less than 4 GiB. A packed file's table is in memory: 12 bytes for each extent.
-// Sources  docs/on-disk-format.md, "Record files".
+// Threads     Calls of Append() and Sync() must not overlap. The const methods are thread-safe for
+//             records that have already been appended.
+// Errors      A read returns DataLoss if the data is corrupt, and Internal on an I/O error.
+// Limits      A segment is smaller than 4 GiB. The table of a compacted segment is kept in memory
+//             and takes 12 bytes per extent.
+// Sources     docs/internals/on-disk-format.md describes the file format.
 #pragma once
 
 #include <cstdint>
@@ -16,65 +20,73 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/work_control.h"
 #include "base/env/file_system.h"
 #include "store/backend/backend.h"
 
 namespace mainstay::backend {
 
-// The addresses [begin, end).
+// The range [begin, end) of value log addresses.
 struct Extent {
   uint64_t begin = 0, end = 0;
   uint64_t bytes() const { return end - begin; }
 };
 
-// Is told the size of each piece of long work that is done. It may sleep; an error ends the work.
-using Pacer = std::function<Status(size_t bytes)>;
-
+// The directory that holds the segments of one store.
 struct ValueLogDir {
   FileSystem& files;
   std::string path;
-  uint64_t store_id = 0;  // is part of every checksum, so another store's file fails them
+  // Mixed into every checksum, so that a segment from another store is rejected.
+  uint64_t store_id = 0;
 };
 
 class ValueLogSegment {
  public:
-  // What a name stands for; `end` is 0 for a plain file. Nullopt: it is not a record file's.
+  // Returns the address range in a segment's file name, or nullopt if `name` is not such a name.
+  // The range's `end` is 0 unless the segment is compacted.
   static std::optional<Extent> ParseName(std::string_view name);
+  // The temporary file name of a compacted segment while it is being written.
   static constexpr char kUnfinishedName[] = "packing.tmp";
 
-  // Does not touch the disk. `dir` outlives this.
+  // Creates the object without accessing the disk. `named` is a range as ParseName() returns it.
+  // `dir` must outlive the segment.
   ValueLogSegment(const ValueLogDir& dir, Extent named);
-  // Opens a file that exists, and returns where its addresses end. `applied`: the index that the
-  // store is at. A packed file is refused if it was made for a later state.
+  // Opens the existing file and returns the segment's end address. Returns DataLoss if the segment
+  // was compacted at a Raft index later than `applied`, which is the store's applied index.
   StatusOr<uint64_t> Open(Index applied);
-  // Of a plain file: drops the records from `address` on.
+  // Truncates the segment at `address` and syncs it. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
-  // Of a plain file, which the first call creates. `scratch` is for reuse.
+  // Writes consecutive records without syncing them. The first call creates the file. `scratch` is
+  // a reusable buffer. REQUIRES: !compacted().
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
   Status Sync() { return file_->DataSync(); }
-  // Makes this packed file of the `live` extents of `sources`; each lies in one of them. It replaces
-  // a file of the same name, and is durable once the directory is synced. `flushed`: an index from
-  // which on the store refers to no other record of the sources.
+  // Writes this compacted segment by copying the `live` extents from `sources`. Each extent must
+  // lie within one source. The new file replaces any file of the same name, and is durable once the
+  // directory is synced. From the Raft index `flushed` on, the store must not refer to any other
+  // record of the sources.
   Status WriteCompacted(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               Index flushed,
-              const Pacer& pacer);
+              const WorkControl& control);
 
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
   const std::string& path() const { return path_; }
-  // The bytes of records and heads, if the file's addresses go up to `end`.
+  // Returns the total size of the records and their headers. `end` is the segment's end address.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
-  // Nullopt if some of these addresses were left out.
+  // Returns the file offset of `extent`, or nullopt if garbage collection has removed any part of
+  // it.
   std::optional<uint64_t> OffsetOf(Extent extent) const;
   const File& file() const { return *file_; }
+  // Reads `length` bytes at `offset` into `*out`. Returns DataLoss if the file is too short.
   Status ReadExactly(uint64_t offset, size_t length, std::string* out) const;
-  // `stored`: the head and the record, as they were read.
+  // Checks a record's length and checksum, and returns DataLoss on a mismatch. `stored` points to
+  // the header and the record as they were read from the file.
   Status Verify(RecordRef ref, const char* stored) const;
 
  private:
-  // Reads all records of this packed file, and returns DataLoss if one does not match its checksum.
-  Status VerifyCompacted(const Pacer& pacer) const;
+  // Reads all records of this compacted segment. Returns DataLoss if any checksum does not match.
+  Status VerifyCompacted(const WorkControl& control) const;
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);
@@ -82,13 +94,14 @@ class ValueLogSegment {
   Status Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               File& to,
-              const Pacer& pacer);
+              const WorkControl& control);
 
   const ValueLogDir& dir_;
   const Extent named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  // Extent i of a packed file begins at addresses_[i] and lies in [offsets_[i], offsets_[i + 1]).
+  // The table of a compacted segment. Extent i starts at the address addresses_[i] and occupies the
+  // file offsets [offsets_[i], offsets_[i + 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};
 };

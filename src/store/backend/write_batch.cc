@@ -1,3 +1,4 @@
+// Implements WriteBatch and the helpers for bucket entries, which backend.h declares.
 #include "store/backend/backend.h"
 
 namespace mainstay::backend {
@@ -52,13 +53,13 @@ void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_v
 Status ForEachBucketEntry(const Backend& backend,
                   const Snapshot* snapshot,
                   std::string_view bucket,
-                  const std::function<Status(std::string_view, std::string_view)>& entry) {
+                  const std::function<Status(std::string_view, std::string_view)>& visit) {
   const std::string lower = StateKey(bucket, "");
   std::string upper = lower;
   upper.back() = '\1';
   const std::unique_ptr<Iterator> it = backend.NewIterator(snapshot, lower, upper);
   for (; it->Valid(); it->Next()) {
-    MS_RETURN_IF_ERROR(entry(it->key().substr(lower.size()), it->value()));
+    MS_RETURN_IF_ERROR(visit(it->key().substr(lower.size()), it->value()));
   }
   return it->status();
 }

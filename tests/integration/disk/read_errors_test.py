@@ -192,7 +192,7 @@ class ReadErrorTest(Fixture):
                 flip_a_bit_in(member, 'first')
                 member.start()
                 if end == 'kill':
-                    self.assertTrue(member.wait_for_log('all files of the store fit their checksums'), member.log())
+                    self.assertTrue(member.wait_for_log('all files of the store match their checksums'), member.log())
                 self.assert_no_data_was_discarded(member)
 
 

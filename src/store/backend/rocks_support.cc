@@ -1,0 +1,154 @@
+#include "store/backend/rocks_support.h"
+
+#include <rocksdb/db.h>
+
+#include <algorithm>
+#include <cstdarg>
+#include <cstdio>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/log.h"
+#include "base/env/disk_errors.h"
+#include "base/env/file_system.h"
+#include "store/backend/value_log_segment.h"
+
+namespace mainstay::backend {
+namespace {
+
+// This file holds the index of the last flush, followed by the CRC-32C of that index.
+constexpr char kFlushedFile[] = "/flushed";
+
+std::string EncodeFlushedIndex(Index index) {
+  std::string out;
+  AppendBE64(&out, index.value());
+  AppendBE64(&out, Crc32c(out));
+  return out;
+}
+
+// Returns the index in the content of kFlushedFile, or 0 if the content is empty or corrupt.
+Index ParseFlushedIndex(std::string content) {
+  content.resize(16);
+  const Index flushed(LoadBE64(content.data()));
+  return content == EncodeFlushedIndex(flushed) ? flushed : Index(0);
+}
+
+class WarningsOnly : public rocksdb::Logger {
+ public:
+  WarningsOnly() : Logger(rocksdb::InfoLogLevel::WARN_LEVEL) {}
+  void Logv(const char* format, va_list arguments) override {
+    char line[1024];
+    std::vsnprintf(line, sizeof line, format, arguments);
+    MS_LOG(kWarn, "RocksDB reported a warning or an error").Str("message", line);
+  }
+  void Logv(rocksdb::InfoLogLevel level, const char* format, va_list arguments) override {
+    if (level >= GetInfoLogLevel() && level != rocksdb::InfoLogLevel::HEADER_LEVEL) {
+      Logv(format, arguments);
+    }
+  }
+};
+
+}  // namespace
+
+Status Convert(const rocksdb::Status& s, std::string_view what) {
+  if (s.ok()) {
+    return absl::OkStatus();
+  }
+  const std::string text = "store: " + std::string(what) + ": " + s.ToString();
+  return s.IsCorruption() ? DataLoss(text)
+         : s.IsNoSpace()  ? ResourceExhausted(text)
+                          : Internal(text);
+}
+
+Status ConvertWrite(const rocksdb::Status& s, std::string_view what) {
+  const Status status = Convert(s, what);
+  return s.IsCorruption() || (!s.ok() && IsTransientDiskError(Message(status)))
+             ? RestartNeeded(Message(status))
+             : status;
+}
+
+PositionBytes EncodePosition(const StoredPosition& position) {
+  PositionBytes out;
+  StoreBE64(out.data(), position.applied.index.value());
+  StoreBE64(out.data() + 8, position.applied.term.value());
+  for (size_t i = 0; i < position.applied.metadata.size(); ++i) {
+    StoreBE64(out.data() + kMetadataOffset + 8 * i, position.applied.metadata[i]);
+  }
+  StoreBE64(out.data() + kRecordsEndOffset, position.records_end);
+  StoreBE64(out.data() + kRecordsEndOffset + 8, position.store_id);
+  return out;
+}
+
+StatusOr<StoredPosition> DecodePosition(std::string_view found) {
+  PositionBytes bytes{};
+  if (found.size() != kMetadataOffset && found.size() != kRecordsEndOffset && found.size() != bytes.size()) {
+    return DataLoss("store: the stored applied position is malformed");
+  }
+  std::copy(found.begin(), found.end(), bytes.begin());
+  StoredPosition out{{Index(LoadBE64(bytes.data())), Term(LoadBE64(bytes.data() + 8))},
+                 LoadBE64(bytes.data() + kRecordsEndOffset),
+                 LoadBE64(bytes.data() + kRecordsEndOffset + 8)};
+  for (size_t i = 0; i < out.applied.metadata.size(); ++i) {
+    out.applied.metadata[i] = LoadBE64(bytes.data() + kMetadataOffset + 8 * i);
+  }
+  return out;
+}
+
+Status WriteFlushedIndex(const std::string& dir, Index index) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      DataFileSystem().Open(dir + kFlushedFile, OpenMode::kCreateOrOpen));
+  return file->WriteAt(0, EncodeFlushedIndex(index));
+}
+
+Index KnownFlushedIndex(FileSystem& files, const std::string& dir) {
+  return ParseFlushedIndex(ReadWholeFile(files, dir + kFlushedFile, 16).value_or(""));
+}
+
+Status CheckTablesAreListed(const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, DataFileSystem().List(dir));
+  const auto is_table = [](const std::string& name) {
+    return name.ends_with(".sst") || ValueLogSegment::ParseName(name);
+  };
+  if (std::any_of(names.begin(), names.end(), is_table) &&
+      !std::binary_search(names.begin(), names.end(), "CURRENT")) {
+    return DataLoss("store: " + dir + "/CURRENT is missing");
+  }
+  return absl::OkStatus();
+}
+
+Status CheckNoFlushIsLost(const rocksdb::Options& options, const std::string& dir) {
+  const std::string path = dir + kFlushedFile;
+  const StatusOr<std::string> content = ReadWholeFile(DataFileSystem(), path, 16);
+  if (IsTransientDiskError(Message(content.status()))) {
+    return content.status();
+  }
+  const Index flushed = ParseFlushedIndex(content.value_or(""));
+  if (flushed == Index(0)) {
+    return absl::OkStatus();
+  }
+  rocksdb::DB* opened = nullptr;
+  MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
+  const std::unique_ptr<rocksdb::DB> db(opened);
+  StoredPosition position;
+  std::string bytes;
+  if (const rocksdb::Status read = db->Get({}, ToSlice(kAppliedPositionKey), &bytes); !read.IsNotFound()) {
+    MS_RETURN_IF_ERROR(Convert(read, "read " + dir));
+    MS_ASSIGN_OR_RETURN(position, DecodePosition(bytes));
+  }
+  if (position.applied.index >= flushed) {
+    return absl::OkStatus();
+  }
+  return DataLoss(fmt::format(
+      "store: {}/MANIFEST-* ends at index {}, but the store has been at {} (if the WAL still has "
+      "the entries in between, remove {} to replay them)",
+      dir, position.applied.index.value(), flushed.value(), path));
+}
+
+std::shared_ptr<rocksdb::Logger> NewRocksDbLogger() {
+  return std::make_shared<WarningsOnly>();
+}
+
+}  // namespace mainstay::backend
