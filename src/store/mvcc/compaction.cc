@@ -1,6 +1,7 @@
-// Compaction: the watermark moves at once; the rows that it supersedes are found through the
-// revision rows between the old and the new watermark and go in small steps. Work in proportion to
-// what changed, not to the store.
+// Implements MVCC compaction. Compact() advances the compaction revision at once. CompactSome()
+// then deletes the superseded versions in small steps. It finds them by scanning the revision
+// entries between the previous and the new compaction revision, so the cost depends on how much has
+// changed and not on the size of the store.
 #include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
@@ -11,10 +12,12 @@ namespace mainstay::mvcc {
 namespace {
 constexpr std::string_view kMetaBucket = "meta";
 constexpr std::string_view kScheduled = "scheduledCompactRev";
-// Of a step, in rows looked at, about a microsecond each: other writes wait for it.
+// The work limit of one compaction step, which blocks other writes while it runs. Examining an
+// entry costs 1 unit, about a microsecond. Deleting an entry costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
-// A step adds one removal row, and deletes up to so many that the saved index does not need.
+// Each step adds one removal entry, and deletes up to this many old removal entries that the index
+// checkpoint no longer needs.
 constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
@@ -43,7 +46,8 @@ void Store::Impl::CompactKey(std::string_view key,
                              backend::WriteBatch& batch,
                              std::string* removals) {
   const Position position = tree.Find(key);
-  // Kept: everything after `at`, and the newest up to it if that is a put, or a delete at exactly
+  // Find `first`, the newest version to delete. As in etcd, all versions after revision `at` are
+  // kept. The newest version at or before `at` is kept too if it is a put, or a delete exactly at
   // `at`.
   const VersionInfo* first = position.record != nullptr ? position.record->At(at) : nullptr;
   if (first != nullptr && !MS_FAULT(kLoseBoundary) &&
@@ -62,7 +66,8 @@ void Store::Impl::CompactKey(std::string_view key,
   DropVersions(position, first);
 }
 
-// The newest row always stays: the next start learns the next number from it.
+// Adds a removal entry to the batch, and deletes some obsolete ones. The newest removal entry is
+// never deleted, because startup derives the next sequence number from it.
 void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch) {
   const uint64_t needed =
       std::min(shared->removals_needed_from.load(), published.lock()->totals.next_removal);
@@ -72,7 +77,8 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
   batch.Put(RemovalEntryKey(totals.next_removal++), removals);
 }
 
-// Returns true if no reader needs the rows that `waiting_job` would remove.
+// Returns true if no reader needs the versions that `waiting_job` would delete. Revokes held views
+// that have delayed the job for too long.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
   held.DropVersions();
@@ -86,8 +92,9 @@ bool Store::Impl::ReadersAllowRemoval() {
           .Num("limit-bytes", options.reader_growth_bytes_max);
     }
   }
-  // The order matters. A reader turns a view into a hold, and a hold into a removal delay, and it
-  // takes the new one before it drops the old one.
+  // The order of these three checks matters. A reader goes from a ReadView to a HeldView to
+  // DelayRemoval(), and acquires each before it releases the previous one. Checking in the same
+  // order cannot miss such a reader.
   const bool allowed = waiting_job->gate.expired() && !held.AnyBelow(waiting_job->to) &&
                        shared->removal_delays.use_count() == 1;
   shared->compaction_wait_bytes.store(allowed ? 0 : growth, std::memory_order_relaxed);
@@ -110,7 +117,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.waiting_job.reset();
   }
   if (s.job == nullptr) {
-    // Only this job changes these rows, so one iterator serves all steps.
+    // One iterator serves all steps of the job, because nothing else modifies these entries.
     s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(s.finished < 0 ? 0 : s.finished),
                                   RevisionEntryLowerBound(s.job_to + 1));
   }
@@ -134,7 +141,8 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.AddRemovalEntry(removals, batch);
   }
   if (!scan.status().ok()) {
-    // The backend finds out whether this is damage. Until then, each step starts the scan again.
+    // The backend's scrubber decides whether the error means damage. Until then, each step restarts
+    // the scan.
     s.job = nullptr;
     return !removals.empty();
   }
@@ -149,9 +157,9 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   return true;
 }
 
-Status CollectGarbage(backend::Backend& backend, bool everything, std::atomic<bool>* canceled) {
+Status CollectGarbage(backend::Backend& backend, bool everything, const WorkControl& control) {
   return backend.CollectGarbage(
-      {kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry, everything, canceled});
+      {kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry, everything, control});
 }
 
 }  // namespace mainstay::mvcc

@@ -22,7 +22,8 @@ void AppendRevisionKey(std::string* out, Revision revision, bool tombstone) {
   }
 }
 
-// Fills in what the value says; `out` has the revision.
+// Decodes the value of a revision entry into `*out`, and returns false if it is malformed. The
+// caller has already set the revision in `*out`, because create_revision is stored relative to it.
 bool DecodeRevisionValue(std::string_view value, RevisionEntry* out) {
   const std::string_view common = CommonPartOfRevisionEntry(value);
   if (common.size() < 5) {
@@ -103,7 +104,7 @@ StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::str
       return out;
     }
   }
-  return DataLoss("store: a revision row does not decode");
+  return DataLoss("store: a revision entry is malformed");
 }
 
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value) {

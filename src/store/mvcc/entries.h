@@ -1,7 +1,12 @@
-// The store's rows in the backend (docs/on-disk-format.md):
-//   'r' + main + '_' + sub + ['t'] (etcd's 17 or 18 bytes) -> RevisionEntry, which names a record
-//   'x' + number -> what one step of a compaction removed, for the saved index
-//   'i' -> the IDs of the last two index checkpoints that this store wrote
+// The encoding of the MVCC store's backend entries. The first byte of a key gives its kind:
+//
+// - 'r' + revision key: a revision entry. There is one for each retained put or delete. It holds
+//   the user key, the key's metadata and the value log address of the encoded key-value.
+// - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted,
+//   so that startup can bring an older index checkpoint up to date.
+// - 'i': the IDs of the last two index checkpoints that this store wrote.
+//
+// Sources     docs/internals/on-disk-format.md gives the byte layout.
 #pragma once
 
 #include <cstdint>
@@ -16,42 +21,50 @@
 
 namespace mainstay::mvcc {
 
-// The spaces of the rows, each with the key behind its last row.
+// The backend key ranges [begin, end) of the revision entries and of the removal entries.
 inline constexpr std::string_view kRevisionEntries = "r", kRevisionEntriesEnd = "s";
 inline constexpr std::string_view kRemovalEntries = "x", kRemovalEntriesEnd = "y";
 
-// Without the space byte: what etcd's `key` bucket has as key.
+// Returns the key that etcd uses for a revision in its "key" bucket. It has 17 bytes, or 18 for a
+// tombstone.
 std::string RevisionKey(Revision revision, bool tombstone);
+// Returns the backend key of a revision entry, which is 'r' followed by RevisionKey().
 std::string RevisionEntryKey(Revision revision, bool tombstone);
-// First row at or after `main`.
+// Returns a backend key to seek to for the first revision entry at or after revision `main`.
 std::string RevisionEntryLowerBound(int64_t main);
+// The decoded key of a revision entry.
 struct RevisionEntryId {
   Revision revision;
   bool tombstone = false;
 };
-// Of a row key with the space byte.
+// Parses a result of RevisionEntryKey(). Returns nullopt if the key is malformed.
 std::optional<RevisionEntryId> ParseRevisionEntryKey(std::string_view entry_key);
 
-// All that the index and the hashes need of a record.
+// A decoded revision entry. It has everything that the key index and the hashes need, so neither
+// has to read the value log.
 struct RevisionEntry {
   std::string_view user_key;
   KeyVersion version;
   uint32_t record_crc = 0;
 };
-// Errors: DataLoss.
+// Decodes a revision entry. The result's user_key points into `value`. Returns DataLoss if the
+// entry is malformed.
 StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::string_view value);
+// Returns the value log record that a revision entry refers to, or nullopt if `value` is malformed.
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
-// The part of a row's value that is the same on all members: checksum, length and key.
+// Returns the prefix of a revision entry's value that is identical on all members: the checksum and
+// length of the key-value, and the user key.
 std::string_view CommonPartOfRevisionEntry(std::string_view value);
 
-// Adds a record and its row, and returns the record's CRC-32C.
-// REQUIRES: `version` describes the record. Its short_crc is not used.
+// Adds an encoded key-value and its revision entry to the batch. Returns the key-value's CRC-32C.
+// REQUIRES: `version` describes `record`. Its short_crc is ignored.
 uint32_t AddRecord(backend::WriteBatch& batch,
                    std::string_view user_key,
                    const KeyVersion& version,
                    Buffer record);
-// The same for one who fills a backend without a Store, in the order of revisions. `*address` begins
-// as the backend's records_end() and is moved on. `fields` are those of `record`.
+// Like the function above, for callers that fill a backend without a Store. Call it in revision
+// order. `*address` starts at Backend::records_end(), and each call advances it. `fields` is the
+// decoded form of `record`.
 void AddRecord(backend::WriteBatch& batch,
                uint64_t* address,
                Revision revision,
@@ -59,13 +72,17 @@ void AddRecord(backend::WriteBatch& batch,
                const Record& fields,
                std::string_view record);
 
+// Returns the backend key of the removal entry with the given sequence number.
 std::string RemovalEntryKey(uint64_t number);
-// A key lost its versions up to and including this one. A removal row is a list of these.
+// Records that compaction deleted the versions of `user_key` up to and including `newest`. The
+// value of a removal entry is a list of these.
 struct Removal {
   std::string_view user_key;
   Revision newest;
 };
+// Appends `removal` to the value of a removal entry.
 void AppendRemoval(std::string* entry, const Removal& removal);
+// Decodes the first Removal of `*entry` and advances past it. Returns nullopt if it is malformed.
 std::optional<Removal> ConsumeRemoval(std::string_view* entry);
 
 }  // namespace mainstay::mvcc

@@ -1,4 +1,4 @@
-// What watchers receive: the changes of one revision, in order.
+// The change events that the store produces for watchers.
 #pragma once
 
 #include <cstdint>
@@ -9,21 +9,24 @@
 
 namespace mainstay::mvcc {
 
+// A put or a delete of one key. It corresponds to mvccpb.Event.
 struct Event {
   enum class Type : uint8_t { kPut = 0, kDelete = 1 };
   Type type = Type::kPut;
-  // Encoded mvccpb.KeyValue: the stored bytes for a put; key and mod_revision only for a delete.
+  // The encoded mvccpb.KeyValue. For a delete, only the key and mod_revision are set.
   Buffer kv;
-  // Inside `kv`.
+  // The key that changed. It points into `kv`.
   std::string_view key;
-  // mod_revision of what this change replaced; 0 if there was nothing.
+  // The mod_revision of the key-value that this event replaced, or 0 if there was none.
   int64_t prev_revision = 0;
-  // A put that began a life of the key.
+  // True if this event is a put that created the key.
   bool is_create = false;
-  // The replaced record, if it was at hand; otherwise ReadView::Get(key, revision - 1) finds it.
+  // The encoded key-value that this event replaced. It may be empty if it was not in memory. In
+  // that case, ReadView::Get(key, revision - 1) reads it.
   Buffer prev_kv;
 };
 
+// All events of one revision, in the order in which they happened.
 struct EventBatch {
   int64_t revision = 0;
   std::vector<Event> events;

@@ -1,5 +1,6 @@
-// etcd's hashes, folded from the revision rows: a checksum of a concatenation follows from those of
-// its parts, so no record is read.
+// Implements the full scans of the store: etcd's HashKV and Hash, and RevisionSnapshot. The hashes
+// read no values. Each revision entry stores the CRC-32C of its key-value, and the CRC of a
+// concatenation can be computed from the CRCs of its parts.
 #include <algorithm>
 
 #include "base/common/crc32c.h"
@@ -9,11 +10,12 @@
 namespace mainstay::mvcc {
 namespace {
 
-constexpr size_t kEntriesPerStep = 4096;  // some milliseconds
+constexpr size_t kEntriesPerStep = 4096;  // Scanning this many entries takes a few milliseconds.
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
-// The addresses, ascending, of the versions up to `compacted` other than the one that `keeps` picks
-// for each key. This is all that long scans need a view for.
+// Returns the sorted value log addresses of the versions that a scan must skip. These are all
+// versions at or before revision `compacted`, except the one that `keeps` returns for each key.
+// Once a scan has this list, it no longer needs a ReadView.
 template <class Keeps>
 std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
   std::vector<uint64_t> out;
@@ -30,7 +32,8 @@ std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, con
   return out;
 }
 
-// Calls visit(etcd's key, row) for the rest of the rows, without those that are left out.
+// Calls visit(revision key, entry) for each remaining entry of the iterator whose address is not in
+// `excluded`. The revision key has the format of etcd's "key" bucket.
 template <class Visit>
 Status ForEachKept(backend::Iterator& entries,
                    const std::vector<uint64_t>& excluded,
@@ -50,19 +53,18 @@ Status ForEachKept(backend::Iterator& entries,
 
 Status HashEntries(backend::Iterator& entries,
                 const std::vector<uint64_t>& excluded,
-                const std::atomic<bool>* canceled,
+                const WorkControl& control,
                 uint32_t* crc) {
   return ForEachKept(entries, excluded, [&](std::string_view key, const RevisionEntry& entry) {
     *crc = Crc32cCombine(Crc32cExtend(*crc, key), entry.record_crc, entry.version.bytes);
-    return canceled != nullptr && *canceled ? absl::CancelledError("the hash is no longer needed")
-                                            : absl::OkStatus();
+    return control.Check();
   });
 }
 
 }  // namespace
 
 StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
-                                                     const std::atomic<bool>* canceled) && {
+                                                     const WorkControl& control) && {
   const int64_t compacted = published_->compact_revision;
   if (at > published_->revision) {
     return ErrorOr<KvHash>(Error::kFutureRev);
@@ -71,21 +73,22 @@ StatusOr<ErrorOr<ReadView::KvHash>> ReadView::HashKv(int64_t at,
     return ErrorOr<KvHash>(Error::kCompacted);
   }
   MS_ASSIGN_OR_RETURN(const KvHash out,
-                      std::move(*this).HashKvWith(at != 0 ? at : revision(), compacted, canceled));
+                      std::move(*this).HashKvWith(at != 0 ? at : revision(), compacted, control));
   return ErrorOr<KvHash>(out);
 }
 
 StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
                                                 int64_t compacted,
-                                                const std::atomic<bool>* canceled) && {
+                                                const WorkControl& control) && {
   KvHash out;
   out.compact_revision = compacted;
   out.hash_revision = at;
-  if (at < 0) {  // as etcd: nothing is that old, and the hash is the bucket's name
+  // As in etcd, a negative revision matches no keys, so only the bucket name is hashed.
+  if (at < 0) {
     out.hash = Crc32c("key");
     return out;
   }
-  // etcd skips superseded rows only while something is alive at the asked-for revision.
+  // etcd skips superseded versions only if at least one key exists at the requested revision.
   bool any_alive =
       !published_->index_is_newer && at == published_->revision && LiveTotal(published_->root) > 0;
   if (!any_alive) {
@@ -94,8 +97,8 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
       any_alive = cursor.record()->LiveAt(at) != nullptr;
     }
   }
-  // With nothing alive, what a finished compaction left is hashed: the rows that may still wait for
-  // it are not.
+  // If no key exists, etcd hashes whatever its compaction left behind. To match that, skip the
+  // versions that our compaction has yet to delete.
   const std::vector<uint64_t> excluded =
       ExcludedAddresses(published_->root, compacted,
               [&](const KeyRecord& key) { return key.LiveAt(any_alive ? at : compacted); });
@@ -104,11 +107,12 @@ StatusOr<ReadView::KvHash> ReadView::HashKvWith(int64_t at,
       published_->shared->backend.NewIterator(nullptr, kRevisionEntries, RevisionEntryLowerBound(at + 1));
   published_ = nullptr;
   out.hash = Crc32c("key");
-  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, canceled, &out.hash));
+  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, control, &out.hash));
   return out;
 }
 
-// The engine has all that the version may need: no row of it goes while it is held.
+// The backend snapshot contains every entry that `version` needs, because compaction deletes none
+// of them while the caller holds that state.
 RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
     : backend_(&version.shared->backend),
       content_(backend_->NewSnapshot()),
@@ -125,7 +129,7 @@ std::unique_ptr<backend::Iterator> RevisionSnapshot::Scan(std::string_view from)
 }
 
 StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
-    ReadView view, const std::function<Status(std::string_view, size_t)>& entry) {
+    ReadView view, const std::function<Status(std::string_view, size_t)>& visit) {
   RevisionSnapshot out(*view.published_);
   view = {};
   uint64_t end = 0;
@@ -135,13 +139,13 @@ StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
           out.jumps_[end] = RevisionEntryKey(kept.version.revision(), kept.version.tombstone);
         }
         end = kept.version.ref().end();
-        return entry(key, kept.version.bytes);
+        return visit(key, kept.version.bytes);
       }));
   return out;
 }
 
 StatusOr<bool> RevisionSnapshot::Read(
-    size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& entry) {
+    size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& visit) {
   if (entries_ == nullptr) {
     entries_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionEntries);
   }
@@ -165,7 +169,7 @@ StatusOr<bool> RevisionSnapshot::Read(
     MS_RETURN_IF_ERROR(
         backend_->ReadRecords(content_.get(), refs, [&](size_t i, std::string_view record) {
           if (taken.ok()) {
-            taken = entry(keys[i], record);
+            taken = visit(keys[i], record);
           }
         }));
     MS_RETURN_IF_ERROR(taken);
@@ -180,7 +184,7 @@ Status ReadView::ForEachRevision(
   return RevisionSnapshot(*published_).Read(SIZE_MAX, visit).status();
 }
 
-StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
+StatusOr<uint32_t> ReadView::HashAll(const WorkControl& control) && {
   static constexpr std::string_view kBefore[] = {"alarm", "auth", "authRoles", "authUsers",
                                                  "cluster"};
   static constexpr std::string_view kAfter[] = {"lease", "members", "members_removed", "meta"};
@@ -205,7 +209,7 @@ StatusOr<uint32_t> ReadView::HashAll(const std::atomic<bool>* canceled) && {
     MS_RETURN_IF_ERROR(bucket(name));
   }
   crc = Crc32cExtend(crc, "key");
-  MS_RETURN_IF_ERROR(HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, canceled, &crc));
+  MS_RETURN_IF_ERROR(HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, control, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

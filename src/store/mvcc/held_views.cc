@@ -9,6 +9,7 @@
 
 namespace mainstay::mvcc {
 
+// The registration of one HeldView. It remembers which revision the view reads.
 struct ViewHold {
   explicit ViewHold(const PublishedState& held)
       : shared(held.shared),
@@ -21,16 +22,18 @@ struct ViewHold {
   ~ViewHold() { shared->held_views.Remove(*this); }
 
   const std::shared_ptr<const Shared> shared;
-  const std::shared_ptr<const void> worker;  // Keeps a replaced store open.
+  const std::shared_ptr<const void> worker;  // Keeps the store open after Store::Exchange().
   const int64_t revision;
   const int64_t last_sub;
   const int64_t compact_revision;
 
-  // The mutex of HeldViews guards the rest.
-  std::shared_ptr<const PublishedState> state;  // null once it was dropped
-  std::list<ViewHold*>::iterator state_position;   // valid while `version` is set
+  // The remaining fields are guarded by the mutex of HeldViews.
+  // The original state, or null once it has been released.
+  std::shared_ptr<const PublishedState> state;
+  std::list<ViewHold*>::iterator state_position;  // Valid only while `state` is set.
   std::optional<HeldViews::ByRevision::iterator> revision_position;
-  std::weak_ptr<const PublishedState> resumed;  // alive while the reader reads
+  // The result of the last Resume(). It is alive while a read is in progress.
+  std::weak_ptr<const PublishedState> resumed;
   bool revoked = false;
 };
 
@@ -94,7 +97,8 @@ void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
 }
 
 void HeldViews::DropVersions() {
-  std::vector<std::shared_ptr<const PublishedState>> dropped;  // freed after the lock is released
+  // Declared before the lock, so that the states are freed after it is released.
+  std::vector<std::shared_ptr<const PublishedState>> dropped;
   MutexLock lock(mu_);
   for (ViewHold* const hold : with_state_) {
     dropped.push_back(std::move(hold->state));

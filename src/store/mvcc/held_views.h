@@ -1,18 +1,18 @@
-// The bookkeeping behind HeldView (store/mvcc/store.h): what a reader keeps alive while it waits.
+// Tracks the HeldViews (store.h) of a store, and limits what waiting readers can keep alive.
 //
-// A ReadView keeps alive every index node that later writes replace, about 2.7 KB for a single put.
-// A waiting reader does not need those nodes. The index is multi-version, so the newest index also
-// shows the reader's revision, until a compaction removes that revision. A waiting reader therefore
-// costs two things, and each has a limit:
+// A ReadView keeps alive every index node that later writes replace, about 2.7 KB per put. A
+// waiting reader does not need those nodes. The index is multi-version, so the newest index can
+// also serve the reader's revision until that revision is compacted. A waiting reader therefore
+// registers a "hold" instead. Holds have two costs, and each has a limit:
 //
-//   Replaced index nodes  A hold keeps its original version, because counting keys is faster there.
-//                         Each time writes have replaced Options::held_view_bytes_max, all holds
-//                         drop their versions. Their readers continue on the newest index.
-//   Delayed compaction    A compaction waits for the holds that need a revision below its own. When
-//                         the store has grown by Options::reader_growth_bytes_max during that wait,
-//                         those holds are revoked, and their readers fail.
+// - Replaced index nodes. A hold keeps its original PublishedState at first, because counting keys
+//   is faster there. Each time writes have replaced Options::held_view_bytes_max of index memory,
+//   all holds release their states. Their readers continue on the newest index.
+// - Delayed compaction. A compaction waits for the holds that need an earlier revision. If the
+//   store grows by Options::reader_growth_bytes_max during that wait, those holds are revoked and
+//   their reads fail.
 //
-// Threads  Any, except where a method names the apply thread.
+// Threads     All methods are thread-safe, but only the apply thread calls the last four.
 #pragma once
 
 #include <cstdint>
@@ -28,30 +28,31 @@ namespace mainstay::mvcc {
 struct PublishedState;
 struct ViewHold;
 
-// All holds on one store.
+// The set of holds on one store.
 class HeldViews {
  public:
-  // Registers a hold on the revisions of `version` from `oldest_needed` on. With `keep_state`
-  // false, the hold starts without the version. The hold ends when its last reference is dropped.
+  // Registers a hold that protects the revisions from `oldest_needed` on against compaction. The
+  // hold keeps `state` itself alive only if `keep_state` is true. The hold ends when the last
+  // reference to it is dropped.
   std::shared_ptr<ViewHold> Add(const std::shared_ptr<const PublishedState>& state,
                                 int64_t oldest_needed,
                                 bool keep_state);
-  // Returns a state that reads as the held version did. The hold delays compactions for as long as
-  // that state lives. Errors: Aborted if the hold was revoked.
+  // Returns a state in which reads give the same results as in the original state. The hold delays
+  // compactions for as long as the returned state exists. Returns Aborted if the hold was revoked.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
-  // The number of holds that are not revoked.
+  // Returns the number of holds that currently protect revisions against compaction.
   size_t size() const;
 
-  // ---- the apply thread
-  // Must be called before any reader can see `newest`.
+  // Sets the state that readers continue on once their own state has been released. It must be
+  // called before any reader can see `newest`.
   void SetNewest(const std::shared_ptr<PublishedState>& newest);
-  // Makes all holds drop their versions.
+  // Makes all holds release their original states, which frees the replaced index nodes.
   void DropVersions();
-  // True if a hold needs a revision below `revision`.
+  // Returns true if any hold needs a revision below `revision`.
   bool AnyBelow(int64_t revision) const;
-  // Revokes the holds that need a revision below `revision`. A hold whose reader is in the middle
-  // of a read cannot resume again, but it counts for AnyBelow() until a later call finds it idle.
-  // Returns how many holds were newly revoked.
+  // Revokes the holds that need a revision below `revision`, and returns how many were newly
+  // revoked. If a hold's reader is in the middle of a read, that read may finish. Such a hold still
+  // counts for AnyBelow() until a later call finds it idle.
   size_t RevokeBelow(int64_t revision);
 
  private:
@@ -60,7 +61,7 @@ class HeldViews {
   void Remove(ViewHold& hold);
 
   mutable Mutex mu_;
-  std::weak_ptr<PublishedState> newest_ ABSL_GUARDED_BY(mu_);  // The Store keeps it alive.
+  std::weak_ptr<PublishedState> newest_ ABSL_GUARDED_BY(mu_);  // The Store keeps this state alive.
   ByRevision by_oldest_needed_ ABSL_GUARDED_BY(mu_);
   std::list<ViewHold*> with_state_ ABSL_GUARDED_BY(mu_);
 };

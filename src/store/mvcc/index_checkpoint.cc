@@ -16,15 +16,15 @@
 namespace mainstay::mvcc {
 namespace {
 
-// The first byte of a block says what it holds.
-constexpr char kName = 'n';    // of the checkpoint
-constexpr char kKeys = 'k';    // as many as fit, in order
-constexpr char kTotals = 't';  // the last block
-// Its length and checksum, 4 bytes each.
+// The first byte of a block's payload gives its type.
+constexpr char kName = 'n';  // The first block, with the ID of the checkpoint.
+constexpr char kKeys = 'k';  // Keys in ascending order, with their versions.
+constexpr char kTotals = 't';  // The last block, with totals and the CheckpointPosition.
+// A block header holds the payload's length and checksum, 4 bytes each.
 constexpr size_t kBlockHeaderBytes = 8;
 constexpr size_t kBlockBytes = 128 << 10;
 
-// A version: these numbers in this order.
+// The number of varints that encode one version. See AppendVersion().
 constexpr size_t kNumbers = 8;
 
 void AppendVersion(const KeyVersion& v, bool has_older, std::string* out) {
@@ -57,7 +57,8 @@ size_t SharedBytes(std::string_view a, std::string_view b) {
   return shared;
 }
 
-// What it shares with the key before it is left out.
+// Encodes a key and its versions, and updates `sums`. The prefix that the key shares with the
+// previous key, `before`, is omitted.
 void AppendKey(std::string_view key,
                const VersionInfo* newest,
                std::string_view before,
@@ -76,13 +77,13 @@ void AppendKey(std::string_view key,
   }
 }
 
-// Takes one key after the other out of a block.
+// Decodes the keys of one block in order.
 class BlockReader {
  public:
   explicit BlockReader(std::string_view block)
       : at_(block.data()), end_(block.data() + block.size()) {}
   bool done() const { return at_ == end_; }
-  // Null if it does not decode.
+  // Returns a newly allocated KeyRecord for the next key, or null if the block is malformed.
   const KeyRecord* Next() {
     uint64_t shared = 0;
     uint64_t rest = 0;
@@ -109,7 +110,7 @@ class BlockReader {
  private:
   bool ReadVersion(bool* more) {
     uint64_t numbers[kNumbers];
-    const char* at = at_;  // which can stay in a register
+    const char* at = at_;  // The compiler can keep a local copy in a register.
 #pragma GCC unroll 8
     for (uint64_t& number : numbers) {
       if (!ConsumeVarint(&at, end_, &number)) {
@@ -132,9 +133,9 @@ class BlockReader {
   }
   const char* at_;
   const char* const end_;
-  std::string key_;  // never shrinks
+  std::string key_;  // Buffer for the current key, which is its first key_bytes_ bytes.
   size_t key_bytes_ = 0;
-  std::vector<KeyVersion> versions_;  // of key_
+  std::vector<KeyVersion> versions_;  // Versions of the current key.
 };
 
 class BlockWriter {
@@ -158,12 +159,12 @@ class BlockWriter {
   std::string block_;
 };
 
-// Decodes the blocks of a file; as many threads as there are may Run() at a time.
+// Decodes a checkpoint file. Several threads may call Run() concurrently to share the work.
 class IndexCheckpointLoader {
  public:
   IndexCheckpointLoader(const File& file, uint64_t file_bytes, std::string_view content)
       : file_(file), file_bytes_(file_bytes), content_(content) {}
-  // Takes one block after the other until there are no more.
+  // Reads and decodes blocks until none are left or an error occurs.
   void Run() {
     std::string block;
     while (LeafRun* run = NextBlock(&block)) {
@@ -172,7 +173,7 @@ class IndexCheckpointLoader {
       for (; !reader.done(); ++keys) {
         const KeyRecord* record = reader.Next();
         if (record == nullptr) {
-          Fail("a key does not decode");
+          Fail("the checkpoint has a malformed key");
           return;
         }
         run->Add(record);
@@ -180,7 +181,7 @@ class IndexCheckpointLoader {
       keys_ += keys;
     }
   }
-  // Once all threads are through.
+  // Returns the loaded index or the first error. Call it after every Run() has returned.
   StatusOr<LoadedIndex> Finish() {
     MutexLock lock(mu_);
     LoadedIndex out = totals_;
@@ -188,7 +189,7 @@ class IndexCheckpointLoader {
       out.keys.push_back(std::move(run));
     }
     if (status_.ok() && keys_ != keys_expected_) {
-      status_ = DataLoss("it lacks keys");
+      status_ = DataLoss("the checkpoint is missing keys");
     }
     if (!status_.ok()) {
       Free(out);
@@ -198,7 +199,8 @@ class IndexCheckpointLoader {
   }
 
  private:
-  // The next block of keys, and where they go. Null if there is none.
+  // Reads the next block of keys into `*block`, and returns the LeafRun that its keys belong in.
+  // Returns null at the end of the file or after an error.
   LeafRun* NextBlock(std::string* block) {
     MutexLock lock(mu_);
     if (done_ || !status_.ok()) {
@@ -225,22 +227,22 @@ class IndexCheckpointLoader {
     status_ = ReadTotals(*block);
     return nullptr;
   }
-  // The block at offset_.
+  // Reads the payload of the block at offset_ and verifies its checksum.
   Status Read(std::string* block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     MS_RETURN_IF_ERROR(file_.ReadAt(offset_, kBlockHeaderBytes, block));
     if (block->size() < kBlockHeaderBytes) {
-      return DataLoss("it is cut short");
+      return DataLoss("the checkpoint is truncated");
     }
     const auto length = LoadLE<uint32_t>(block->data());
     const auto crc = LoadLE<uint32_t>(block->data() + 4);
-    // Looked at first: memory for what a damaged length says may be more than there is.
+    // Check the length before allocating, because a corrupt length could exhaust memory.
     if (length == 0 || length > file_bytes_ - offset_ - kBlockHeaderBytes) {
       return DataLoss("a block has no valid length");
     }
     MS_RETURN_IF_ERROR(file_.ReadAt(offset_ + kBlockHeaderBytes, length, block));
     return block->size() == length && Crc32c(*block) == crc
                ? absl::OkStatus()
-               : DataLoss("a block does not fit its checksum");
+               : DataLoss("a block does not match its checksum");
   }
   Status ReadTotals(std::string_view block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     const char* at = block.data() + 1;
@@ -271,9 +273,10 @@ class IndexCheckpointLoader {
   uint64_t offset_ ABSL_GUARDED_BY(mu_) = 0;
   bool done_ ABSL_GUARDED_BY(mu_) = false;
   Status status_ ABSL_GUARDED_BY(mu_);
-  std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);  // one for each block; each is its thread's
+  // One run per block. Each is filled, without the lock, by the thread that read the block.
+  std::deque<LeafRun> runs_ ABSL_GUARDED_BY(mu_);
   uint64_t keys_expected_ ABSL_GUARDED_BY(mu_) = 0;
-  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);  // without keys
+  LoadedIndex totals_ ABSL_GUARDED_BY(mu_);  // Its `keys` field stays empty.
 };
 
 }  // namespace
@@ -312,7 +315,7 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
       }
     }
     next = cursor.Valid() ? std::optional<std::string>(cursor.record()->key()) : std::nullopt;
-    state = nullptr;  // before the disk is waited for
+    state = nullptr;  // Release the state before blocking on the disk.
     if (!block.empty()) {
       MS_RETURN_IF_ERROR(out.Write(kKeys, block));
     }

@@ -1,9 +1,12 @@
-// The key index in a file, written now and then while the store keeps changing. A start loads it and
-// replays the rows that came after it (docs/on-disk-format.md).
+// Writes and reads the index checkpoint, a file with a copy of the in-memory key index. It is
+// written periodically while the store keeps changing. At startup, the store loads the checkpoint
+// and replays only the backend entries that came after it.
 //
-// Errors   ReadIndex(): NotFound if there is none; any other says why the file is of no use. The
-//          index can always be rebuilt from the rows.
-// Threads  The caller's, and some more while it loads. Touches the disk.
+// Threads     The functions block on disk I/O. ReadIndex() starts extra threads to decode in
+//             parallel.
+// Errors      A missing or unusable checkpoint is not fatal, because the index can always be
+//             rebuilt from the backend entries.
+// Sources     docs/internals/on-disk-format.md describes the file format.
 #pragma once
 
 #include <cstdint>
@@ -19,29 +22,34 @@
 
 namespace mainstay::mvcc {
 
-// Where a saved index stands. It has the versions before `records_end`, less what the removal rows before
-// `removals_from` name, and less some of what those before `removals_to` name.
+// Describes which changes a checkpoint includes. It includes the versions whose value log address
+// is below `records_end`. Compaction continues while a checkpoint is written. So the removal
+// entries below `removals_from` are fully applied to it, and those from there to `removals_to` may
+// be partly applied.
 struct CheckpointPosition {
-  int64_t revision = 0;  // of the newest of them
+  int64_t revision = 0;  // The newest revision in the checkpoint.
   uint64_t records_end = 0;
   uint64_t removals_from = 0, removals_to = 0;
 };
 
+// The content of a checkpoint, ready for TreeEditor::BulkLoad().
 struct LoadedIndex {
-  std::vector<LeafRun> keys;  // in order
+  std::vector<LeafRun> keys;  // Leaves of the index, in key order.
   CheckpointPosition position;
   int64_t logical_bytes = 0;
-  int64_t size = 0;  // as in IndexTotals
+  int64_t size = 0;  // See IndexTotals::size.
 };
-// For one that becomes no tree.
+// Frees a loaded index that will not be installed in a tree.
 void Free(const LoadedIndex& index);
 
-// Gives the newest state, or the error that ends the work. It is asked again for each block, because
-// a state that is held keeps all that is replaced after it in memory.
+// Returns the newest published state, or an error that aborts the checkpoint. WriteIndex() calls it
+// again for each block, because holding one state for long would keep all index nodes alive that
+// later writes replace.
 using StateSource = std::function<StatusOr<std::shared_ptr<const PublishedState>>()>;
 // Writes a checkpoint with the given ID into an empty file. Does not sync it.
 Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest);
-// Loads the checkpoint at `path`. Returns FailedPrecondition if it has another ID.
+// Loads the checkpoint at `path`. Returns NotFound if there is no such file, DataLoss if it is
+// corrupt, and FailedPrecondition if its ID is not `checkpoint_id`.
 StatusOr<LoadedIndex> ReadIndex(FileSystem& files, const std::string& path, uint64_t checkpoint_id);
 
 }  // namespace mainstay::mvcc

@@ -11,7 +11,8 @@ namespace {
 
 constexpr uint64_t kAddressMax = (uint64_t{1} << 56) - 1;
 
-// The jump of a version that comes after `older`, and has a multiple of kJumpEvery older ones.
+// Returns the skip link for a new version that directly follows `older`. The new version's depth
+// must be a multiple of kJumpEvery.
 VersionInfo::Jump JumpAfter(const VersionInfo* older) {
   while (older->steps_to_jump() != 0) {
     older = older->older();

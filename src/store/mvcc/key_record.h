@@ -1,7 +1,9 @@
-// What the index knows of a key and its versions. Every key is in memory, so these are packed: 24
-// bytes, two bytes of checksum, what is seldom needed as varints (usually 4 bytes), then the key.
+// The in-memory representation of a key and its versions in the key index. KeyRecord has the role
+// of etcd's keyIndex. Every key of the store is in memory, so the layout is packed: a 24-byte
+// header, two bytes of checksum, the rarely used fields as varints (usually 4 bytes), and then the
+// key.
 //
-// Ownership  Each is one block of malloc(), immutable once made.
+// Ownership   Each KeyRecord and each older version is a single malloc() block, and is immutable.
 #pragma once
 
 #include <cstdint>
@@ -15,27 +17,33 @@
 
 namespace mainstay::mvcc {
 
-// One version of a key, unpacked.
+// One version of a key, with all fields decoded. `mod` and `create` are etcd's mod_revision and
+// create_revision.
 struct KeyVersion {
   int64_t mod = 0;
   int64_t create = 0;
   int64_t version = 0;
   int64_t lease = 0;
-  uint64_t address = 0;  // of its record; below 2^56
-  uint32_t sub = 0;
-  uint32_t bytes = 0;  // of its record
+  uint64_t address = 0;  // Value log address of the encoded key-value. It is below 2^56.
+  uint32_t sub = 0;  // Sub-revision within the transaction.
+  uint32_t bytes = 0;  // Size of the encoded key-value.
   bool tombstone = false;
-  // The low half of the record's CRC-32C. Each read checks it. The row holds the whole checksum.
+  // The low 16 bits of the key-value's CRC-32C, which every read verifies. The revision entry in
+  // the backend holds the full checksum.
   uint16_t short_crc = 0;
   Revision revision() const { return {mod, sub}; }
   backend::RecordRef ref() const { return {address, bytes, short_crc, UINT16_MAX}; }
   friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
 };
 
-// A packed version. Its tail follows it in memory: links if there is an older version, short_crc,
-// then sub, mod - create, version and lease. The links are a pointer to that version and the number of older
-// ones modulo kJumpEvery, in one byte. Where that is 0 a Jump follows, so that a search in a long
-// history takes logarithmic time.
+// The packed form of a KeyVersion. The versions of a key form a linked list, newest first. The
+// struct is followed in memory by a variable-length tail:
+//
+// 1. If there is an older version: a pointer to it, and one byte with the number of older versions
+//    modulo kJumpEvery.
+// 2. If that byte is 0: a Jump, which makes searching a long history take logarithmic time.
+// 3. short_crc, in two bytes.
+// 4. sub, mod - create, version and lease, as varints.
 struct VersionInfo {
   VersionInfo() = default;
   VersionInfo(const VersionInfo&) = delete;
@@ -47,10 +55,11 @@ struct VersionInfo {
   bool tombstone : 1;
   bool has_older : 1;
   uint32_t bytes;
-  uint32_t key_bytes;  // behind the tail, in a KeyRecord only
+  uint32_t key_bytes;  // Length of the key that follows the tail. It is 0 except in a KeyRecord.
 
   static constexpr uint8_t kJumpEvery = 16;
-  // From the version with `depth` older ones to that whose depth lacks the lowest bit of this one.
+  // A skip link to a much older version. `depth` is the number of versions that are older than the
+  // link's source. The target's depth is `depth` with its lowest set bit cleared.
   struct Jump {
     const VersionInfo* to;
     uint64_t depth;
@@ -61,7 +70,7 @@ struct VersionInfo {
     return has_older ? static_cast<uint8_t>(tail()[sizeof(void*)]) : 0;
   }
   bool has_jump() const { return has_older && steps_to_jump() == 0; }
-  // Zeros if there is none.
+  // Returns this version's skip link, or a null link with depth 0 if it has none.
   Jump jump() const {
     Jump out{};
     if (has_jump()) {
@@ -69,6 +78,7 @@ struct VersionInfo {
     }
     return out;
   }
+  // Returns the start of the varints in the tail.
   const char* numbers() const {
     return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
            sizeof(uint16_t);
@@ -78,6 +88,7 @@ struct VersionInfo {
     std::memcpy(&out, numbers() - sizeof out, sizeof out);
     return out;
   }
+  // Returns the next older version, or null if there is none.
   const VersionInfo* older() const {
     const VersionInfo* out = nullptr;
     if (has_older) {
@@ -90,49 +101,54 @@ struct VersionInfo {
     return {mod, first < 0x80 ? first : Unpack().sub};
   }
   backend::RecordRef ref() const { return {address, bytes, short_crc(), UINT16_MAX}; }
-  // Only the varint of 0 ends with a zero byte.
+  // Returns true if the lease is not 0. The lease is the last varint of the tail, and only the
+  // varint for 0 ends in a zero byte.
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
+  // Returns this version with all fields decoded.
   KeyVersion Unpack() const;
-  // The size of its allocation, with the key if it has one.
+  // Returns the size of this version's allocation, including the key if it is a KeyRecord.
   size_t block_bytes() const { return sizeof(VersionInfo) + tail_bytes + key_bytes; }
 };
 static_assert(sizeof(VersionInfo) == 24);
 
-// A key and its versions, newest first.
+// A key in the index, with the list of its versions. It does not hold the values.
 struct KeyRecord {
   VersionInfo newest;
   std::string_view key() const { return {newest.tail() + newest.tail_bytes, newest.key_bytes}; }
   bool live() const { return !newest.tombstone; }
-  // The version that a reader at `revision` sees; null if the key had none then. May be a
-  // tombstone.
+  // Returns the newest version at or before `revision`, which may be a tombstone. Returns null if
+  // there is no such version.
   const VersionInfo* At(int64_t revision) const {
     return newest.mod <= revision ? &newest : UpTo({revision, INT64_MAX});
   }
-  // The newest version that is not after `revision`; null if there is none.
+  // Like At(), but also compares the sub-revision.
   const VersionInfo* UpTo(Revision revision) const;
-  // The newest version visible at `revision`; null if the key was deleted by then.
+  // Returns the version that a read at `revision` sees, or null if the key did not exist then.
   const VersionInfo* LiveAt(int64_t revision) const {
     const VersionInfo* v = At(revision);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
-  // The same for a reader that sees the changes up to `last`.
+  // Like LiveAt(), for a reader that sees the changes up to and including the sub-revision `last`.
   const VersionInfo* LiveUpTo(Revision last) const {
     const VersionInfo* v = newest.mod < last.main ? &newest : UpTo(last);
     return v != nullptr && !v->tombstone ? v : nullptr;
   }
-  // The versions of `before`, if there is one, follow `newest`; its older ones are shared.
+  // Allocates a KeyRecord whose versions are `newest`, followed by those of `before` if that is not
+  // null. The newest version of `before` is copied, and its older versions are shared.
   static KeyRecord* Make(std::string_view key,
                          const KeyVersion& newest,
                          const KeyRecord* before = nullptr);
-  // `versions`: newest first. REQUIRES: there is one.
+  // Allocates a KeyRecord with the given versions, newest first. REQUIRES: !versions.empty().
   static KeyRecord* MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions);
 };
 
-// Bytes that etcd's page layout takes for a version: element, revision key and record.
+// Returns the bytes that a version would occupy in a bbolt leaf page of etcd: the element header,
+// the revision key and the key-value. The store's logical size is the sum of these.
 inline int64_t LogicalBytes(const KeyVersion& v) {
   return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
 }
-// What it costs to save or load one version of `key`, counted in versions of short keys.
+// Returns the relative cost of writing or loading one version of `key` in an index checkpoint. A
+// key shorter than 256 bytes costs 1.
 inline int64_t IndexWeight(std::string_view key) {
   return 1 + static_cast<int64_t>(key.size() / 256);
 }

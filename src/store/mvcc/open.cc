@@ -1,5 +1,6 @@
-// Saving the index, and loading it: what was saved, then the removals and the revisions since then.
-// Without a saved index that is all revisions. No record is read.
+// Implements Store::Open() and Store::WriteIndexCheckpoint(). Open() builds the key index from the
+// index checkpoint, and then replays the later removal entries and revision entries. Without a
+// checkpoint it replays all revision entries. Building the index reads no values.
 #include <algorithm>
 #include <future>
 #include <thread>
@@ -9,11 +10,11 @@
 #include "base/common/log.h"
 #include "store/mvcc/index_checkpoint.h"
 #include "store/mvcc/store_impl.h"
-#include "store/mvcc/upgrade.h"
 
 namespace mainstay::mvcc {
 namespace {
 
+// Returns the revision stored under `name` in the "meta" bucket, or -1 if there is none.
 StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::string_view name) {
   std::string bytes;
   MS_ASSIGN_OR_RETURN(const bool found,
@@ -28,9 +29,10 @@ StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::s
   return id->revision.main;
 }
 
-// Each checkpoint gets a random ID, which is stored in this row before the file is renamed. A
-// checkpoint that another copy of the store wrote has an ID that this store has never seen. The row
-// also keeps the previous ID, because a crash can prevent the rename.
+// The backend key that holds the IDs of the last two index checkpoints. Each checkpoint gets a
+// random ID, which is stored here before the file is renamed into place. This lets startup reject a
+// checkpoint from another copy of the store. The previous ID is kept too, because a crash can
+// prevent the rename.
 constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
@@ -58,18 +60,20 @@ StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const I
   return loaded;
 }
 
-// Returns true until the compactions that were requested so far have removed their rows.
+// Returns true if a compaction was requested but has not finished deleting its entries.
 bool CompactionPending(const backend::Backend& backend, Index last_compaction_entry) {
   if (backend.applied().index < last_compaction_entry) {
     return true;
   }
-  // If the marks cannot be read, the check of the files goes on and finds out why.
+  // If the compaction revisions cannot be read, return false. The file check then continues and
+  // finds the cause.
   const StatusOr<int64_t> scheduled = ReadCompactionRevision(backend, "scheduledCompactRev");
   const StatusOr<int64_t> finished = ReadCompactionRevision(backend, "finishedCompactRev");
   return scheduled.ok() && finished.ok() && *finished < *scheduled;
 }
 
-// The file takes the place of the last one only when the rows that it stands on are durable.
+// Writes a new index checkpoint to a temporary file and renames it into place. The backend is
+// flushed before the rename, so that the checkpoint is never ahead of the durable entries.
 Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   FileSystem& files = *shared.index_file.files;
   const std::string& path = shared.index_file.path;
@@ -86,7 +90,8 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
     MS_RETURN_IF_ERROR(file->DataSync());
     MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
     MS_RETURN_IF_ERROR(shared.backend.Flush());
-    // If there is a last one, closing it frees its blocks gradually; the rename would do it at once.
+    // Keep the old checkpoint open across the rename. Closing it then frees its disk blocks
+    // gradually, whereas the rename alone would free them all at once.
     const StatusOr<std::unique_ptr<File>> last = files.Open(path, OpenMode::kRead);
     return files.Rename(unfinished, path);
   }();
@@ -96,12 +101,12 @@ Status ReplaceIndexFile(const Shared& shared, const StateSource& newest) {
   return written;
 }
 
-// Revision rows that are decoded, and not yet in the index.
+// A batch of decoded revision entries that have not been added to the index yet.
 struct RevisionEntryBatch {
   static constexpr size_t kEntriesMax = 16 << 10;
   static constexpr size_t kKeyBytesMax = 4 << 20;
 
-  // Replaces the content by the next rows; by none at their end.
+  // Replaces the content with the next entries of `from`. The batch is empty if none are left.
   Status Read(backend::Iterator& from) {
     entries.clear();
     keys.clear();
@@ -113,13 +118,13 @@ struct RevisionEntryBatch {
     return from.status();
   }
 
-  std::vector<std::pair<KeyVersion, size_t>> entries;  // with the length of the key
-  std::string keys;                                 // one after the other
+  std::vector<std::pair<KeyVersion, size_t>> entries;  // Each version with the length of its key.
+  std::string keys;  // The keys of all entries, concatenated.
 };
 
 }  // namespace
 
-Status Store::WriteIndexCheckpoint(const std::function<bool()>& go_on) const {
+Status Store::WriteIndexCheckpoint(const WorkControl& control) const {
   ReadView first = View();
   const std::shared_ptr<const Shared> shared = first.published_->shared;
   const std::shared_ptr<const void> worker = shared->workers;
@@ -132,15 +137,16 @@ Status Store::WriteIndexCheckpoint(const std::function<bool()>& go_on) const {
   std::optional<IndexTotals> saved;
   const Status status =
       ReplaceIndexFile(*shared, [&]() -> StatusOr<std::shared_ptr<const PublishedState>> {
-        const std::shared_ptr<const PublishedState> state = go_on() ? View().published_ : nullptr;
+        MS_RETURN_IF_ERROR(control.Check());
+        const std::shared_ptr<const PublishedState> state = View().published_;
         if (state == nullptr || state->shared != shared) {
-          return Unavailable("it was broken off");
+          return Unavailable("the store was replaced while its index checkpoint was written");
         }
         saved = saved.value_or(state->totals);
         return state;
       });
-  // After a failure the removal rows go, and with them the use of the last file: they must not pile
-  // up on a disk that is full.
+  // After a failure, let compaction delete all old removal entries, so that they cannot pile up on
+  // a full disk. This makes the previous checkpoint unusable.
   shared->removals_needed_from = status.ok() ? saved->next_removal : UINT64_MAX;
   if (status.ok()) {
     shared->saved_changes = saved->changes;
@@ -154,7 +160,7 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
   if (position.records_end > totals.next_address || position.removals_from < first_removal ||
       position.removals_to > totals.next_removal) {
     Free(loaded);
-    return FailedPrecondition("the rows do not go on where it ends");
+    return FailedPrecondition("the store's entries do not continue from the checkpoint");
   }
   tree.BulkLoad(loaded.keys);
   totals.logical_bytes = loaded.logical_bytes;
@@ -171,7 +177,7 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
     for (std::string_view rest = entries->value(); !rest.empty();) {
       const std::optional<Removal> removal = ConsumeRemoval(&rest);
       if (!removal) {
-        return DataLoss("store: a removal row does not decode");
+        return DataLoss("store: a removal entry is malformed");
       }
       totals.changes += IndexWeight(removal->user_key);
       const Position position = tree.Find(removal->user_key);
@@ -185,7 +191,8 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
   return entries->status();
 }
 
-// Reading rows costs about as much as adding them to the index, so another thread reads ahead.
+// Adds the revision entries after the checkpoint to the index. Reading the entries costs about as
+// much as inserting them, so a second thread reads the next batch meanwhile.
 Status Store::Impl::ReplayRevisions(const CheckpointPosition& from) {
   const auto entries = backend.NewIterator(nullptr, RevisionEntryLowerBound(from.revision), kRevisionEntriesEnd);
   RevisionEntryBatch batch, next;
@@ -220,7 +227,7 @@ Status Store::Impl::LoadIndex() {
       first_removal = totals.next_removal = LoadBE64(removals->key().data() + 1);
     }
     if (removals->key() != RemovalEntryKey(totals.next_removal)) {
-      return DataLoss("store: a removal row is missing");
+      return DataLoss("store: a removal entry is missing");
     }
   }
   MS_RETURN_IF_ERROR(removals->status());
@@ -228,11 +235,11 @@ Status Store::Impl::LoadIndex() {
   if (const IndexFile& saved = options.index_checkpoint;
       saved.files != nullptr && saved.files->Exists(saved.path)) {
     if (const Status used = UseIndexCheckpoint(&from); !used.ok()) {
-      MS_LOG(kWarn, "the saved key index is of no use; reading all rows instead")
+      MS_LOG(kWarn, "the index checkpoint is unusable; rebuilding the index from all entries")
           .Str("path", saved.path)
           .Error(Message(used));
       if (const Status removed = saved.files->Remove(saved.path); !removed.ok()) {
-        MS_LOG(kWarn, "failed to remove the saved key index").Error(Message(removed));
+        MS_LOG(kWarn, "failed to remove the index checkpoint").Error(Message(removed));
       }
     }
   }
@@ -240,13 +247,28 @@ Status Store::Impl::LoadIndex() {
   return ReplayRevisions(from);
 }
 
+Status CheckStoreFormat(const backend::Backend& backend) {
+  // Formats 1 and 2 kept each key-value in a backend entry with the prefix "k".
+  const auto old_entries = backend.NewIterator(nullptr, "k", "l");
+  MS_RETURN_IF_ERROR(old_entries->status());
+  return old_entries->Valid() ? UnreleasedFormatError() : absl::OkStatus();
+}
+
+Status UnreleasedFormatError() {
+  return FailedPrecondition(
+      "the data directory has format 1 or 2, which was never released and is not supported; start "
+      "the development build that wrote the directory, run `mainstayctl snapshot save`, and restore "
+      "that snapshot into a new --data-dir with `mainstayutl snapshot restore`");
+}
+
 StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {
-  MS_RETURN_IF_ERROR(UpgradeRecords(backend));
+  MS_RETURN_IF_ERROR(CheckStoreFormat(backend));
   auto impl = std::make_unique<Impl>(backend, options);
   MS_ASSIGN_OR_RETURN(impl->compact_revision, ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));
   impl->compact_revision = std::max(impl->compact_revision, impl->finished);
-  // The newest rows may have been deletes that a compaction took: the revision never goes back.
+  // Start at the compaction revision. Compaction may have removed the newest entries if they were
+  // tombstones, and the store's revision must never decrease.
   impl->revision = std::max(int64_t{1}, impl->compact_revision);
   Status checked;
   std::thread checks;

@@ -1,4 +1,5 @@
-// Reading a range in pieces.
+// Implements range reads. RangeCursor produces a response in bounded chunks, so that a large range
+// is never in memory all at once.
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -17,16 +18,17 @@ namespace {
 
 using Item = Selection::Item;
 
-// Reads the records of a range, many at a time: from the cache, the others in the order of their
-// addresses.
+// Fetches the encoded key-values of a range in batches. It takes them from the cache if possible,
+// and reads the rest from the value log in address order.
 class RecordSource {
  public:
   explicit RecordSource(const Shared& shared) : shared_(shared) {}
-  // Sets the size of the whole range, before the first Read().
+  // Sets the total size of the range, which decides whether it may be cached. Call it before
+  // Read().
   void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
 
-  // Calls take(position, record, owner) for each item, in any order. `owner` holds the record or is
-  // empty.
+  // Calls take(position, record, owner) for each item, in any order. `position` is the item's
+  // index. If the buffer `owner` is not empty, it holds `record` and may be kept after the call.
   template <class Take>
   Status Read(std::span<const Item> items, const Take& take) {
     missed_.clear();
@@ -68,7 +70,7 @@ class RecordSource {
   }
 
  private:
-  // A larger range would push everything else out of the cache.
+  // Larger ranges are not added to the cache, because they would evict everything else.
   static constexpr uint64_t kCacheableBytesMax = 16 << 20;
 
   void LookUp(std::span<const Item> items) {
@@ -86,18 +88,18 @@ class RecordSource {
   bool cacheable_ = true;
   bool looks_up_ = true;
   std::vector<Buffer> cached_;
-  std::vector<std::pair<uint64_t, size_t>> missed_;  // address and position
+  std::vector<std::pair<uint64_t, size_t>> missed_;  // Address and item index of each cache miss.
   std::vector<backend::RecordRef> refs_;
 };
 
-// The live keys from `from` on, in order.
+// Iterates in key order over the keys that exist at revision `at`, starting at `from`.
 class LiveWalk {
  public:
   LiveWalk(const PublishedState& version, std::string_view from, Revision at)
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
   }
-  // Whether another one lies in `range`. It looks at no key beyond that.
+  // Returns true if there is another live key in `range`. Does not scan past the end of the range.
   bool HasNextIn(KeyRange range) {
     for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
          cursor_.Next()) {
@@ -107,7 +109,7 @@ class LiveWalk {
     }
     return false;
   }
-  // REQUIRES: there is one.
+  // Returns the next live key and its version. REQUIRES: there is another live key.
   Item Next() {
     while (true) {
       MS_CHECK(cursor_.Valid());
@@ -118,7 +120,7 @@ class LiveWalk {
       }
     }
   }
-  // The key from which another walk continues this one. REQUIRES: there is another live key.
+  // Returns the key at which a new LiveWalk can continue. REQUIRES: there is another live key.
   std::string_view position() const { return cursor_.record()->key(); }
 
  private:
@@ -126,7 +128,8 @@ class LiveWalk {
   Revision at_;
 };
 
-// A range's part of Options::sort_bytes_max, given back when it is destroyed.
+// Charges one range's memory to the shared budget Options::sort_bytes_max. The destructor releases
+// the charge.
 class SortCharge {
  public:
   explicit SortCharge(const Shared& shared) : shared_(shared) {}
@@ -152,7 +155,8 @@ class SortCharge {
   }
 
  private:
-  // Point reads and the lookups of locks are always served, and write no shared counter.
+  // Memory up to this size is not charged. Point reads and lock lookups therefore always succeed,
+  // and do not contend on the shared counter.
   static constexpr size_t kFreeBytes = 1 << 10;
   const Shared& shared_;
   size_t held_ = 0;
@@ -168,7 +172,7 @@ struct RangeCursor::State {
         read_point(version->ReadPoint(requested.revision)),
         source(*version->shared),
         charge(*version->shared) {
-    // What these point at may be gone.
+    // Clear these views, because the request's bytes may be freed before the cursor is.
     request.key = {};
     request.range_end = {};
   }
@@ -179,7 +183,7 @@ struct RangeCursor::State {
   size_t SizeOf(const Item& item) const {
     return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
   }
-  // Whether there is an item `i`; takes it from the index if need be.
+  // Returns true if item `i` exists. If `i` is the next unfetched item, fetches it from the index.
   bool Has(size_t i) {
     if (i == items.size() && unwalked > 0) {
       --unwalked;
@@ -195,7 +199,8 @@ struct RangeCursor::State {
     MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
     return {key, live};
   }
-  // Replaces the selected items, which point into the index, by their keys.
+  // Copies the keys of the unread items, so that they can be looked up again after Detach(). The
+  // items themselves point into the index and cannot be kept.
   Status SaveSelection() {
     const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
     size_t bytes = 0;
@@ -213,7 +218,7 @@ struct RangeCursor::State {
     unwalked = rest.size();
     return absl::OkStatus();
   }
-  // Drops the view and all pointers into its index.
+  // Releases the published state and all pointers into its index.
   Status Suspend() {
     items = std::vector<Item>();
     at = 0;
@@ -239,31 +244,35 @@ struct RangeCursor::State {
     }
     return absl::OkStatus();
   }
-  // Moves no more items than were read, so that a long selection is read in linear time.
+  // Drops the items that were already read, once they make up half of the list. Waiting for that
+  // keeps the total cost of shifting the list linear.
   void Forget() {
     if (2 * at >= items.size()) {
       items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
       at = 0;
     }
   }
-  std::shared_ptr<const Shared> shared;           // set by Detach(), for `source` and `charge`
-  std::shared_ptr<const PublishedState> version;  // after Detach(): only during Read()
+  std::shared_ptr<const Shared> shared;  // Set by Detach() to keep `source` and `charge` valid.
+  std::shared_ptr<const PublishedState> version;  // After Detach(), this is set only during Read().
   RangeRequest request;
   const Revision read_point;
-  std::vector<Item> items;  // [at, end): selected and not read yet
+  std::vector<Item> items;  // The items from index `at` on are selected but not read yet.
   size_t at = 0;
-  // An answer in the index's order selects as it goes: however long, it holds one piece.
+  // Set for a range in key order without filters. Such a range takes its items from the index as it
+  // is read, so it holds only one chunk of items however long it is.
   std::optional<LiveWalk> walk;
   size_t unwalked = 0;
   RecordSource source;
-  SortCharge charge;  // for `items`, where they are selected all at once, or for the keys below
+  // Covers `items` if they were all selected up front, or the saved keys after Detach().
+  SortCharge charge;
 
-  // After Detach(): the next key of a walk, or else the keys of the selection, one after the other.
+  // After Detach(), these fields let the cursor resume. It continues at `walk_from` if it was
+  // walking the index, and otherwise looks up the concatenated `saved_keys`.
   HeldView held;
   std::optional<std::string> walk_from;
   std::string saved_keys;
   std::vector<uint32_t> saved_key_sizes;
-  size_t saved_offset = 0;  // of the next key
+  size_t saved_offset = 0;  // Offset of the next key in `saved_keys`.
 };
 
 RangeCursor::RangeCursor() = default;
@@ -317,7 +326,8 @@ Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
 
 Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   State& s = *state_;
-  // Sizes are known, so that one block takes all that is not worth a reference.
+  // All sizes are known in advance, so one block can hold the field headers and the small
+  // key-values. Large key-values are appended by reference instead of being copied.
   const auto copied = [&s](size_t size) {
     return s.request.keys_only || size < kReferenceBytesMin;
   };
@@ -334,7 +344,7 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   MutableBuffer block(block_bytes);
   const std::span<const Item> items(s.items.data() + s.at, end - s.at);
   s.at = end;
-  std::vector<size_t> places;  // of the records, in the block
+  std::vector<size_t> places;  // Offset in the block at which each key-value belongs.
   places.reserve(items.size());
   char* to = block.data();
   for (const Item& item : items) {
@@ -343,7 +353,7 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
     places.push_back(static_cast<size_t>(to - block.data()));
     to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
   }
-  std::map<size_t, Buffer> references;  // by place
+  std::map<size_t, Buffer> references;  // The large key-values, by their offset in the block.
   const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
     if (copied(record.size())) {
       std::memcpy(block.data() + places[i], record.data(), record.size());
@@ -377,7 +387,8 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
     cursor.Measure(range, request);
   } else {
-    SortCharge values(*published_->shared);  // held only while they are sorted
+    // Charges the values that a sort by value loads temporarily.
+    SortCharge values(*published_->shared);
     const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(values.Add(v.bytes));
       return FetchRecord(*published_->shared, v);
@@ -396,14 +407,15 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   return ErrorOr<RangeCursor>(std::move(cursor));
 }
 
-// Walks over what will be read, for its length.
+// Computes the count, the `more` flag and the encoded size of a range in key order. It walks the
+// index and reads no values.
 void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
   State& s = *state_;
   const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
   int64_t kvs = 0;
-  if (s.version->CountsApply(request.revision)) {  // the index knows the count
+  if (s.version->CountsApply(request.revision)) {  // The index can count the range without a walk.
     count_ = CountLive(*s.version, range);
     for (; kvs < std::min(count_, limit); ++kvs) {
       encoded_bytes_ += s.EncodedBytes(walk.Next());

@@ -10,7 +10,8 @@ void RecentRecords::Add(std::span<WrittenRecord> records) {
   MutexLock lock(mu_);
   for (WrittenRecord& r : records) {
     if (Cost(r) > bytes_max_ / 4) {
-      r.record = Buffer();  // one record must not push out all others; its place stays
+      // Keep only a placeholder, so that one huge record does not evict all the others.
+      r.record = Buffer();
     }
     bytes_ += Cost(r);
     records_.push_back(std::move(r));
@@ -31,7 +32,8 @@ Buffer RecentRecords::Get(Revision revision) const {
   if (records_.empty() || revision < records_.front().revision) {
     return {};
   }
-  // There it is, unless transactions have written several records each.
+  // If each revision wrote one record, the record is exactly at this index. Transactions with
+  // several writes shift it further back, and the binary search below finds it.
   const auto first = static_cast<size_t>(revision.main - records_.front().revision.main);
   if (first >= records_.size()) {
     return {};
@@ -68,7 +70,8 @@ Buffer RecordCache::Get(Revision revision) {
 
 void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent) {
   MS_DCHECK(revisions.size() <= kBatchMax);
-  std::array<std::array<uint8_t, kBatchMax>, kShards> wanted;  // places in `revisions`
+  // For each shard, the indexes of its revisions in `revisions`.
+  std::array<std::array<uint8_t, kBatchMax>, kShards> wanted;
   std::array<size_t, kShards> counts{};
   for (size_t i = 0; i < revisions.size(); ++i) {
     const size_t shard = ShardNumber(revisions[i]);
@@ -80,7 +83,7 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     if (places.empty()) {
       continue;
     }
-    // Each step asks for the memory of the next one, for all places, before that one reads it.
+    // The lookups run in stages. Each loop prefetches the memory that the next loop reads.
     Shard& shard = shards_[s];
     MutexLock lock(shard.mu);
     for (const uint8_t i : places) {
@@ -100,7 +103,8 @@ void RecordCache::GetAll(std::span<const Revision> revisions, Buffer* records, R
     }
     for (const uint8_t i : places) {
       if (slots[i] != nullptr) {
-        __builtin_prefetch(slots[i]->record.data(), 1);  // its count of references is beside it
+        // The buffer's reference count is next to its data.
+        __builtin_prefetch(slots[i]->record.data(), 1);
       }
     }
     for (const uint8_t i : places) {
@@ -133,14 +137,15 @@ void RecordCache::Put(Revision revision, Buffer record) {
   Shard& shard = ShardOf(revision);
   const size_t cost = Cost(record);
   if (record.empty() || cost > shard_bytes_max_ / 4) {
-    return;  // one record must not push out all others
+    return;  // One huge record must not evict all the others.
   }
   MutexLock lock(shard.mu);
   const auto [entry, is_new] = shard.index.try_emplace(revision);
   if (!is_new) {
     return;
   }
-  // The clock's hand clears one second chance a step, so it finds a victim within two rounds.
+  // Evict with the CLOCK algorithm. The hand clears each `used` flag that it passes, so it finds a
+  // victim within two rounds.
   while (shard.bytes + cost > shard_bytes_max_ && shard.bytes > 0) {
     shard.hand = (shard.hand + 1) % shard.slots.size();
     Slot& slot = shard.slots[shard.hand];
@@ -155,7 +160,7 @@ void RecordCache::Put(Revision revision, Buffer record) {
     shard.index.erase(slot.revision);
     shard.free.push_back(static_cast<uint32_t>(shard.hand));
     slot.record = Buffer();
-    // The next to go is looked at soon, and would have to be waited for.
+    // Prefetch the next candidate for eviction, to avoid a cache miss when it is freed.
     __builtin_prefetch(shard.slots[(shard.hand + 1) % shard.slots.size()].record.data(), 1);
   }
   uint32_t place;

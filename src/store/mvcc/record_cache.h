@@ -1,9 +1,10 @@
-// RecordCache: hot records in memory, bounded in bytes. A record never changes, so an entry is
-// always valid. New records go into a separate queue, which is cheap for the writer. They move
-// into the cache when they are read.
+// RecordCache keeps frequently read value log records (encoded key-values) in memory, up to a limit
+// in bytes. Records are keyed by revision and never change, so nothing needs to be invalidated.
+// Newly written records go into a separate queue, which is cheap for the apply thread. They move
+// into the main cache when they are read. Eviction uses the CLOCK algorithm.
 //
-// Threads     Any. Sharded by revision; each shard has its own lock, held for a lookup or an
-//             insert.
+// Threads     All methods are thread-safe. The cache is sharded by revision, with one lock per
+//             shard.
 #pragma once
 
 #include <array>
@@ -21,25 +22,29 @@
 
 namespace mainstay::mvcc {
 
-// A record and when it was written.
+// An encoded key-value and the revision at which it was written.
 struct WrittenRecord {
   Revision revision;
   Buffer record;
 };
 
-// The last records written, in order.
+// A size-limited queue of the most recently written records, in revision order.
 class RecentRecords {
  public:
   explicit RecentRecords(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // REQUIRES: they come in order. Get() may miss records behind a gap in the main revisions.
+  // Moves the records into the queue, and evicts the oldest ones if it is full. Get() may miss
+  // records that follow a gap in the main revisions. REQUIRES: revisions are added in ascending
+  // order.
   void Add(std::span<WrittenRecord> records);
-  // Empty if absent. May be a slice of a big block: copy what is kept for long.
+  // Returns the record, or an empty buffer if it is not in the queue. The result may be a slice
+  // that keeps a large block alive, so copy it before keeping it for long.
   Buffer Get(Revision revision) const;
 
  private:
   static size_t Cost(const WrittenRecord& r) { return r.record.size() + sizeof(WrittenRecord); }
   const size_t bytes_max_;
-  std::atomic<int64_t> oldest_ = INT64_MAX;  // main revision; most readers need not ask further
+  // The oldest main revision in the queue. It lets most readers skip the lock.
+  std::atomic<int64_t> oldest_ = INT64_MAX;
   mutable Mutex mu_;
   std::deque<WrittenRecord> records_ ABSL_GUARDED_BY(mu_);
   size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;
@@ -50,16 +55,22 @@ class RecordCache {
   explicit RecordCache(size_t bytes_max)
       : shard_bytes_max_(bytes_max / 8 * 7 / kShards), recent_(bytes_max / 8) {}
   RecentRecords& recent() { return recent_; }
-  // Empty if absent.
+  // Returns the record written at `revision`, or an empty buffer if it is not cached.
   Buffer Get(Revision revision);
-  // Get() of each revision, for a fraction of the time: a lock is taken once, and the memory that
-  // the lookups wait for comes in together. REQUIRES: at most kBatchMax of them, `records` as long.
+  // The largest number of revisions that one GetAll() call accepts.
   static constexpr size_t kBatchMax = 256;
-  // Recent writes are either copied into the cache or returned as short-lived slices of big blocks.
+  // Selects how GetAll() treats a record that it finds in the queue of recent writes. kPromote
+  // copies the record into the main cache. kLeave returns a slice, which should not be kept for
+  // long.
   enum class Recent { kPromote, kLeave };
+  // Looks up each revision and stores the result at the same index of `records`, which must hold
+  // empty buffers. This is much faster than repeated Get() calls, because it locks each shard once
+  // and overlaps the memory accesses.
   void GetAll(std::span<const Revision> revisions, Buffer* records, Recent recent);
+  // Returns true if the record is cached. Does not mark it as recently used.
   bool Contains(Revision revision);
-  // `record` should own about its own size: a slice of a big block keeps the block.
+  // Adds a record, unless it is empty or too large. `record` should not be a slice of a larger
+  // block, because the cache would keep the whole block alive.
   void Put(Revision revision, Buffer record);
 
  private:
@@ -67,19 +78,21 @@ class RecordCache {
   struct Slot {
     Revision revision;
     Buffer record;
-    bool used = false;  // since the hand passed last
+    bool used = false;  // True if the record was read since the CLOCK hand last passed this slot.
   };
-  // The records of one txn lie far apart, or they would crowd those of the next revisions.
+  // Maps a revision to a number. The sub-revisions of a transaction are mapped far apart, so that
+  // they do not collide with the following main revisions.
   static uint64_t Spread(Revision revision) {
     return static_cast<uint64_t>(revision.main) + static_cast<uint64_t>(revision.sub) * 0x9E3779B1;
   }
-  // Sixteen revisions in a row lie side by side in the table: records that come together are put in
-  // and pushed out together.
+  // A hash function that puts sixteen consecutive revisions of a shard next to each other in the
+  // hash table. Such records tend to be inserted and evicted together, so this saves CPU cache
+  // misses.
   struct SlotHash {
     size_t operator()(Revision revision) const {
       const uint64_t n = Spread(revision) / kShards;
       const uint64_t group = (n >> 4) * 0x9E3779B97F4A7C15ULL >> 20;
-      // The table takes the place from the bits above the lowest seven, and compares these.
+      // absl::flat_hash_map uses the low seven bits as a tag, and the other bits as the position.
       return (group << 4 | (n & 15)) << 7 | n % 128;
     }
   };
@@ -94,7 +107,7 @@ class RecordCache {
   static size_t ShardNumber(Revision revision) { return Spread(revision) % kShards; }
   Shard& ShardOf(Revision revision) { return shards_[ShardNumber(revision)]; }
   static size_t Cost(const Buffer& record) { return record.size() + 96; }
-  // Takes the record in if it was just written.
+  // Looks up a record in the queue of recent writes, and copies it into the main cache if found.
   Buffer FromRecent(Revision revision);
 
   const size_t shard_bytes_max_;

@@ -17,7 +17,8 @@ namespace {
 bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out);
 
 bool DecodeCompare(std::string_view wire, Compare* out) {
-  CompareTarget held = CompareTarget::kVersion;  // which member of the union came last
+  // The member of the `target_union` oneof that was decoded last.
+  CompareTarget held = CompareTarget::kVersion;
   int64_t number = 0;
   std::string_view value;
   WireReader r(wire);
@@ -59,7 +60,7 @@ bool DecodeCompare(std::string_view wire, Compare* out) {
         break;
     }
   }
-  // An operand of another target counts as zero, as an absent one does.
+  // As in etcd, an operand that does not match the target counts as zero, like a missing one.
   if (held == out->target) {
     out->number = held == CompareTarget::kValue ? 0 : number;
     out->value = held == CompareTarget::kValue ? value : std::string_view();
@@ -89,14 +90,15 @@ bool DecodeTxnAt(std::string_view wire, int depth, TxnRequest* out) {
   return r.ok();
 }
 
-// A member of a oneof that comes again is merged into the first; another member replaces it.
+// Returns the `T` member of the operation's oneof, for decoding into. As protobuf specifies, a
+// repeated occurrence of the same member is merged, and a different member replaces the old one.
 template <class T>
 T& Alternative(Op* op) {
   T* const held = std::get_if<T>(&op->request);
   return held != nullptr ? *held : op->request.emplace<T>();
 }
 
-// Appends one RequestOp.
+// Decodes one RequestOp and appends it to `out`.
 bool DecodeOps(std::string_view wire, int depth, std::vector<Op>* out) {
   Op& op = out->emplace_back();
   WireReader r(wire);
@@ -307,11 +309,11 @@ Error CheckOps(const TxnRequest& request, size_t ops_max) {
   return Error::kOk;
 }
 
-// What a list of operations puts and deletes. Deletes are taken literally: "\0" as an end is the
-// one-byte key, so an open-ended delete is an empty interval here, as in etcd 3.7.1.
+// The keys that a list of operations puts and deletes, for detecting duplicate writes. As in etcd
+// 3.7.1, a range_end of "\0" is taken literally here, so an open-ended delete covers no keys.
 //
-// A request of 1.5 MiB holds a hundred thousand operations, nested as deep as its author likes, and
-// is checked on a loop: look-ups are logarithmic, and of two sets the smaller one is walked.
+// A 1.5 MiB request can hold 100,000 deeply nested operations, and it is validated on an event
+// loop. So lookups take logarithmic time, and merging two sets iterates over the smaller one.
 class Touched {
  public:
   void AddDelete(const DeleteRangeRequest& remove) {
@@ -319,9 +321,9 @@ class Touched {
       AddDelete(DeletedRange{remove.key, remove.range_end, remove.range_end.empty()});
     }
   }
-  // False if the key is put or deleted already.
+  // Adds a put of `key`. Returns false if the key is already put or deleted.
   bool AddPut(std::string_view key) { return !Deletes(key) && puts_.insert(key).second; }
-  // True if a key that `other` puts is put or deleted here.
+  // Returns true if `other` puts a key that this set puts or deletes.
   bool CollidesWithPutsOf(const Touched& other) const {
     const bool few = other.puts_.size() <= puts_.size();
     for (const std::string_view key : few ? other.puts_ : puts_) {
@@ -356,7 +358,7 @@ class Touched {
     std::string_view key, end;
     bool single = false;
     bool Holds(std::string_view k) const { return single ? k == key : key <= k && k < end; }
-    // Does not end before `other`, which begins at our key or behind it, does.
+    // Returns true if this range contains all of `other`. REQUIRES: other.key >= key.
     bool Covers(const DeletedRange& other) const {
       return single ? other.single && other.key == key
                     : (other.single ? other.key < end : other.end <= end);
@@ -367,8 +369,8 @@ class Touched {
     auto after = deletes_.upper_bound(key);
     return after != deletes_.begin() && std::prev(after)->second.Holds(key);
   }
-  // Keeps gaps that no other one covers: then the last one that begins at or before a key is the
-  // one that reaches farthest.
+  // Adds a deleted range, and drops every range that another one contains. Deletes() then needs to
+  // check only the last range that starts at or before a key, because that range extends farthest.
   void AddDelete(const DeletedRange& deleted) {
     auto at = deletes_.upper_bound(deleted.key);
     if (at != deletes_.begin() && std::prev(at)->second.Covers(deleted)) {
@@ -384,7 +386,8 @@ class Touched {
   }
 
   std::set<std::string_view> puts_;
-  std::map<std::string_view, DeletedRange> deletes_;  // by key; no gap covers another
+  // Keyed by start key. No range contains another.
+  std::map<std::string_view, DeletedRange> deletes_;
 };
 
 Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
@@ -393,7 +396,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
       touched->AddDelete(*remove);
     }
   }
-  // Nested transactions see the direct deletes of this list and the nested deletes before them.
+  // As in etcd, a nested transaction is checked against all direct deletes of this list, and
+  // against the writes of the nested transactions before it.
   for (const Op& op : ops) {
     const auto* txn = std::get_if<std::unique_ptr<TxnRequest>>(&op.request);
     if (txn == nullptr) {
@@ -424,8 +428,8 @@ Error CheckDuplicates(const std::vector<Op>& ops, Touched* touched) {
   return Error::kOk;
 }
 
-// True if a put may reuse the value or lease of a key that an open-ended delete has removed.
-// `*deleted_from` is the lowest key at which such a delete may have begun so far; it is updated.
+// Returns true if a put with ignore_value or ignore_lease may follow an open-ended delete of its
+// key. `*deleted_from` is the lowest start key of the open-ended deletes so far, and is updated.
 bool ReusesDeletedKey(const TxnRequest& txn, std::optional<std::string_view>* deleted_from) {
   const auto lower = [](std::optional<std::string_view>* bound, std::string_view key) {
     *bound = std::min(bound->value_or(key), key);

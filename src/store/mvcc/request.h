@@ -1,7 +1,9 @@
-// The requests and results of the store as plain structs. Requests are views into the bytes of a
-// client's message or a log entry, which must outlive them; decoding copies nothing.
+// The requests and results of the MVCC store as plain structs, with their decoding and validation.
+// Decoding copies nothing. A request points into the bytes of a client message or a Raft entry, and
+// those bytes must outlive it.
 //
-// Sources  etcdserverpb.{RangeRequest, PutRequest, DeleteRangeRequest, TxnRequest} for the fields.
+// Sources     The fields are those of etcdserverpb.RangeRequest, PutRequest, DeleteRangeRequest and
+//             TxnRequest.
 #pragma once
 
 #include <cstdint>
@@ -24,8 +26,8 @@ struct RangeRequest {
   std::string_view key = {}, range_end = {};
   int64_t limit = 0;
   int64_t revision = 0;
-  SortOrder sort_order =
-      SortOrder::kNone;  // any number may come from the wire; CheckRange() refuses unknown ones
+  // Decoding accepts any number for these two enums. CheckRange() rejects unknown values.
+  SortOrder sort_order = SortOrder::kNone;
   SortTarget sort_target = SortTarget::kKey;
   bool serializable = false, keys_only = false, count_only = false;
   int64_t min_mod_revision = 0, max_mod_revision = 0, min_create_revision = 0,
@@ -59,13 +61,13 @@ struct Compare {
   CompareResult result = CompareResult::kEqual;
   CompareTarget target = CompareTarget::kVersion;
   std::string_view key = {}, range_end = {};
-  int64_t number = 0;           // operand of the target when the union holds that target; else 0
-  std::string_view value = {};  // operand of kValue; else empty
+  int64_t number = 0;  // The operand for a numeric target, or 0 if the request has none.
+  std::string_view value = {};  // The operand for the target kValue. Otherwise it is empty.
 };
 
 struct TxnRequest;
 struct Op {
-  // monostate: a request without content, which etcd answers with "key not found".
+  // std::monostate stands for an empty RequestOp, which etcd rejects with "key not found".
   std::variant<std::monostate,
                RangeRequest,
                PutRequest,
@@ -76,88 +78,96 @@ struct Op {
 struct TxnRequest {
   std::vector<Compare> compare;
   std::vector<Op> success, failure;
-  bool too_deep = false;  // nested beyond kTxnDepthMax; the content was not read
+  // True if decoding stopped here, because the nesting exceeds kTxnDepthMax.
+  bool too_deep = false;
 };
 
-// Bounds the stack. Each level counts as an operation, so only a --max-txn-ops above this number
-// lets a txn reach it.
+// The maximum nesting depth of transactions, which bounds the stack size. Each level counts as an
+// operation, so a valid transaction can reach this depth only if --max-txn-ops is larger than it.
 inline constexpr int kTxnDepthMax = 1024;
-// These read what Go's protobuf reads, and merge it into `out`. False if the bytes are malformed.
+// These functions decode a protobuf message and merge it into `*out`. They accept the same input as
+// Go's protobuf library, and return false if the message is malformed.
 bool DecodeRange(std::string_view wire, RangeRequest* out);
 bool DecodePut(std::string_view wire, PutRequest* out);
 bool DecodeDeleteRange(std::string_view wire, DeleteRangeRequest* out);
 bool DecodeTxn(std::string_view wire, TxnRequest* out);
 
-// Validates a request in etcd's order (etcd: server/etcdserver/api/v3rpc/key.go). Returns kOk or
-// the client's error.
+// These functions validate a request, with the same order of checks as etcd
+// (server/etcdserver/api/v3rpc/key.go). They return kOk or the error for the client.
 Error CheckRange(const RangeRequest& request);
 Error CheckPut(const PutRequest& request);
 Error CheckDeleteRange(const DeleteRangeRequest& request);
-// Operation limit and depth, every operation, then duplicates and overlaps; etcd's open-ended
-// deletes do not collide with puts. The exception is a put with ignore_value or ignore_lease after
-// such a delete of its key: etcd panics when it applies that, so it is refused as kDuplicateKey.
+// Validates a transaction. It checks the operation limit and the depth, then each operation, and
+// then that no key is written twice. As in etcd, an open-ended delete does not conflict with a put.
+// The exception is a put with ignore_value or ignore_lease whose key such a delete has removed.
+// etcd panics when it applies that, so it is rejected here with kDuplicateKey.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
 
-// True if the txn writes nothing whatever happens: every operation of both lists is a range.
+// Returns true if every operation in both branches is a range.
 bool IsReadOnly(const TxnRequest& request);
-// True if also every range of both lists is serializable.
+// Returns true if every operation in both branches is a serializable range.
 bool IsSerializable(const TxnRequest& request);
 
-// etcd's intervals: range_end empty = the one key, "\0" = all from key.
+// A key range in etcd's convention: [key, end). An empty `end` selects the single key `key`, and an
+// `end` of "\0" selects all keys from `key` on.
 struct KeyRange {
   std::string_view key, end;
   bool single() const { return end.empty(); }
   bool open_ended() const { return end.size() == 1 && end[0] == '\0'; }
 };
 
-// ---- results
-// -----------------------------------------------------------------------------------------------------
+// ---- Results
 class RangeCursor;
 struct DeferredRange;
 struct RangeResult {
-  std::vector<Buffer> kvs;  // encoded mvccpb.KeyValue each
+  std::vector<Buffer> kvs;  // Each element is an encoded mvccpb.KeyValue.
   bool more = false;
   int64_t count = 0;
-  int64_t revision = 0;  // for the header
-  // Set for a txn's range that is too long to read during apply. Only `revision` is valid then, and
-  // rpc reads the range when it answers.
+  int64_t revision = 0;  // The store's revision, for the response header.
+  // Set if this range is part of a transaction and was too large to read on the apply thread. Only
+  // `revision` is valid then. The RPC layer reads the range when it sends the response.
   std::shared_ptr<const DeferredRange> deferred = {};
-  // Records that follow `kvs`, for answers that are streamed.
+  // For a streamed response, a cursor over the key-values that follow `kvs`.
   std::shared_ptr<RangeCursor> rest = {};
 };
 struct PutResult {
   int64_t revision = 0;
-  Buffer prev_kv;  // empty: none
+  // The previous encoded key-value, or empty if there is none or it was not requested.
+  Buffer prev_kv;
 };
 struct DeleteResult {
   int64_t revision = 0;
   int64_t deleted = 0;
   std::vector<Buffer> prev_kvs;
 };
+// Returns the total size of the buffers.
 uint64_t BytesOf(const std::vector<Buffer>& records);
 struct TxnResult;
 struct OpResult {
   std::variant<RangeResult, PutResult, DeleteResult, std::unique_ptr<TxnResult>> result;
 };
 struct TxnResult {
-  int64_t revision = 0;  // of the outer txn; nested headers are all zero
+  int64_t revision = 0;  // Set only for the outermost transaction. It is 0 in nested results.
   bool succeeded = false;
   std::vector<OpResult> responses;
-  // Bytes of the records in it, nested ones included; those of unread ranges are not.
+  // Total size of the key-values that the ranges and deletes returned, including nested ones.
+  // Deferred ranges are not counted.
   uint64_t record_bytes = 0;
 };
 
-// ---- records
-// -----------------------------------------------------------------------------------------------------
-// The fields of an encoded mvccpb.KeyValue.
+// ---- Key-values
+// The decoded fields of an mvccpb.KeyValue. Its encoding is what a value log record holds.
 struct Record {
   std::string_view key = {}, value = {};
   int64_t create_revision = 0, mod_revision = 0, version = 0;
   LeaseId lease = {};
 };
+// Decodes an mvccpb.KeyValue. The key and value point into `wire`. Returns false if it is
+// malformed.
 bool DecodeRecord(std::string_view wire, Record* out);
+// Returns the number of bytes that EncodeRecord() writes.
 size_t EncodedSize(const Record& record);
-// Writes EncodedSize() bytes: byte for byte what etcd stores. Returns the end.
+// Encodes the key-value at `to`, byte for byte as etcd stores it. Returns the end of the output.
 char* EncodeRecord(const Record& record, char* to);
 
 }  // namespace mainstay::mvcc

@@ -1,4 +1,5 @@
-// What a range request selects, sorted and filtered.
+// Selects the keys of a range request from the index, and applies its filters, sort order and
+// limit.
 #include <algorithm>
 
 #include "store/mvcc/store_impl.h"
@@ -89,7 +90,8 @@ StatusOr<Selection> Select(const PublishedState& version,
       }
     }
   } else {
-    // At the newest revision the tree knows the count; at an older one the range is walked.
+    // At the newest revision, the tree's counters give the count. At an older revision, the whole
+    // range must be walked to count it.
     bool counted = false;
     if (newest && (range.open_ended() || range.key < range.end)) {
       out.count = CountLive(version, range);

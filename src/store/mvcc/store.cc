@@ -28,7 +28,8 @@ void Store::Impl::AddVersion(const Position& position,
   tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
 }
 
-// Older views may still read the old chain, so it goes to the garbage and the kept part is copied.
+// Older views may still read the existing version list. So the kept versions are copied into a new
+// list, and the old list is added to `garbage`, to be freed when those views are gone.
 void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
   const KeyRecord& record = *position.record;
   std::vector<KeyVersion> kept;
@@ -75,7 +76,7 @@ void Store::Impl::Finish(Txn* txn, WriteContext& context) {
     context.batch.Invalidate(read_failure);
   }
   if (txn->main != 0) {
-    MS_CHECK(txn->main == revision + 1);  // I1
+    MS_CHECK(txn->main == revision + 1);  // Invariant I1 in store.h.
     revision = txn->main;
   }
 }
@@ -130,8 +131,9 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
   }
   StatusOr<Buffer> record = FetchRecord(*shared, version);
   if (!record.ok()) {
-    // Apply cannot go on without it: another member may have it, and then this one differs.
-    // The index already holds a part of the batch, so only a restart can repeat the entry.
+    // The entry cannot be applied without this value. Continuing would make this member diverge
+    // from members that can read it. The index already holds part of the batch, so the entry can
+    // only be retried after a restart.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
                             ? DataLoss(Message(why))
@@ -185,7 +187,7 @@ void Store::Impl::PutKey(Txn* txn,
 }
 
 void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context) {
-  MS_CHECK(record->live());  // I3
+  MS_CHECK(record->live());  // Invariant I3 in store.h.
   const Revision at = NextRevision(txn);
   KeyVersion next;
   next.mod = at.main;
@@ -237,7 +239,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
   const bool lives = old != nullptr && old->live();
   PutResult out;
   LeaseId lease = request.lease;
-  Buffer held;  // keeps a value that is used again
+  Buffer held;  // Keeps the previous key-value alive, because `value` may point into it.
   std::string_view value = request.value;
   if (lives && (request.prev_kv || request.ignore_value)) {
     held = Record(old->newest);
@@ -245,8 +247,8 @@ PutResult Store::Impl::PutIn(Txn* txn,
       out.prev_kv = held;
     }
   }
-  // The key was there before the txn; an open-ended delete of the same txn may have taken it away
-  // since.
+  // Validation ensured that the key existed before the transaction. `lives` is checked again,
+  // because an open-ended delete earlier in the same transaction may have removed the key.
   if (request.ignore_value && lives) {
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
@@ -280,8 +282,8 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
 
 namespace {
 
-// What can only be judged on the state: the lease of a put, and the key that an ignore_ option
-// needs.
+// Performs the checks of a put that depend on the store's state: the lease must exist, and so must
+// the key if ignore_value or ignore_lease is set.
 Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteContext& context) {
   if (request.lease.value() != 0 && !context.leases.Exists(request.lease)) {
     return Error::kLeaseNotFound;
@@ -361,8 +363,8 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());
   s.batch_records.clear();
-  // The arena's block goes on: the watch log keeps these slices, and a block of its own for each
-  // small batch would cost it many times their bytes.
+  // The arena deliberately keeps its current block for the next batch. The watch hub retains slices
+  // of that block, so starting a new block for each small batch would waste much memory.
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
@@ -372,13 +374,13 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   }
   s.shared->held_views.SetNewest(next);
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
-  // A batch that changes no key still leaves a version behind.
+  // Count the PublishedState too, because even a batch that changes no key replaces one.
   s.replaced_since_drop += s.garbage.bytes() + sizeof(PublishedState);
   std::shared_ptr<PublishedState> before;
   {
     MutexLock lock(mu_);
-    MS_CHECK_GE(next->revision, current_->revision);                  // I1
-    MS_CHECK_GE(next->compact_revision, current_->compact_revision);  // I2
+    MS_CHECK_GE(next->revision, current_->revision);  // Invariant I1 in store.h.
+    MS_CHECK_GE(next->compact_revision, current_->compact_revision);  // Invariant I2 in store.h.
     before = std::move(current_);
     before->next = next;
     before->replaced = std::move(s.garbage);
@@ -446,7 +448,7 @@ void Store::CheckInvariants() const {
     MS_CHECK_LE(record->newest.mod, s.revision);
     for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
       const KeyVersion v = packed->Unpack();
-      // A restore with --bump-revision leaves one record with an empty key and no version.
+      // A restore with --bump-revision writes one key-value with an empty key and version 0.
       MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
       MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
@@ -480,7 +482,8 @@ int64_t Store::published_logical_bytes() const {
 
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
-  const int64_t views = current_.use_count();  // first, since a worker begins with a view
+  // Count views before workers, because a job starts with a view and then becomes a worker.
+  const int64_t views = current_.use_count();
   return views + current_->shared->workers.use_count() - 1;
 }
 

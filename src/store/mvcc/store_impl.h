@@ -1,4 +1,4 @@
-// The inside of Store, shared by the files that implement it.
+// The private state of mvcc::Store, shared by the source files in this directory that implement it.
 #pragma once
 
 #include <algorithm>
@@ -14,11 +14,12 @@
 
 namespace mainstay::mvcc {
 
-// The records of the running batch, which the backend does not have yet. Revisions only grow.
+// The encoded key-values that the batch in progress has written, in revision order. The backend
+// does not have them yet, so later operations of the batch read them from here.
 class BatchRecords {
  public:
   void Add(Revision revision, Buffer record) { records_.push_back({revision, std::move(record)}); }
-  // Null if it is from before this batch.
+  // Returns the key-value written at `revision`, or null if this batch did not write it.
   const Buffer* Find(Revision revision) const {
     if (records_.empty() || revision < records_.front().revision) {
       return nullptr;
@@ -43,29 +44,39 @@ struct Store::Impl {
   Impl& operator=(const Impl&) = delete;
   ~Impl() { DestroyTree(tree.root()); }
 
-  // ---- the index
+  // ---- Index updates
+
+  // Makes `version` the newest version of `key`, and inserts the key if it is new.
   void AddVersion(const Position& position, std::string_view key, const KeyVersion& version);
   // Drops `first` and all older versions of the key at `position`.
   void DropVersions(const Position& position, const VersionInfo* first);
+  // Returns a new PublishedState that includes the batch in progress.
   std::shared_ptr<PublishedState> State() const;
 
-  // open.cc
+  // These functions build the index at startup. They are defined in open.cc.
   Status LoadIndex();
   Status UseIndexCheckpoint(CheckpointPosition* from);
   Status ReplayRemovals(uint64_t from);
   Status ReplayRevisions(const CheckpointPosition& from);
 
-  // ---- one write transaction: changes share a main revision, taken at the first change
+  // The state of one write transaction. All its changes share one main revision, which is assigned
+  // at the first change.
   struct Txn {
-    int64_t main = 0;  // 0: nothing changed yet
+    int64_t main = 0;  // 0 until the transaction makes its first change.
     int64_t sub = 0;
-    uint64_t record_bytes = 0;  // what its ranges and deletes found
+    // Total size of the key-values that its ranges and deletes returned.
+    uint64_t record_bytes = 0;
   };
+  // Returns the revision that the transaction's next operation sees.
   int64_t Seen(const Txn& txn) const { return txn.main != 0 ? txn.main : revision; }
+  // Returns the revision for the transaction's next change.
   Revision NextRevision(Txn* txn);
+  // Advances the store's revision if the transaction changed anything. Invalidates the batch if a
+  // read has failed.
   void Finish(Txn* txn, WriteContext& context);
 
-  // A txn usually compares a key and then writes it. The hint saves the second search.
+  // Looks up `key` in the index. A transaction usually compares a key and then writes it, so the
+  // last result is cached to save the second search.
   Position Find(std::string_view key) { return last_found = tree.Find(key, last_found); }
   void PutKey(Txn* txn,
               const Position& position,
@@ -74,7 +85,8 @@ struct Store::Impl {
               LeaseId lease,
               WriteContext& context);
   void DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& context);
-  // Replaces or inserts the key's record with one more version on top, and writes its rows.
+  // Adds `version` as the newest version of `key` to the index. Also adds `record` and its revision
+  // entry to the batch.
   void Push(const Position& position,
             std::string_view key,
             KeyVersion version,
@@ -89,24 +101,26 @@ struct Store::Impl {
   RangeResult RangeIn(Txn* txn, const RangeRequest& request);
   RangeResult DeferRange(std::shared_ptr<PublishedState> seen, const RangeRequest& request);
 
-  // txn.cc
+  // These functions evaluate, validate and execute a transaction. They are defined in txn.cc.
   bool Holds(const Compare& compare);
   bool HoldsFor(const Compare& compare, const KeyRecord* record);
-  struct Path;  // the outcome of every compare on the way
+  struct Path;  // Records which branch each (nested) transaction takes.
   bool Evaluate(const TxnRequest& request, Path* path);
   Error Validate(const TxnRequest& request, const Path& path, const WriteContext& context);
   void Execute(
       Txn* txn, const TxnRequest& request, const Path& path, WriteContext& context, TxnResult* out);
 
-  // For watchers: a change that replaced `old`, with the record that they are to see.
+  // Queues a watch event with the encoded key-value `kv`. `old` is the key's state before the
+  // change, or null for a new key.
   void RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old);
-  // Gives the events the replaced records that are in memory.
+  // Sets prev_kv in the queued events, wherever the previous key-value is in the cache.
   void FillPredecessors();
-  // Empty if it cannot be read; Finish() then invalidates the batch.
+  // Returns the encoded key-value of `version`. If the read fails, returns an empty buffer, and
+  // Finish() then invalidates the batch.
   Buffer Record(const VersionInfo& version);
   std::vector<const KeyRecord*> LiveRecords(KeyRange range);
 
-  // compaction.cc
+  // These functions implement the steps of a compaction. They are defined in compaction.cc.
   bool ReadersAllowRemoval();
   void CompactKey(std::string_view key,
                   int64_t at,
@@ -118,44 +132,51 @@ struct Store::Impl {
   const Options options;
   std::shared_ptr<const Shared> shared;
 
-  // Owned by "apply".
+  // Only the apply thread uses the remaining fields.
   TreeEditor tree;
   Position last_found;
   Garbage garbage;
   int64_t revision = 1;
   int64_t compact_revision = -1;
   IndexTotals totals;
-  uint64_t first_removal = 0;  // the number of the oldest removal row
+  uint64_t first_removal = 0;  // Sequence number of the oldest removal entry in the backend.
   Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
   bool keeps_events = true;
   std::vector<EventBatch> events;
-  std::vector<Revision> predecessors;  // of each event; {0, 0}: none
+  // For each queued event, the revision that it replaced, or {0, 0} if none.
+  std::vector<Revision> predecessors;
   Counts counts;
   int64_t entries_removed = 0;
 
-  // Compaction: done up to `finished`; the present job goes to `job_to` and stands at `job`.
+  // Compaction has finished deleting up to revision `finished`. The running job deletes up to
+  // revision `job_to`, and the iterator `job` is its position. `job_to` is -1 if no job is running.
   int64_t finished = -1;
   int64_t job_to = -1;
   std::unique_ptr<backend::Iterator> job;
-  std::weak_ptr<PublishedState> published;   // what readers see now; the Store keeps it alive
-  std::weak_ptr<const PublishedState> gate;  // the last version of before the newest Compact()
-  // The next job, while it waits for readers. Later compactions do not change it. Otherwise readers
-  // that overlap could keep every job from starting.
+  // The state that readers currently get. The Store keeps it alive.
+  std::weak_ptr<PublishedState> published;
+  // The last state published before the newest Compact(). It expires once all views from before
+  // that compaction are gone.
+  std::weak_ptr<const PublishedState> gate;
+  // The next compaction job, while it waits for readers. Later Compact() calls do not change its
+  // target. Otherwise, a stream of overlapping readers could postpone the job forever.
   struct WaitingJob {
     int64_t to = 0;
     std::weak_ptr<const PublishedState> gate;
-    int64_t logical_bytes = 0;  // when the wait began
+    int64_t logical_bytes = 0;  // The store's logical size when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  size_t replaced_since_drop = 0;  // bytes, since the last HeldViews::DropVersions()
+  // Bytes of index memory replaced since the last HeldViews::DropVersions().
+  size_t replaced_since_drop = 0;
 };
 
-// view.cc: live keys in the range, at the newest revision.
+// Returns the number of live keys in the range at the newest revision. Defined in view.cc.
 int64_t CountLive(const PublishedState& version, KeyRange range);
 
-// select.cc: what a range request selects from a version.
+// The keys that a range request selects, after filtering, sorting and limiting. The items point
+// into the index.
 struct Selection {
   struct Item {
     const KeyRecord* key;
@@ -165,14 +186,17 @@ struct Selection {
   int64_t count = 0;
   bool more = false;
 };
+// Reads the encoded key-value of a version. Select() needs it only to sort by value.
 using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
-// REQUIRES: the revision was checked. `at` as in the request (<= 0: newest).
+// Selects the keys of `request` from the given state. Defined in select.cc.
+// REQUIRES: request.revision has passed ReadView::CheckRevision().
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read);
-// The fields of a keys_only answer: all but the value. etcd 3.7 drops the lease too; 3.6 did not,
-// and lock clients depend on it.
+// Returns the fields of a keys_only response, which are all except the value. etcd 3.7 also omits
+// the lease. etcd 3.6 included it, and lock clients depend on it, so it is included here.
 Record KeyFields(const Selection::Item& item);
+// Returns KeyFields(item) as an encoded mvccpb.KeyValue.
 Buffer WithoutValue(const Selection::Item& item);
 
 }  // namespace mainstay::mvcc

@@ -12,7 +12,8 @@
 
 namespace mainstay::mvcc {
 
-// Separators are length-prefixed strings in blocks of their own, shared by copies of a node.
+// A separator is a key in an inner node that divides two children. Each separator is a
+// length-prefixed string in its own allocation, which copies of the node share.
 namespace {
 
 const char* MakeSeparator(std::string_view key) {
@@ -32,23 +33,25 @@ std::string_view SeparatorKey(const char* block) {
 }  // namespace
 
 constexpr int kFanout = 32;
-// So many records ahead of where a cursor reads one, it is asked for.
+// A cursor prefetches the KeyRecord that is this many slots ahead of its position.
 constexpr int kPrefetch = 6;
 
 struct Node {
   uint64_t birth;
-  uint16_t count;  // records of a leaf, children of an inner node
+  uint16_t count;  // Number of KeyRecords in a leaf, or of children in an inner node.
   bool leaf;
 };
 
 namespace {
 
-// A lookup compares one-byte hashes first, which avoids a cache miss for each other key.
+// A leaf stores a one-byte hash, or tag, of each key. A lookup compares the tags first, which
+// avoids a cache miss for each key that does not match.
 struct Leaf : Node {
-  char tags[kFanout];  // TagOf() each record's key
+  char tags[kFanout];  // tags[i] is TagOf(records[i]->key()).
   const KeyRecord* records[kFanout];
 };
-// separators[i] <= every key under children[i + 1], > every key under children[i].
+// An inner node. separators[i] is greater than every key under children[i], and less than or equal
+// to every key under children[i + 1].
 struct Inner : Node {
   const Node* children[kFanout];
   int64_t counts[kFanout];
@@ -73,7 +76,8 @@ T* NewNode(uint64_t birth) {
   return node;
 }
 
-// Every byte counts: keys of one leaf may differ in any.
+// Returns a one-byte hash of `key`. It covers the whole key, because the keys of a leaf may differ
+// in any byte.
 uint8_t TagOf(std::string_view key) {
   uint64_t hash = key.size();
   for (; key.size() >= 8; key.remove_prefix(8)) {
@@ -86,13 +90,14 @@ uint8_t TagOf(std::string_view key) {
   return static_cast<uint8_t>(hash * 0x9E3779B97F4A7C15 >> 56);
 }
 
-// The place of `key`; the leaf's count if it is not there.
+// Returns the slot of `key` in the leaf, or leaf.count if the key is not there.
 int SlotOf(const Leaf& leaf, std::string_view key) {
   constexpr uint64_t kOnes = 0x0101010101010101;
   const uint64_t wanted = TagOf(key) * kOnes;
   for (int first = 0; first < leaf.count; first += 8) {
     const uint64_t differs = LoadLE<uint64_t>(leaf.tags + first) ^ wanted;
-    // The top bit of each byte that does not differ, and of few others.
+    // Compare eight tags at once. This sets the top bit of each byte whose tag matches. The key
+    // comparison below filters out the few false positives.
     uint64_t found = (differs - kOnes) & ~differs & kOnes << 7;
     for (; found != 0; found &= found - 1) {
       const int at = first + std::countr_zero(found) / 8;
@@ -104,7 +109,7 @@ int SlotOf(const Leaf& leaf, std::string_view key) {
   return leaf.count;
 }
 
-// First record with key >= `key`.
+// Returns the slot of the first KeyRecord whose key is at or after `key`.
 int LowerBound(const Leaf& leaf, std::string_view key) {
   const KeyRecord* const* end = leaf.records + leaf.count;
   return static_cast<int>(
@@ -112,10 +117,11 @@ int LowerBound(const Leaf& leaf, std::string_view key) {
                        [](const KeyRecord* r, std::string_view k) { return r->key() < k; }) -
       leaf.records);
 }
-// The child that holds `key`.
+// Returns the index of the child whose subtree `key` belongs in.
 int ChildOf(const Inner& inner, std::string_view key) {
   const char* const* end = inner.separators + inner.count - 1;
-  // Each is a block of its own. Asked for together, they cost one wait instead of five.
+  // Each separator is a separate allocation. Prefetching them all lets the five cache misses of the
+  // binary search overlap.
   for (const char* const* at = inner.separators; at != end; ++at) {
     __builtin_prefetch(*at);
   }
@@ -125,7 +131,7 @@ int ChildOf(const Inner& inner, std::string_view key) {
       inner.separators);
 }
 
-// Asks for the whole of a leaf, so that the cache misses of a search in it overlap.
+// Prefetches as many bytes of `node` as a leaf has, so that the cache misses of a search overlap.
 const Node* Prefetched(const Node* node) {
   for (size_t at = 0; at < sizeof(Leaf); at += 64) {
     __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
@@ -182,7 +188,8 @@ void Garbage::Free() {
 
 Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
   if (node->birth == birth_) {
-    return const_cast<Node*>(node);  // born in this version: no reader has seen it
+    // The current tree version created this node, so no reader has seen it.
+    return const_cast<Node*>(node);
   }
   Node* copy;
   if (node->leaf) {
@@ -268,7 +275,8 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
   root_ = root;
 }
 
-// `path` has the slot in each inner node from this one down.
+// Inserts `record` below `node`, and returns the updated node. `path` gives the child index at each
+// inner node from here down. If the node splits, `*split` receives the new right half.
 Node* TreeEditor::InsertIn(const Node* node,
                            const uint8_t* path,
                            const KeyRecord* record,
@@ -282,7 +290,8 @@ Node* TreeEditor::InsertIn(const Node* node,
     int place = at;
     if (leaf->count == kFanout) {
       Leaf* right = NewNode<Leaf>(birth_);
-      // Keys that arrive in order leave full leaves behind.
+      // When appending, split at the end instead of the middle, so that keys inserted in ascending
+      // order leave nearly full leaves.
       const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
       right->count = static_cast<uint16_t>(kFanout - keep);
       std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
@@ -387,13 +396,13 @@ Node* TreeEditor::RemoveIn(const Node* node,
 
 namespace {
 
-constexpr int kFill = kFanout - 2;  // room for the first inserts
+constexpr int kFill = kFanout - 2;  // Bulk loading leaves two slots free for later inserts.
 
 }  // namespace
 
 void LeafRun::Add(const KeyRecord* record) {
   if (leaves_.empty() || leaves_.back().node->count == kFill) {
-    // Older than any version: an edit copies it first.
+    // A birth of 0 is older than any tree version, so the first edit copies this leaf.
     leaves_.push_back({NewNode<Leaf>(0), record->key(), 0});
   }
   Child& last = leaves_.back();
@@ -522,7 +531,8 @@ void TreeCursor::Descend(const Node* node) {
   path_[depth_++] = {node, 0};
 }
 
-// From the end of a leaf to the next leaf, or to the end of all.
+// Moves from the end of a leaf to the start of the next leaf. After the last leaf, the cursor
+// becomes invalid.
 void TreeCursor::Climb() {
   --depth_;
   while (depth_ > 0) {
@@ -546,7 +556,7 @@ void TreeCursor::Next() {
     Climb();
     return;
   }
-  // A long walk spends most of its time on cache misses.
+  // Prefetch a later KeyRecord, because a long scan spends most of its time on cache misses.
   const Leaf& leaf = AsLeaf(step.node);
   __builtin_prefetch(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
 }

@@ -1,12 +1,14 @@
-// Tree: the ordered, counted key index. A persistent B+tree: what is published never changes, and a
-// writer copies the nodes on its path once per version.
+// The key index: an in-memory, copy-on-write B+tree of KeyRecords. Inner nodes count the live keys
+// below them, so a range can be counted in O(log n) time. A published tree never changes. The
+// writer copies each node the first time that a batch modifies it.
 //
-// Invariants  Leaves hold keys in order; counts_[i] of an inner node is the number of live keys
-//             under child i.
-//             A Position is used only until the next Set() or Remove().
-// Threads     A published root: any, while its version lives. Editing: "apply".
-// Ownership   Nodes, separators and records replaced by an edit go to the editor's garbage and are
-//             freed when no view that can reach them is left (published_state.h).
+// Invariants  Leaves hold their keys in order. In an inner node, counts[i] is the number of live
+//             keys under child i.
+//             A Position is valid only until the next Set() or Remove().
+// Threads     Any thread may read a published root while it holds that root's PublishedState. Only
+//             the apply thread edits the tree.
+// Ownership   Nodes, separators and KeyRecords that an edit replaces are added to a Garbage list.
+//             They are freed when no view can reach them any more (see published_state.h).
 #pragma once
 
 #include <array>
@@ -21,7 +23,7 @@ namespace mainstay::mvcc {
 
 struct Node;
 
-// What edits replaced; freed by Free().
+// A list of memory blocks that edits have replaced. Free() or the destructor frees them.
 class Garbage {
  public:
   Garbage() = default;
@@ -30,13 +32,14 @@ class Garbage {
   Garbage(Garbage&&) = default;
   Garbage& operator=(Garbage&&) = default;
   ~Garbage() { Free(); }
-  // A node, a separator, a version, or a record without its older versions.
+  // Takes ownership of one malloc() block: a node, a separator, a version or a KeyRecord. Blocks
+  // that it points to are not included.
   void Add(const void* block, size_t bytes) {
     blocks_.push_back(block);
     bytes_ += bytes + sizeof block;
   }
   void Free();
-  // The memory that Free() releases.
+  // Returns the amount of memory that Free() would release.
   size_t bytes() const { return bytes_; }
 
  private:
@@ -44,10 +47,11 @@ class Garbage {
   size_t bytes_ = 0;
 };
 
-// The leaves of some keys, from which trees are built. Several threads may fill one each.
+// Builds the leaves for a consecutive run of keys, as input for TreeEditor::BulkLoad(). Different
+// threads can fill different runs in parallel.
 class LeafRun {
  public:
-  // REQUIRES: its key is greater than all before it.
+  // Appends `record`. REQUIRES: its key is greater than all keys added before.
   void Add(const KeyRecord* record);
 
  private:
@@ -62,28 +66,29 @@ class LeafRun {
 
 constexpr int kTreeDepthMax = 16;
 
-// The result of a search: the key's record, and the path to it.
+// The result of a search: the key's KeyRecord, and the path from the root to it.
 struct Position {
-  const KeyRecord* record = nullptr;          // null if the key is not in the tree
-  std::array<uint8_t, kTreeDepthMax> path{};  // the slot on each level
-  uint64_t edits = 0;                         // the tree's count at the time
+  const KeyRecord* record = nullptr;  // Null if the key is not in the tree.
+  std::array<uint8_t, kTreeDepthMax> path{};  // The child or slot index at each level.
+  uint64_t edits = 0;  // The editor's edit count, to detect a stale Position.
 };
 
-// Edits one working version. `birth` numbers versions; nodes born in this one are edited in place.
+// Modifies the tree. Each node stores in `birth` the number of the tree version that created it.
+// Nodes of the current version are edited in place, and older nodes are copied first.
 class TreeEditor {
  public:
   explicit TreeEditor(const Node* root) : root_(root) {}
   const Node* root() const { return root_; }
-  // Starts the next version: every node that exists now is shared with readers.
+  // Starts a new tree version. All existing nodes become immutable, so readers can share them.
   void NextVersion() { ++birth_; }
-  // Searches for `key`, unless `hint` is still valid and is the position of that key.
+  // Returns the position of `key`. Skips the search if `hint` is a valid position of the same key.
   Position Find(std::string_view key, const Position& hint = {}) const;
-  // Inserts `record`, or replaces at.record without another search. The old record goes to the
-  // garbage, without its older versions. REQUIRES: `at` is the position of the record's key.
+  // Inserts `record`, or replaces at.record with it. A replaced KeyRecord is added to `garbage`,
+  // but its older versions are not. REQUIRES: `at` is the result of Find() for the record's key.
   void Set(const Position& at, const KeyRecord* record, Garbage* garbage);
-  // Takes the key out. REQUIRES: it is there.
+  // Removes `key` from the tree. REQUIRES: the key is in the tree.
   void Remove(std::string_view key, Garbage* garbage);
-  // Builds a tree of leaves in key order. REQUIRES: it has none.
+  // Builds the tree from the leaves of `runs`, which are in key order. REQUIRES: the tree is empty.
   void BulkLoad(std::span<const LeafRun> runs);
 
  private:
@@ -91,6 +96,8 @@ class TreeEditor {
     const Node* right = nullptr;
     const char* separator = nullptr;
   };
+  // Returns a modifiable node: `node` itself if the current tree version created it, or else a
+  // copy.
   Node* Own(const Node* node, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
   Node* InsertIn(const Node* node,
@@ -105,18 +112,20 @@ class TreeEditor {
   uint64_t edits_ = 0;
 };
 
+// Returns the KeyRecord of `key`, or null if the key is not in the tree. The key may be deleted.
 const KeyRecord* FindKey(const Node* root, std::string_view key);
-// Live keys before `key`.
+// Returns the number of live keys that sort before `key`.
 int64_t LiveBefore(const Node* root, std::string_view key);
+// Returns the number of live keys in the tree.
 int64_t LiveTotal(const Node* root);
-// Frees every node, separator, record and version. REQUIRES: the tree has no readers.
+// Frees all nodes, separators, KeyRecords and versions. REQUIRES: the tree has no readers.
 void DestroyTree(const Node* root);
 
-// Walks records in key order.
+// Iterates over the KeyRecords of a tree in key order, including those of deleted keys.
 class TreeCursor {
  public:
   explicit TreeCursor(const Node* root) : root_(root) {}
-  // To the first record at or after `key`.
+  // Moves to the first KeyRecord whose key is at or after `key`.
   void Seek(std::string_view key);
   bool Valid() const { return depth_ > 0; }
   const KeyRecord* record() const;

@@ -1,5 +1,6 @@
-// Transactions: every compare is judged on the state before the txn, then the operations on the way
-// are validated on that same state, and only then does anything change.
+// Implements Store::Txn() in three phases, as etcd does. It first evaluates all compares, including
+// nested ones, against the state before the transaction. It then validates the operations of the
+// chosen branches against that same state. Only then does it execute them.
 #include <algorithm>
 
 #include "base/common/check.h"
@@ -8,7 +9,8 @@
 
 namespace mainstay::mvcc {
 
-// Which branch each transaction takes, nested ones in the order in which they are met on the way.
+// The branch that a transaction takes, followed by the branches of the transactions nested in that
+// branch, in order.
 struct Store::Impl::Path {
   bool succeeded = false;
   std::vector<std::unique_ptr<Path>> nested;
@@ -28,10 +30,11 @@ bool Satisfies(CompareResult wanted, const T& a, const T& b) {
     case CompareResult::kLess:
       return a < b;
   }
-  return true;  // a number that no version defines: etcd lets it pass
+  return true;  // As in etcd, a compare with an unknown operator succeeds.
 }
 
-// True if the range looks at no more than `keys_max` keys.
+// Returns true if the range is cheap enough to read on the apply thread, which means that it needs
+// at most about `keys_max` keys.
 bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t keys_max) {
   const KeyRange range{request.key, request.range_end};
   if (range.single()) {
@@ -71,7 +74,8 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
       return Satisfies(compare.result, fields.value, compare.value);
     }
   }
-  return Satisfies<int64_t>(compare.result, 0, 0);  // an unknown target compares as equal
+  // As in etcd, an unknown target compares as equal.
+  return Satisfies<int64_t>(compare.result, 0, 0);
 }
 
 bool Store::Impl::Holds(const Compare& compare) {
@@ -133,13 +137,15 @@ Error Store::Impl::Validate(const TxnRequest& request,
   return Error::kOk;
 }
 
-// The records come from the version's successor, the running batch, once that is written.
+// Returns a result whose range will be read later from the state `seen`. By then the current batch
+// has been written, so its key-values can be read from the backend.
 RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
                                     const RangeRequest& request) {
   RangeResult out;
   out.revision = seen->revision;
-  tree.NextVersion();  // what the txn changes from here on is not seen
-  // What the batch replaces is freed with the version before it.
+  // Freeze the tree, so that `seen` does not show the transaction's later changes.
+  tree.NextVersion();
+  // Keep the last published state alive, because it will own the nodes that this batch replaces.
   seen->next = published.lock();
   const int64_t needed = seen->ReadPoint(request.revision).main;
   out.deferred = std::make_shared<DeferredRange>(
@@ -148,10 +154,11 @@ RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
   return out;
 }
 
-// Reads what is short; apply has other writes to do.
+// Executes a range inside a write transaction. A small range is read immediately. A large range is
+// deferred, so that it does not block the apply thread.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  std::shared_ptr<PublishedState> seen = State();  // including the running batch
+  std::shared_ptr<PublishedState> seen = State();  // This state includes the batch in progress.
   seen->revision = Seen(*txn);
   seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
@@ -184,7 +191,8 @@ StatusOr<RangeCursor> DeferredRange::Open() const {
   range.range_end = range_end;
   MS_ASSIGN_OR_RETURN(const ReadView resumed, view.Resume());
   MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range));
-  MS_CHECK(opened.ok());  // the txn was validated, and the view keeps what it saw
+  // The revision was validated with the transaction, and the held view keeps it readable.
+  MS_CHECK(opened.ok());
   return *std::move(opened);
 }
 
@@ -213,7 +221,8 @@ void Store::Impl::Execute(
 ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) {
   Impl::Path path;
   impl_->Evaluate(request, &path);
-  context.batch.Invalidate(impl_->read_failure);  // a refusal may rest on the wrong branch
+  // If a compare could not read its value, Validate() may be checking the wrong branch.
+  context.batch.Invalidate(impl_->read_failure);
   if (const Error error = impl_->Validate(request, path, context); error != Error::kOk) {
     return error;
   }

@@ -1,10 +1,11 @@
+// Implements the methods of ReadView (store.h) for point reads, counts and the event history.
 #include "base/common/check.h"
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
 namespace {
 
-// Records that a loop may look up by itself.
+// Limits on the work that a read may do directly on an event loop.
 constexpr int64_t kInlineRecordsMax = 64;
 constexpr int64_t kInlineTombstonesMax = 256;
 constexpr size_t kInlineKeyBytesMax = 256 << 10;
@@ -144,7 +145,7 @@ StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
 
 namespace {
 
-// The version of `record` at exactly `revision`; null if compaction has taken it.
+// Returns the version of `record` at exactly `revision`, or null if compaction has removed it.
 const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
   const VersionInfo* const v = record != nullptr ? record->UpTo(revision) : nullptr;
   return v != nullptr && v->revision() == revision ? v : nullptr;
@@ -175,7 +176,7 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
     const KeyRecord* record = FindKey(published_->root, entry.user_key);
     const VersionInfo* v = Exactly(record, entry.version.revision());
     if (v == nullptr) {
-      continue;  // superseded at or below the watermark and waiting for its removal
+      continue;  // Compaction has already removed this version from the index.
     }
     Event event;
     event.type = v->tombstone ? Event::Type::kDelete : Event::Type::kPut;
@@ -198,7 +199,8 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
       const VersionInfo* before = v->older();
       event.prev_revision = before != nullptr ? before->mod : 0;
       if (prev_kv && before != nullptr && !before->tombstone) {
-        // A compaction that is under way may take the predecessor of an event at the watermark.
+        // For an event at the compaction revision, a running compaction may have removed the
+        // previous key-value. That is not an error.
         StatusOr<Buffer> fetched = FetchRecord(shared, *before);
         if (!absl::IsNotFound(fetched.status()) || v->mod > published_->compact_revision) {
           MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));

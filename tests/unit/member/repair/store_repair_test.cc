@@ -457,7 +457,7 @@ TEST_F(StoreRepairTest, AMemberThatIsAloneSaysWhatToDo) {
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_EQ(
       Message(status),
-      "store: a revision row does not decode; no other member has the data: make "
+      "store: a revision entry is malformed; no other member has the data: make "
       "/data/member/store whole and readable again, or restore a snapshot into a new --data-dir");
   EXPECT_TRUE(nodes_[0]->disk.Exists("/data/member/store"));
 }

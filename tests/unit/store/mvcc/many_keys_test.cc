@@ -1,5 +1,5 @@
-// Goal: what only many rows bring about, on the real engine: an index of many blocks, lists of
-// which the record cache holds little, and the upgrade from records in rows.
+// Tests behavior that appears only with many keys, on RocksDB: index checkpoints of many blocks,
+// and lists that do not fit into the cache.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -135,7 +135,7 @@ class ManyKeysTest : public testing::Test {
     ExpectAll(256 << 10);
   }
   void CloseAndDamage(std::string_view extension) {
-    ASSERT_TRUE(store_->WriteIndexCheckpoint([] { return true; }).ok());
+    ASSERT_TRUE(store_->WriteIndexCheckpoint().ok());
     store_ = nullptr;
     backend_ = nullptr;
     for (const auto& file : std::filesystem::directory_iterator(dir_)) {
@@ -206,16 +206,16 @@ TEST_F(ManyKeysTest, WithoutASavedIndexAllRowsAreRead) {
   EXPECT_EQ(store_->index_lag().changes, store_->index_lag().size);
   const auto removals = backend_->NewIterator(nullptr, kRemovalEntries, kRemovalEntriesEnd);
   removals->Next();
-  EXPECT_FALSE(removals->Valid()) << "only the last removal row is needed";
+  EXPECT_FALSE(removals->Valid()) << "only the last removal entry is needed";
 }
 
 TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
   Fill(30'000);
   int blocks = 0;
-  ASSERT_EQ(store_->WriteIndexCheckpoint([&] {
+  ASSERT_EQ(store_->WriteIndexCheckpoint(WorkControl::While([&] {
     Churn();
     return ++blocks > 0;
-  }),
+  })),
             absl::OkStatus());
   EXPECT_GT(blocks, 2);
   Churn();
@@ -228,8 +228,9 @@ TEST_F(ManyKeysTest, TheIndexIsSavedWhileKeysChangeAndAreCompacted) {
 
 TEST_F(ManyKeysTest, ASavedIndexIsNotUsedOnceItsRemovalRowsAreGone) {
   Fill(3'000);
-  ASSERT_TRUE(store_->WriteIndexCheckpoint([] { return true; }).ok());
-  EXPECT_TRUE(absl::IsUnavailable(store_->WriteIndexCheckpoint([] { return false; })));
+  ASSERT_TRUE(store_->WriteIndexCheckpoint().ok());
+  std::atomic<bool> canceled = true;
+  EXPECT_TRUE(absl::IsCancelled(store_->WriteIndexCheckpoint(WorkControl(canceled))));
   EXPECT_TRUE(std::filesystem::exists(saved_index_.path));
   EXPECT_FALSE(std::filesystem::exists(saved_index_.path + ".tmp"));
   Churn();
@@ -247,7 +248,7 @@ TEST_F(ManyKeysTest, AnImageOutlivesCompactionAndDefragmentation) {
                           return absl::OkStatus();
                         }).value();
   const uint64_t before = backend_->ValueLogBytes();
-  ASSERT_TRUE(CollectGarbage(*backend_, true, nullptr).ok());
+  ASSERT_TRUE(CollectGarbage(*backend_, true).ok());
   EXPECT_LT(backend_->ValueLogBytes(), before);
   EXPECT_FALSE(image
                    .Read(SIZE_MAX,
@@ -285,7 +286,7 @@ TEST_F(ManyKeysTest, SpaceIsReclaimedBesideWritesAndReads) {
   std::atomic<bool> done = false;
   std::thread upkeep([&] {
     while (!done) {
-      EXPECT_EQ(CollectGarbage(*backend_, true, nullptr), absl::OkStatus());
+      EXPECT_EQ(CollectGarbage(*backend_, true), absl::OkStatus());
     }
   });
   for (int i = 0; i < 30; ++i) {
@@ -335,29 +336,10 @@ TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
   EXPECT_TRUE(absl::IsDataLoss(backend_->Write(batch_, {Index(++applied_), Term(1)})));
 }
 
-TEST_F(ManyKeysTest, AnUpgradeGoesOnWhereItStopped) {
-  backend::WriteBatch last;
-  for (int64_t main = 2; main < 3'000; ++main) {
-    const std::string name = "/" + std::to_string(main * 7919 % 3001), key = name + '\0';
-    const Record fields{key, values_[key] = name + std::string(1000, 'v'), main, main, 1};
-    std::string record(EncodedSize(fields), '\0'), row(4, '\0');
-    EncodeRecord(fields, record.data());
-    StoreBE32(row.data(), Crc32c(record));
-    AppendVarint(&row, record.size());
-    batch_.Put(RevisionEntryKey({main, 0}, false), row + key);
-    std::string record_key = "k" + name + std::string("\0\xFF\0\1", 4);
-    AppendBE64(&record_key, ~static_cast<uint64_t>(main));
-    AppendBE64(&record_key, ~uint64_t{0});
-    (main == 2'500 ? last : batch_).Put(record_key, record);
-  }
+TEST_F(ManyKeysTest, AStoreWithKeyValuesOfFormat2IsRejected) {
+  batch_.Put("k/key", "a key-value");
   EndBatch();
-  EXPECT_TRUE(absl::IsDataLoss(Store::Open(*backend_, {}).status()));
-  EXPECT_GT(backend_->records_end(), 0U) << "a part is done";
-  ASSERT_TRUE(backend_->Write(last, backend_->applied()).ok());
-  ASSERT_TRUE(backend_->Flush().ok());
-  Open();
-  EXPECT_EQ(store_->revision(), 2'999);
-  ExpectSameAfterOpen();
+  EXPECT_EQ(Store::Open(*backend_, {}).status(), UnreleasedFormatError());
 }
 
 // A member that was defragmenting took a minute to stop.
@@ -366,11 +348,11 @@ TEST_F(ManyKeysTest, DefragmentationEndsWhenCanceled) {
   while (compacted.ok()) {  // it may be done before
     Fill(3'000);
     std::atomic<bool> canceled = false;
-    std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, &canceled); });
+    std::thread compacts([&] { compacted = CollectGarbage(*backend_, true, WorkControl(canceled)); });
     canceled = true;
     compacts.join();
   }
-  EXPECT_TRUE(CollectGarbage(*backend_, true, nullptr).ok());
+  EXPECT_TRUE(CollectGarbage(*backend_, true).ok());
 }
 
 TEST_F(ManyKeysTest, TheEngineLeavesLoadingTheCoresAndCompactsFromTheFirstWriteOn) {
