@@ -1,5 +1,5 @@
-// What a Node user of etcd does, on the client etcd3. Usage: node conformance.js HOST:PORT
-// Every expectation holds on etcd 3.7.1; run it there first.
+// Tests typical uses of etcd from Node, through the etcd3 library. Usage: node conformance.js HOST:PORT
+// Every expectation must also hold for etcd 3.7, so run a new check against etcd first.
 'use strict';
 const assert = require('node:assert');
 const { Etcd3 } = require('etcd3');

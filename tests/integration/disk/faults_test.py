@@ -399,16 +399,25 @@ class DiskFaultTest(TestCase):
             member.kill()
         self.assertTrue((member.dir / 'member' / 'member.id').read_text().startswith('format 3 '))
 
-    def test_a_directory_of_an_unreleased_format_is_rejected_and_left_untouched(self):
+    def assert_rejected_as_unreleased(self, member):
+        before = files(member.dir)
+        self.assertIn('was never released', member.startup_error())
+        self.assertEqual(files(member.dir), before)
+
+    def test_a_directory_that_declares_format_1_or_2_is_rejected_and_left_untouched(self):
         for number in 1, 2:
             with self.subTest(format=number):
                 member = self.member_with_format_3_directory()
                 for path in member.dir.rglob('member.id'):
                     line = path.read_text().split(' crc ')[0].replace('format 3 ', f'format {number} ')
                     path.write_text(f'{line} crc {crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF:08x}\n')
-                before = files(member.dir)
-                self.assertIn('was never released', member.startup_error())
-                self.assertEqual(files(member.dir), before)
+                self.assert_rejected_as_unreleased(member)
+
+    def test_a_directory_with_the_layout_of_format_1_is_rejected_and_left_untouched(self):
+        member = self.member_with_format_3_directory()
+        for name in 'member.id', 'store/member.id', 'log.newest', 'log.synced', 'snap':  # Later formats added these files.
+            (member.dir / 'member' / name).unlink()
+        self.assert_rejected_as_unreleased(member)
 
 
 if __name__ == '__main__':

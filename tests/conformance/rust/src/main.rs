@@ -1,5 +1,5 @@
-//! What a Rust user of etcd does, on the client etcd-client. Usage: mainstay-conformance HOST:PORT
-//! Every expectation holds on etcd 3.7.1; run it there first.
+//! Tests typical uses of etcd from Rust, through the etcd-client library. Usage: mainstay-conformance HOST:PORT
+//! Every expectation must also hold for etcd 3.7, so run a new check against etcd first.
 
 use etcd_client::{
     Client, Compare, CompareOp, DeleteOptions, Error, EventType, GetOptions, PutOptions, SortOrder, SortTarget, Txn, TxnOp,
