@@ -9,7 +9,7 @@
 // Work is batched per TakeOutput(). All new proposals share the append messages to each peer, and
 // all new reads share one ReadIndex round.
 //
-// Invariants  CheckInvariants() checks them. Tests call it after every step.
+// Invariants  CheckInvariants() lists the invariants. Tests call it after every step.
 // Threads     Core is not thread-safe. In the server, the "raft" thread drives it.
 // Ownership   Entry payloads are shared Buffers. The core owns all its other state.
 // Errors      Malformed, stale and unexpected messages are dropped. A message that proves that a

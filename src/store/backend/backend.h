@@ -1,4 +1,4 @@
-// Backend is the storage engine under the MVCC store, in the place that bbolt has in etcd. It
+// Backend is the storage engine under the MVCC store. It has the same role as bbolt in etcd, and
 // stores two kinds of data:
 //
 // - Entries are small key-value pairs, sorted by key. On disk they are kept in RocksDB.

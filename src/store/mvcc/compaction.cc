@@ -81,7 +81,7 @@ void Store::Impl::AddRemovalEntry(std::string_view removals, backend::WriteBatch
 // that have delayed the job for too long.
 bool Store::Impl::ReadersAllowRemoval() {
   HeldViews& held = shared->held_views;
-  held.DropVersions();
+  held.ReleaseStates();
   const int64_t growth = totals.logical_bytes - waiting_job->logical_bytes;
   if (growth > options.reader_growth_bytes_max) {
     if (const size_t revoked = held.RevokeBelow(waiting_job->to); revoked > 0) {

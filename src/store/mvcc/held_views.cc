@@ -96,7 +96,7 @@ void HeldViews::SetNewest(const std::shared_ptr<PublishedState>& newest) {
   newest_ = newest;
 }
 
-void HeldViews::DropVersions() {
+void HeldViews::ReleaseStates() {
   // Declared before the lock, so that the states are freed after it is released.
   std::vector<std::shared_ptr<const PublishedState>> dropped;
   MutexLock lock(mu_);

@@ -47,7 +47,7 @@ class HeldViews {
   // called before any reader can see `newest`.
   void SetNewest(const std::shared_ptr<PublishedState>& newest);
   // Makes all holds release their original states, which frees the replaced index nodes.
-  void DropVersions();
+  void ReleaseStates();
   // Returns true if any hold needs a revision below `revision`.
   bool AnyBelow(int64_t revision) const;
   // Revokes the holds that need a revision below `revision`, and returns how many were newly

@@ -390,7 +390,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   s.garbage = Garbage();
   if (s.replaced_since_drop > s.options.held_view_bytes_max) {
     s.replaced_since_drop = 0;
-    s.shared->held_views.DropVersions();
+    s.shared->held_views.ReleaseStates();
   }
 }
 

@@ -168,7 +168,7 @@ struct Store::Impl {
     int64_t logical_bytes = 0;  // The store's logical size when the wait began.
   };
   std::optional<WaitingJob> waiting_job;
-  // Bytes of index memory replaced since the last HeldViews::DropVersions().
+  // Bytes of index memory replaced since the last HeldViews::ReleaseStates().
   size_t replaced_since_drop = 0;
 };
 

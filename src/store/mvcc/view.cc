@@ -53,7 +53,7 @@ bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
   }
   int64_t seen = 0;
   int64_t tombstones = 0;
-  size_t key_bytes = 0;  // A response without values copies its keys.
+  size_t key_bytes = 0;  // Limited too, because a keys_only response copies its keys.
   TreeCursor cursor(published_->root);
   for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
     const KeyRecord* record = cursor.record();

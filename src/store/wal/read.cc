@@ -65,7 +65,7 @@ StatusOr<std::vector<raft::Entry>> Writer::Read(Index from, Index to, size_t byt
     }
   }
   if (out.empty()) {
-    return NotFound(fmt::format("wal: {}: index {} is not in the log", dir_, from.value()));
+    return NotFound(fmt::format("wal: {}: index {} is not in the WAL", dir_, from.value()));
   }
   return out;
 }
