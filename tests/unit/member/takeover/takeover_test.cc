@@ -39,7 +39,7 @@ using ::testing::HasSubstr;
 
 constexpr char kSnap[] = "/data/member/snap";
 constexpr char kDatabase[] = "/data/member/snap/db";
-// By write_history() in tests/integration/disk/member_state.py. The last three are only in the log.
+// By write_history() in tests/harness/python/harness/member_state.py. The last three are only in the log.
 constexpr int64_t kRevision = 17;
 
 class TakeoverTest : public ::testing::Test {
