@@ -85,7 +85,7 @@ const Entry& Log::At(Index index) const {
 
 void Log::Push(Entry&& entry) {
   const Term before = *TermAt(last_);
-  MS_CHECK_MSG(entry.term >= before, "a term falls along the log");
+  MS_CHECK_MSG(entry.term >= before, "the terms of the log entries decrease");
   last_ = last_.Next();
   if (entry.term != before || term_runs_.empty()) {
     term_runs_.push_back({entry.term, last_});
@@ -160,7 +160,7 @@ bool Log::CommitTo(Index index) {
   if (index <= committed_) {
     return false;
   }
-  MS_CHECK_MSG(index <= last_, "told to commit what this log has lost");
+  MS_CHECK_MSG(index <= last_, "the commit index is beyond the end of the log: entries are lost");
   for (Index i = committed_.Next(); i <= index; i = i.Next()) {
     uncommitted_bytes_ -= At(i).data.size();
   }

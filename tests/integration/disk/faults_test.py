@@ -378,7 +378,7 @@ class DiskFaultTest(TestCase):
         written |= member.put(pairs('later', 3))
         member.kill()
         member.start()
-        self.assertNotIn('of no use', member.log())
+        self.assertNotIn('index checkpoint is unusable', member.log())
         self.assertTrue(member.contents() == written)
 
     def member_with_format_3_directory(self):
