@@ -10,6 +10,7 @@
 #include "absl/strings/ascii.h"
 
 #include "base/common/text.h"
+#include "base/common/url.h"
 
 namespace mainstay::client {
 namespace {
@@ -92,18 +93,13 @@ std::string PercentDecoded(std::string_view text) {
 
 // Parses a proxy URL. Like grpc-go, this ignores the scheme and defaults to port 443.
 std::optional<HttpProxy> ParseProxyUrl(std::string_view url) {
-  if (const size_t scheme = url.find("://"); scheme != std::string_view::npos) {
-    url.remove_prefix(scheme + 3);
-  }
-  url = url.substr(0, url.find_first_of("/?#"));
+  const UrlParts parts = SplitUrlOrAddress(url);
   HttpProxy proxy;
-  if (const size_t at = url.rfind('@'); at != std::string_view::npos) {
-    const std::string_view user = url.substr(0, at);
-    proxy.credentials = PercentDecoded(user) + (user.find(':') == user.npos ? ":" : "");
-    url.remove_prefix(at + 1);
+  if (const std::optional<std::string_view> user = parts.userinfo) {
+    proxy.credentials = PercentDecoded(*user) + (user->find(':') == user->npos ? ":" : "");
   }
-  proxy.address = std::string(url) + (SplitHostPort(url).port.empty() ? ":443" : "");
-  return url.empty() ? std::nullopt : std::optional(proxy);
+  proxy.address = std::string(parts.host_port) + (parts.port.empty() ? ":443" : "");
+  return parts.host_port.empty() ? std::nullopt : std::optional(proxy);
 }
 
 std::string FirstVariable(const char* upper, const char* lower) {
@@ -121,14 +117,6 @@ std::string FirstVariable(const char* upper, const char* lower) {
 
 ProxySettings ProxySettings::FromEnvironment() {
   return {FirstVariable("HTTPS_PROXY", "https_proxy"), FirstVariable("NO_PROXY", "no_proxy")};
-}
-
-HostPort SplitHostPort(std::string_view address) {
-  const size_t colon = address.rfind(':');
-  const bool has_port =
-      colon != std::string_view::npos && (address.find(':') == colon || address[colon - 1] == ']');
-  return has_port ? HostPort{address.substr(0, colon), address.substr(colon + 1)}
-                  : HostPort{address, ""};
 }
 
 std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,

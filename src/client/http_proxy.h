@@ -31,11 +31,4 @@ std::optional<HttpProxy> ChooseProxy(const ProxySettings& settings,
                                      std::string_view host,
                                      std::string_view port);
 
-struct HostPort {
-  std::string_view host;  // An IPv6 address keeps its brackets.
-  std::string_view port;  // Empty if the address has no port.
-};
-// Splits "host:port", "[::1]:port", or either without the port.
-HostPort SplitHostPort(std::string_view address);
-
 }  // namespace mainstay::client

@@ -15,12 +15,12 @@
 #include <thread>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/cord.h"
 
 #include "base/common/error.h"
 #include "base/common/go_text.h"
 #include "base/common/semver.h"
+#include "base/common/url.h"
 #include "base/x509/names.h"
 #include "base/x509/verify.h"
 #include "client/http_proxy.h"
@@ -52,25 +52,18 @@ struct Target {
 
 Target ParseEndpoint(std::string_view endpoint) {
   Target target;
-  const auto strip = [&](std::string_view scheme, Target::Security security) {
-    if (absl::AsciiStrToLower(std::string(endpoint.substr(0, scheme.size()))) != scheme) {
-      return false;
-    }
-    endpoint.remove_prefix(scheme.size());
-    target.security = security;
-    return true;
-  };
-  target.is_unix =
-      strip("unixs:", Target::Security::kAlways) || strip("unix:", Target::Security::kIfEnabled);
+  const UrlParts url = SplitUrl(endpoint);
+  target.is_unix = url.is_unix();
   if (target.is_unix) {
-    if (endpoint.starts_with("//")) {
-      endpoint.remove_prefix(2);
-    }
-    target.address = endpoint;
-    target.host = x509::HostOfSocket(endpoint);
+    target.security = url.is_tls() ? Target::Security::kAlways : Target::Security::kIfEnabled;
+    target.address = url.location;
+    target.host = x509::HostOfSocket(url.location);
     return target;
   }
-  strip("https://", Target::Security::kAlways) || strip("http://", Target::Security::kNever);
+  if (url.is_http() && url.has_authority) {
+    target.security = url.is_tls() ? Target::Security::kAlways : Target::Security::kNever;
+    endpoint = url.location;
+  }
   endpoint = endpoint.substr(0, endpoint.find('/'));
   // As in grpc-go, the port defaults to 443 and the host to localhost.
   const auto [host, given_port] = SplitHostPort(endpoint);

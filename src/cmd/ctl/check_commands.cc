@@ -13,6 +13,7 @@
 #include "base/common/go_text.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
+#include "base/common/url.h"
 #include "cmd/cli/progress_bar.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/fetch.h"
@@ -262,16 +263,15 @@ int RunPerf(Invocation& in) {
 
 // The server's resident memory in bytes, from its /metrics page; 0 after printing why there is
 // none.
-double ResidentBytes(std::string endpoint) {
+double ResidentBytes(std::string_view endpoint) {
   static constexpr std::string_view kName = "process_resident_memory_bytes";
-  if (endpoint.starts_with("https://")) {
+  const UrlParts url = SplitUrlOrAddress(endpoint);
+  if (url.scheme == "https") {
     Out("fetch error: metrics over TLS are not read; give the server --listen-metrics-urls\n");
     return 0;
   }
-  if (endpoint.starts_with("http://")) {
-    endpoint.erase(0, 7);
-  }
-  const absl::StatusOr<std::string> page = FetchPlaintext(endpoint, "/metrics");
+  const std::string address(url.scheme == "http" ? url.location : endpoint);
+  const absl::StatusOr<std::string> page = FetchPlaintext(address, "/metrics");
   if (!page.ok()) {
     Out(fmt::format("fetch error: {}\n", Message(page.status())));
     return 0;

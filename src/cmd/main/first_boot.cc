@@ -7,6 +7,7 @@
 #include "fmt/ranges.h"
 
 #include "base/common/log.h"
+#include "base/common/url.h"
 #include "cmd/main/token_discovery.h"
 #include "member/datadir/initial_cluster.h"
 #include "store/membership/member.h"
@@ -15,11 +16,6 @@ namespace mainstay::main {
 namespace {
 
 constexpr std::string_view kJoinFailed = "failed to join discovery cluster (";
-
-std::string HostPort(const std::string& url) {
-  const size_t mark = url.find("://");
-  return mark == std::string::npos ? url : url.substr(mark + 3);
-}
 
 // Members under one DNS name, this one under its own, the others numbered.
 StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
@@ -32,7 +28,7 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
   };
   std::map<std::string, std::string> own;  // URL by address
   for (const std::string& url : config.initial_advertise_peer_urls) {
-    const auto address = names.Address(HostPort(url), {});
+    const auto address = names.Address(std::string(SplitUrlOrAddress(url).location), {});
     if (!address.ok()) {
       return address.status();
     }

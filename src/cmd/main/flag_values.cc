@@ -5,6 +5,7 @@
 
 #include "base/common/go_text.h"
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "cmd/main/config.h"
 
 namespace mainstay::main {
@@ -20,30 +21,10 @@ std::vector<std::string> SplitComma(std::string_view text) {
 std::string ParseUrls(std::string_view text, std::vector<std::string>* urls) {
   std::vector<std::string> out = SplitComma(text);
   for (std::string& url : out) {
-    const std::string scheme = url.find(':') == std::string::npos
-                                   ? ""
-                                   : absl::AsciiStrToLower(url.substr(0, url.find(':')));
-    if (scheme != "http" && scheme != "https" && scheme != "unix" && scheme != "unixs") {
-      return "URL scheme must be http, https, unix, or unixs: " + url;
+    if (const Status checked = CheckUrl(url, UrlRules::kFlag); !checked.ok()) {
+      return std::string(Message(checked));
     }
-    url.replace(0, scheme.size(), scheme);
-    if (scheme == "unix" || scheme == "unixs") {
-      continue;
-    }
-    const std::string rest = url.starts_with(scheme + "://") ? url.substr(scheme.size() + 3) : "";
-    const std::string host_port = rest.substr(0, rest.find('/'));
-    const size_t colon = host_port.rfind(':');
-    const bool bracketed = host_port.starts_with("[");
-    const bool whole = colon != std::string::npos && colon + 1 < host_port.size() &&
-                       (!bracketed || host_port.rfind(']') == colon - 1) &&
-                       std::all_of(host_port.begin() + static_cast<ptrdiff_t>(colon) + 1,
-                                   host_port.end(), absl::ascii_isdigit);
-    if (!whole || (!bracketed && host_port.find(':') != colon)) {
-      return "URL address does not have the form \"host:port\": " + url;
-    }
-    if (rest.find('/') != std::string::npos) {
-      return "URL must not contain a path: " + url;
-    }
+    url = NormalizeUrl(url);
   }
   std::sort(out.begin(), out.end());
   out.erase(std::unique(out.begin(), out.end()), out.end());

@@ -4,26 +4,12 @@
 #include <map>
 
 #include "base/common/log.h"
+#include "base/common/url.h"
 #include "base/env/file_system.h"
 #include "net/http/url.h"
 
 namespace mainstay::main {
 namespace {
-
-struct ListenUrl {
-  std::string scheme, rest;
-  bool tls() const { return scheme == "https" || scheme == "unixs"; }
-  bool unix_socket() const { return scheme.starts_with("unix"); }
-};
-
-ListenUrl Split(const std::string& text) {
-  const size_t colon = text.find(':');
-  ListenUrl out{text.substr(0, colon), text.substr(colon + 1)};
-  if (out.rest.starts_with("//")) {
-    out.rest.erase(0, 2);
-  }
-  return out;
-}
 
 // Several URLs may share one address, one with TLS and one without: the first byte of a connection
 // then decides.
@@ -36,10 +22,10 @@ Status ListenOn(const std::vector<std::string>& urls,
   };
   std::map<std::string, Modes> by_address;
   for (const std::string& text : urls) {
-    const ListenUrl url = Split(text);
-    Modes& modes = by_address[url.rest];
-    modes.unix_socket = url.unix_socket();
-    (url.tls() ? modes.tls : modes.plain) = true;
+    const UrlParts url = SplitUrl(text);
+    Modes& modes = by_address[std::string(url.location)];
+    modes.unix_socket = url.is_unix();
+    (url.is_tls() ? modes.tls : modes.plain) = true;
   }
   for (const auto& [address, modes] : by_address) {
     net::ListenerOptions listener;
@@ -60,7 +46,7 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
   // As etcd, also where nothing is encrypted.
   MS_RETURN_IF_ERROR(net::CheckCipherSuites(config.cipher_suites));
   for (const std::string& url : config.listen_client_urls) {
-    if (config.client_tls.client_cert_auth && !Split(url).tls()) {
+    if (config.client_tls.client_cert_auth && !SplitUrl(url).is_tls()) {
       MS_LOG(kWarn,
              "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert "
              "auth for this URL")

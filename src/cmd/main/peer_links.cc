@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 
 #include "base/common/log.h"
+#include "base/common/url.h"
 #include "cmd/main/listen.h"
 
 namespace mainstay::main {
@@ -76,12 +77,12 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
   out.listen_urls = config.listen_peer_urls;
   out.advertise_urls = config.initial_advertise_peer_urls;
   for (const std::string& url : config.listen_peer_urls) {
-    if (!url.starts_with("https:") && !url.starts_with("unixs:")) {
+    if (!SplitUrl(url).is_tls()) {
       WarnOfUnusedTls(url, tls);
     } else if (tls.empty()) {
       return InvalidArgument(
           fmt::format("cannot listen on TLS for {}: KeyFile and CertFile are not presented",
-                      url.substr(url.find("://") + 3)));
+                      SplitUrl(url).location));
     } else {
       out.server_tls = ServerTls(config, tls);
     }

@@ -28,6 +28,7 @@
 #include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/metrics.h"
+#include "base/common/url.h"
 #include "base/env/disk_errors.h"
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
@@ -343,7 +344,7 @@ class Process {
     const std::string traffic = config_.listen_client_http_urls.empty() ? "grpc+http" : "grpc";
     for (const std::string& url : config_.listen_client_urls) {
       MS_LOG(kInfo, "ready to serve client requests").Str("address", url);
-      if (url.starts_with("https") || url.starts_with("unixs")) {
+      if (SplitUrl(url).is_tls()) {
         MS_LOG(kInfo, "serving client traffic securely")
             .Str("traffic", traffic)
             .Str("address", url);

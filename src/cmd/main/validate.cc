@@ -9,6 +9,7 @@
 #include "base/common/go_text.h"
 #include "base/common/status.h"
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "cmd/main/config.h"
 #include "cmd/main/default_host.h"
 #include "cmd/main/flag_table.h"
@@ -18,48 +19,16 @@ namespace {
 
 using Notes = std::vector<ParseOutcome::Note>;
 
-struct Url {
-  std::string scheme, host, port;
-};
-
-Url SplitUrl(const std::string& text) {
-  Url url;
-  const size_t mark = text.find("://");
-  if (mark == std::string::npos) {
-    url.scheme = text.substr(0, text.find(':'));
-    url.host = text.substr(text.find(':') + 1);
-    return url;
-  }
-  url.scheme = text.substr(0, mark);
-  const std::string rest = text.substr(mark + 3);
-  const size_t colon = rest.rfind(':');
-  url.host = rest.substr(0, colon);
-  if (colon != std::string::npos) {
-    url.port = rest.substr(colon + 1);
-  }
-  if (url.host.starts_with("[") && url.host.ends_with("]")) {
-    url.host = url.host.substr(1, url.host.size() - 2);
-  }
-  return url;
-}
-
-bool IsUnix(const Url& url) {
-  return url.scheme == "unix" || url.scheme == "unixs";
-}
-bool IsTls(const Url& url) {
-  return url.scheme == "https" || url.scheme == "unixs";
-}
-
 std::string CheckBind(const std::vector<std::string>& urls) {
   for (const std::string& text : urls) {
-    const Url url = SplitUrl(text);
-    if (IsUnix(url) || url.host == "localhost") {
+    const UrlParts url = SplitUrl(text);
+    if (url.is_unix() || (url.host == "localhost" && !url.userinfo)) {
       continue;
     }
     std::array<unsigned char, 16> address{};
-    const std::string host = url.host.substr(0, url.host.find('%'));
-    if (inet_pton(AF_INET, host.c_str(), address.data()) != 1 &&
-        inet_pton(AF_INET6, host.c_str(), address.data()) != 1) {
+    const std::string host(url.host.substr(0, url.host.find('%')));
+    if (url.userinfo || (inet_pton(AF_INET, host.c_str(), address.data()) != 1 &&
+                         inet_pton(AF_INET6, host.c_str(), address.data()) != 1)) {
       return fmt::format(
           "expected IP in URL for binding ({}); a listen URL needs an IP address or localhost",
           text);
@@ -70,8 +39,8 @@ std::string CheckBind(const std::vector<std::string>& urls) {
 
 std::string CheckHosts(const std::vector<std::string>& urls) {
   for (const std::string& text : urls) {
-    const Url url = SplitUrl(text);
-    if (!IsUnix(url) && url.host.empty()) {
+    const UrlParts url = SplitUrl(text);
+    if (!url.is_unix() && url.host.empty()) {
       return fmt::format("unexpected empty host ({})", text);
     }
   }
@@ -79,7 +48,7 @@ std::string CheckHosts(const std::vector<std::string>& urls) {
 }
 
 std::string CheckListeners(const Config& c) {
-  const auto is_tls = [](const std::string& url) { return IsTls(SplitUrl(url)); };
+  const auto is_tls = [](const std::string& url) { return SplitUrl(url).is_tls(); };
   if (std::ranges::any_of(c.listen_client_urls, is_tls) &&
       !std::ranges::all_of(c.listen_migration_urls, is_tls)) {
     return "--listen-migration-urls must use TLS when --listen-client-urls do";
@@ -103,9 +72,7 @@ std::string CheckListeners(const Config& c) {
   }
   for (const std::string& http : c.listen_client_http_urls) {
     for (const std::string& client : c.listen_client_urls) {
-      const Url a = SplitUrl(http);
-      const Url b = SplitUrl(client);
-      if (a.host == b.host && a.port == b.port) {
+      if (SplitUrl(http).location == SplitUrl(client).location) {
         return fmt::format(
             "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url "
             "{}",
@@ -146,7 +113,7 @@ std::string CheckTls(Config* c) {
     for (const auto* urls :
          {&c->listen_client_urls, &c->listen_client_http_urls, &c->listen_migration_urls}) {
       for (const std::string& url : *urls) {
-        if (IsTls(SplitUrl(url))) {
+        if (SplitUrl(url).is_tls()) {
           return fmt::format(
               "TLS key/cert (--cert-file, --key-file) must be provided for client url {} with "
               "HTTPS scheme",
@@ -155,7 +122,7 @@ std::string CheckTls(Config* c) {
       }
     }
     for (const std::string& url : c->listen_metrics_urls) {
-      if (IsTls(SplitUrl(url))) {
+      if (SplitUrl(url).is_tls()) {
         return fmt::format(
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url "
             "{}",
@@ -292,11 +259,12 @@ void AdvertiseThisHost(Config* c, Notes* notes) {
   }
   notes->push_back({false, "detected default host for advertise", {{"host", *host}}});
   if (peer) {
-    c->initial_advertise_peer_urls = {"http://" + *host + ":" +
-                                      SplitUrl(c->listen_peer_urls[0]).port};
+    c->initial_advertise_peer_urls = {
+        fmt::format("http://{}:{}", *host, SplitUrl(c->listen_peer_urls[0]).port)};
   }
   if (client) {
-    c->advertise_client_urls = {"http://" + *host + ":" + SplitUrl(c->listen_client_urls[0]).port};
+    c->advertise_client_urls = {
+        fmt::format("http://{}:{}", *host, SplitUrl(c->listen_client_urls[0]).port)};
   }
 }
 
@@ -407,7 +375,7 @@ void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
 bool Config::serves_client_tls() const {
   for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls,
                            &listen_migration_urls}) {
-    if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return IsTls(SplitUrl(url)); })) {
+    if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return SplitUrl(url).is_tls(); })) {
       return true;
     }
   }

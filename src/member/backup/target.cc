@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "member/backup/s3_protocol.h"
 #include "net/http/url.h"
 
@@ -37,23 +38,22 @@ Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
 }  // namespace
 
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
-  constexpr std::string_view kFile = "file://";
-  constexpr std::string_view kS3 = "s3://";
+  // A '#' is an ordinary character in these URLs, and so is a '?' in the name of a directory.
+  const std::string_view location = SplitUrl(url).location;
   TargetUrl out;
   if (url.starts_with("file:///")) {
-    out.directory = url.substr(kFile.size());
+    out.directory = location;
     return out;
   }
-  if (!url.starts_with(kS3)) {
+  if (!url.starts_with("s3://")) {
     return InvalidArgument("the URL must be file:///directory or s3://bucket/prefix");
   }
   if (url.find('@') != std::string_view::npos) {
     return InvalidArgument(
         "the URL must not hold credentials: use --backup-credentials-file or the environment");
   }
-  url.remove_prefix(kS3.size());
-  const size_t query = url.find('?');
-  const std::vector<std::string> path = Split(url.substr(0, query), '/');
+  const size_t query = location.find('?');
+  const std::vector<std::string> path = Split(location.substr(0, query), '/');
   out.bucket = path.front();
   if (!IsPlainName(out.bucket)) {
     return InvalidArgument("the URL has no valid bucket name");
@@ -65,7 +65,7 @@ StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
     out.prefix += path[i].empty() ? "" : path[i] + "/";
   }
   if (query != std::string_view::npos) {
-    for (const std::string& parameter : Split(url.substr(query + 1), '&')) {
+    for (const std::string& parameter : Split(location.substr(query + 1), '&')) {
       MS_RETURN_IF_ERROR(ReadUrlParameter(parameter, &out));
     }
   }
@@ -74,12 +74,12 @@ StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
 
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
-                                             Proceed proceed) {
+                                             WorkControl control) {
   MS_ASSIGN_OR_RETURN(TargetUrl parsed, ParseTargetUrl(url));
   if (!parsed.directory.empty()) {
-    return OpenDirectoryTarget(parsed.directory, std::move(proceed));
+    return OpenDirectoryTarget(parsed.directory, std::move(control));
   }
-  return OpenS3Target(std::move(parsed), credentials_file, std::move(proceed));
+  return OpenS3Target(std::move(parsed), credentials_file, std::move(control));
 }
 
 }  // namespace mainstay::backup

@@ -3,6 +3,7 @@
 #include "fmt/format.h"
 
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "base/x509/names.h"
 
 namespace mainstay::net {
@@ -28,43 +29,35 @@ StatusOr<Url> ParseUrl(std::string_view text) {
   const auto bad = [text](std::string_view why) {
     return InvalidArgument(fmt::format("url \"{}\": {}", text, why));
   };
+  const UrlParts parts = SplitUrl(text);
+  const bool scheme_is_lower_case = text.starts_with(parts.scheme);
   Url url;
   url.text = text;
-  if (text.starts_with("unix:") || text.starts_with("unixs:")) {
-    const std::string_view path = text.substr(text.find(':') + 1);
+  url.tls = parts.is_tls();
+  if (parts.is_unix() && scheme_is_lower_case) {
     url.unix_socket = true;
-    url.tls = text.starts_with("unixs:");
-    url.host = path.substr(path.starts_with("//") ? 2 : 0);
+    url.host = parts.location;
     return url.host.empty() ? StatusOr<Url>(bad("no path")) : url;
   }
-  const size_t mark = text.find("://");
-  if (mark == std::string_view::npos) {
+  if (parts.scheme.empty() || !parts.has_authority) {
     return bad("no scheme");
   }
-  const std::string_view scheme = text.substr(0, mark);
-  std::string_view rest = text.substr(mark + 3);
-  if (scheme != "http" && scheme != "https") {
+  if (!parts.is_http() || !scheme_is_lower_case) {
     return bad("unsupported scheme");
   }
-  url.tls = scheme == "https";
-  url.port = url.tls ? 443 : 80;
-  if (const size_t slash = rest.find('/'); slash != std::string_view::npos) {
-    url.path = rest.substr(slash);
-    rest = rest.substr(0, slash);
+  const bool has_port = !parts.host_port.ends_with(']') && parts.host_port.find(':') != text.npos;
+  const std::optional<uint16_t> port =
+      ToInteger<uint16_t>(has_port ? parts.port : (url.tls ? "443" : "80"));
+  if (!port) {
+    return bad("invalid port");
   }
-  const size_t close = rest.starts_with('[') ? rest.find(']') : std::string_view::npos;
-  const size_t colon = rest.find(':', close == std::string_view::npos ? 0 : close);
-  url.host = close == std::string_view::npos ? rest.substr(0, colon) : rest.substr(1, close - 1);
-  if (colon != std::string_view::npos) {
-    const std::optional<uint16_t> port = ToInteger<uint16_t>(rest.substr(colon + 1));
-    if (!port) {
-      return bad("invalid port");
-    }
-    url.port = *port;
-  }
-  if (url.host.empty() || url.host.find_first_of(" \t\r\n@?#%\\") != std::string::npos) {
+  if (parts.host.empty() || parts.host.find_first_of(" \t\r\n%\\") != text.npos ||
+      parts.userinfo || (parts.path.empty() && !parts.query_and_fragment.empty())) {
     return bad("invalid host");
   }
+  url.host = parts.host;
+  url.port = *port;
+  url.path = std::string(parts.path).append(parts.query_and_fragment);
   return url;
 }
 
