@@ -1,24 +1,15 @@
 #include "api/rpc/stream_digest.h"
 
-#include <openssl/evp.h>
-
 #include <deque>
 #include <utility>
 
-#include "base/common/check.h"
 #include "base/common/mutex.h"
+#include "base/common/sha256.h"
 
 namespace mainstay::rpc {
 
 class StreamDigest::Queue {
  public:
-  Queue() : context_(EVP_MD_CTX_new()) {
-    MS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_, EVP_sha256(), nullptr) == 1);
-  }
-  Queue(const Queue&) = delete;
-  Queue& operator=(const Queue&) = delete;
-  ~Queue() { EVP_MD_CTX_free(context_); }
-
   void Push(BufferChain chunk) {
     MutexLock lock(mu_);
     bytes_ += chunk.size();
@@ -52,10 +43,7 @@ class StreamDigest::Queue {
   }
   std::string Finish() {
     ReduceTo(0);
-    unsigned char out[EVP_MAX_MD_SIZE];
-    unsigned int size = 0;
-    MS_CHECK(EVP_DigestFinal_ex(context_, out, &size) == 1);
-    return {reinterpret_cast<char*>(out), size};
+    return sha_.Digest();
   }
 
  private:
@@ -65,7 +53,7 @@ class StreamDigest::Queue {
     hashing_ = true;
     mu_.unlock();
     for (const Buffer& part : chunk) {
-      MS_CHECK(EVP_DigestUpdate(context_, part.data(), part.size()) == 1);
+      sha_.Add(part.view());
     }
     mu_.lock();
     hashing_ = false;
@@ -73,7 +61,7 @@ class StreamDigest::Queue {
     hashed_.notify_one();
   }
 
-  EVP_MD_CTX* const context_;  // of the thread that has set `hashing_`
+  RunningSha256 sha_;  // Only the thread that has set `hashing_` adds to it.
   Mutex mu_;
   CondVar hashed_;
   std::deque<BufferChain> chunks_ ABSL_GUARDED_BY(mu_);

@@ -29,11 +29,11 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
+#include "base/common/sha256.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/migrate_copy.h"
 #include "cmd/session/diagnosis.h"
 #include "cmd/session/session.h"
-#include "member/backup/crypto.h"
 
 namespace mainstay::cli {
 namespace {
@@ -261,7 +261,7 @@ class LiveMigration {
   }
 
   bool HasOwnKey(const migrationpb::State& state) const {
-    return state.session_key_hash() == Hex(backup::Sha256Of(session_key_));
+    return state.session_key_hash() == Hex(Sha256Of(session_key_));
   }
 
   // An older member ignores session keys, and would apply the steps of other clients.

@@ -9,8 +9,8 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
+#include "base/common/sha256.h"
 #include "cmd/cli/command.h"
-#include "member/backup/crypto.h"
 #include "store/membership/buckets.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
@@ -90,7 +90,7 @@ StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
 }
 
 // Adds the length too, so that no two lists of fields give the same bytes.
-void AddField(backup::RunningSha256& sha, std::string_view field) {
+void AddField(RunningSha256& sha, std::string_view field) {
   sha.Add(fmt::format("{}:", field.size()));
   sha.Add(field);
 }
@@ -100,7 +100,7 @@ void AddField(backup::RunningSha256& sha, std::string_view field) {
 StatusOr<std::string> HashHistory(const File& file) {
   StepRequest unused;
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &unused));
-  backup::RunningSha256 sha;
+  RunningSha256 sha;
   AddField(sha, std::to_string(std::max<int64_t>(compacted, 0)));
   std::map<std::string, std::string> live_when_compacted;
   MS_RETURN_IF_ERROR(ForEachChange(file, [&](migrationpb::Change& change) {
@@ -109,7 +109,7 @@ StatusOr<std::string> HashHistory(const File& file) {
     } else if (change.deleted() || change.kv().key().empty()) {
       live_when_compacted.erase(change.kv().key());
     } else {
-      live_when_compacted[change.kv().key()] = backup::Sha256Of(change.SerializeAsString());
+      live_when_compacted[change.kv().key()] = Sha256Of(change.SerializeAsString());
     }
     return absl::OkStatus();
   }));
@@ -129,7 +129,7 @@ StatusOr<SnapshotContent> FetchContent(MigrationSource& source,
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, source.Snapshot(*connection, spool_dir));
   SnapshotContent content;
   MS_ASSIGN_OR_RETURN(content.history, HashHistory(*file));
-  backup::RunningSha256 users;
+  RunningSha256 users;
   const auto row = [&](std::string_view bucket, std::string_view, std::string_view value) {
     if (bucket == "authUsers" || bucket == "authRoles") {
       AddField(users, bucket);

@@ -14,12 +14,12 @@
 
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/sha256.h"
 #include "base/env/file_system.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
 #include "cmd/utl/undelete.h"
-#include "member/backup/crypto.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"
@@ -284,7 +284,7 @@ Status RunDiff(const Invocation& in) {
     const auto add = [&](const StoredChange& change) {
       if (change.record.key.starts_with(prefix)) {
         keys[std::string(change.record.key)][side] =
-            change.deleted ? Side{} : Side{change.revision, backup::Sha256Of(change.record.value)};
+            change.deleted ? Side{} : Side{change.revision, Sha256Of(change.record.value)};
       }
     };
     MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int(flag + "revision"), add).status());

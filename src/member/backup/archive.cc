@@ -15,8 +15,8 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/sha256.h"
 #include "base/common/text.h"
-#include "member/backup/crypto.h"
 #include "member/request/entry_codec.h"
 #include "raft/codec.h"
 
@@ -70,7 +70,7 @@ std::string IdentityOf(const raft::Entry& entry) {
 // The fingerprint of the point after a request entry. It does not depend on earlier entries.
 std::string FingerprintOfRequest(const raft::Entry& entry) {
   for (WireReader reader(entry.data.view()); reader.Next();) {
-    if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kDigestBytes) {
+    if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kSha256Bytes) {
       return std::string(reader.bytes());
     }
   }

@@ -14,6 +14,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/sha256.h"
 
 namespace mainstay::backup {
 namespace {
@@ -53,30 +54,8 @@ bool RunCipher(const CipherContext& cipher, std::string_view in, unsigned char* 
 
 }  // namespace
 
-RunningSha256::RunningSha256() : context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
-  MS_CHECK(context_ != nullptr && EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr) == 1);
-}
-
-void RunningSha256::Add(std::string_view bytes) {
-  MS_CHECK(EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size()) == 1);
-}
-
-std::string RunningSha256::Digest() const {
-  const RunningSha256 copy;
-  std::string out(kDigestBytes, '\0');
-  MS_CHECK(EVP_MD_CTX_copy_ex(copy.context_.get(), context_.get()) == 1 &&
-           EVP_DigestFinal_ex(copy.context_.get(), OutBytes(out), nullptr) == 1);
-  return out;
-}
-
-std::string Sha256Of(std::string_view bytes) {
-  RunningSha256 sha;
-  sha.Add(bytes);
-  return sha.Digest();
-}
-
 std::string HmacSha256(std::string_view key, std::string_view bytes) {
-  std::string out(kDigestBytes, '\0');
+  std::string out(kSha256Bytes, '\0');
   MS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), InBytes(bytes),
                 bytes.size(), OutBytes(out), nullptr) != nullptr);
   return out;

@@ -1,31 +1,14 @@
-// Digests and authenticated encryption, over OpenSSL. Results are raw bytes.
+// Message authentication and encryption for backups, computed by OpenSSL. Results are raw bytes.
 //
-// Threads  The functions: any. A RunningSha256: one at a time.
+// Threads     Any.
 #pragma once
 
-#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
-struct evp_md_ctx_st;
-
 namespace mainstay::backup {
 
-inline constexpr size_t kDigestBytes = 32;
-
-class RunningSha256 {
- public:
-  RunningSha256();
-  void Add(std::string_view bytes);
-  // The digest of what was added so far.
-  std::string Digest() const;
-
- private:
-  std::unique_ptr<evp_md_ctx_st, void (*)(evp_md_ctx_st*)> context_;
-};
-
-std::string Sha256Of(std::string_view bytes);
 std::string HmacSha256(std::string_view key, std::string_view bytes);
 // Empty where OpenSSL's configuration forbids MD5.
 std::string Md5Of(std::string_view bytes);

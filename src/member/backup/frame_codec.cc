@@ -11,6 +11,7 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
+#include "base/common/sha256.h"
 #include "base/common/text.h"
 #include "base/env/file_system.h"
 #include "member/backup/crypto.h"

@@ -16,8 +16,8 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
+#include "base/common/sha256.h"
 #include "base/env/this_thread.h"
-#include "member/backup/crypto.h"
 #include "member/replication/snapshot_file.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
@@ -38,12 +38,12 @@ struct WrittenFrame {
 
 // HashKV leaves out a compacted record whose key has changed since. Knowing those keys lets the
 // check hash the snapshot in one pass. Returns their sorted hashes.
-StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const Proceed& proceed) {
+StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
   size_t sorted = 0;
   YieldWhenPreempted pace;
   for (int64_t done = view.compact_revision(); done > 0 && done < view.revision();) {
-    MS_RETURN_IF_ERROR(proceed());
+    MS_RETURN_IF_ERROR(control.Check());
     MS_ASSIGN_OR_RETURN(const auto history, view.ReadHistory(done + 1, view.revision(), kStepBytes,
                                                              kStepRevisions, false));
     MS_CHECK(history.ok() && history->last_revision > done);
@@ -65,17 +65,17 @@ StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const Proc
 
 StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
                                                 std::unique_ptr<ByteStream> image,
-                                                const Proceed& proceed,
+                                                const WorkControl& control,
                                                 Manifest* manifest) {
   const std::string name = archive.SnapshotName(manifest->label);
-  manifest->size = image->size() + kDigestBytes;
+  manifest->size = image->size() + kSha256Bytes;
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<Upload> upload,
                       archive.target().BeginUpload(name, manifest->size));
   std::vector<WrittenFrame> frames;
   RunningSha256 sha;
   std::string plain, step;
   for (uint64_t done = 0; done < manifest->size;) {
-    MS_RETURN_IF_ERROR(proceed());
+    MS_RETURN_IF_ERROR(control.Check());
     YieldWhenPreempted pace;
     if (done < image->size()) {
       MS_RETURN_IF_ERROR(image->Read(kStepBytes, &step));
@@ -214,25 +214,25 @@ StatusOr<uint32_t> HashImage(const File& file,
 
 Status WriteBackup(Archive& archive,
                    server::PinnedState state,
-                   const Proceed& proceed,
-                   const std::atomic<bool>& stops,
+                   const WorkControl& control,
+                   const WorkControl& hash_control,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
-  MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, proceed));
+  MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
   // The hash and the image each let go of their view before they scan the rows. One after the other,
   // the second view would keep all that writes replace in the index during the first scan.
-  auto hashing = std::async(std::launch::async, [view = state.view, &stops]() mutable {
-    return std::move(view).HashKv(0, &stops);
+  auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
+    return std::move(view).HashKv(0, hash_control);
   });
-  auto image = server::OpenSnapshot(std::move(state), [&proceed] { return proceed().ok(); });
+  auto image = server::OpenSnapshot(std::move(state), control);
   MS_ASSIGN_OR_RETURN(const auto of_store, hashing.get());
   MS_CHECK(of_store.ok());
   manifest->hash = of_store->hash;
   manifest->compact_revision = of_store->compact_revision;
-  MS_RETURN_IF_ERROR(proceed());
+  MS_RETURN_IF_ERROR(control.Check());
   MS_RETURN_IF_ERROR(image.status());
   MS_ASSIGN_OR_RETURN(std::vector<WrittenFrame> frames,
-                      UploadImage(archive, *std::move(image), proceed, manifest));
+                      UploadImage(archive, *std::move(image), control, manifest));
   const RemoteSnapshot file(archive, *manifest, std::move(frames));
   const StatusOr<uint32_t> hash = HashImage(file, *manifest, changed);
   Status status = file.CheckRest();

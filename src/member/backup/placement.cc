@@ -10,7 +10,7 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "member/backup/crypto.h"
+#include "base/common/sha256.h"
 
 namespace mainstay::backup {
 namespace {
@@ -47,14 +47,14 @@ Placement::Placement(Target& target,
       clock_(clock),
       round_(round) {}
 
-StatusOr<std::optional<Place>> Placement::Find(const Proceed& proceed) {
+StatusOr<std::optional<Place>> Placement::Find(const WorkControl& control) {
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
   // The member catches up after the reading, so its own history cannot be ahead of it on the target.
-  if (!member_.CatchUp(proceed).ok()) {
+  if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
-  MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, clock_, proceed));
+  MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, clock_, control));
   for (Candidate& candidate : candidates) {
     MS_ASSIGN_OR_RETURN(candidate.relation, Judge(candidate, history));
   }

@@ -11,8 +11,8 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/sha256.h"
 #include "member/apply/state_machine.h"
-#include "member/backup/crypto.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/non_key_state.h"

@@ -12,10 +12,10 @@
 #include "gtest/gtest.h"
 
 #include "base/common/coding.h"
+#include "base/common/sha256.h"
 #include "base/env/file_system.h"
 #include "member/backup/backup_lease.h"
 #include "member/backup/catalog.h"
-#include "member/backup/crypto.h"
 #include "member/backup/placement.h"
 #include "member/backup/rebuild.h"
 #include "member/backup/redact.h"
@@ -320,7 +320,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
   MonoTime now_{0};
   const std::string dir_ = NewDir();
   const FrameCodec packer_ = *FrameCodec::Load(dir_ + "/key");
-  const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, absl::OkStatus);
+  const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, {});
   Archive archive_{*target_, packer_, {ClusterId(1)}};
 };
 
@@ -455,7 +455,7 @@ class FakeMember : public MemberSource {
   Condition condition() const override { return {.sound = true}; }
   History history() const override { return own_history; }
   std::string member_names() const override { return "m"; }
-  Status CatchUp(const Proceed&) override { return absl::OkStatus(); }
+  Status CatchUp(const WorkControl&) override { return absl::OkStatus(); }
   server::PinnedState Pin() const override {
     return {store_->View(), Index(wal.size()), Term(1), {}, nullptr, backend_, nullptr};
   }
