@@ -16,7 +16,6 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/format_upgrade.h"
 #include "member/datadir/initial_cluster.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/restore.h"
@@ -29,7 +28,9 @@ namespace mainstay::cli {
 namespace {
 
 StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
-  return backend::OpenRocks(dir, {});
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::Backend> store, backend::OpenRocks(dir, {}));
+  MS_RETURN_IF_ERROR(mvcc::CheckStoreFormat(*store));
+  return store;
 }
 
 StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
@@ -223,8 +224,7 @@ Status Defragment(const std::string& data_dir) {
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   const uint64_t before = store->FilesBytes();
-  MS_RETURN_IF_ERROR(server::UpgradeFormat(PosixFileSystem(), dir, *store));
-  MS_RETURN_IF_ERROR(mvcc::CollectGarbage(*store, /*everything=*/true, nullptr));
+  MS_RETURN_IF_ERROR(mvcc::CollectGarbage(*store, /*everything=*/true));
   MS_LOG(kInfo, "finished defragmenting directory")
       .Str("path", dir.store)
       .Unsigned("current-db-size-bytes-before", before)

@@ -22,10 +22,10 @@
 #include "member/backup/replay.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/format_upgrade.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/takeover/etcd_dir.h"
+#include "store/mvcc/store.h"
 #include "store/snapshot/import.h"
 
 namespace mainstay::cli {
@@ -94,7 +94,7 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   }
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(dir.store, {}));
-  MS_RETURN_IF_ERROR(server::UpgradeFormat(files, dir, *out.store));
+  MS_RETURN_IF_ERROR(mvcc::CheckStoreFormat(*out.store));
   dir.wal = wal_dir;  // It is only read from here on.
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
   if (!plan.damage.empty()) {

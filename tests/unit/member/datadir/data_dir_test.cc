@@ -162,6 +162,34 @@ TEST_F(DataDirTest, ANewerFormatIsRefusedByName) {
   EXPECT_NE(RefusalText().find("says format 4"), std::string::npos) << RefusalText();
 }
 
+TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
+  const std::string member = options_.data_dir + "/member";
+  for (const char* file : {"/wal/0.wal", "/store/CURRENT", "/members.copy"}) {
+    Touch(member + file);
+  }
+  const std::vector<std::string> before = files_.List(member).value();
+  EXPECT_NE(RefusalText().find("was never released"), std::string::npos) << RefusalText();
+  EXPECT_EQ(files_.List(member).value(), before);
+  Touch(member + "/log.newest");
+  EXPECT_EQ(RefusalText(), "") << "a directory of format 3 may have lost its member.id";
+}
+
+TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
+  const std::string member = options_.data_dir + "/member";
+  const LogIdentity identity{MemberId(1), ClusterId(2), 3};
+  const std::string line = LineWithChecksum("format 2 " + identity.ToString());
+  Touch(member + "/wal/0.wal");
+  Touch(member + "/store/CURRENT");
+  ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, line).ok());
+  ASSERT_TRUE(WriteFileAtomically(files_, member + "/store" + kMemberIdFile, line).ok());
+  const std::vector<std::string> before = files_.List(member).value();
+  EXPECT_NE(RefusalText().find("was never released"), std::string::npos) << RefusalText();
+  EXPECT_EQ(files_.List(member).value(), before);
+  // The upgrade rewrote only the outer copy of member.id.
+  ASSERT_TRUE(WriteMemberId(files_, member, identity).ok());
+  EXPECT_EQ(OpenDataDir(files_, options_).value().identity, identity);
+}
+
 TEST_F(DataDirTest, AFlippedBitIsNoNewerFormat) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + kMemberIdFile);
