@@ -88,7 +88,7 @@ class HistoryRig {
   void BootstrapAndSave() {
     ASSERT_TRUE(Serve({0, 1, 2}));
     ASSERT_GT(Write(10), 0);
-    const auto stream = server::OpenSnapshot(node(0).server().PinState(), [] { return true; });
+    const auto stream = server::OpenSnapshot(node(0).server().PinState());
     ASSERT_TRUE(stream.ok());
     for (std::string piece; snapshot_.size() < (*stream)->size(); snapshot_ += piece) {
       piece.clear();

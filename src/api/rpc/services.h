@@ -26,6 +26,7 @@
 #include "api/rpc/request_log.h"
 #include "base/common/metrics.h"
 #include "base/common/status.h"
+#include "base/common/work_control.h"
 #include "base/env/byte_stream.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
@@ -34,9 +35,9 @@
 namespace mainstay::rpc {
 
 // The whole state as an etcd snapshot's database image, without its checksum trailer; ends with an
-// error as soon as `wanted` says no. Called and read on the pool.
+// error as soon as `control` cancels it. Called and read on the pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
-    server::PinnedState state, const std::function<bool()>& wanted)>;
+    server::PinnedState state, const WorkControl& control)>;
 
 struct ServicesOptions {
   size_t txn_ops_max = 128;            // --max-txn-ops

@@ -58,7 +58,7 @@ class Sending {
   }
 
   // The client has gone: ends Next() early. Any thread.
-  void Abandon() { wanted_.store(false); }
+  void Abandon() { abandoned_.store(true); }
 
   ResponseStreamer::Step Next() {
     ResponseStreamer::Step step;
@@ -118,7 +118,7 @@ class Sending {
   mainstay::Status Open() {
     stores_installed_ = services_.server().stores_installed();
     MS_ASSIGN_OR_RETURN(snapshot_, services_.open_snapshot()(services_.server().PinState(),
-                                                          [this] { return wanted_.load(); }));
+                                                          WorkControl(abandoned_)));
     return {};
   }
   mainstay::Status AddChunk(ResponseStreamer::Step* step, BufferChain* blobs) {
@@ -141,7 +141,7 @@ class Sending {
   int64_t revision_;               // the newest that was seen
   MonoTime throttle_until_{0};
   StreamDigest digest_;
-  std::atomic<bool> wanted_{true};
+  std::atomic<bool> abandoned_{false};
 };
 
 class SnapshotHandler : public StreamHandler {

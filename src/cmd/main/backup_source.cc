@@ -43,7 +43,7 @@ class ServerAsSource : public backup::MemberSource {
     return Join(names, ",");
   }
 
-  Status CatchUp(const backup::Proceed& proceed) override {
+  Status CatchUp(const WorkControl& control) override {
     if (server_.ReadBarrierInline()) {
       return absl::OkStatus();
     }
@@ -56,8 +56,8 @@ class ServerAsSource : public backup::MemberSource {
         [promise = std::move(promise)](const server::Reply& reply) mutable {
           promise.set_value(reply.error);
         }));
-    while (answer.wait_for(backup::kProceedPeriod) != std::future_status::ready) {
-      MS_RETURN_IF_ERROR(proceed());
+    while (answer.wait_for(backup::kControlCheckPeriod) != std::future_status::ready) {
+      MS_RETURN_IF_ERROR(control.Check());
     }
     const Error error = answer.get();
     return error == Error::kOk ? absl::OkStatus() : Behind(error);

@@ -92,7 +92,7 @@ class DrillServer {
           return made;
         }
       }
-      std::this_thread::sleep_for(backup::kProceedPeriod);
+      std::this_thread::sleep_for(backup::kControlCheckPeriod);
     }
     return Unavailable("the server did not answer within --server-timeout");
   }

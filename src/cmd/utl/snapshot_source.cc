@@ -88,7 +88,7 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
   MS_ASSIGN_OR_RETURN(out.packer, backup::FrameCodec::Load(flags.String("backup-key-file")));
   MS_ASSIGN_OR_RETURN(out.target,
                       backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
-                                         flags.String("backup-credentials-file"), absl::OkStatus));
+                                         flags.String("backup-credentials-file"), {}));
   MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.packer));
   return out;
 }

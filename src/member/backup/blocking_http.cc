@@ -27,8 +27,8 @@ BlockingHttp::~BlockingHttp() {
 
 StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                         size_t body_bytes_max,
-                                        const Proceed& proceed) {
-  MS_RETURN_IF_ERROR(proceed());
+                                        const WorkControl& control) {
+  MS_RETURN_IF_ERROR(control.Check());
   if (loop_ == nullptr) {
     std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes to its socket without MSG_NOSIGNAL
     auto loop = std::make_unique<net::Loop>("backup-io", SystemClock());
@@ -53,8 +53,8 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
     client_->ResetBackoff(url_);  // the caller sets the pace of retries
     exchange_ = client_->Start(url_, std::move(request), *this);
   });
-  while (result.wait_for(kProceedPeriod) != std::future_status::ready) {
-    if (const Status wanted = proceed(); !wanted.ok()) {
+  while (result.wait_for(kControlCheckPeriod) != std::future_status::ready) {
+    if (const Status wanted = control.Check(); !wanted.ok()) {
       loop_->Post([this, wanted] { End(wanted); });
       break;
     }

@@ -1,7 +1,7 @@
 // backup::BlockingHttp: net::Client for a thread that waits for each answer.
 //
 // Threads  One at a time. The first call starts a loop, which inherits the caller's priority.
-// Errors   Unavailable if no whole answer arrives, or the error of Proceed.
+// Errors   Unavailable if no whole answer arrives, or the error of WorkControl.
 #pragma once
 
 #include <future>
@@ -29,7 +29,7 @@ class BlockingHttp : private net::ResponseSink {
 
   StatusOr<HttpResponse> Call(net::ClientRequest request,
                             size_t body_bytes_max,
-                            const Proceed& proceed);
+                            const WorkControl& control);
 
  private:
   void OnHead(int status, const net::Headers& headers) override;

@@ -98,9 +98,9 @@ Status RemoveIfPresent(const std::string& path) {
 
 class DirectoryTarget : public Target {
  public:
-  DirectoryTarget(std::string directory, Proceed proceed)
+  DirectoryTarget(std::string directory, WorkControl control)
       : root_(std::make_shared<std::string>(std::move(directory) + "/")),
-        proceed_(std::move(proceed)) {}
+        control_(std::move(control)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
     return Run([root = *root_, part = NewPart(name, "put"), path = *root_ + name,
@@ -195,7 +195,7 @@ class DirectoryTarget : public Target {
 
   // `work` must own all that it touches.
   Status Run(std::function<Status()> work) {
-    MS_RETURN_IF_ERROR(proceed_());
+    MS_RETURN_IF_ERROR(control_.Check());
     if (root_.use_count() > kHangingCallsMax) {
       return Unavailable(fmt::format("earlier calls to {} still hang", *root_));
     }
@@ -211,8 +211,8 @@ class DirectoryTarget : public Target {
       promise.set_value(std::move(status));
     }));
     const MonoTime end = SystemClock().Now() + kCallTimeMax;
-    while (result.wait_for(kProceedPeriod) != std::future_status::ready) {
-      MS_RETURN_IF_ERROR(proceed_());
+    while (result.wait_for(kControlCheckPeriod) != std::future_status::ready) {
+      MS_RETURN_IF_ERROR(control_.Check());
       if (SystemClock().Now() > end) {
         return Unavailable(fmt::format("{} does not answer", *root_));
       }
@@ -221,13 +221,13 @@ class DirectoryTarget : public Target {
   }
 
   const std::shared_ptr<const std::string> root_;  // each running call holds a reference
-  const Proceed proceed_;
+  const WorkControl control_;
 };
 
 }  // namespace
 
-std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, Proceed proceed) {
-  return std::make_unique<DirectoryTarget>(std::move(directory), std::move(proceed));
+std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control) {
+  return std::make_unique<DirectoryTarget>(std::move(directory), std::move(control));
 }
 
 }  // namespace mainstay::backup

@@ -9,19 +9,18 @@
 //             since the last compaction.
 #pragma once
 
-#include <atomic>
-
 #include "member/backup/archive.h"
 #include "member/datadir/pinned_state.h"
 
 namespace mainstay::backup {
 
 // `manifest` comes with its label, fingerprint, member, version and keys, and gets the rest.
-// `stops` ends the hashing of the store, which cannot ask `proceed`.
+// `hash_control` cancels the hash of the store, which runs on a second thread. `control` cancels
+// all other steps.
 Status WriteBackup(Archive& archive,
                    server::PinnedState state,
-                   const Proceed& proceed,
-                   const std::atomic<bool>& stops,
+                   const WorkControl& control,
+                   const WorkControl& hash_control,
                    Manifest* manifest);
 
 // Removes what interrupted backups have left. `attempted` is this member's last attempt.

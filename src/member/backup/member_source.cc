@@ -60,7 +60,7 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const server::PinnedState& state,
                               const LogHead& last,
                               const Clock& clock,
-                              const Proceed& proceed) {
+                              const WorkControl& control) {
   const uint64_t index = state.applied_index.value();
   LogHead out{.point = {.index = index},
               .revision = state.view.revision(),
@@ -72,7 +72,7 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
   std::string enabled;
   MS_ASSIGN_OR_RETURN(
       const bool has_row,
-      state.backend->Get(state.rows.get(), backend::StateKey("auth", "authEnabled"), &enabled));
+      state.backend->Get(state.backend_snapshot.get(), backend::StateKey("auth", "authEnabled"), &enabled));
   out.auth_enabled = has_row && enabled == "\1";
   if (index == last.point.index && last.in_log) {
     out.point = last.point;
@@ -87,8 +87,8 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
       out.in_log = true;
       break;
     }
-    MS_RETURN_IF_ERROR(proceed());
-    std::this_thread::sleep_for(kProceedPeriod);
+    MS_RETURN_IF_ERROR(control.Check());
+    std::this_thread::sleep_for(kControlCheckPeriod);
   }
   return out;
 }

@@ -40,7 +40,7 @@ class MemberSource {
   // Returns the names of the cluster's members, separated by commas.
   virtual std::string member_names() const = 0;
   // Waits until the member has applied all that the cluster had committed at the call.
-  virtual Status CatchUp(const Proceed& proceed) = 0;
+  virtual Status CatchUp(const WorkControl& control) = 0;
   virtual server::PinnedState Pin() const = 0;
   // As server::Server::ReadLog().
   virtual StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
@@ -56,7 +56,7 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
                               const server::PinnedState& state,
                               const LogHead& last,
                               const Clock& clock,
-                              const Proceed& proceed);
+                              const WorkControl& control);
 
 // Returns the point at `index` in the member's WAL. It has no fingerprint if the WAL lacks the
 // entries. Fails if the disk does, because that says nothing about the WAL.

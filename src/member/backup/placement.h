@@ -40,7 +40,7 @@ class Placement {
   // without a quorum, and for a limited time before a new directory is begun: the history ID may
   // still arrive, or another member may prove that an existing directory is the right one.
   // Errors: those of Target and of MemberSource::ReadLog().
-  StatusOr<std::optional<Place>> Find(const Proceed& proceed);
+  StatusOr<std::optional<Place>> Find(const WorkControl& control);
   // Tells it that the member holds the lease of this directory, or has recognized the holder.
   void Confirm(const HistoryDir& dir);
 

@@ -76,11 +76,11 @@ class S3Target : public Target {
            std::string credentials_file,
            const net::Url& server,
            std::unique_ptr<net::TlsDialer> tls,
-           Proceed proceed)
+           WorkControl control)
       : url_(std::move(url)),
         credentials_file_(std::move(credentials_file)),
         host_(server.authority()),
-        proceed_(std::move(proceed)),
+        control_(std::move(control)),
         http_(server, std::move(tls)) {
     if (server.port == (server.tls ? 443 : 80)) {
       host_.resize(host_.rfind(':'));  // a proxy would drop the port, and the signature covers it
@@ -260,8 +260,8 @@ class S3Target : public Target {
         return answer;
       }
       for (int i = 0; i < 1 << attempt; ++i) {
-        MS_RETURN_IF_ERROR(proceed_());
-        std::this_thread::sleep_for(kProceedPeriod);
+        MS_RETURN_IF_ERROR(control_.Check());
+        std::this_thread::sleep_for(kControlCheckPeriod);
       }
     }
   }
@@ -283,7 +283,7 @@ class S3Target : public Target {
     }
     MS_ASSIGN_OR_RETURN(
         HttpResponse answer,
-        http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), proceed_));
+        http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), control_));
     // The completion of an upload may fail after its status line was sent.
     const bool failed_late =
         request.method == "POST" && answer.body.find("<Error>") != std::string::npos;
@@ -298,7 +298,7 @@ class S3Target : public Target {
   const TargetUrl url_;  // its bucket is empty if the host name has it
   const std::string credentials_file_;
   std::string host_;
-  const Proceed proceed_;
+  const WorkControl control_;
   BlockingHttp http_;
   bool last_call_answered_ = false;
 };
@@ -307,7 +307,7 @@ class S3Target : public Target {
 
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
-                                               Proceed proceed) {
+                                               WorkControl control) {
   if (url.region.empty()) {
     url.region = DefaultS3Region();
   }
@@ -324,7 +324,7 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
   MS_ASSIGN_OR_RETURN(std::unique_ptr<net::TlsDialer> tls,
                       net::NewTlsDialer({.ca_file = url.ca_file}));
   return std::make_unique<S3Target>(std::move(url), std::move(credentials_file), server,
-                                    std::move(tls), std::move(proceed));
+                                    std::move(tls), std::move(control));
 }
 
 }  // namespace mainstay::backup

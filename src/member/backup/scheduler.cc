@@ -167,8 +167,8 @@ class RunningScheduler : public Scheduler {
 
   Status OpenTargets() {
     const Settings& s = p_.settings;
-    MS_ASSIGN_OR_RETURN(log_target_, OpenTarget(s.url, s.credentials_file, log_proceed_));
-    MS_ASSIGN_OR_RETURN(backup_target_, OpenTarget(s.url, s.credentials_file, backup_proceed_));
+    MS_ASSIGN_OR_RETURN(log_target_, OpenTarget(s.url, s.credentials_file, log_control_));
+    MS_ASSIGN_OR_RETURN(backup_target_, OpenTarget(s.url, s.credentials_file, backup_control_));
     return absl::OkStatus();
   }
 
@@ -242,7 +242,7 @@ class RunningScheduler : public Scheduler {
     // A member without a quorum lets the duty lapse, but still ships what it has applied.
     const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
     MS_ASSIGN_OR_RETURN(head_,
-                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_proceed_));
+                        FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_control_));
     if (current) {
       MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
       if (!stays) {
@@ -512,7 +512,7 @@ class RunningScheduler : public Scheduler {
     return std::nullopt;
   }
 
-  Status BackupMayProceed() const {
+  Status CheckBackupMayContinue() const {
     if (stopping() || !on_duty_ || backup_session_number_ != session_number_) {
       return absl::CancelledError("this member is no longer on duty");
     }
@@ -525,7 +525,7 @@ class RunningScheduler : public Scheduler {
     Tidy([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
     deadline_ = began + p_.settings.timeout;
-    MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_proceed_));
+    MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_control_));
     server::PinnedState state = p_.member->Pin();
     if (const auto condition = p_.member->condition();
         condition.corrupt_alarm || !condition.sound) {
@@ -533,7 +533,7 @@ class RunningScheduler : public Scheduler {
           "the store is in doubt, because it is faulty or the CORRUPT alarm is raised");
     }
     MS_ASSIGN_OR_RETURN(const LogHead head,
-                        FindLogHead(*p_.member, state, {}, p_.clock, backup_proceed_));
+                        FindLogHead(*p_.member, state, {}, p_.clock, backup_control_));
     Manifest manifest{.label = {backup_series_, head.point.index, head.time, head.revision},
                       .fingerprint = head.point.fingerprint,
                       .member = HexId(p_.self.value()),
@@ -542,7 +542,7 @@ class RunningScheduler : public Scheduler {
                       .auth_enabled = head.auth_enabled,
                       .history = history};
     attempted_ = manifest.label;
-    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_proceed_, stops_, &manifest));
+    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_control_, WorkControl(stops_), &manifest));
     attempted_ = {};
     const MonoTime took = p_.clock.Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
@@ -578,13 +578,13 @@ class RunningScheduler : public Scheduler {
   const SchedulerParams p_;
   const FrameCodec packer_;
   const Retention retention_;
-  const Proceed log_proceed_ = [this] {
+  const WorkControl log_control_{[this](size_t) {
     return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
-  };
-  const Proceed until_stop_ = [this] {
+  }};
+  const WorkControl until_stop_{[this](size_t) {
     return stopping() ? absl::CancelledError() : absl::OkStatus();
-  };
-  const Proceed backup_proceed_ = [this] { return BackupMayProceed(); };
+  }};
+  const WorkControl backup_control_{[this](size_t) { return CheckBackupMayContinue(); }};
   BackupMetrics metrics_;
   std::vector<std::thread> threads_;
 

@@ -37,7 +37,7 @@ Status CheckFiles(const Settings& settings) {
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(FrameCodec::Load(settings.key_file).status());
-  return OpenTarget(settings.url, settings.credentials_file, [] { return Status(); }).status();
+  return OpenTarget(settings.url, settings.credentials_file, {}).status();
 }
 
 std::string PrintableUrl(const Settings& settings) {

@@ -2,7 +2,7 @@
 //
 // Role        Stores named objects and knows nothing of their content.
 // Invariants  I1 an object appears whole or not at all, and is durable when the call returns.
-//             I2 every call ends soon after Proceed returns an error, even if the target hangs.
+//             I2 every call ends soon after its WorkControl fails, even if the target hangs.
 //             I3 no error text holds a credential.
 // Threads     One at a time. Calls block.
 // Errors      NotFound: no such object. ResourceExhausted: the target is full. PermissionDenied:
@@ -19,16 +19,14 @@
 #include <vector>
 
 #include "base/common/status.h"
+#include "base/common/work_control.h"
 
 namespace mainstay::backup {
 
 inline constexpr size_t kNamesMax = 2'000'000;
 inline constexpr std::chrono::minutes kCallTimeMax{5};
-// How often a call that waits asks its Proceed.
-inline constexpr std::chrono::milliseconds kProceedPeriod{20};
-
-// Returns OK as long as the work is wanted, and otherwise the error with which it must end.
-using Proceed = std::function<Status()>;
+// How often a waiting call checks its WorkControl.
+inline constexpr std::chrono::milliseconds kControlCheckPeriod{20};
 
 struct TargetUrl {
   std::string directory;  // not empty for file://
@@ -69,10 +67,10 @@ class Target {
 // These do not contact the target.
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
-                                             Proceed proceed);
-std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, Proceed proceed);
+                                             WorkControl control);
+std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control);
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
-                                               Proceed proceed);
+                                               WorkControl control);
 
 }  // namespace mainstay::backup

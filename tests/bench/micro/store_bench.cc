@@ -58,7 +58,7 @@ class Bench {
   }
   void Settle() {
     MS_CHECK(backend_->Flush().ok());
-    MS_CHECK(CollectGarbage(*backend_, true, nullptr).ok());
+    MS_CHECK(CollectGarbage(*backend_, true).ok());
   }
 
  private:

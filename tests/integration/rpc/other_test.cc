@@ -121,14 +121,13 @@ TEST_F(MaintenanceTest, SnapshotComesInChunksWithAChecksumAtTheEnd) {
 
 class UpkeepTest : public RpcTest {
  protected:
-  using Wanted = std::function<bool()>;
   UpkeepTest() : RpcTest(WithOpener()) {}
-  std::function<Status(const Wanted&)> open_;
+  std::function<Status(const WorkControl&)> open_;
 
  private:
   TestMember::Config WithOpener() {
     TestMember::Config config = TestMember::DefaultConfig();
-    config.open_snapshot = [this](const auto&, const Wanted& wanted) { return open_(wanted); };
+    config.open_snapshot = [this](const auto&, const WorkControl& control) { return open_(control); };
     return config;
   }
 };
@@ -137,7 +136,7 @@ class UpkeepTest : public RpcTest {
 TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
   std::latch all_busy(TestMember::kMaintenanceThreads);
   std::latch answered(1);
-  open_ = [&](const Wanted&) {
+  open_ = [&](const WorkControl&) {
     all_busy.count_down();
     answered.wait();
     return absl::InternalError("not this time");
@@ -171,9 +170,9 @@ TEST_F(UpkeepTest, HoldsUpNeitherReadsNorWatches) {
 TEST_F(UpkeepTest, ASnapshotWhoseClientHasGoneEnds) {
   std::latch begun(1);
   std::latch ended(1);
-  open_ = [&](const Wanted& wanted) {
+  open_ = [&](const WorkControl& control) {
     begun.count_down();
-    while (wanted()) {
+    while (control.Check().ok()) {
     }
     ended.count_down();
     return absl::CancelledError("");

@@ -320,7 +320,7 @@ class Pair {
     if (generator_.Below(2) == 0) {
       WriteIndexCheckpoint();  // is outdated, most likely, when the store is opened
     } else if (generator_.Below(2) == 0) {
-      ASSERT_EQ(CollectGarbage(*backend_, false, nullptr), absl::OkStatus());
+      ASSERT_EQ(CollectGarbage(*backend_, false), absl::OkStatus());
     } else {
       backend_->RequestFlush();
     }
@@ -396,7 +396,7 @@ class Pair {
  private:
   void WriteIndexCheckpoint() {
     if (engine_ == Engine::kRocks) {
-      const Status saved = store_->WriteIndexCheckpoint([] { return true; });
+      const Status saved = store_->WriteIndexCheckpoint();
       ASSERT_TRUE(saved.ok()) << saved;
     }
   }
@@ -563,7 +563,7 @@ class Pair {
       ++revision_rows;
     }
     ASSERT_EQ(revision_rows, rows.size());
-    ASSERT_EQ(CollectGarbage(*backend_, true, nullptr), absl::OkStatus());
+    ASSERT_EQ(CollectGarbage(*backend_, true), absl::OkStatus());
     uint64_t bytes = 0;
     for (const TwinRow& row : rows) {
       bytes += backend::kRecordHeaderBytes + EncodeTwin(row.kv, row.tombstone).size();

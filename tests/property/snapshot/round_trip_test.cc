@@ -182,7 +182,7 @@ class RoundTrip {
     ASSERT_EQ(leased, twin_.LeasedKeys());
     const size_t rows = twin_.Rows().size();
     ASSERT_EQ(CountRows("r", "s"), rows);
-    ASSERT_TRUE(mvcc::CollectGarbage(*backend_, true, nullptr).ok());
+    ASSERT_TRUE(mvcc::CollectGarbage(*backend_, true).ok());
     ASSERT_EQ(CountRows("v", "w"), rows) << "the records of a backend in memory";
   }
 

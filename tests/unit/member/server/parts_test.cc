@@ -64,7 +64,7 @@ class InterruptedBackend : public testing::FileBackend {
       : FileBackend(PosixFileSystem(), ""), meanwhile_(std::move(meanwhile)) {}
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     meanwhile_();
-    told_to_end = *job.canceled;
+    told_to_end = !job.control.Check().ok();
     return told_to_end ? absl::CancelledError() : absl::OkStatus();
   }
   bool told_to_end = false;

@@ -14,10 +14,6 @@
 namespace mainstay::backend {
 namespace {
 
-Status Unpaced(size_t) {
-  return absl::OkStatus();
-}
-
 class ModelledLog {
  public:
   explicit ModelledLog(uint64_t seed) : random(seed) {
@@ -63,7 +59,7 @@ class ModelledLog {
           RecordRef{LoadBE64(row.data() + 1), static_cast<uint32_t>(row.size() - 9)});
     };
     return log->CollectGarbage({"r", "s", decode, everything}, *engine->NewIterator(nullptr, "r", "s"),
-                        rows.end, rows.index, Unpaced);
+                        rows.end, rows.index, {});
   }
   Status Step() {
     for (uint64_t n = random.Below(8); n > 0; --n) {
