@@ -479,7 +479,7 @@ class FakeMember : public MemberSource {
 
 class BackupMemberTest : public BackupArchiveTest {
  protected:
-  LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, absl::OkStatus); }
+  LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, *this, {}); }
   // Archives two entries of `member_` in the directory without a history ID.
   void SetUp() override {
     member_.Append(1, 2);
