@@ -25,9 +25,10 @@ namespace {
 
 constexpr uint64_t kFormat = 1;
 constexpr uint64_t kPieceEntriesMax = 1 << 20;
-// Escaping can make a text six times as long.
+// Maximum length of a string in a HistoryRecord. JSON escaping can make it six times as long.
 constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
-// A field of InternalRaftRequest that only archived entries have. The state machine ignores it.
+// Number of an extra InternalRaftRequest field, in which a redacted entry carries the fingerprint
+// of the original. The state machine ignores the field.
 constexpr uint32_t kFingerprintField = 20100;
 constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
 
@@ -56,7 +57,8 @@ Status CheckFormat(const std::string& name, const Json& json) {
   return absl::OkStatus();
 }
 
-// Fingerprints are not encrypted, so they must not help to guess a key or a value.
+// Returns the bytes that represent `entry` in a fingerprint. Fingerprints are stored unencrypted,
+// so a request is represented by its ID, time and size, which do not help to guess a key or value.
 std::string IdentityOf(const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
@@ -67,7 +69,8 @@ std::string IdentityOf(const raft::Entry& entry) {
   return std::string(entry.data.view());
 }
 
-// The fingerprint of the point after a request entry. It does not depend on earlier entries.
+// Returns the fingerprint of the position after a request entry. It does not depend on earlier
+// entries.
 std::string FingerprintOfRequest(const raft::Entry& entry) {
   for (WireReader reader(entry.data.view()); reader.Next();) {
     if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kSha256Bytes) {
@@ -152,7 +155,7 @@ std::optional<Label> Label::Parse(std::string_view text) {
                   .time = ParseWallTime("%E4Y%m%dT%H%M%E*SZ", parts[2]).value_or(WallTime(0)),
                   .revision = ToInteger<int64_t>(parts[3]).value_or(0),
                   .first = ToInteger<uint64_t>(parts[4], 16).value_or(0)};
-  // A part that did not parse does not print the same.
+  // Format the label again to validate it. A part that failed to parse yields different text.
   return out.Text() == text && out.series > 0 && out.index > 0 && out.first <= out.index
              ? std::optional(out)
              : std::nullopt;
@@ -252,7 +255,7 @@ Status Archive::PutAndCompare(const std::string& name, const std::string& bytes)
   MS_ASSIGN_OR_RETURN(const std::string stored, target_.Get(name, 0, bytes.size() + 1));
   if (stored != bytes) {
     MS_RETURN_IF_ERROR(target_.Remove(name));
-    return DataLoss(name + " reads back with other bytes than were written");
+    return DataLoss(name + " differs from what was written when it is read back");
   }
   return absl::OkStatus();
 }
@@ -268,7 +271,8 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
     const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
     if (label && orphans != nullptr &&
         !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
-      // A listing may be stale, and the caller removes what is named here.
+      // Check again that the manifest is missing, because a listing may be stale and the caller
+      // deletes orphans.
       const Status manifest = target_.Get(ManifestName(*label), 0, 1).status();
       if (absl::IsNotFound(manifest)) {
         orphans->push_back(*label);
@@ -310,7 +314,7 @@ StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
                .auth_enabled = json["auth_enabled"].Bool(),
                .history = HistoryFromJson(json["history"])};
   if (!json.ok() || out.packed_size == 0) {
-    return DataLoss(name + " is damaged: it is no manifest");
+    return DataLoss(name + " is damaged: it is not a valid manifest");
   }
   MS_ASSIGN_OR_RETURN(const std::string end,
                       target_.Get(SnapshotName(backup), out.packed_size - 1, 2));
@@ -329,7 +333,7 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
   MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeadBytes));
   for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeadBytes;
        ++number) {
-    // Each request also fetches the head of the next frame.
+    // Each request also fetches the header of the next frame, which gives that frame's size.
     const size_t size = std::min(FrameCodec::FrameBytes(head), PackedBytesMax(kFrameBytes));
     MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeadBytes));
     MS_ASSIGN_OR_RETURN(
@@ -342,7 +346,7 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
   }
   return Hex(sha.Digest()) == manifest.sha256
              ? absl::OkStatus()
-             : DataLoss(name + " is damaged: its SHA-256 is not the manifest's");
+             : DataLoss(name + " is damaged: its SHA-256 does not match the manifest");
 }
 
 Status Archive::RemoveBackup(const Label& backup) {
@@ -364,7 +368,8 @@ StatusOr<std::vector<Label>> Archive::ListPieces(const Label& after) {
 }
 
 StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
-  // The pieces before the last backup of the oldest series cannot be the end of anything.
+  // Skip the WAL segments before the last backup of the oldest timeline. They cannot be the end of
+  // any timeline.
   Label after;
   for (size_t i = 0; i < backups.size() && backups[i].series == backups.front().series; ++i) {
     after = backups[i];
@@ -417,7 +422,7 @@ StatusOr<ArchivedSegment> Archive::ReadPiece(const Label& label, size_t bytes_ma
                .auth_enabled = json["auth_enabled"].Bool()};
   if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
       !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
-    return DataLoss(name + " is damaged: it does not hold the entries that its name says");
+    return DataLoss(name + " is damaged: its entries do not match its name");
   }
   return out;
 }

@@ -1,13 +1,16 @@
-// backup::Archive: the backups and log pieces of one history on a target.
+// backup::Archive reads and writes the objects of one cluster history on a backup target: full
+// backups (a snapshot and its manifest) and archived WAL segments.
 //
-// A series is a run of backups and pieces that continue each other. Objects are ordered by series
-// and Raft index, never by a clock.
+// A timeline is a sequence of full backups and archived WAL segments without a gap. Objects are
+// ordered by timeline and Raft index, never by wall-clock time.
 //
-// Invariants  I1 a manifest is written last and removed first. Without it there is no backup.
-//             I2 pieces hold only committed entries. They may overlap.
-// Threads     One at a time.
-// Errors      Those of Target and Packer. Names that are not ours are ignored.
-// Sources     docs/on-disk-format.md, "Backups".
+// Invariants  I1 A backup exists only if its manifest exists. The manifest is written last and
+//                deleted first.
+//             I2 Archived WAL segments contain only committed entries. Segments may overlap.
+// Threads     The class is not thread-safe.
+// Errors      Errors of Target and FrameCodec are passed on. Objects with unknown names are
+//             ignored.
+// Sources     docs/internals/backup-format.md.
 #pragma once
 
 #include <compare>
@@ -28,52 +31,60 @@
 
 namespace mainstay::backup {
 
-// What each frame of a snapshot holds, except for the last.
+// Plaintext size of each frame of a snapshot. Only the last frame may be shorter.
 inline constexpr size_t kFrameBytes = 4 << 20;
-// A piece holds at least one entry, which may be as large as a record of the log.
+// Maximum size of an archived WAL segment. It must fit one entry of the largest size that the WAL
+// accepts.
 inline constexpr size_t kPieceBytesMax = 520 << 20;
+// Maximum size of a manifest or of the backup lease.
 inline constexpr size_t kDocumentBytesMax = 16 << 10;
 
-// Prints RFC 3339 with milliseconds, in UTC.
+// Formats `time` as RFC 3339 in UTC, with milliseconds.
 std::string TimeText(WallTime time);
-// Reads RFC 3339 for the years 1970 to 2200.
+// Parses an RFC 3339 time. Returns nullopt if `text` is invalid or outside the years 1970 to 2200.
 std::optional<WallTime> ParseTimeText(const std::string& text);
 
-// True if the error is about the object, and not about the way to it.
+// Returns true if the error means that the object itself is missing, damaged or unreadable with
+// this key or version. Returns false for failures to reach the target.
 bool IsBadObject(const Status& status);
 
-// A place in one history. A restored cluster uses indexes and terms again, but its requests have
-// other ids. So the fingerprint covers the entries from the newest request up to `index`.
+// A position in one particular Raft log. The index alone is ambiguous, because a restored cluster
+// reuses indexes and terms. Its requests have different IDs, though, so the position includes a
+// fingerprint: a hash over the entries from the newest request up to `index`.
 struct LogPoint {
   uint64_t index = 0;
-  std::string fingerprint{};  // empty if those entries were not in the log
+  std::string fingerprint{};  // Empty if the entries needed to compute it were not in the WAL.
   friend bool operator==(const LogPoint&, const LogPoint&) = default;
 };
+// Returns true if `entry` holds a request, as opposed to a configuration change or an empty entry.
 bool IsRequest(const raft::Entry& entry);
-// The point after `entries`, which follow `point`.
+// Returns the position after `entries`, which must directly follow `point`.
 LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries);
-// Replaces the payload of a request entry. The new payload gets an extra field with the original's
-// fingerprint, so Advance() returns the same point for both.
+// Replaces the payload of a request entry, and appends the original's fingerprint as an extra
+// field. Advance() therefore returns the same position for the changed entry as for the original.
 void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
-// The name of a backup or a piece.
+// Identifies a full backup or an archived WAL segment. Text() is part of the object's name.
 struct Label {
   uint32_t series = 0;
-  uint64_t index = 0;    // of the last entry
-  WallTime time{0};      // at which that entry had been applied, in whole milliseconds
-  int64_t revision = 0;  // after that entry; a piece has 0 if it is not known
-  uint64_t first = 0;    // a piece's first index; 0 for a backup
+  uint64_t index = 0;  // Index of the last entry that the object covers.
+  WallTime time{0};  // A time by which that entry had been applied, in whole milliseconds.
+  // The revision after that entry. It is 0 for a WAL segment if it is not known.
+  int64_t revision = 0;
+  uint64_t first = 0;  // Index of a WAL segment's first entry, or 0 for a full backup.
 
+  // Returns "TIMELINE-INDEX-TIME-REVISION", followed by "-FIRST" for a WAL segment.
   std::string Text() const;
+  // Parses the output of Text(). Returns nullopt for any other text.
   static std::optional<Label> Parse(std::string_view text);
   friend auto operator<=>(const Label&, const Label&) = default;
 };
 
-// The top-level directory of one history on a target.
+// The top-level directory that holds one cluster history on a backup target.
 struct HistoryDir {
   ClusterId cluster{};
-  // The history ID, or a number derived from it (placement.h). It is 0 for the directory that
-  // versions without history IDs write.
+  // The history ID, or a number derived from it (see placement.h). It is 0 for a directory that was
+  // created without a history ID, as by Mainstay 0.1.0.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
@@ -83,89 +94,106 @@ struct HistoryDir {
   friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
 };
 
-// What the backup lease and each manifest say about their history.
+// Describes a cluster history. It is stored in the backup lease and in every manifest.
 struct HistoryRecord {
   History history{};
-  std::string members{};  // their names, separated by commas
-  // The time of the parent's last write to the target, as this history found it when it first
-  // reached the target. It comes from the parent's clocks, so a later time there is a later write.
+  std::string members{};  // The names of the members, separated by commas.
+  // The time of the parent history's last write to the target, as observed when this history first
+  // reached the target. The value comes from the parent's own clocks, so a later time in the
+  // parent's directory proves that the parent has written since.
   WallTime parent_seen{0};
-  // If other histories had been made from the parent by then, this one has replaced the newest of
-  // them. These are its ID and the time of its last write. Otherwise both are 0.
+  // If the parent already had successors at that point, this history replaces the newest of them.
+  // These fields hold that successor's ID and the time of its last write. Otherwise both are 0.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
 
-  // Fills in what this member does not know from an earlier record of the same history.
+  // Fills in the unknown fields from `earlier`, if that is a record of the same history.
   void Complete(const std::optional<HistoryRecord>& earlier);
 };
-// Returns a JSON object, or "null". Long texts are cut, so that it always fits into a document.
+// Returns the record as a JSON object, or "null". Long strings are truncated, so that the result
+// always fits in a manifest or in the backup lease.
 std::string HistoryToJson(const std::optional<HistoryRecord>& record);
+// Parses the output of HistoryToJson(). Returns nullopt if `json` is missing or null.
 std::optional<HistoryRecord> HistoryFromJson(const Json& json);
 
+// Describes a full backup. It is stored as a JSON object next to the snapshot.
 struct Manifest {
   Label label{};
   std::string fingerprint{};
   std::string member{}, version{};
   int64_t compact_revision = -1;
-  uint32_t hash = 0;  // HashKV
+  uint32_t hash = 0;  // The HashKV of the store at the backup's revision.
   int64_t keys = 0;
-  uint64_t size = 0;  // of the snapshot file
-  uint64_t packed_size = 0;
-  std::string sha256{};  // of the snapshot file, in hex
+  uint64_t size = 0;  // Size of the snapshot file in bytes.
+  uint64_t packed_size = 0;  // Size on the target, after compression and encryption.
+  std::string sha256{};  // SHA-256 of the snapshot file, in hex.
   bool auth_enabled = false;
   std::optional<HistoryRecord> history{};
   LogPoint point() const { return {label.index, fingerprint}; }
 };
 
+// A run of consecutive committed Raft entries, as stored in one object on the target.
 struct ArchivedSegment {
   Label label{};
-  LogPoint before{};
-  WallTime not_before{0};     // none of the entries was acknowledged earlier
-  WallTime as_of{0};          // no later entry was acknowledged by then; 0 if that is not known
-  int64_t keys = 0;           // at label.revision
-  bool auth_enabled = false;  // authentication is known to be enabled after the last entry
+  LogPoint before{};  // The position just before the first entry.
+  WallTime not_before{0};  // None of the entries was acknowledged before this time.
+  // No entry after this segment had been acknowledged by this time. 0 if it is not known.
+  WallTime as_of{0};
+  int64_t keys = 0;  // Number of keys at label.revision.
+  bool auth_enabled = false;  // True if authentication is known to be enabled after the last entry.
   std::vector<raft::Entry> entries{};
 };
 
+// Describes how far a timeline reaches.
 struct TimelineEnd {
-  Label last{};          // the backup or piece with the highest index
-  int64_t revision = 0;  // the highest one in any label; last.revision may be 0
+  Label last{};  // The full backup or WAL segment with the highest index.
+  // The highest revision in any label of the timeline. last.revision may be 0.
+  int64_t revision = 0;
 };
 
 class Archive {
  public:
-  // Borrows the target and the packer.
+  // `target` and `codec` must outlive the archive.
   Archive(Target& target, const FrameCodec& packer, HistoryDir dir);
+  // Returns the history directories that exist on `target`.
   static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
   const FrameCodec& packer() const { return packer_; }
   const HistoryDir& dir() const { return dir_; }
-  // It ends with a slash.
+  // Returns the path of the history's directory, with a trailing slash.
   const std::string& folder() const { return folder_; }
+  // Returns the object name of a full backup's snapshot.
   std::string SnapshotName(const Label& backup) const;
 
-  // Oldest first. `orphans` gets the snapshots that have no manifest.
+  // Returns the full backups, oldest first. If `orphans` is not null, it receives the labels of
+  // snapshots that have no manifest.
   StatusOr<std::vector<Label>> ListBackups(std::vector<Label>* orphans = nullptr);
+  // Writes the manifest, which makes the backup visible, and verifies it by reading it back.
   Status WriteManifest(const Manifest& manifest);
-  // Also checks that the snapshot is there and has its size.
+  // Reads a backup's manifest, and checks that the snapshot exists and has the recorded size.
   StatusOr<Manifest> ReadManifest(const Label& backup);
-  // Passes the snapshot file to `sink` in order. It is known to be whole only when this returns OK.
+  // Passes the decoded snapshot file to `sink` in consecutive chunks. The checksum is verified at
+  // the end, so the data can be trusted only if this method returns OK.
   Status ReadSnapshot(const Manifest& manifest,
                       const std::function<Status(std::string_view)>& sink);
+  // Deletes a backup's manifest and then its snapshot.
   Status RemoveBackup(const Label& backup);
 
-  // The pieces that end after `after`, in its series or a later one, oldest first.
+  // Returns the WAL segments that end after `after`, in its timeline or a later one, oldest first.
   StatusOr<std::vector<Label>> ListPieces(const Label& after);
-  // Returns how far each series reaches, oldest first. `backups` is the result of ListBackups().
+  // Returns how far each timeline reaches, oldest first. `backups` is the result of ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
+  // Writes a WAL segment and verifies it by reading it back.
   Status WritePiece(const ArchivedSegment& piece);
+  // Reads a WAL segment. Returns DataLoss if it is damaged or larger than `bytes_max`.
   StatusOr<ArchivedSegment> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
   Status RemovePiece(const Label& label);
 
  private:
   std::string ManifestName(const Label& backup) const;
   std::string PieceName(const Label& label) const;
+  // Writes an object and reads it back. If the bytes differ, deletes it and returns DataLoss.
   Status PutAndCompare(const std::string& name, const std::string& bytes);
 
   Target& target_;

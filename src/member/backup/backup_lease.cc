@@ -19,15 +19,18 @@ namespace {
 
 constexpr int kPatienceRounds = 3;
 constexpr std::chrono::seconds kPatienceExtra{1};
-// A member that would offer the duty at once lets the others go first.
+// A member that would immediately offer the lease again waits this many extra rounds per rank (see
+// RankOf()) before claiming it, so that better candidates go first.
 constexpr int kReluctantRounds = 2;
-// After an installed snapshot a member does not recognise its own history for a moment.
+// Number of updates by an unrecognized writer before an error is reported. One is not enough: just
+// after installing a snapshot, a member cannot recognize positions in its own history.
 constexpr int kForeignChangesMax = 3;
 
-// Older versions do not record --backup-log-every. This is its default.
+// The default of --backup-log-every. It is assumed for leases of older versions, which do not
+// record the value.
 constexpr int64_t kAssumedLogEveryMs = 5000;
 
-// The member with the lowest rank should hold the lease.
+// Returns how unsuitable the record's writer is as lease holder. A lower rank is preferred.
 int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
@@ -76,10 +79,12 @@ Status BackupLease::Read() {
     document = std::string();
   }
   if (!document.ok()) {
-    seen_.reset();  // the holder could probably not write meanwhile, so the wait starts again
+    // Restart the expiry timer. The holder probably could not reach the target either.
+    seen_.reset();
     return document.status();
   }
-  // Our last write may have failed, so an unchanged object is still ours.
+  // This member's last renewal may have failed, so it also holds the lease if the object is
+  // unchanged since it last held it.
   held_ = !document->empty() && (*document == last_written_ || *document == last_held_);
   last_held_ = held_ ? *document : "";
   changed_ = seen_ != *document;
@@ -89,7 +94,8 @@ Status BackupLease::Read() {
     const StatusOr<BackupLeaseRecord> parsed = ParseBackupLease(archive_, *seen_);
     record_ = parsed.ok() ? std::optional(*parsed) : std::nullopt;
   }
-  // The holder's round has four requests, which are as slow as this one.
+  // Allow for a slow target. The holder makes four requests per round, each about as slow as this
+  // read.
   patience_ = kPatienceRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kPatienceExtra;
   return absl::OkStatus();
 }
@@ -97,7 +103,7 @@ Status BackupLease::Read() {
 Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
   if (clock_.Now() - read_began_ > patience_) {
-    return absl::OkStatus();  // another member may have taken over since the read
+    return absl::OkStatus();  // The read is too old. Another member may have taken over since.
   }
   if (!held_) {
     const bool known = record_ && is_own(record_->point);
@@ -127,7 +133,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
                   SystemRandom().Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
-    // The upload of a member that died may be what fills the target.
+    // The target is full. An unfinished upload of a previous holder may be using the space.
     status.Update(archive_.target().AbortUploads(archive_.folder()));
   }
   return status;

@@ -30,7 +30,7 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                         const WorkControl& control) {
   MS_RETURN_IF_ERROR(control.Check());
   if (loop_ == nullptr) {
-    std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes to its socket without MSG_NOSIGNAL
+    std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes to its socket without MSG_NOSIGNAL.
     auto loop = std::make_unique<net::Loop>("backup-io", SystemClock());
     MS_RETURN_IF_ERROR(loop->Start());
     loop_ = std::move(loop);
@@ -50,7 +50,7 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
     done_ = std::move(done);
     answer_ = {};
     body_bytes_max_ = body_bytes_max;
-    client_->ResetBackoff(url_);  // the caller sets the pace of retries
+    client_->ResetBackoff(url_);  // The caller has its own backoff between retries.
     exchange_ = client_->Start(url_, std::move(request), *this);
   });
   while (result.wait_for(kControlCheckPeriod) != std::future_status::ready) {
@@ -71,7 +71,7 @@ void BlockingHttp::OnHead(int status, const net::Headers& headers) {
 void BlockingHttp::OnBody(std::string_view bytes) {
   if (answer_.body.size() + bytes.size() > body_bytes_max_) {
     return End(
-        Unavailable(fmt::format("{} answers with more than {} bytes", url_.text, body_bytes_max_)));
+        Unavailable(fmt::format("{} responded with more than {} bytes", url_.text, body_bytes_max_)));
   }
   answer_.body += bytes;
 }

@@ -1,7 +1,10 @@
-// backup::BlockingHttp: net::Client for a thread that waits for each answer.
+// backup::BlockingHttp is a synchronous HTTP client for the S3 target. It wraps the asynchronous
+// net::Client and blocks the caller until the response is complete.
 //
-// Threads  One at a time. The first call starts a loop, which inherits the caller's priority.
-// Errors   Unavailable if no whole answer arrives, or the error of WorkControl.
+// Threads     The class is not thread-safe. The first call starts an event loop thread, which
+//             inherits the caller's priority.
+// Errors      Call() returns Unavailable if no complete response arrives, or the error of its
+//             WorkControl if it is canceled.
 #pragma once
 
 #include <future>
@@ -27,6 +30,8 @@ class BlockingHttp : private net::ResponseSink {
       : url_(std::move(url)), tls_(std::move(tls)) {}
   ~BlockingHttp() override;
 
+  // Sends `request` and returns the response, whatever its HTTP status. Fails if the body is larger
+  // than `body_bytes_max`.
   StatusOr<HttpResponse> Call(net::ClientRequest request,
                             size_t body_bytes_max,
                             const WorkControl& control);
@@ -41,7 +46,7 @@ class BlockingHttp : private net::ResponseSink {
   const std::unique_ptr<net::TlsDialer> tls_;
   std::unique_ptr<net::Loop> loop_;
 
-  // ---- the loop's, until `done_` is set
+  // During a call, only the event loop thread uses these fields, until it fulfills `done_`.
   std::unique_ptr<net::Client> client_;
   std::unique_ptr<net::Exchange> exchange_;
   size_t body_bytes_max_ = 0;

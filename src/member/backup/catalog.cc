@@ -53,10 +53,10 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
   return absl::OkStatus();
 }
 
-// The history whose place another one has taken.
+// A history that a newer history has superseded.
 struct Predecessor {
-  const StoredHistory* history = nullptr;  // null if the target has none
-  WallTime seen{0};                        // its last write when its successor began
+  const StoredHistory* history = nullptr;  // Null if the target has no predecessor.
+  WallTime seen{0};  // The time of its last write, as observed when its successor began.
 };
 
 // Returns the history that `successor` has replaced if the target has it, and otherwise its parent.
@@ -71,7 +71,7 @@ Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor
   return {};
 }
 
-// Returns the history, its predecessor, and so on, as far as the target has them.
+// Returns `history` followed by its chain of predecessors, as far as the target has them.
 Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   Histories out;
   for (const StoredHistory* next = &history;
@@ -82,7 +82,7 @@ Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
   return out;
 }
 
-// Returns an error whose last line says what is wrong, below a list of the histories.
+// Returns an error message that lists `histories` and ends with `problem`.
 std::string BelowList(const Histories& histories, std::string_view problem) {
   std::string out = "the target has these histories:\n";
   for (const StoredHistory* history : histories) {
@@ -98,7 +98,8 @@ Status MustChoose(const Histories& candidates, std::string_view why) {
                               why)));
 }
 
-// Returns the candidates, newest first, if each has replaced the next one.
+// Returns the candidates, newest first, if they form one chain in which each superseded the next.
+// Otherwise returns an error that asks the operator to choose.
 StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& candidates) {
   const auto is_candidate = [&candidates](const StoredHistory* history) {
     return std::find(candidates.begin(), candidates.end(), history) != candidates.end();
@@ -123,7 +124,7 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
   return MustChoose(candidates, "none of them is known to have replaced all the others");
 }
 
-// Where a moment lies relative to the part of a history that the target knows.
+// Where a requested moment lies relative to the part of a history that is on the target.
 enum class Position { kBefore, kWithin, kAfter };
 
 Position PositionOf(const Moment& moment, const StoredHistory& history, bool has_parent) {
@@ -137,12 +138,13 @@ Position PositionOf(const Moment& moment, const StoredHistory& history, bool has
   if (moment.revision < first) {
     return Position::kBefore;
   }
-  // Without --bump-revision, the first revision is also the parent's and has the same keys.
+  // Exclude the first revision. Without --bump-revision the parent history has it too, with the
+  // same keys.
   return moment.revision > first && moment.revision <= history.highest_revision ? Position::kWithin
                                                                                 : Position::kAfter;
 }
 
-// Returns the history of the lineage that was current at the moment.
+// Returns the history in `lineage` that was current at `moment`.
 StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment& moment) {
   if (!moment.time && moment.revision == 0) {
     return lineage.front();
@@ -160,7 +162,9 @@ StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment
   if (!within.empty()) {
     return within.front();
   }
-  return after.empty() ? lineage.back() : after.front();  // Rebuild() says how far it reaches.
+  // No history contains the moment. Return the closest, so that Rebuild() reports how far it
+  // reaches.
+  return after.empty() ? lineage.back() : after.front();
 }
 
 StatusOr<HistoryChoice> ChooseAmong(const Catalog& catalog,
@@ -234,7 +238,7 @@ StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& packer) {
   for (const HistoryDir& dir : dirs) {
     Archive archive(target, packer, dir);
     StatusOr<StoredHistory> history = ReadHistory(archive);
-    // A directory is left out if it has only a lease that a member claimed without a history ID.
+    // Skip a directory that contains only a backup lease without a history ID.
     if (!history.ok()) {
       out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
     } else if (history->end.series != 0 || history->history_id() != 0 || !history->damage.ok()) {
@@ -294,7 +298,7 @@ std::string DescribeHistory(const StoredHistory& history) {
                        TimeText(history.last_seen), oldest.revision, history.highest_revision);
   }
   if (history.keys) {
-    // Older versions recorded the number only in manifests.
+    // Older versions recorded the number of keys only in manifests, not in the backup lease.
     const bool current = history.lease && history.lease->revision != 0;
     out += fmt::format("; {} keys{}", *history.keys, current ? "" : " in the newest backup");
   }
@@ -308,7 +312,7 @@ StatusOr<Histories> FilterHistories(const Catalog& catalog, const HistoryFilter&
   Histories all, passed;
   for (const StoredHistory& history : catalog) {
     all.push_back(&history);
-    // The copies of a forked history all have its ID, so the ID alone does not select one of them.
+    // Diverged copies of a history share its history ID, so that ID may match several directories.
     const bool named = !filter.history || history.dir.id() == *filter.history ||
                        (history.history_id() == *filter.history &&
                         FindHistory(catalog, *filter.history) == nullptr) ||
@@ -358,9 +362,9 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
   const StoredHistory& root = *LineageOf(catalog, history).back();
   int64_t highest = 0;
   for (const StoredHistory& other : catalog) {
-    // Two lineages are unrelated only if both began with a bootstrap and have different cluster
-    // IDs. Any other beginning may be a restore of the other lineage that was not recorded. Equal
-    // cluster IDs mean equal URLs, and so perhaps the same clients.
+    // Two lineages are provably unrelated only if both began as new clusters and have different
+    // cluster IDs. A lineage that began in another way may be an unrecorded restore of the other.
+    // Equal cluster IDs imply equal peer URLs, and so possibly the same clients.
     const StoredHistory& other_root = *LineageOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {
@@ -379,7 +383,8 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHis
 uint64_t BumpAbove(int64_t revision, int64_t highest, uint64_t bump) {
   MS_CHECK(bump > 0);
   if (highest <= revision || bump > INT64_MAX / 2) {
-    return bump;  // The restore refuses a bump that is too large.
+    // No larger bump is needed, or `bump` is so large that the restore will reject it.
+    return bump;
   }
   const uint64_t needed = static_cast<uint64_t>(highest - revision) + (bump + 1) / 2;
   return (needed + bump - 1) / bump * bump;

@@ -37,7 +37,8 @@ CipherContext NewCipher(std::string_view key,
                         std::string_view context,
                         bool encrypt) {
   const std::string derived = HmacSha256(key, fmt::format("frame\n{}{}", salt, context));
-  const std::array<unsigned char, 12> nonce{};  // the key is used once
+  // A zero nonce is safe, because each derived key encrypts only one message.
+  const std::array<unsigned char, 12> nonce{};
   CipherContext cipher(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   MS_CHECK(cipher != nullptr &&
            EVP_CipherInit_ex(cipher.get(), EVP_aes_256_gcm(), nullptr, InBytes(derived),

@@ -1,6 +1,5 @@
-// Message authentication and encryption for backups, computed by OpenSSL. Results are raw bytes.
-//
-// Threads     Any.
+// Hashing, message authentication and encryption for backups, implemented with OpenSSL. The results
+// are raw bytes, not hex. All functions are thread-safe.
 #pragma once
 
 #include <optional>
@@ -9,15 +8,19 @@
 
 namespace mainstay::backup {
 
+// Returns the HMAC-SHA-256 of `bytes`.
 std::string HmacSha256(std::string_view key, std::string_view bytes);
-// Empty where OpenSSL's configuration forbids MD5.
+// Returns the MD5 digest of `bytes`, or an empty string if OpenSSL's configuration forbids MD5.
 std::string Md5Of(std::string_view bytes);
-// The time that it takes does not depend on where they differ.
+// Compares two digests in constant time.
 bool SameDigest(std::string_view a, std::string_view b);
 
-// AES-256-GCM. Each message has its own key, derived from `key`, a random salt and `context`, so
-// it can be decrypted only with the same context. REQUIRES: the message is shorter than 2 GiB.
+// Encrypts `plain` with AES-256-GCM and returns the salt, the ciphertext and the tag. Each message
+// has its own key, derived from `key`, a random salt and `context`, so it can be decrypted only
+// with the same context.
+// REQUIRES: `plain` is shorter than 2 GiB.
 std::string Encrypt(std::string_view key, std::string_view context, std::string_view plain);
+// Decrypts the output of Encrypt(). Returns nullopt if authentication fails.
 std::optional<std::string> Decrypt(std::string_view key,
                                    std::string_view context,
                                    std::string_view sealed);

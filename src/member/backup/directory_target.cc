@@ -1,5 +1,6 @@
-// A directory as a Target. A system call on a network file system can hang and cannot be
-// interrupted, so each call runs on a thread that the caller can abandon.
+// Implements Target on a local or mounted directory. An object is written to a temporary file in
+// tmp/ and then renamed into place. A system call on a network file system can hang
+// uninterruptibly, so each operation runs on its own thread, which the caller can abandon.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -30,14 +31,14 @@ namespace {
 
 constexpr long kHangingCallsMax = 4;
 constexpr size_t kFileWriteBytes = 256 << 10;
-// A small object's temporary file of this age belongs to no running call.
+// A temporary file of Put() that is older than this was left behind and may be deleted.
 constexpr time_t kStalePartSeconds = 3600;
 
 std::string ParentOf(const std::string& path) {
   return path.substr(0, path.rfind('/'));
 }
 
-// Makes the folders of `path` below `root`, and never `root` itself.
+// Creates the missing parent directories of `path` below `root`. Never creates `root` itself.
 Status MakeFolders(const std::string& root, const std::string& path) {
   for (size_t at = path.find('/', root.size()); at != std::string::npos;
        at = path.find('/', at + 1)) {
@@ -51,7 +52,8 @@ Status MakeFolders(const std::string& root, const std::string& path) {
   return absl::OkStatus();
 }
 
-// It follows no link, so the target's owner cannot direct the bytes into another file.
+// Writes `bytes` at `offset` of the temporary file `part` and syncs it. It does not follow a
+// symbolic link, so whoever controls the target cannot redirect the write to another file.
 Status WritePart(const std::string& root,
                  const std::string& part,
                  uint64_t offset,
@@ -69,7 +71,8 @@ Status WritePart(const std::string& root,
     if (n < 0 && errno == EINTR) {
       continue;
     }
-    // Small steps keep a sync of the log fast if it is on the same disk.
+    // Start writeback after each small chunk. A large backlog of dirty pages would slow down the
+    // WAL's fsync if the target is on the same disk.
     if (n < 0 ||
         ::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0) {
       return ErrnoStatus("write " + part, errno);
@@ -79,7 +82,8 @@ Status WritePart(const std::string& root,
   if (::fdatasync(fd) != 0) {
     return ErrnoStatus("sync " + part, errno);
   }
-  // This is a hint: reading back should test the disk, and the cache belongs to the store.
+  // Ask the kernel to drop the pages, so that verification reads from the disk and the page cache
+  // stays available for the store.
   ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
   return absl::OkStatus();
 }
@@ -165,7 +169,8 @@ class DirectoryTarget : public Target {
   }
 
  private:
-  // It keeps no file open between calls, because close() can hang too.
+  // An upload into a temporary file. The file is not kept open between calls, because close() can
+  // hang too and must not run on the caller's thread.
   class FileUpload : public Upload {
    public:
     FileUpload(DirectoryTarget& target, const std::string& name)
@@ -193,7 +198,8 @@ class DirectoryTarget : public Target {
                        SystemRandom().Next64(), suffix);
   }
 
-  // `work` must own all that it touches.
+  // Runs `work` on a new thread and waits until it finishes, times out or is canceled. The thread
+  // may outlive this call, so `work` must own everything that it uses.
   Status Run(std::function<Status()> work) {
     MS_RETURN_IF_ERROR(control_.Check());
     if (root_.use_count() > kHangingCallsMax) {
@@ -203,7 +209,7 @@ class DirectoryTarget : public Target {
     std::future<Status> result = promise.get_future();
     MS_RETURN_IF_ERROR(net::RunDetached("backup-io", [root = root_, work = std::move(work),
                                                       promise = std::move(promise)]() mutable {
-      // The directory is never made here: its volume may just not be mounted.
+      // Do not create the root directory if it is missing. Its volume may simply not be mounted.
       Status status = ::access(root->c_str(), X_OK) == 0
                           ? work()
                           : Unavailable(Message(ErrnoStatus("open " + *root, errno)));
@@ -214,13 +220,14 @@ class DirectoryTarget : public Target {
     while (result.wait_for(kControlCheckPeriod) != std::future_status::ready) {
       MS_RETURN_IF_ERROR(control_.Check());
       if (SystemClock().Now() > end) {
-        return Unavailable(fmt::format("{} does not answer", *root_));
+        return Unavailable(fmt::format("{} does not respond", *root_));
       }
     }
     return result.get();
   }
 
-  const std::shared_ptr<const std::string> root_;  // each running call holds a reference
+  // The root directory. Each running thread holds a reference, so use_count() counts hung calls.
+  const std::shared_ptr<const std::string> root_;
   const WorkControl control_;
 };
 

@@ -21,7 +21,8 @@ namespace {
 
 using namespace std::string_view_literals;
 
-// A skippable zstd frame whose four bytes are the size of the next frame, as pzstd writes it.
+// The header of an unencrypted frame. It starts a skippable zstd frame whose four-byte payload is
+// the size of the zstd frame that follows. pzstd writes the same format.
 constexpr std::string_view kPlainHead = "\x50\x2A\x4D\x18\x04\0\0\0"sv;
 constexpr std::string_view kEncryptedMagic = "MSE1";
 constexpr size_t kKeyIdBytes = 4;
@@ -117,7 +118,7 @@ StatusOr<std::string> FrameCodec::Unpack(std::string_view name,
   const bool encrypted = frame.starts_with(kEncryptedMagic);
   if (frame.size() < kFrameHeadBytes || frame.size() != FrameBytes(frame) ||
       (!encrypted && !frame.starts_with(kPlainHead))) {
-    return damaged("has a wrong head or size");
+    return damaged("has a wrong header or size");
   }
   MS_ASSIGN_OR_RETURN(
       const std::string key,
@@ -131,10 +132,11 @@ StatusOr<std::string> FrameCodec::Unpack(std::string_view name,
     }
     body = *decrypted;
   }
-  // The codes for an invalid frame and an unknown size are huge numbers too.
+  // zstd reports an invalid frame or an unknown size as a huge value, so this check covers those
+  // too.
   const uint64_t size = ZSTD_getFrameContentSize(body.data(), body.size());
   if (size > plain_bytes_max) {
-    return damaged("has no acceptable size");
+    return damaged("has an invalid or too large size");
   }
   std::string plain(size, '\0');
   if (ZSTD_decompress(plain.data(), plain.size(), body.data(), body.size()) != size) {

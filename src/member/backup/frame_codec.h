@@ -1,11 +1,14 @@
-// backup::Packer: compresses, encrypts and signs what goes to a target, and checks what comes back.
+// backup::FrameCodec encodes the objects that are written to a backup target, and verifies them
+// when they are read back. Snapshots and WAL segments are stored as compressed and optionally
+// encrypted frames. Manifests and the backup lease are stored as signed JSON documents.
 //
-// Invariants  I1 without a key, a sequence of frames is an ordinary zstd file.
-//             I2 with a key, only what one of the keys made is accepted, and only under the name
-//                and at the place for which it was made.
-// Threads     Any.
-// Errors      DataLoss for damaged or forged bytes. Unauthenticated if they need another key.
-// Sources     docs/on-disk-format.md, "Backups".
+// Invariants  I1 Without a key, a sequence of frames is an ordinary zstd file.
+//             I2 With a key, data is accepted only if it was written with one of the keys, under
+//                the same object name and with the same frame number.
+// Threads     All methods are thread-safe.
+// Errors      Damaged or forged data gives DataLoss. Data that needs a different key gives
+//             Unauthenticated.
+// Sources     docs/internals/backup-format.md.
 #pragma once
 
 #include <cstdint>
@@ -20,34 +23,37 @@ namespace mainstay::backup {
 
 inline constexpr size_t kFrameHeadBytes = 12;
 
-// The most that a frame with so many bytes of content takes.
+// Returns an upper bound on the size of a frame that holds `plain_bytes` of plaintext.
 constexpr size_t PackedBytesMax(size_t plain_bytes) {
   return plain_bytes + plain_bytes / 128 + 1024;
 }
 
 class FrameCodec {
  public:
-  // Each line of the file is a key of 64 hex digits. The first one is used for writing, and all
-  // for reading. An empty path means no encryption.
+  // Returns a codec with the keys in `key_file`, which has one key of 64 hex digits per line. The
+  // first key is used for writing, and all keys for reading. An empty path disables encryption.
   static StatusOr<FrameCodec> Load(const std::string& key_file);
 
   bool encrypts() const { return !keys_.empty(); }
 
-  // Makes frame `number` of the object `name`.
+  // Compresses and optionally encrypts `plain` as frame `number` of the object `name`.
   std::string Pack(std::string_view name, uint64_t number, std::string_view plain) const;
-  // The size of the frame that begins with these kFrameHeadBytes.
+  // Returns the total size of a frame, given its first kFrameHeadBytes bytes.
   static size_t FrameBytes(std::string_view head);
+  // Verifies and decodes a frame from Pack(). Fails if the plaintext exceeds `plain_bytes_max`.
   StatusOr<std::string> Unpack(std::string_view name,
                                uint64_t number,
                                std::string_view frame,
                                size_t plain_bytes_max) const;
 
-  // Wraps a JSON object in another one that has its checksum, or with a key its signature.
+  // Returns a document that wraps the JSON object `json` together with its checksum, or with its
+  // HMAC if there is a key.
   std::string Sign(std::string_view name, std::string_view json) const;
+  // Verifies a document from Sign() and returns the JSON object that it wraps.
   StatusOr<Json> Verify(std::string_view name, std::string_view document) const;
 
  private:
-  // The key with this id. Both are empty for what is not encrypted.
+  // Returns the key with the ID `id`. For unencrypted data, both the ID and the key are empty.
   StatusOr<std::string> FindKey(std::string_view name, std::string_view id) const;
 
   std::vector<std::string> keys_;

@@ -27,17 +27,19 @@ namespace {
 
 constexpr size_t kStepBytes = 256 << 10;
 constexpr size_t kStepRevisions = 1000;
-constexpr size_t kCachedFrames = 4;  // the leaves are in order, and their parents at the end
+// A small cache suffices: the snapshot's B-tree leaves are in order, with their parents at the end.
+constexpr size_t kCachedFrames = 4;
 
 struct WrittenFrame {
   uint64_t offset;
   size_t size;
-  uint32_t crc;  // of its content
+  uint32_t crc;  // CRC-32C of the frame's plaintext.
   bool checked = false;
 };
 
-// HashKV leaves out a compacted record whose key has changed since. Knowing those keys lets the
-// check hash the snapshot in one pass. Returns their sorted hashes.
+// Returns the sorted hashes of the keys that have changed since the last compaction. HashKV skips a
+// key-value at or below the compaction revision if its key has changed since. Knowing these keys in
+// advance lets the verification hash the snapshot in one pass.
 StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
   size_t sorted = 0;
@@ -63,6 +65,8 @@ StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const Work
   return out;
 }
 
+// Uploads the snapshot as a sequence of frames, and records its sizes and SHA-256 in `manifest`.
+// Returns the location and checksum of each frame, for the verification.
 StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
                                                 std::unique_ptr<ByteStream> image,
                                                 const WorkControl& control,
@@ -80,12 +84,13 @@ StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
     if (done < image->size()) {
       MS_RETURN_IF_ERROR(image->Read(kStepBytes, &step));
     } else {
-      step = sha.Digest();  // etcd's trailer
+      step = sha.Digest();  // An etcd snapshot file ends with the SHA-256 of its content.
     }
     sha.Add(step);
     plain += step;
     done += step.size();
-    MS_CHECK(!step.empty() && plain.size() <= kFrameBytes);  // An image is whole pages.
+    // A snapshot consists of whole pages, so a chunk never crosses a frame boundary.
+    MS_CHECK(!step.empty() && plain.size() <= kFrameBytes);
     pace.EndStep();
     if (plain.size() == kFrameBytes || done == manifest->size) {
       std::string frame = archive.packer().Pack(name, frames.size(), plain);
@@ -102,7 +107,7 @@ StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
   return frames;
 }
 
-// The snapshot on the target as a file that can only be read.
+// Presents the uploaded snapshot as a read-only File. It fetches and checks frames on demand.
 class RemoteSnapshot : public File {
  public:
   RemoteSnapshot(Archive& archive, const Manifest& manifest, std::vector<WrittenFrame> frames)
@@ -127,7 +132,8 @@ class RemoteSnapshot : public File {
   StatusOr<uint64_t> Size() const override { return size_; }
   const std::string& path() const override { return name_; }
 
-  // Returns the first error of any read, and checks the frames that no read has touched.
+  // Returns the first error of any earlier read. Otherwise checks the frames that were not read
+  // yet.
   Status CheckRest() const {
     MS_RETURN_IF_ERROR(failure_);
     for (size_t number = 0; number < frames_.size(); ++number) {
@@ -139,7 +145,7 @@ class RemoteSnapshot : public File {
  private:
   Status ReadOnly() const { return FailedPrecondition(name_ + " can only be read"); }
 
-  // Brings the frame to the front of the cache.
+  // Moves frame `number` to the front of the cache, downloading and checking it if necessary.
   Status Fetch(size_t number) const {
     const auto hit = std::find_if(cache_.begin(), cache_.end(),
                                   [number](const auto& one) { return one.first == number; });
@@ -170,18 +176,20 @@ class RemoteSnapshot : public File {
   const std::string name_;
   const uint64_t size_;
   mutable std::vector<WrittenFrame> frames_;
-  mutable std::vector<std::pair<size_t, std::string>> cache_;  // most recently used first
+  mutable std::vector<std::pair<size_t, std::string>> cache_;  // Most recently used frame first.
   mutable Status failure_;
   mutable YieldWhenPreempted pace_;
 };
 
-// etcd's HashKV at the newest revision, of an image whose compaction is finished.
+// Computes etcd's HashKV at the newest revision from a snapshot file, which must not contain an
+// unfinished compaction. `changed` is the result of ChangedKeys().
 StatusOr<uint32_t> HashImage(const File& file,
                              const Manifest& manifest,
                              const std::vector<size_t>& changed) {
-  constexpr size_t kRevisionKeyBytes = 17;  // a tombstone has one more
+  constexpr size_t kRevisionKeyBytes = 17;  // The key of a tombstone is one byte longer.
   uint32_t hash = Crc32c("key");
-  uint32_t hash_of_all = hash;  // etcd leaves out no record while no key is alive
+  // If no key is live, etcd's hash skips no key-value, so compute that variant too.
+  uint32_t hash_of_all = hash;
   bool any_alive = manifest.keys > 0;
   const auto add = [&](std::string_view bucket, std::string_view key, std::string_view value) {
     if (bucket != "key") {
@@ -201,7 +209,8 @@ StatusOr<uint32_t> HashImage(const File& file,
     if (!compacted || !std::binary_search(changed.begin(), changed.end(),
                                           std::hash<std::string_view>()(record.key))) {
       hash = Crc32cExtend(Crc32cExtend(hash, key), value);
-      any_alive = any_alive || compacted;  // the empty key of --bump-revision is not counted
+      // This catches the empty key that --bump-revision writes, which manifest.keys does not count.
+      any_alive = any_alive || compacted;
     }
     return absl::OkStatus();
   };
@@ -219,8 +228,9 @@ Status WriteBackup(Archive& archive,
                    Manifest* manifest) {
   MS_CHECK_EQ(manifest->label.revision, state.view.revision());
   MS_ASSIGN_OR_RETURN(const std::vector<size_t> changed, ChangedKeys(state.view, control));
-  // The hash and the image each let go of their view before they scan the rows. One after the other,
-  // the second view would keep all that writes replace in the index during the first scan.
+  // Hash the store and open the snapshot concurrently. Each releases its view before its long scan.
+  // If they ran in sequence, the second view would keep replaced index nodes alive during the first
+  // scan.
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });
@@ -248,8 +258,8 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   std::vector<Label> orphans;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
   for (const Label& orphan : orphans) {
-    // A snapshot that follows no backup of its series may have lost its manifest, and be all that
-    // is left of a history.
+    // Delete an orphan only if it is this member's own attempt or an earlier backup of its timeline
+    // exists. Any other orphan may have lost its manifest and be all that remains of a history.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.series});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
       MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));

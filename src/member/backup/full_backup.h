@@ -1,12 +1,13 @@
-// Writes one backup, reads it back as a restore would, and compares its HashKV with the store's.
+// Writes a full backup. The snapshot is uploaded, read back as a restore would read it, and
+// verified by comparing its HashKV with the store's.
 //
-// Invariants  I1 the manifest is written only after the comparison has succeeded.
-//             I2 the read view is released before the target is contacted, so the target never
-//                delays a compaction. The store's files are released when the upload ends.
-// Threads     The caller's. It sleeps when other threads want its core.
-// Errors      DataLoss if the comparison fails; those of Archive.
-// Limits      Memory: six frames, one part of an upload, and a word for each key that has changed
-//             since the last compaction.
+// Invariants  I1 The manifest is written only after the verification has succeeded.
+//             I2 The read view is released before the target is contacted, so a slow target never
+//                delays a compaction. The store's files stay pinned until the upload ends.
+// Threads     The work runs on the caller's thread, which pauses when other threads need its core.
+// Errors      A failed verification gives DataLoss. Errors of Archive are passed on.
+// Limits      A backup holds six frames, one upload part, and eight bytes for each key that has
+//             changed since the last compaction in memory.
 #pragma once
 
 #include "member/backup/archive.h"
@@ -14,8 +15,9 @@
 
 namespace mainstay::backup {
 
-// `manifest` comes with its label, fingerprint, member, version and keys, and gets the rest.
-// `hash_control` cancels the hash of the store, which runs on a second thread. `control` cancels
+// Writes and verifies a full backup of `state`. The caller sets the label, fingerprint, member,
+// version, keys, auth_enabled and history of `manifest`, and this function fills in the rest.
+// `hash_control` cancels the hashing of the store, which runs on a second thread. `control` cancels
 // all other steps.
 Status WriteBackup(Archive& archive,
                    server::PinnedState state,
@@ -23,8 +25,9 @@ Status WriteBackup(Archive& archive,
                    const WorkControl& hash_control,
                    Manifest* manifest);
 
-// Removes what interrupted backups have left. `attempted` is this member's last attempt.
-// REQUIRES: this member is on duty.
+// Deletes the snapshots and unfinished uploads that interrupted backups left on the target.
+// `attempted` is the label of this member's last failed backup.
+// REQUIRES: This member holds the backup lease.
 Status RemoveLeftovers(Archive& archive, const Label& attempted);
 
 }  // namespace mainstay::backup

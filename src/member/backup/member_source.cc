@@ -14,11 +14,12 @@ namespace {
 
 constexpr size_t kEntriesWithoutRequestMax = 1000;
 constexpr int kLogWaitsMax = 100;
-// A piece holds 4 MiB or one larger entry. The target cannot make a member allocate more than this
-// beyond the size of its own entry at that index.
+// Limits the memory that a corrupt or hostile target can make a member allocate. A valid WAL
+// segment holds up to 4 MiB or one larger entry, so the limit is this value plus the size of the
+// member's own entry at the segment's last index.
 constexpr size_t kEndPieceBytesMax = 32 << 20;
 
-// Returns nothing if the WAL does not have the entry.
+// Returns the WAL entry at `index`, or nullopt if the WAL does not have it.
 StatusOr<std::optional<raft::Entry>> EntryAt(const MemberSource& member, uint64_t index) {
   const auto entries = member.ReadLog(Index(index), Index(index + 1), 0);
   if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
@@ -31,7 +32,8 @@ StatusOr<std::optional<raft::Entry>> EntryAt(const MemberSource& member, uint64_
 }  // namespace
 
 StatusOr<LogPoint> PointAt(const MemberSource& member, uint64_t index) {
-  // It goes back to the newest request and then forward again, holding one entry at a time.
+  // Scan backward to the newest request, then forward again to compute the fingerprint. Only one
+  // entry is in memory at a time.
   LogPoint point;
   for (uint64_t at = index; at > 0 && index - at < kEntriesWithoutRequestMax; --at) {
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, at));
@@ -80,7 +82,7 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
     return out;
   }
   for (int waits = 0; waits < (index == last.point.index ? 1 : kLogWaitsMax); ++waits) {
-    // The same term at the same index means the same entries up to there (Raft paper 5.3).
+    // If the term at this index matches, so do all earlier entries (Raft paper, section 5.3).
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> entry, EntryAt(member, index));
     if (entry && entry->term == state.applied_term) {
       MS_ASSIGN_OR_RETURN(out.point, PointAt(member, index));

@@ -15,14 +15,15 @@
 namespace mainstay::backup {
 namespace {
 
-// How many directories can have the same cluster ID and history ID.
+// Maximum number of directories for one cluster ID and history ID.
 constexpr int kDirsPerIdMax = 64;
 constexpr std::chrono::seconds kHistoryIdWait{10};
 constexpr int kProofRounds = 6;
 constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
-// The directories that histories with this ID may use, in the order in which they are begun.
+// Returns the directories that a history with this ID may use, in the order in which they are
+// allocated.
 std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
   std::vector<HistoryDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
@@ -50,7 +51,8 @@ Placement::Placement(Target& target,
 StatusOr<std::optional<Place>> Placement::Find(const WorkControl& control) {
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
-  // The member catches up after the reading, so its own history cannot be ahead of it on the target.
+  // Catch up after reading the target. A position on the target that is still ahead of this member
+  // must then belong to another history.
   if (!member_.CatchUp(control).ok()) {
     return std::nullopt;
   }
@@ -85,7 +87,7 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
   std::vector<Candidate> out;
   for (const HistoryDir& dir : dirs) {
-    // The two usual directories are read even if the listing lacks them, since it may be stale.
+    // Read the two most common directories even if the listing lacks them, because it may be stale.
     if (dir.suffix != history.id && dir.suffix != 0 &&
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
@@ -137,7 +139,9 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
       with_own_id.push_back(&candidate);
     }
   }
-  // The WAL does not reach back far enough for a proof, as after a long outage of the target.
+  // No directory could be proven, because the WAL does not reach back far enough (after a long
+  // outage of the target, for example). Fall back to the directory that was confirmed earlier, or
+  // to the only one with this history ID.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
@@ -150,7 +154,8 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
       continue;
     }
     wait = std::max<std::chrono::nanoseconds>(wait, kProofRounds * round_ + kProofWaitExtra);
-    // A member whose WAL has no request yet cannot recognize even a live member of its own cluster.
+    // While its WAL has no request, this member cannot recognize even a live lease holder from its
+    // own cluster. Keep waiting as long as somebody writes to the directory.
     if (head_.point.fingerprint.empty() && candidate.stored.last_seen > others_seen_) {
       others_seen_ = candidate.stored.last_seen;
       waiting_since_ = now;
@@ -177,7 +182,8 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, packer_));
-  // Another member of this history may have written already. A history does not replace itself.
+  // Ignore what other members of this history have already written. A history cannot replace
+  // itself.
   std::erase_if(catalog, [record](const StoredHistory& other) {
     return other.history_id() != 0 && other.history_id() == record->history.id;
   });
@@ -190,8 +196,8 @@ Status Placement::ObserveParent(HistoryRecord* record) {
     }
     return absl::OkStatus();
   }
-  // The parent may be in a directory that failed to be read. That must not prevent backups for
-  // long: without the time, the tools only ask for --history.
+  // The parent may be in a directory that could not be read. Retry a few times, but do not block
+  // backups for long. If parent_seen stays unknown, a restore merely requires --history.
   for (const StoredHistory& history : catalog) {
     if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
       ++parent_failures_;

@@ -1,15 +1,17 @@
-// backup::Placement: finds the directory on the target to which a member writes its backups.
+// backup::Placement finds the directory on the backup target to which a member writes.
 //
-// That is normally the directory named after the member's history ID. There are two exceptions.
-// An inherited history continues in the directory that an older version wrote, if its WAL proves
-// that those backups are its own. A copied or rolled-back data directory has the same history ID
-// as the original, and gets a directory of its own when its WAL shows that the two have diverged.
+// Normally that is the directory named after the member's history ID. There are two exceptions. A
+// cluster that was upgraded from a version without history IDs continues in its old directory, if
+// its WAL proves that those backups are its own. A copied or rolled-back data directory has the
+// same history ID as the original, and gets a separate directory once its WAL shows that the two
+// have diverged.
 //
-// Invariants  I1 a directory is used only if it is empty, has this history ID and is not known to
-//                have diverged, or is proven by the WAL. Silence never makes a member its owner.
-//             I2 members of one history that see the same target choose the same directory.
-// Threads     One at a time. It only reads the target.
-// Sources     docs/on-disk-format.md, "Backups"; docs/decisions.md, D100.
+// Invariants  I1 A directory is used only if it is empty, if it has this history ID and is not
+//                known to have diverged, or if the WAL proves that it belongs to this history. A
+//                member never takes over a directory just because its writer has gone silent.
+//             I2 Members of one history that see the same target choose the same directory.
+// Threads     The class is not thread-safe. It only reads from the target.
+// Sources     docs/internals/backup-format.md and decision D100.
 #pragma once
 
 #include <chrono>
@@ -21,14 +23,17 @@
 
 namespace mainstay::backup {
 
+// The directory that a member writes to, and the description of the history that it stores there.
 struct Place {
   HistoryDir dir;
-  HistoryRecord record;  // what the member knows of its history, completed from the target
+  // What the member knows about its history, completed with information from the target.
+  HistoryRecord record;
 };
 
 class Placement {
  public:
-  // Borrows all references. `round` is the time between two renewals of the backup lease.
+  // All references must outlive this object. `round` is the time between two renewals of the backup
+  // lease.
   Placement(Target& target,
             const FrameCodec& packer,
             MemberSource& member,
@@ -36,29 +41,35 @@ class Placement {
             const Clock& clock,
             std::chrono::nanoseconds round);
 
-  // Returns the place, or nothing if the caller should ask again in the next round. That happens
-  // without a quorum, and for a limited time before a new directory is begun: the history ID may
-  // still arrive, or another member may prove that an existing directory is the right one.
-  // Errors: those of Target and of MemberSource::ReadLog().
+  // Returns the directory to write to, or nullopt if the caller should try again in the next round.
+  // The result is nullopt while the cluster has no quorum. It is also nullopt for a limited time
+  // before a new directory is started, because the member may still learn its history ID, or
+  // another member may prove that an existing directory is the right one.
+  // Errors of Target and MemberSource::ReadLog() are passed on.
   StatusOr<std::optional<Place>> Find(const WorkControl& control);
-  // Tells it that the member holds the lease of this directory, or has recognized the holder.
+  // Records that `dir` belongs to this history, because this member holds its backup lease or has
+  // recognized the holder's position in its own WAL.
   void Confirm(const HistoryDir& dir);
 
  private:
+  // An existing directory that may belong to this history.
   struct Candidate {
     StoredHistory stored;
-    LogPoint end;  // of its last backup or WAL segment
+    LogPoint end;  // The position at the end of the directory's last backup or WAL segment.
     Relation relation = Relation::kUnknown;
   };
 
-  // Reads those directories that are not empty and that this history may have written.
+  // Reads the non-empty directories that this history may have written.
   StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
+  // Returns whether the candidate directory belongs to this member's history.
   StatusOr<Relation> Judge(const Candidate& candidate, const History& history) const;
-  // Returns null if no candidate may be continued.
+  // Returns the candidate to continue writing to, or null if there is none.
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
+  // Returns true if it is too early to start a new directory.
   bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
+  // Returns the first unused directory for `history`.
   StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
-  // Notes in `record` when the parent history and its newest successor last wrote to the target.
+  // Stores in `record` when the parent history and its newest successor last wrote to the target.
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;
@@ -70,7 +81,8 @@ class Placement {
   LogHead head_;
   std::optional<HistoryDir> confirmed_;
   std::optional<MonoTime> waiting_since_;
-  WallTime others_seen_{0};  // the latest write to a candidate whose relation is unknown
+  // The time of the latest write to any candidate whose relation is unknown.
+  WallTime others_seen_{0};
   int parent_failures_ = 0;
 };
 

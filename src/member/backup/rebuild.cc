@@ -30,7 +30,8 @@ namespace {
 
 constexpr std::chrono::seconds kClockSkewMax{5};
 constexpr std::chrono::minutes kTimeDoubtMax{1};
-// How long to wait for entries that the backup lease has announced.
+// These constants limit the wait for entries that the backup lease reports but that are not
+// archived yet.
 constexpr int kAnnouncedRounds = 3;
 constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
 constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
@@ -41,12 +42,14 @@ Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
                                         why, one.Text(), other.Text()));
 }
 
-// A restored cluster gives out revisions again, so an earlier series may also have this one.
+// Fails if an earlier timeline also contains `revision`. That can happen because a restored cluster
+// assigns the same revision numbers again.
 Status CheckRevisionIsUnique(Archive& archive,
                              const std::vector<Label>& backups,
                              const Label& base,
                              int64_t revision) {
-  std::map<uint32_t, Label> rivals;  // of each earlier series, the backup that it would begin with
+  // For each earlier timeline, the backup from which a replay would start.
+  std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
     if (backup.series < base.series && backup.revision <= revision) {
       rivals[backup.series] = backup;
@@ -68,8 +71,9 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Older versions put all histories with one cluster ID into one directory, each as a series.
-// `identified` says that a member with a history ID has since proven the last series to be its own.
+// Fails if the newest timeline may not be the one that the operator wants. Older versions stored
+// all histories of a cluster ID in one directory, each as a timeline. `identified` is true if a
+// member with a history ID has since proven that the last timeline is its own.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().series == base.series) {
@@ -96,6 +100,7 @@ Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, 
   return absl::OkStatus();
 }
 
+// Returns the full backup from which to replay in order to reach `moment`.
 StatusOr<Label> ChooseBase(Archive& archive,
                            const std::vector<Label>& backups,
                            const Moment& moment) {
@@ -110,7 +115,7 @@ StatusOr<Label> ChooseBase(Archive& archive,
   if (base == backups.rend()) {
     return absl::OutOfRangeError(
         moment.backup
-            ? "that backup is not on the target, or is later than the moment that was asked for"
+            ? "that backup is not on the target, or is later than the requested moment"
             : fmt::format("the oldest backup is of revision {} and {}", backups.front().revision,
                           TimeText(backups.front().time)));
   }
@@ -128,8 +133,8 @@ StatusOr<Label> ChooseBase(Archive& archive,
   return *base;
 }
 
-// The proposer's clock says when a request was made, within the bounds that the piece proves.
-// Requests of an etcd member have no time.
+// Returns the time of a request according to its proposer's clock, clamped to the time range of the
+// WAL segment. Returns nullopt for a request without a time, such as one proposed by etcd.
 std::optional<WallTime> TimeOfRequest(const ArchivedSegment& piece, const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
@@ -139,6 +144,7 @@ std::optional<WallTime> TimeOfRequest(const ArchivedSegment& piece, const raft::
                   piece.label.time);
 }
 
+// Holds the state of one attempt of Rebuild().
 class Rebuilder {
  public:
   Rebuilder(Archive& archive, const Moment& moment, const std::string& path)
@@ -146,7 +152,8 @@ class Rebuilder {
 
   bool base_is_gone() const { return base_is_gone_; }
   StatusOr<Rebuilt> Run() {
-    // This comes before the listing, so that it is not ahead of the pieces by more than a round.
+    // Read the backup lease before listing the WAL segments, so that the lease is at most one round
+    // ahead of the listing.
     const StatusOr<BackupLeaseRecord> duty = ReadBackupLease(archive_);
     MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
@@ -202,12 +209,14 @@ class Rebuilder {
     });
   }
 
+  // Replays the archived WAL segments after `point_`, until the moment is reached or they run out.
   Status FollowLog() {
     const Label& base = out_.base.label;
     MS_ASSIGN_OR_RETURN(std::vector<Label> pieces,
                         archive_.ListPieces({base.series, point_.index}));
     later_series_ = !pieces.empty() && pieces.back().series != base.series;
-    // They are sorted by their last index, so one that cannot be used is never needed later.
+    // The segments are sorted by their last index, so a segment that is unusable now is not needed
+    // later.
     for (size_t i = 0; i < pieces.size() && pieces[i].series == base.series && !arrived_; ++i) {
       if (pieces[i].index <= point_.index) {
         continue;
@@ -225,13 +234,15 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // True if the lease reports writes after the state so far, and the cluster archives its WAL.
+  // Returns true if the cluster archives its WAL and the backup lease reports writes that have not
+  // been replayed yet.
   bool Lacks(const BackupLeaseRecord& lease) const {
     return lease.log_every.count() > 0 && lease.point.index > point_.index &&
            lease.revision != out_.revision;
   }
 
-  // The lease holder announces its position first and archives the entries afterwards.
+  // Waits for the entries that the backup lease reports, and replays them. The lease holder
+  // publishes its position before it archives the entries up to that position.
   Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
     const Clock& clock = SystemClock();
     const auto wait =
@@ -246,6 +257,7 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
+  // Returns why the cluster may have had writes after the replayed state, or an empty string.
   std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
     if (later_series_) {
       return "the target has later WAL segments, but no backup that they follow";
@@ -265,10 +277,11 @@ class Rebuilder {
     return "";
   }
 
-  // Returns the piece without the entries that were applied already.
+  // Reads a WAL segment, checks that it continues at `point_`, and drops its entries that were
+  // already applied.
   StatusOr<ArchivedSegment> ReadContinuation(const Label& label) {
     if (label.first > point_.index + 1) {
-      return DataLoss(fmt::format("the log has a gap before {}", label.Text()));
+      return DataLoss(fmt::format("the archived WAL has a gap before {}", label.Text()));
     }
     MS_ASSIGN_OR_RETURN(ArchivedSegment piece, archive_.ReadPiece(label));
     const auto rest =
@@ -337,6 +350,7 @@ class Rebuilder {
     return PosixFileSystem().Remove(path_);
   }
 
+  // Stores the hash and the number of keys of the replayed state in `out_`.
   Status Measure() {
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
     MS_ASSIGN_OR_RETURN(const auto hash, view.HashKv(0));
@@ -346,7 +360,9 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  // The log has run out. An idle cluster writes no pieces, so its state may have held for longer.
+  // Called when the archived WAL ends before the moment was reached. Returns OK if the last state
+  // is nevertheless the requested one. An idle cluster archives nothing, so its last state may have
+  // been valid for longer than the last segment shows.
   Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& duty) {
     if (duty.point == point_) {
       known_until_ = std::max(known_until_, duty.as_of);
@@ -356,7 +372,7 @@ class Rebuilder {
         known_until_ = std::max(known_until_, backup.time);
       } else if (backup.series == out_.base.label.series && backup.index > point_.index) {
         obstacle_.Update(
-            DataLoss(fmt::format("the log does not reach the backup {}", backup.Text())));
+            DataLoss(fmt::format("the archived WAL does not reach the backup {}", backup.Text())));
       }
     }
     const Label end{out_.base.label.series, out_.index, out_.time, out_.revision};
@@ -364,10 +380,11 @@ class Rebuilder {
       return backup.series > end.series;
     });
     if (next != backups.end() && next->revision > end.revision && !WentBack(end, *next)) {
-      obstacle_.Update(DataLoss(fmt::format("the log does not reach the backup {}", next->Text())));
+      obstacle_.Update(
+          DataLoss(fmt::format("the archived WAL does not reach the backup {}", next->Text())));
     }
     if (duty.series == end.series && duty.saved > end.index) {
-      obstacle_.Update(DataLoss("the last pieces of the log were saved, but are gone"));
+      obstacle_.Update(DataLoss("the last WAL segments were archived, but are gone"));
     }
     if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
       if (!moment_.time && duty.point.index > point_.index && out_.doubt.empty()) {
@@ -379,19 +396,20 @@ class Rebuilder {
     }
     return absl::OutOfRangeError(
         fmt::format("{}; the last state before that is --revision {}, of {}",
-                    obstacle_.ok() ? "the saved log ends too early" : Message(obstacle_),
+                    obstacle_.ok() ? "the archived WAL ends too early" : Message(obstacle_),
                     out_.revision, TimeText(std::max(known_until_, out_.time))));
   }
 
   Archive& archive_;
   const Moment& moment_;
   const std::string& path_;
-  std::unique_ptr<Replay> replay_;  // null until an entry has to be applied
+  std::unique_ptr<Replay> replay_;  // Null until the first entry has to be applied.
   Rebuilt out_;
-  LogPoint point_;  // after the last whole piece
+  LogPoint point_;  // The position after the last completely replayed WAL segment.
+  // The replayed entries are known to include every write up to this time.
   WallTime known_until_{0};
-  Status obstacle_;            // why the pieces after `point_` cannot be used
-  bool later_series_ = false;  // The target has pieces of a series after the backup's.
+  Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
+  bool later_series_ = false;  // The target has WAL segments of a later timeline than the backup's.
   bool arrived_ = false;
   bool base_is_gone_ = false;
 };
@@ -403,7 +421,8 @@ StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::str
   if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
     return rebuilt;
   }
-  // A running cluster may have pruned it since the listing. An older one then reaches the moment.
+  // The backup has disappeared since it was listed, probably because the running cluster deleted it
+  // as expired. Try once more, which picks another backup.
   MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(path));
   return Rebuilder(archive, moment, path).Run();
 }

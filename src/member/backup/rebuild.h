@@ -1,12 +1,14 @@
-// Rebuilds a moment of a cluster from a backup and the log after it, as a snapshot file.
+// Point-in-time recovery. Rebuild() downloads a full backup, replays the archived WAL up to the
+// requested moment, and writes the result as a snapshot file.
 //
-// Invariants  I1 the result is the moment that was asked for, or an error that says how far the
-//                archive reaches. A gap or a damaged piece is never skipped.
-//             I2 entries of two histories are never mixed.
-// Threads     The caller's. It only reads the target.
-// Errors      Those of Archive and Replay. OutOfRange if the archive lacks the moment, and
-//             FailedPrecondition if it has several that fit.
-// Limits      The scratch directory holds one snapshot file and one store.
+// Invariants  I1 The result is either the requested moment or an error that says how far the
+//                archive reaches. A gap or a damaged WAL segment is never skipped.
+//             I2 Entries of two histories are never mixed.
+// Threads     The work runs on the caller's thread and only reads from the target.
+// Errors      Rebuild() returns OutOfRange if the archive does not contain the moment, and
+//             FailedPrecondition if the moment is ambiguous. Errors of Archive and Replay are
+//             passed on.
+// Limits      The scratch directory needs space for one snapshot file and one store.
 #pragma once
 
 #include <cstdint>
@@ -17,30 +19,36 @@
 
 namespace mainstay::backup {
 
-// Without a revision, a time or `backup_only` it is the newest moment.
+// The point in time to recover. If `revision`, `time` and `backup_only` are all unset, it is the
+// newest archived state.
 struct Moment {
-  std::optional<Label> backup{};  // to begin with; by default the newest that fits
+  // The full backup to start from. The default is the newest suitable one.
+  std::optional<Label> backup{};
   int64_t revision = 0;
   std::optional<WallTime> time{};
-  bool backup_only = false;
-  // --at latest: the newest saved state is wanted even if it may not be the end of the history.
+  bool backup_only = false;  // Use the full backup as it is, without replaying the WAL.
+  // Set by --at latest: the operator accepts the newest archived state, even if the cluster may
+  // have had later writes.
   bool confirmed = false;
 };
 
+// Describes the state that Rebuild() produced.
 struct Rebuilt {
-  Manifest base;
+  Manifest base;  // The full backup from which the replay started.
   uint64_t index = 0;
   int64_t revision = 0;
-  WallTime time{0};  // of the last request, or of the backup
+  WallTime time{0};  // The time of the last replayed request, or of the backup if there was none.
   uint32_t hash = 0;
   int64_t keys = 0;
-  // If the newest state was requested: why the history may go on beyond this one. Empty if the
-  // target proves that it does not. The caller must not use such a result without saying so.
+  // If the newest state was requested but the cluster may have had later writes, this text gives
+  // the reason. Otherwise it is empty. The caller must not use such a result without telling the
+  // operator.
   std::string doubt{};
 };
 
-// Writes the new file `path`, and may use `path` + ".store" meanwhile. If a running cluster has
-// announced entries that are not archived yet, it waits a few rounds of the backup lease for them.
+// Writes the state at `moment` to the new snapshot file `path`, using `path` + ".store" as a
+// scratch directory. If the backup lease of a running cluster reports entries that are not archived
+// yet, waits a few rounds for them.
 StatusOr<Rebuilt> Rebuild(Archive& archive, const Moment& moment, const std::string& path);
 
 }  // namespace mainstay::backup

@@ -16,18 +16,21 @@ namespace {
 
 using server::RequestKind;
 
-// The field `password` of both AuthUserAddRequest and AuthUserChangePasswordRequest.
+// The number of the `password` field in both AuthUserAddRequest and AuthUserChangePasswordRequest.
 constexpr uint32_t kPasswordField = 2;
-// No version knows this kind of request, so a replay stops at it with an error.
+// Replaces a request kind that this version does not support. No version knows this number, so a
+// replay fails at such an entry instead of skipping it.
 constexpr uint32_t kUnsupportedKind = 19999;
 
-// An empty read, which has no effect, with the ID and the time of the request that it replaces.
+// Returns an empty Range request, which has no effect, with the ID and time of the request that it
+// replaces.
 Buffer PlaceholderFor(const server::EntryHeader& header) {
   return server::EncodeEntry({.id = header.id, .wall_time_ns = header.wall_time_ns},
                              static_cast<uint32_t>(RequestKind::kRange), "");
 }
 
-// Both messages are canonical and have only length-delimited fields.
+// Returns an AuthUserAddRequest or AuthUserChangePasswordRequest without its password field. It
+// relies on the message being canonically encoded, with only length-delimited fields.
 std::string WithoutPassword(std::string_view request) {
   std::string out;
   for (WireReader reader(request); reader.Next();) {
@@ -38,8 +41,9 @@ std::string WithoutPassword(std::string_view request) {
   return out;
 }
 
-// True if the state machine refuses this kind from an anonymous client while authentication is
-// enabled. Lease requests, compactions and alarms are checked before they are proposed instead.
+// Returns true if the state machine rejects this kind of request from an anonymous client while
+// authentication is enabled. Lease requests, compactions and alarms are checked before they are
+// proposed instead.
 bool NeedsUserAtApply(const server::RequestKindInfo& info) {
   return info.kind == RequestKind::kPut || info.kind == RequestKind::kDeleteRange ||
          info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth ||
@@ -57,7 +61,8 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
     return server::EncodeEntry(header, kUnsupportedKind, "");
   }
   const server::RequestKindInfo& info = *server::FindRequestKind(decoded.kind);
-  // A certificate without a common name gives an auth revision, but no user either.
+  // Test the user name, not the auth revision. A client certificate without a common name yields an
+  // auth revision but no user.
   const bool anonymous = header.username.empty();
   // A login only creates a token, and tokens are not part of a snapshot.
   if (info.kind == RequestKind::kAuthenticate || info.scope == server::RequestScope::kNothing ||

@@ -29,7 +29,8 @@ constexpr size_t kReplayBatchBytes = 1 << 20;
 class StoreReplay : public Replay {
  public:
   Status Load(std::unique_ptr<backend::Backend> store) {
-    // The cluster's own flags are not known, so these refuse and change the least.
+    // The cluster's flags are unknown here. Choose values that reject no learner and barely raise
+    // the TTL of any lease.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
     backend_ = std::move(store);
@@ -61,7 +62,7 @@ class StoreReplay : public Replay {
     }
     server::DecodedEntry decoded;
     if (entry.data.empty() || !server::DecodeAnyEntry(entry.data.view(), &decoded)) {
-      return absl::OkStatus();  // it had no effect in the cluster either
+      return absl::OkStatus();  // The cluster skipped this entry too.
     }
     if (!decoded.supported) {
       return absl::UnimplementedError(
@@ -71,7 +72,8 @@ class StoreReplay : public Replay {
       const server::StateMachine state{*store_,      *lessor_,    *cluster_,
                                        alarms_,      *users_,     *logins_,
                                        *authorizer_, MemberId(0), /*quota_bytes=*/-1};
-      server::ApplyEffects effects;  // it may hold a view, which would delay the compaction
+      // Destroy this before Commit(), because it may hold a view that would delay a compaction.
+      server::ApplyEffects effects;
       state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects);
     }
     return batch_.bytes() < kReplayBatchBytes ? absl::OkStatus() : Commit();
@@ -88,12 +90,13 @@ class StoreReplay : public Replay {
   }
 
  private:
-  // A restore gets new members, but the old ones matter: a member's alarms end with its removal.
+  // Applies a membership change. A restore replaces the members anyway, but the change still
+  // matters, because removing a member also clears its alarms.
   Status ChangeMembers(const raft::Entry& entry) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChangeV2 effect, raft::DecodeChangeOf(entry));
     const StatusOr<raft::ConfState> next = raft::ChangeConfState(conf_state_, effect);
     if (!next.ok()) {
-      return absl::OkStatus();  // the cluster refused it too
+      return absl::OkStatus();  // The cluster rejected this change too.
     }
     if (entry.type == raft::EntryType::kConfChange) {
       MS_ASSIGN_OR_RETURN(const raft::ConfChange decoded, raft::DecodeConfChange(entry.data));
@@ -119,7 +122,7 @@ class StoreReplay : public Replay {
       batch_.Clear();
       store_->Publish([](std::vector<mvcc::EventBatch>&&) {});
     } while (store_->CompactSome(batch_));
-    logins_->Clear();  // tokens are no part of a snapshot
+    logins_->Clear();  // Tokens are not part of a snapshot, so do not accumulate them.
     return absl::OkStatus();
   }
 

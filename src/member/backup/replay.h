@@ -1,9 +1,10 @@
-// backup::Replay: a snapshot in a scratch store, to which entries are applied by the server's own
-// state machine. Leases, users, alarms and compactions therefore act as they did in the cluster.
+// backup::Replay loads a snapshot into a scratch store and applies Raft entries to it. It uses the
+// server's own state machine, so leases, users, alarms and compactions behave as they did in the
+// cluster.
 //
-// Threads  One at a time.
-// Errors   Those of the disk and of snapshot::ImportSnapshotFile(). Unimplemented for an entry that only a
-//          newer version can apply.
+// Threads     The class is not thread-safe.
+// Errors      Disk errors and errors of snapshot::ImportSnapshotFile() are passed on. Apply()
+//             returns Unimplemented for an entry that only a newer version can apply.
 #pragma once
 
 #include <cstdint>
@@ -18,24 +19,26 @@ namespace mainstay::backup {
 
 class Replay {
  public:
-  // Makes the store in `dir`, which the caller removes afterwards.
+  // Imports the snapshot file into a new store in `dir`. The caller deletes `dir` afterward.
   static StatusOr<std::unique_ptr<Replay>> Open(const std::string& snapshot,
                                                 const std::string& dir);
-  // Continues from the applied index of `store`, and writes to it.
+  // Replays directly into an existing `store`, continuing from its applied index.
   static StatusOr<std::unique_ptr<Replay>> Open(std::unique_ptr<backend::Backend> store);
   virtual ~Replay() = default;
 
   virtual Index applied() const = 0;
   virtual int64_t revision() const = 0;
-  // REQUIRES: the entry follows applied().
+  // Applies one entry.
+  // REQUIRES: The entry's index directly follows applied().
   virtual Status Apply(const raft::Entry& entry) = 0;
-  // The state after all entries so far.
+  // Returns a view of the state after all entries applied so far.
   virtual StatusOr<mvcc::ReadView> View() = 0;
-  // Writes that state as a new snapshot file.
+  // Writes the current state to the new snapshot file `path`.
   virtual Status Export(const std::string& path) = 0;
 };
 
-// Writes the store as a new snapshot file, with its digest. `view` is its newest state.
+// Writes the store to the new snapshot file `path`, followed by its SHA-256. `view` must be the
+// store's newest view.
 Status WriteSnapshotFile(const backend::Backend& backend,
                          const mvcc::ReadView& view,
                          const std::string& path);

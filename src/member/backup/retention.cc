@@ -20,8 +20,8 @@
 namespace mainstay::backup {
 namespace {
 
-// The kept log has a backup in each of so many parts. That bounds a replay, and lets the oldest
-// part go.
+// The WAL's retention period is divided into this many parts, and one backup is kept in each. That
+// bounds the length of a replay, and lets the oldest part be deleted as a whole.
 constexpr int kLogParts = 7;
 constexpr size_t kAbandonedHistoriesMax = 8;
 constexpr uint32_t kPeriodsMax = 1000;
@@ -50,7 +50,8 @@ void KeepLastOfPeriods(std::span<const Label> backups,
   }
 }
 
-// The place in `backups` of the one at which the kept log begins.
+// Returns the index in `backups` of the backup at which the retained WAL begins. `span` is the
+// WAL's retention period, and `all` has the labels of all backups and WAL segments.
 size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::set<Label>& all) {
   auto it = all.rbegin();
   for (WallTime age(0); age < span && std::next(it) != all.rend(); ++it) {
@@ -96,9 +97,11 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  // A cluster that was started empty by mistake must not push out the data that it replaced: the
-  // last backup and the WAL after it. The first backup of the new history stays as the evidence.
-  std::map<uint32_t, uint64_t> abandoned;  // the index of each such timeline's last backup
+  // A cluster that was started empty by mistake must not cause the data that it replaced to expire.
+  // Keep the last backup of the replaced history and the WAL after it. Also keep the first backup
+  // of the new history, so that later runs can still detect the replacement.
+  // Maps each replaced timeline to the index of its last backup.
+  std::map<uint32_t, uint64_t> abandoned;
   for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
     const Label& last = backups[i - 1];
     const bool ends_series = last.series != backups[i].series;
@@ -111,21 +114,22 @@ Expired FindExpired(const Retention& retention,
       ++found;
     }
   }
-  // The second newest backup keeps its log, in case the newest one is damaged later.
+  // Always keep the WAL from the second newest backup on, in case the newest backup gets damaged.
   const auto bases = std::span(backups).subspan(
       std::min(OldestBase(retention.log, backups, all), std::max<size_t>(backups.size(), 2) - 2));
   if (retention.log.count() > 0) {
     KeepLastOfPeriods(bases, WallTime(retention.log) / kLogParts, bases.size(), &kept);
   }
   Expired out;
-  Label reached;  // by replaying the kept pieces so far
+  Label reached;  // The last segment that a replay of the retained segments has reached so far.
   for (const Label& piece : pieces) {
     if (const auto it = abandoned.find(piece.series);
         it != abandoned.end() && piece.index > it->second && piece < bases.front()) {
       continue;
     }
     if (piece.series != reached.series || piece.first > reached.index + 1) {
-      // The log begins here, or continues after a gap. It needs a backup that it can follow.
+      // This segment starts the archived WAL or follows a gap. It is useful only with a backup from
+      // which it can be replayed.
       const auto base =
           std::lower_bound(bases.begin(), bases.end(), Label{piece.series, piece.first - 1});
       if (base != bases.end() && base->series == piece.series && base->index < piece.index) {
@@ -134,7 +138,7 @@ Expired FindExpired(const Retention& retention,
         out.pieces.push_back(piece);
         continue;
       } else {
-        continue;  // a longer piece may still close the gap
+        continue;  // Keep the segment, because a later, longer segment may still close the gap.
       }
     }
     reached = piece;
@@ -149,7 +153,7 @@ Expired FindExpired(const Retention& retention,
 
 namespace {
 
-// Removes from `expired` what `other` does not name too. All lists are sorted.
+// Reduces `expired` to the objects that are also in `other`. All lists must be sorted.
 void KeepCommon(const Expired& other, Expired* expired) {
   std::erase_if(expired->backups, [&other](const Label& label) {
     return !std::binary_search(other.backups.begin(), other.backups.end(), label);
@@ -159,11 +163,11 @@ void KeepCommon(const Expired& other, Expired* expired) {
   });
 }
 
-// Lists the archive, reads every manifest, and returns what has expired according to them.
+// Lists the archive, reads every manifest, and returns the objects that have expired.
 StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups());
   if (!listed.empty() && listed.back().series > verified.series) {
-    return absl::AbortedError("another member has begun a later series");
+    return absl::AbortedError("another member has started a later timeline");
   }
   std::vector<Label> backups;
   std::set<uint32_t> foreign_series;
@@ -200,7 +204,8 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
 Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
   if (!expired.backups.empty() || !expired.pieces.empty()) {
-    // One incomplete listing would make objects look useless that others depend on.
+    // List the archive a second time. One incomplete listing could make objects look expired
+    // although others depend on them.
     MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
     KeepCommon(again, &expired);
   }

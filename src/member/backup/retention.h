@@ -1,12 +1,15 @@
-// Which backups and log pieces are no longer needed.
+// Decides which full backups and archived WAL segments have expired, and deletes them.
 //
-// Invariants  I1 the two newest backups stay.
-//             I2 the backup from which a kept piece is replayed stays.
-//             I3 the present time plays no part, and one jump of the clock ages the log by at most
-//                a seventh of its period.
-//             I4 a backup that cannot be read neither counts nor is removed, and keeps its WAL.
-//             I5 an object is removed only if two separate readings of the archive agree on it.
-// Threads     The caller's.
+// Invariants  I1 The two newest backups are kept.
+//             I2 A backup is kept if a retained WAL segment needs it as the start of a replay.
+//             I3 Age is measured between the objects' own timestamps, not against the current time.
+//                One jump of the clock ages the archived WAL by at most a seventh of its retention
+//                period.
+//             I4 An unreadable backup is not deleted and does not count toward the retention rules.
+//                The WAL segments after it are kept.
+//             I5 An object is deleted only if two separate listings of the archive agree that it
+//                has expired.
+// Threads     The functions run on the caller's thread.
 #pragma once
 
 #include <chrono>
@@ -18,30 +21,34 @@
 
 namespace mainstay::backup {
 
+// The parsed values of --backup-keep and --backup-keep-log.
 struct Retention {
-  // Keeps the last backup in each of the newest `count` periods that have one.
+  // Keeps the last backup of each period, for the newest `count` periods that contain a backup.
   struct Rule {
     uint32_t count;
     std::chrono::seconds period;
   };
   std::vector<Rule> rules;
-  std::chrono::seconds log{0};  // 0: the log is not saved
+  std::chrono::seconds log{0};  // How long to keep the archived WAL. 0 turns WAL archiving off.
 };
-// Reads "24h 7d 4w" and "7d".
+// Parses the values of --backup-keep (such as "24h 7d 4w") and --backup-keep-log (such as "7d").
 StatusOr<Retention> ParseRetention(std::string_view keep, std::string_view keep_log);
 
-// True if `later` does not continue `earlier`, because the cluster was restored or made again.
+// Returns true if `later` has a lower index or revision than `earlier`, which means that the
+// cluster was restored or recreated in between.
 bool WentBack(const Label& earlier, const Label& later);
 
 struct Expired {
   std::vector<Label> backups, pieces;
 };
-// REQUIRES: both lists are sorted, and there is a backup.
+// Returns the backups and WAL segments that `retention` does not keep.
+// REQUIRES: Both lists are sorted, and `backups` is not empty.
 Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& backups,
                     const std::vector<Label>& pieces);
 
-// Removes what has expired. `verified` was just made and stays. Aborted if there is a later series.
+// Deletes the expired objects. `verified` is the backup that was just written, and is never
+// deleted. Returns Aborted if another member has started a later timeline.
 Status Prune(Archive& archive, const Retention& retention, const Label& verified);
 
 }  // namespace mainstay::backup

@@ -50,7 +50,7 @@ std::string UriEscaped(std::string_view text, bool keep_slashes) {
 
 S3Credentials ReadProfile(std::string_view text, const std::string& profile) {
   std::map<std::string, std::string> values;
-  bool inside = true;  // a file without sections is one profile
+  bool inside = true;  // Lines before the first section header belong to every profile.
   for (const std::string& raw : Split(text, '\n')) {
     const std::string_view line = Trim(raw);
     if (line.starts_with('[')) {
@@ -161,7 +161,8 @@ std::string SignS3Request(const S3Credentials& credentials,
 }
 
 StatusOr<XmlTexts> ParseXml(std::string_view document) {
-  document = Trim(document);  // a server may send blanks while it completes an upload
+  // S3 may send whitespace as a keep-alive while it completes an upload.
+  document = Trim(document);
   XmlReader reader;
   reader.parser = XML_ParserCreate(nullptr);
   MS_CHECK(reader.parser != nullptr);
@@ -173,7 +174,7 @@ StatusOr<XmlTexts> ParseXml(std::string_view document) {
       XML_Parse(reader.parser, document.data(), static_cast<int>(document.size()), XML_TRUE);
   XML_ParserFree(reader.parser);
   if (status != XML_STATUS_OK) {
-    return Unavailable("the answer is not the XML of an S3 server");
+    return Unavailable("the response is not the XML of an S3 server");
   }
   return std::move(reader.out);
 }

@@ -1,7 +1,8 @@
-// The texts of S3's protocol: credentials, signed requests and XML answers.
+// The parts of the S3 protocol that need no network: loading credentials, signing requests and
+// parsing XML responses.
 //
-// Threads  Any.
-// Sources  "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
+// Threads     All functions are thread-safe.
+// Sources     "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
 #pragma once
 
 #include <map>
@@ -17,35 +18,39 @@ namespace mainstay::backup {
 struct S3Credentials {
   std::string key_id{}, secret{}, session_token{};
 };
-// Reads the profile $AWS_PROFILE or "default" of a file in the format of ~/.aws/credentials.
-// Without a file it reads the AWS_* variables. PermissionDenied if there are no usable ones.
+// Loads the profile $AWS_PROFILE, or else "default", from `file`, which has the format of
+// ~/.aws/credentials. If `file` is empty, reads the AWS_* environment variables instead. Returns
+// PermissionDenied if there are no usable credentials.
 StatusOr<S3Credentials> LoadS3Credentials(const std::string& file);
-// $AWS_REGION, $AWS_DEFAULT_REGION or us-east-1.
+// Returns $AWS_REGION, or else $AWS_DEFAULT_REGION, or else "us-east-1".
 std::string DefaultS3Region();
 
-// True for 1 to 255 letters, digits, dots, dashes and underscores.
+// Returns true if `name` consists of 1 to 255 letters, digits, dots, dashes and underscores.
 bool IsPlainName(std::string_view name);
 
 struct S3Request {
   std::string method = "GET";
-  std::string path{};  // not escaped
+  std::string path{};  // Not URL-escaped.
   std::map<std::string, std::string> query{};
-  std::map<std::string, std::string> headers{};  // names in lower case; "host" is required
+  std::map<std::string, std::string> headers{};  // Names must be lowercase. "host" is required.
   std::string_view body{};
 };
-// Adds the headers of the signature and returns the escaped path with its query.
+// Signs `request` by adding the Signature Version 4 headers. Returns the escaped path and query
+// string to send.
 std::string SignS3Request(const S3Credentials& credentials,
                           std::string_view region,
                           WallTime now,
                           S3Request* request);
 
-// The texts of a document's elements, in order, by their path: "/Error/Code".
+// The text of each element of an XML document, in document order, keyed by the element's path, such
+// as "/Error/Code".
 struct XmlTexts {
   const std::vector<std::string>& All(const std::string& path) { return by_path[path]; }
   std::string First(const std::string& path) { return All(path).empty() ? "" : All(path).front(); }
   std::map<std::string, std::vector<std::string>> by_path;
 };
-// Refuses a document type declaration, deep nesting and more than 100,000 elements.
+// Parses an XML response. Rejects a document type declaration, deep nesting, and more than 100,000
+// elements.
 StatusOr<XmlTexts> ParseXml(std::string_view document);
 
 }  // namespace mainstay::backup

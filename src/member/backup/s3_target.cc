@@ -1,4 +1,4 @@
-// A bucket of an S3-compatible server as a Target.
+// Implements Target on a bucket of an S3-compatible server.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
@@ -22,16 +22,18 @@ namespace mainstay::backup {
 namespace {
 
 constexpr int kAttemptsMax = 5;
-// After a success a failure is likely to pass, and may lose much work. This bridges 20 seconds.
+// Number of attempts if the previous request reached the server. The failure is then probably
+// brief, and giving up could waste a long upload. The pauses add up to about 20 seconds.
 constexpr int kAttemptsMidwayMax = 10;
 constexpr size_t kXmlBytesMax = 4 << 20;
-// S3 takes at most 10,000 parts, of at least 5 MiB.
+// S3 allows at most 10,000 parts per upload, and each part but the last must have at least 5 MiB.
 constexpr uint64_t kPartBytesMin = 5 << 20;
 constexpr uint64_t kPartsMax = 9000;
 constexpr size_t kEtagBytesMax = 256;
-constexpr size_t kListedNameBytesMax = 95;  // ours are shorter
+// Longer names in a listing are skipped. Mainstay's own names are all shorter.
+constexpr size_t kListedNameBytesMax = 95;
 constexpr size_t kPagesMax = kNamesMax / 100;
-// A request that moves little data fails sooner than kCallTimeMax.
+// A request that transfers at most kSmallCallBytes gets a shorter timeout than kCallTimeMax.
 constexpr size_t kSmallCallBytes = 64 << 10;
 constexpr std::chrono::seconds kSmallCallTimeMax{30};
 constexpr int kPartialContent = 206;
@@ -39,7 +41,8 @@ constexpr int kRangeNotSatisfiable = 416;
 constexpr int kTooManyRequests = 429;
 constexpr int kInsufficientStorage = 507;
 
-// Only the error's code is shown. Its message may quote the request, and so the credentials.
+// Converts an S3 error response to a Status. Only the error code is included, because the server's
+// message may quote the request and with it the credentials.
 Status S3Error(const S3Request& request,
                const HttpResponse& answer,
                const S3Credentials& credentials) {
@@ -83,7 +86,8 @@ class S3Target : public Target {
         control_(std::move(control)),
         http_(server, std::move(tls)) {
     if (server.port == (server.tls ? 443 : 80)) {
-      host_.resize(host_.rfind(':'));  // a proxy would drop the port, and the signature covers it
+      // Omit the default port. A proxy would drop it, which would invalidate the signature.
+      host_.resize(host_.rfind(':'));
     }
   }
 
@@ -147,7 +151,8 @@ class S3Target : public Target {
 
   Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
 
-  // One page is enough: this runs before each upload.
+  // Only the first page of the listing is processed. This runs before every backup, so few uploads
+  // can have accumulated.
   Status AbortUploads(const std::string& folder) override {
     const std::string prefix = url_.prefix + folder;
     const std::string root = "/ListMultipartUploadsResult";
@@ -171,7 +176,8 @@ class S3Target : public Target {
     MultipartUpload(S3Target& target, const std::string& name, uint64_t part_bytes)
         : target_(target), path_(target.PathOf(name)), part_bytes_(part_bytes) {}
 
-    // Some servers demand that all parts but the last have the same size.
+    // Sends parts of exactly `part_bytes_`, because some servers require all parts except the last
+    // to have the same size.
     Status Append(std::string bytes) override {
       pending_ += bytes;
       while (pending_.size() > part_bytes_) {
@@ -194,7 +200,8 @@ class S3Target : public Target {
                   "/CompleteMultipartUploadResult")
               .status();
       if (absl::IsNotFound(status)) {
-        // An earlier attempt may have succeeded and lost its answer.
+        // An earlier attempt may have completed the upload although its response was lost. Check
+        // whether the object exists.
         return target_.Call({.path = path_, .headers = {{"range", "bytes=0-0"}}}).status();
       }
       return status;
@@ -216,7 +223,7 @@ class S3Target : public Target {
       MS_ASSIGN_OR_RETURN(const HttpResponse answer, target_.Call(request));
       if (answer.etag.empty() || answer.etag.size() > kEtagBytesMax ||
           answer.etag.find_first_of("<>&") != std::string::npos) {
-        return Unavailable(fmt::format("PUT {}: the answer has no valid ETag", path_));
+        return Unavailable(fmt::format("PUT {}: the response has no valid ETag", path_));
       }
       part_list_ += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_,
                                 answer.etag);
@@ -245,12 +252,13 @@ class S3Target : public Target {
     MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(answer.body));
     if (xml.All(required).empty()) {
       return Unavailable(
-          fmt::format("{} {}: the answer lacks {}", request.method, request.path, required));
+          fmt::format("{} {}: the response lacks {}", request.method, request.path, required));
     }
     return xml;
   }
 
-  // Every request is safe to repeat. The pauses double.
+  // Sends `request`, and retries with exponential backoff while the server is unavailable. All
+  // requests that this class makes are safe to repeat.
   StatusOr<HttpResponse> Call(const S3Request& request, size_t answer_bytes = 0) {
     const int attempts = last_call_answered_ ? kAttemptsMidwayMax : kAttemptsMax;
     for (int attempt = 1;; ++attempt) {
@@ -284,7 +292,7 @@ class S3Target : public Target {
     MS_ASSIGN_OR_RETURN(
         HttpResponse answer,
         http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), control_));
-    // The completion of an upload may fail after its status line was sent.
+    // CompleteMultipartUpload can report an error in the body of a 200 response.
     const bool failed_late =
         request.method == "POST" && answer.body.find("<Error>") != std::string::npos;
     const bool past_end =
@@ -295,7 +303,7 @@ class S3Target : public Target {
     return S3Error(request, answer, credentials);
   }
 
-  const TargetUrl url_;  // its bucket is empty if the host name has it
+  const TargetUrl url_;  // url_.bucket is empty if the bucket is part of the host name.
   const std::string credentials_file_;
   std::string host_;
   const WorkControl control_;
@@ -315,7 +323,8 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
     return InvalidArgument("AWS_REGION is not the name of a region");
   }
   if (url.endpoint.empty()) {
-    // Amazon's certificate does not cover a bucket name with dots.
+    // Put the bucket in the host name unless it contains dots, which Amazon's wildcard certificate
+    // does not cover.
     const bool in_host = url.bucket.find('.') == std::string::npos;
     url.endpoint = fmt::format("https://{}s3.{}.amazonaws.com",
                                in_host ? std::exchange(url.bucket, "") + "." : "", url.region);

@@ -34,13 +34,14 @@ constexpr size_t kShippedBytesMin = 256 << 10;
 constexpr size_t kShippedBytesMax = 4 << 20;
 constexpr std::chrono::milliseconds kFastPieceTime{200};
 constexpr int kRoundsPerRecheck = 12;
-// After so many failures in a row the member offers the duty to the others.
+// After this many consecutive failures, the member offers the backup lease to the other members.
 constexpr int kFailuresBeforeOffer = 2;
 
+// Returns the operator's next step for a failure, for the "advice" field of the log line.
 std::string_view AdviceFor(const Status& status) {
   switch (status.code()) {
     case absl::StatusCode::kResourceExhausted:
-      return "make room on the target, then lower --backup-keep or --backup-keep-log";
+      return "free up space on the target, then lower --backup-keep or --backup-keep-log";
     case absl::StatusCode::kPermissionDenied:
       return "check the credentials, the region, the bucket's policy and quota, and this machine's "
              "clock";
@@ -55,14 +56,14 @@ std::string_view AdviceFor(const Status& status) {
       return "another member continues if its WAL has the entries, or a full backup follows; raise "
              "--max-wals to bridge longer outages of the target";
     case absl::StatusCode::kFailedPrecondition:
-      return "repair what the error names; backups then go on by themselves";
+      return "fix the problem that the error names; backups then resume automatically";
     default:
       return "check that the target of --backup-to exists, can be reached and written, and has "
-             "room";
+             "free space";
   }
 }
 
-// A gauge of the seconds since something last happened. It is infinite before that.
+// A gauge that reports the seconds since an event, or infinity if the event has not happened yet.
 class AgeGauge {
  public:
   AgeGauge(const SchedulerParams& p, std::string_view name, std::string_view help) {
@@ -81,35 +82,44 @@ class AgeGauge {
 struct BackupMetrics {
   explicit BackupMetrics(const SchedulerParams& p)
       : interval(p.metrics.AddGauge("mainstay_backup_interval_seconds",
-                                    "The value of --backup-every; 0 without backups.")),
-        log_interval(
-            p.metrics.AddGauge("mainstay_backup_log_interval_seconds",
-                               "The value of --backup-log-every; 0 if the log is not saved.")),
-        on_duty(
-            p.metrics.AddGauge("mainstay_backup_on_duty", "1 if this member writes the backups.")),
+                                    "The value of --backup-every, or 0 if backups are off.")),
+        log_interval(p.metrics.AddGauge(
+            "mainstay_backup_log_interval_seconds",
+            "The value of --backup-log-every, or 0 if the WAL is not archived.")),
+        on_duty(p.metrics.AddGauge(
+            "mainstay_backup_on_duty",
+            "1 if this member holds the backup lease and writes the backups, 0 otherwise.")),
         size(p.metrics.AddGauge("mainstay_backup_size_bytes",
-                                "What the newest backup takes on the target.")),
-        revision(
-            p.metrics.AddGauge("mainstay_backup_revision", "The revision of the newest backup.")),
-        log_revision(p.metrics.AddGauge("mainstay_backup_log_revision",
-                                        "The revision up to which the log is on the target.")),
-        duration(p.metrics.AddGauge("mainstay_backup_duration_seconds",
-                                    "How long the last backup took to write and verify.")),
-        successes(p.metrics.AddCounter("mainstay_backup_successes_total",
-                                       "Backups that were written and verified.")),
+                                "The size of the newest full backup on the backup target.")),
+        revision(p.metrics.AddGauge("mainstay_backup_revision",
+                                    "The revision of the newest full backup.")),
+        log_revision(p.metrics.AddGauge(
+            "mainstay_backup_log_revision",
+            "The revision up to which this member has archived the WAL on the backup target.")),
+        duration(p.metrics.AddGauge(
+            "mainstay_backup_duration_seconds",
+            "The time that this member took to write and verify its last full backup.")),
+        successes(p.metrics.AddCounter(
+            "mainstay_backup_successes_total",
+            "The total number of full backups that this member has written and verified.")),
         backup_failures(Failures(p, "backup")),
         log_failures(Failures(p, "log")),
         prune_failures(Failures(p, "prune")),
         age(p,
             "mainstay_backup_age_seconds",
-            "The age of the newest verified backup that this member knows."),
+            "The age of the newest verified full backup that this member knows of, or +Inf if it "
+            "knows of none."),
         log_age(p,
                 "mainstay_backup_log_age_seconds",
-                "The time since this member last saw the whole log on the target.") {}
+                "The time since this member last had the whole WAL archived on the backup target, "
+                "or +Inf if it never had.") {}
 
   static Counter& Failures(const SchedulerParams& p, const char* step) {
-    return p.metrics.AddCounter("mainstay_backup_failures_total", "Steps of backups that failed.",
-                                {{"step", step}});
+    return p.metrics.AddCounter(
+        "mainstay_backup_failures_total",
+        "The total number of failures, by step: backup (a full backup), log (the backup lease and "
+        "WAL archiving) or prune (deleting old backups).",
+        {{"step", step}});
   }
   void Show(const Manifest& backup, MonoTime taken) {
     size.Set(static_cast<double>(backup.packed_size));
@@ -122,7 +132,8 @@ struct BackupMetrics {
   AgeGauge age, log_age;
 };
 
-// What the thread "backup-log" needs to write to one directory of the target.
+// The state that the "backup-log" thread keeps for the directory that it writes to. A new session
+// begins when the directory changes.
 struct Session {
   Session(Target& target, const FrameCodec& packer, const SchedulerParams& p, const Place& place)
       : archive(target, packer, place.dir),
@@ -134,8 +145,10 @@ struct Session {
   BackupLease duty;
   WalArchiver shipper;
   HistoryRecord history;
-  uint64_t gap_index = 0;  // the saved index from which this member last failed to continue
-  std::optional<MonoTime> gap_since;  // set while it holds the lease and cannot continue
+  // The archived index from which this member's WAL last failed to continue.
+  uint64_t gap_index = 0;
+  // Set while this member holds the backup lease but cannot continue the archived WAL.
+  std::optional<MonoTime> gap_since;
 };
 
 class RunningScheduler : public Scheduler {
@@ -188,16 +201,22 @@ class RunningScheduler : public Scheduler {
         .Str("advice", AdviceFor(status));
   }
 
-  // ---- "backup-log"
+  // ---- The "backup-log" thread
 
+  // The outcome of catching up with the cluster at the start of a round.
+  struct CatchUpResult {
+    MonoTime began;  // When the attempt began.
+    WallTime as_of;  // The same moment by the wall clock.
+    bool current;    // The member has applied every entry that was committed by then.
+  };
+
+  // Runs one round per --backup-log-every, and a last round at shutdown.
   void RunLog() {
     NameThisThread("backup-log");
     SetNice(kLogNice);
     Placement placement(*log_target_, packer_, *p_.member, p_.cluster, p_.clock,
                         p_.settings.log_every);
     uint64_t rounds = 0;
-    Status logged;
-    MonoTime logged_at(0);
     for (bool last = false; !last;) {
       last = stopping();
       const MonoTime began = p_.clock.Now();
@@ -205,16 +224,9 @@ class RunningScheduler : public Scheduler {
       if (status.ok() && session_ && ++rounds % kRoundsPerRecheck == 0) {
         status = RecheckNewest(session_->archive);
       }
-      round_succeeded_ = status.ok();
-      if (!status.ok() && !absl::IsCancelled(status)) {
-        metrics_.log_failures.Add();
-        if (status.code() != logged.code() || began > logged_at + kRepeatedErrorPause) {
-          LogFailure("failed to update the backup target", status);
-          logged = status;
-          logged_at = began;
-        }
-      }
-      // A claim must stand for a whole round, however long it took to write.
+      RecordRoundResult(status, began);
+      // The lease holder keeps a fixed period. Other members wait a full period from now, because
+      // a claim on the lease must survive a whole round, however long it took to write.
       const bool held = session_ && session_->duty.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
@@ -222,41 +234,68 @@ class RunningScheduler : public Scheduler {
     }
   }
 
+  // Counts a failed round in the metrics and logs it. An error with the same code as the last one
+  // is logged at most once per kRepeatedErrorPause.
+  void RecordRoundResult(const Status& status, MonoTime began) {
+    round_succeeded_ = status.ok();
+    if (status.ok() || absl::IsCancelled(status)) {
+      return;
+    }
+    metrics_.log_failures.Add();
+    if (status.code() != logged_code_ || began > logged_at_ + kRepeatedErrorPause) {
+      LogFailure("failed to update the backup target", status);
+      logged_code_ = status.code();
+      logged_at_ = began;
+    }
+  }
+
+  // Reads the backup lease, catches up with the cluster, renews or claims the lease, and archives
+  // the WAL if this member is the lease holder.
   Status Round(Placement& placement) {
+    MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindPlace(placement));
     if (!session_) {
-      MS_RETURN_IF_ERROR(FindPlace(placement));
-      if (!session_) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const MemberSource::Condition condition, CheckLeaseAndHealth());
+    if (!condition.sound || condition.disk_stalled) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
+    // A member without a quorum lets its lease expire, but still archives what it has applied.
+    if (catch_up.current) {
+      MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
+      if (!stays) {
         return absl::OkStatus();
       }
+      MS_RETURN_IF_ERROR(UpdateLease(condition, catch_up.as_of));
+      MS_RETURN_IF_ERROR(ResumeArchive());
     }
+    return ShipRound(catch_up);
+  }
+
+  // Reads the backup lease and returns the member's condition. Stops acting as the lease holder if
+  // the member does not hold the lease or is damaged.
+  StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
     MS_RETURN_IF_ERROR(session_->duty.Read());
     const MemberSource::Condition condition = p_.member->condition();
     if (!session_->duty.held() || !condition.sound) {
       LeaveDuty();
     }
-    if (!condition.sound || condition.disk_stalled) {
-      return absl::OkStatus();
-    }
+    return condition;
+  }
+
+  // Tries to catch up with the cluster, and then sets `head_` to the member's applied position.
+  StatusOr<CatchUpResult> CatchUpWithCluster() {
     const MonoTime began = p_.clock.Now();
     const WallTime as_of = p_.clock.WallNow();
-    // A member without a quorum lets the duty lapse, but still ships what it has applied.
     const bool current = !stopping() && p_.member->CatchUp(until_stop_).ok();
     MS_ASSIGN_OR_RETURN(head_,
                         FindLogHead(*p_.member, p_.member->Pin(), head_, p_.clock, log_control_));
-    if (current) {
-      MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
-      if (!stays) {
-        return absl::OkStatus();
-      }
-      MS_RETURN_IF_ERROR(UpdateLease(condition, as_of));
-      if (session_->duty.held() && series_ == 0) {
-        MS_RETURN_IF_ERROR(ResumeArchive());
-      }
-    }
-    return series_ != 0 && saves_log() ? ShipRound(began, as_of, current) : absl::OkStatus();
+    return CatchUpResult{began, as_of, current};
   }
 
-  // Sets `session_` to the directory of this member's history, or clears it while that is unknown.
+  // Points `session_` at the directory of this member's history, or clears it while that directory
+  // is unknown.
   Status FindPlace(Placement& placement) {
     if (stopping() || !p_.member->condition().sound) {
       return absl::OkStatus();
@@ -282,8 +321,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Looks for the directory again unless its lease shows that it belongs to this history. Returns
-  // false if the session has ended.
+  // Checks that the session's directory still belongs to this history. If its backup lease does not
+  // prove that, searches for the directory again. Returns false if the round must end, usually
+  // because the directory has changed.
   StatusOr<bool> CheckPlace(Placement& placement) {
     const std::optional<BackupLeaseRecord>& lease = session_->duty.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
@@ -301,7 +341,7 @@ class RunningScheduler : public Scheduler {
     return number == session_number_ && !stopping() && p_.member->condition().sound;
   }
 
-  // Renews the backup lease, or claims it if that is this member's turn.
+  // Renews the backup lease if this member holds it, or claims it if it is available.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
     const BackupLeaseRecord previous = s.duty.record().value_or(BackupLeaseRecord{});
@@ -311,7 +351,8 @@ class RunningScheduler : public Scheduler {
       place_.record = s.history;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
-    // Until this member has looked at the archive, the last holder's report remains the best one.
+    // Until this member has examined the archive itself, repeat the previous holder's timeline and
+    // archived index.
     const bool looked = series_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
                          .offered = gap || (condition.leads_others && backup_series_ == 0) ||
@@ -345,9 +386,13 @@ class RunningScheduler : public Scheduler {
     return point.fingerprint.empty();
   }
 
-  // Continues the archive as the new lease holder. A gap cannot be repaired later. So a holder that
-  // would leave one first offers the lease to the others, and tries again in each round.
+  // Prepares to continue the archive if this member holds the lease but is not archiving yet. A gap
+  // in the archived WAL cannot be repaired later. A holder that would leave a gap therefore first
+  // offers the lease to the other members, and tries again in each round.
   Status ResumeArchive() {
+    if (!session_->duty.held() || series_ != 0) {
+      return absl::OkStatus();
+    }
     Session& s = *session_;
     const MonoTime now = p_.clock.Now();
     const bool accept_gap =
@@ -370,14 +415,20 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Archives the WAL up to `head_`, for at most one round. `current` says that the member had
-  // caught up with the cluster at `as_of`.
-  Status ShipRound(MonoTime began, WallTime as_of, bool current) {
+  // Archives the WAL up to `head_`, for at most one round, if this member is the lease holder.
+  // Repeated failures make the member offer the lease to the others.
+  Status ShipRound(const CatchUpResult& catch_up) {
+    if (series_ == 0 || !saves_log()) {
+      return absl::OkStatus();
+    }
+    const auto [began, as_of, current] = catch_up;
     const StatusOr<bool> complete =
         ShipUntil(began + p_.settings.log_every, session_->shipper, current ? as_of : WallTime(0));
     failed_pieces_ = complete.ok() ? 0 : std::min(failed_pieces_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
-      series_ = 0;  // the next round looks at the target again, and a running backup goes on
+      // The WAL has a gap. The next round examines the archive again, and a running backup
+      // continues.
+      series_ = 0;
     } else if (failed_pieces_ == kFailuresBeforeOffer) {
       troubled_until_ = p_.clock.Now() + kRepeatedErrorPause;
     } else if (complete.value_or(false) && current) {
@@ -387,8 +438,9 @@ class RunningScheduler : public Scheduler {
     return complete.status();
   }
 
-  // The size of the pieces follows the link's speed. If one took several rounds, the duty would
-  // lapse, and each change of the member on duty abandons the running backup.
+  // Archives WAL segments until `head_` is reached, which returns true, or until the time `end`.
+  // The segment size adapts to the speed of the target. A segment that took several rounds would
+  // let the lease expire, and a change of lease holder cancels the running full backup.
   StatusOr<bool> ShipUntil(MonoTime end, WalArchiver& shipper, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
@@ -405,7 +457,8 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // The log is useless without a backup, so the loss of one must not wait for the schedule.
+  // Checks that the newest full backup is still readable. The archived WAL is useless without it,
+  // so a lost backup is replaced immediately instead of at the next scheduled time.
   Status RecheckNewest(Archive& archive) {
     std::optional<Label> checked;
     if (MutexLock lock(mu_); series_ != 0) {
@@ -414,7 +467,8 @@ class RunningScheduler : public Scheduler {
     Status status = checked ? archive.ReadManifest(*checked).status() : absl::OkStatus();
     MutexLock lock(mu_);
     if (checked != newest_) {
-      return absl::OkStatus();  // it may have expired meanwhile
+      // A newer backup was written meanwhile, so the checked one may have expired normally.
+      return absl::OkStatus();
     }
     if (IsBadObject(status)) {
       metrics_.age.Set(kNever);
@@ -423,6 +477,7 @@ class RunningScheduler : public Scheduler {
     return status;
   }
 
+  // Starts acting as the lease holder, and schedules the next full backup relative to `newest`.
   void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
@@ -433,7 +488,7 @@ class RunningScheduler : public Scheduler {
     place_ = {session_->archive.dir(), session_->history};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = p_.clock.Now();
-    // A backup from the future tells nothing of its age.
+    // If the newest backup's time is in the future, its age is unknown, so a new backup is due now.
     if (const WallTime now = p_.clock.WallNow(); newest && newest->label.time <= now) {
       const MonoTime taken = due_ - (now - newest->label.time);
       metrics_.Show(*newest, taken);
@@ -454,13 +509,13 @@ class RunningScheduler : public Scheduler {
     metrics_.on_duty.Set(0);
   }
 
-  // ---- "backup"
+  // ---- The "backup" thread
 
   void RunBackups() {
     NameThisThread("backup");
     SetNice(kBackupNice);
-    // The pause doubles with each attempt that the schedule did not ask for. So neither failures
-    // nor gaps in the log keep the member busy with backups.
+    // The pause between backups doubles with each unscheduled attempt. That keeps repeated failures
+    // or gaps in the WAL from causing constant backups.
     MonoTime pause = p_.settings.log_every;
     MonoTime earliest(0);
     int failures = 0;
@@ -485,8 +540,8 @@ class RunningScheduler : public Scheduler {
       } else if (!stopping()) {
         metrics_.backup_failures.Add();
         MS_LOG(kWarn,
-               "gave up a backup, because the duty has moved; if this repeats, raise "
-               "--backup-log-every");
+               "gave up a backup, because the backup lease has moved to another member; if this "
+               "repeats, raise --backup-log-every");
       }
       backup_series_ = 0;
       earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
@@ -494,7 +549,8 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Returns where the next backup goes, or nothing when the member stops.
+  // Waits until a full backup is due, but at least until `earliest`. Returns the directory to write
+  // it to, or nullopt at shutdown.
   std::optional<Place> AwaitTurn(MonoTime earliest) {
     MutexLock lock(mu_);
     while (!stopping()) {
@@ -514,13 +570,14 @@ class RunningScheduler : public Scheduler {
 
   Status CheckBackupMayContinue() const {
     if (stopping() || !on_duty_ || backup_session_number_ != session_number_) {
-      return absl::CancelledError("this member is no longer on duty");
+      return absl::CancelledError("this member no longer holds the backup lease");
     }
     return p_.clock.Now() < deadline_
                ? absl::OkStatus()
                : absl::DeadlineExceededError("it took longer than --backup-timeout");
   }
 
+  // Writes and verifies one full backup, and then deletes the expired ones.
   Status BackUp(Archive& archive, const HistoryRecord& history) {
     Tidy([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
@@ -562,19 +619,20 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // A target that forbids removal still gets its backups.
+  // Runs a cleanup step. A failure is logged but does not fail the backup, so that backups still
+  // work on a target that forbids deletion.
   void Tidy(const std::function<Status()>& work) {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
-      series_ = 0;  // the next round looks at the target again
+      series_ = 0;  // Another member started a timeline. The next round examines the archive again.
     } else if (!status.ok() && !absl::IsCancelled(status)) {
       metrics_.prune_failures.Add();
       LogFailure("failed to remove old or unfinished backups", status);
     }
   }
 
-  // ---- constant after Start()
+  // These fields are not reassigned after Start().
   const SchedulerParams p_;
   const FrameCodec packer_;
   const Retention retention_;
@@ -588,34 +646,44 @@ class RunningScheduler : public Scheduler {
   BackupMetrics metrics_;
   std::vector<std::thread> threads_;
 
-  // ---- "backup-log"
+  // These fields are used only by the "backup-log" thread.
   std::unique_ptr<Target> log_target_;
   std::optional<Session> session_;
-  uint64_t placed_history_id_ = 0;  // the member's history ID when it last looked for its directory
-  Relation lease_relation_ = Relation::kUnknown;  // of the lease that this round has read
+  // The member's history ID when it last searched for its directory.
+  uint64_t placed_history_id_ = 0;
+  // Whether the lease that was read in this round belongs to this history.
+  Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
-  int failed_pieces_ = 0;  // in a row
+  int failed_pieces_ = 0;  // Number of consecutive rounds in which archiving failed.
   size_t piece_bytes_ = kShippedBytesMin;
+  // The code and time of the last failed round that was logged.
+  absl::StatusCode logged_code_ = absl::StatusCode::kOk;
+  MonoTime logged_at_{0};
 
-  // ---- "backup"
+  // These fields are used only by the "backup" thread.
   std::unique_ptr<Target> backup_target_;
   MonoTime deadline_{0};
   MonoTime last_began_{0};
   uint64_t backup_session_number_ = 0;
-  Label attempted_;  // the last backup, if it failed
+  Label attempted_;  // The label of the last backup, if that backup failed.
 
-  // ---- shared
+  // These fields are shared between the threads.
   Mutex mu_;
   CondVar wake_;
   Place place_ ABSL_GUARDED_BY(mu_);
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
-  std::atomic<MonoTime> troubled_until_{MonoTime(0)};  // until then others should have the duty
-  std::atomic<uint64_t> session_number_{0};            // A backup ends when its session does.
+  // After repeated failures, this member offers the lease to the others until this time.
+  std::atomic<MonoTime> troubled_until_{MonoTime(0)};
+  // Incremented for each new Session. A change cancels the running backup.
+  std::atomic<uint64_t> session_number_{0};
   std::atomic<bool> on_duty_{false};
-  std::atomic<uint32_t> series_{0};         // 0 until the member on duty has looked at the target
-  std::atomic<uint32_t> backup_series_{0};  // of the running backup; 0 if none runs
+  // The timeline being written, or 0 unless this member holds the lease and has examined the
+  // archive.
+  std::atomic<uint32_t> series_{0};
+  // The timeline of the running full backup, or 0 if none is running.
+  std::atomic<uint32_t> backup_series_{0};
   std::atomic<bool> round_succeeded_{false};
   std::atomic<bool> stops_{false};
 };

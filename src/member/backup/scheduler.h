@@ -1,13 +1,18 @@
-// backup::Scheduler: makes a member's backups in the background (docs/backups.md).
+// backup::Scheduler makes full backups and archives the WAL in the background of a running member
+// (see docs/backups/index.md). Every member runs a scheduler, but only the member that holds the
+// backup lease writes backups.
 //
-// Role        Started by main. It proposes nothing, so revisions and keys stay as they are.
-// Invariants  I1 old backups are removed only right after a new one was verified.
-//             I2 the schedule runs on the monotonic clock.
-// Threads     Its own, at a low priority: "backup-log" holds the duty and ships the log, "backup"
-//             makes the full backups. It uses no pool of the member.
-// Ownership   Borrows the clock and the metrics.
-// Errors      Logged with advice, counted and tried again. None of them stops the member.
-// Limits      One backup at a time, for at most Settings::timeout.
+// Role        The server process starts the scheduler. It proposes no Raft entries, so backups do
+//             not change keys or revisions.
+// Invariants  I1 Old backups are deleted only right after a new backup was verified.
+//             I2 The schedule follows the monotonic clock.
+// Threads     The scheduler runs two low-priority threads of its own and uses none of the member's
+//             pools. The "backup-log" thread maintains the backup lease and archives the WAL. The
+//             "backup" thread makes the full backups.
+// Ownership   The clock and the metric registry must outlive the scheduler.
+// Errors      Failures are logged with advice, counted in metrics and retried. They never stop the
+//             member.
+// Limits      Only one full backup runs at a time, for at most Settings::timeout.
 #pragma once
 
 #include <memory>
@@ -31,12 +36,14 @@ struct SchedulerParams {
 
 class Scheduler {
  public:
-  // Fails for an unusable key file or CA file, and does not contact the target. Without a URL it
-  // only adds the metrics and returns null.
+  // Creates a scheduler without contacting the target. Fails if the key file or the CA file is
+  // unusable. If no backup URL is configured, only registers the metrics and returns null.
   static StatusOr<std::unique_ptr<Scheduler>> Open(SchedulerParams params);
-  // Abandons a running backup. A target that works gets half a second to take the last entries.
+  // Cancels a running full backup. If the target is working, allows half a second for archiving the
+  // last WAL entries.
   virtual ~Scheduler() = default;
-  // REQUIRES: the member is ready.
+  // Starts the background threads.
+  // REQUIRES: The member is ready.
   virtual void Start() = 0;
 };
 

@@ -26,7 +26,7 @@ std::string CheckSettings(const Settings& settings) {
   const StatusOr<Retention> retention = ParseRetention(settings.keep, settings.keep_log);
   if (retention.ok() && static_cast<size_t>(retention->log / settings.log_every) > kNamesMax / 2) {
     return fmt::format(
-        "--backup-keep-log must not span more than {} pieces; raise --backup-log-every",
+        "--backup-keep-log must not span more than {} WAL segments; raise --backup-log-every",
         kNamesMax / 2);
   }
   return std::string(Message(retention.status()));

@@ -1,4 +1,4 @@
-// The --backup-* flags (docs/backups.md).
+// The values of the --backup-* flags and their validation (see docs/backups/index.md).
 #pragma once
 
 #include <chrono>
@@ -9,7 +9,7 @@
 namespace mainstay::backup {
 
 struct Settings {
-  std::string url{};  // empty: no backups
+  std::string url{};  // The value of --backup-to. Empty if backups are off.
   std::string key_file{};
   std::string credentials_file{};
   std::chrono::nanoseconds every = std::chrono::hours(1);
@@ -19,12 +19,14 @@ struct Settings {
   std::string keep_log = "7d";
 };
 
-// Returns what is wrong with the flags, or nothing. It opens no file.
+// Returns a message that describes the first invalid flag, or an empty string if all are valid.
+// Does not open any file.
 std::string CheckSettings(const Settings& settings);
 // Returns an error if the key file, the credentials or the target's CA file cannot be used. It does
 // not contact the target and writes nothing.
 Status CheckFiles(const Settings& settings);
-// The URL for a log line. One that is invalid may hold a password and is hidden.
+// Returns the backup URL for a log line. An invalid URL is hidden, because it may contain a
+// password.
 std::string PrintableUrl(const Settings& settings);
 
 }  // namespace mainstay::backup

@@ -38,7 +38,7 @@ Status ReadUrlParameter(const std::string& parameter, TargetUrl* out) {
 }  // namespace
 
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
-  // A '#' is an ordinary character in these URLs, and so is a '?' in the name of a directory.
+  // Unlike in HTTP URLs, '#' is an ordinary character here, and so is '?' in a file:// URL.
   const std::string_view location = SplitUrl(url).location;
   TargetUrl out;
   if (url.starts_with("file:///")) {
@@ -60,7 +60,7 @@ StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
   }
   for (size_t i = 1; i < path.size(); ++i) {
     if (path[i] == "." || path[i] == "..") {
-      return InvalidArgument("the URL's prefix must not have the folders . or ..");
+      return InvalidArgument("the URL's prefix must not have the path components . or ..");
     }
     out.prefix += path[i].empty() ? "" : path[i] + "/";
   }

@@ -1,13 +1,16 @@
-// backup::Target: the place where backups are stored, a directory or an S3 bucket.
+// backup::Target is the interface to the storage that holds backups: a directory or an S3 bucket.
+// It stores named objects and knows nothing about their content.
 //
-// Role        Stores named objects and knows nothing of their content.
-// Invariants  I1 an object appears whole or not at all, and is durable when the call returns.
-//             I2 every call ends soon after its WorkControl fails, even if the target hangs.
-//             I3 no error text holds a credential.
-// Threads     One at a time. Calls block.
-// Errors      NotFound: no such object. ResourceExhausted: the target is full. PermissionDenied:
-//             it refuses the credentials. Any other code: it is away or broken.
-// Limits      kNamesMax in a listing, kCallTimeMax for one request. An upload holds one part.
+// Invariants  I1 An object appears completely or not at all, and is durable when the call returns.
+//             I2 Every call returns soon after its WorkControl cancels it, even if the storage
+//                hangs.
+//             I3 Error messages never contain credentials.
+// Threads     A Target is not thread-safe, and its calls block.
+// Errors      NotFound means that the object does not exist, ResourceExhausted that the target is
+//             full, and PermissionDenied that it rejects the credentials. Any other code means that
+//             the target is unreachable or broken.
+// Limits      A listing has at most kNamesMax names, and one request takes at most kCallTimeMax. An
+//             upload buffers one part in memory.
 #pragma once
 
 #include <chrono>
@@ -28,43 +31,51 @@ inline constexpr std::chrono::minutes kCallTimeMax{5};
 // How often a waiting call checks its WorkControl.
 inline constexpr std::chrono::milliseconds kControlCheckPeriod{20};
 
+// The parts of a backup URL. A file:// URL sets only `directory`, and an s3:// URL the other
+// fields.
 struct TargetUrl {
-  std::string directory;  // not empty for file://
+  std::string directory;
   std::string bucket;
-  std::string prefix;  // empty, or it ends with a slash
+  std::string prefix;  // Either empty or ends with a slash.
   std::string endpoint, region, ca_file;
 };
-// The error never quotes the URL.
+// Parses a file:// or s3:// URL. An error never quotes the URL, which may contain a password.
 StatusOr<TargetUrl> ParseTargetUrl(std::string_view url);
 
-// A large object while it is written. It must not outlive its Target.
+// Writes a large object in several steps. An Upload must not outlive its Target.
 class Upload {
  public:
   virtual ~Upload() = default;
+  // Appends `bytes` to the object.
   virtual Status Append(std::string bytes) = 0;
+  // Completes the upload and makes the object visible.
   virtual Status Finish() = 0;
 };
 
 class Target {
  public:
   virtual ~Target() = default;
-  // Names have the form "folder/.../name".
+  // Creates or replaces a small object. Object names have the form "directory/.../name".
   virtual Status Put(const std::string& name, std::string bytes) = 0;
+  // Starts writing a large object. `expected_bytes` is an estimate that determines the part size.
   virtual StatusOr<std::unique_ptr<Upload>> BeginUpload(const std::string& name,
                                                         uint64_t expected_bytes) = 0;
-  // Returns fewer than `length` bytes only at the object's end. REQUIRES: length > 0.
+  // Returns up to `length` bytes from `offset`. The result is shorter only at the end of the
+  // object.
+  // REQUIRES: length > 0.
   virtual StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) = 0;
-  // The sorted names of objects and folders in `folder` that are greater than `after`. `folder` is
-  // empty or ends with a slash.
+  // Returns the sorted names of the objects and subdirectories in `directory` that sort after
+  // `after`. `directory` must be empty or end with a slash.
   virtual StatusOr<std::vector<std::string>> List(const std::string& folder,
                                                   const std::string& after) = 0;
-  // Succeeds if the object is absent.
+  // Deletes an object. Succeeds if the object does not exist.
   virtual Status Remove(const std::string& name) = 0;
-  // Frees the space of all unfinished uploads below this top-level folder.
+  // Deletes all unfinished uploads below the top-level `directory`.
   virtual Status AbortUploads(const std::string& folder) = 0;
 };
 
-// These do not contact the target.
+// These functions create a Target without contacting the storage. OpenTarget() chooses the
+// implementation from the URL's scheme.
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
                                              WorkControl control);

@@ -54,14 +54,16 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   MS_RETURN_IF_ERROR(RetryFailedRead(head));
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
   const Label newest = backups.empty() ? Label{} : backups.back();
-  // The log may end before the newest backup, and should go on from there if it can.
+  // List the WAL segments from the second newest backup on. The archived WAL may end before the
+  // newest backup, and should be continued from its own end if possible.
   const bool has_two = backups.size() > 1 && backups[backups.size() - 2].series == newest.series;
   const Label older = has_two ? backups[backups.size() - 2] : newest;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> pieces, archive_.ListPieces(older));
   const Label log_end = pieces.empty() ? older : pieces.back();
   const Label end = std::max(newest, log_end);
   MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
-  // If the listing is empty although the lease reports saved entries, the listing may be wrong.
+  // If the listing is empty but the backup lease reports archived entries, believe the lease. The
+  // listing may be wrong.
   const Label& wanted = end.series != 0 ? log_end : leased;
   if (!accept_gap && wanted.series != 0 && (!from || from->point.index != wanted.index)) {
     series_ = wanted.series;
@@ -70,14 +72,14 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   }
   const uint32_t last_series = std::max(end.series, leased.series);
   if (!from && last_series == UINT32_MAX) {
-    return DataLoss(fmt::format("no series can follow {}; remove it", end.Text()));
+    return DataLoss(fmt::format("no timeline can follow {}; remove it", end.Text()));
   }
   series_ = from ? end.series : last_series + 1;
   shipped_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});
   complete_as_of_ = WallTime(0);
   if (!from && end.series != 0) {
     MS_LOG(kWarn,
-           "this member's log does not continue the backups on the target; a new series begins")
+           "this member's WAL does not continue the backups on the target; a new timeline begins")
         .Str("last-saved", end.Text())
         .Num("revision", head.revision)
         .Str("reason", obstacle_.ok() ? "no member with the missing entries took the backup lease"
@@ -98,7 +100,7 @@ StatusOr<bool> WalArchiver::Ship(const LogHead& head, WallTime as_of, size_t byt
   if (shipped_.point.index < head.point.index) {
     const uint64_t first = shipped_.point.index + 1;
     if (!head.in_log) {
-      return absl::OutOfRangeError("the member's log does not have the entries that it applied");
+      return absl::OutOfRangeError("the member's WAL does not have the entries that it applied");
     }
     auto entries = member_.ReadLog(Index(first), Index(head.point.index + 1), bytes_max);
     if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {

@@ -218,7 +218,7 @@ class OneMemberTest(TestCase):
             self.assertRegex(c.restore_error(), f'has a gap.*--revision {states[0][0]},')
             self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
         with replaced(segments[2], None):
-            self.assertIn('were saved, but are gone', c.restore_error())
+            self.assertIn('were archived, but are gone', c.restore_error())
         with replaced(self.files('duty.json')[0], None):
             self.assertRegex(c.restore_error(), f'may not end at revision {states[2][0]}.*add --at latest')
             self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
@@ -577,7 +577,7 @@ class ThreeMembersTest(TestCase):
         self.assertTrue(all(member.wait_ready() for member in others))
         saver.start()
         c.wait_for_backup(saver)
-        self.assertIn('a new series begins', saver.log())
+        self.assertIn('a new timeline begins', saver.log())
         saver.put({'after': 'the gap'})
         self.assertEqual(c.wait_until_archived(saver), c.restored_state())
         self.assertIn(f'the last state before that is --revision {before[0]},', c.restore_error('--revision', before[0] + 5))

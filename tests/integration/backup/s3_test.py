@@ -194,8 +194,8 @@ class S3Test(TestCase):
 
     def test_malformed_responses_fail_with_specific_errors(self):
         endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
-        for response, text in (((200, endless), 'does not end'), ((200, '<html/>'), 'the answer lacks'),
-                               ((200, '<a>' * 999), 'not the XML'), ((200, ' ' * (5 << 20)), 'answers with more than'),
+        for response, text in (((200, endless), 'does not end'), ((200, '<html/>'), 'the response lacks'),
+                               ((200, '<a>' * 999), 'not the XML'), ((200, ' ' * (5 << 20)), 'responded with more than'),
                                (error(403, KEY_ID), 'HTTP 403 \n')):
             self.link.fault = lambda request: response
             self.assertIn(text, self.c.restore_error())
