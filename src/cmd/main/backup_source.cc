@@ -24,7 +24,7 @@ class ServerAsSource : public backup::MemberSource {
     const auto is_corrupt = [](const server::AlarmMember& alarm) {
       return alarm.type == server::AlarmType::kCorrupt;
     };
-    return {.sound = !health.fatal && !health.store_faulty && !health.log_incomplete,
+    return {.healthy = !health.fatal && !health.store_faulty && !health.log_incomplete,
             .disk_stalled = health.disk_stalled,
             .leads_others = health.is_leader && server_.Members()->members.size() > 1,
             .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt)};

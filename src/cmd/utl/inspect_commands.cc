@@ -90,7 +90,7 @@ Status AddBackupRows(backup::Archive archive,
                      TableRows* rows) {
   MS_RETURN_IF_ERROR(history.error);
   const std::string id = backup::HistoryName(history.id);
-  MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> pieces, archive.ListPieces({}));
+  MS_ASSIGN_OR_RETURN(const std::vector<backup::Label> segments, archive.ListSegments({}));
   for (const backup::Label& label : history.backups) {
     const StatusOr<backup::Manifest> manifest = archive.ReadManifest(label);
     if (backup::IsBadObject(manifest.status())) {
@@ -100,10 +100,10 @@ Status AddBackupRows(backup::Archive archive,
     }
     MS_RETURN_IF_ERROR(manifest.status());
     backup::Label end = label;
-    for (const backup::Label& piece : pieces) {
-      if (piece.series == end.series && piece.first <= end.index + 1 && piece.index > end.index) {
-        end.index = piece.index;
-        end.revision = std::max(end.revision, piece.revision);
+    for (const backup::Label& segment : segments) {
+      if (segment.timeline == end.timeline && segment.first <= end.index + 1 && segment.index > end.index) {
+        end.index = segment.index;
+        end.revision = std::max(end.revision, segment.revision);
       }
     }
     rows->push_back({label.Text(), std::to_string(label.revision), std::to_string(manifest->keys),

@@ -85,11 +85,11 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
     return ErrnoStatus("open " + source, errno);
   }
   OpenedBackups out;
-  MS_ASSIGN_OR_RETURN(out.packer, backup::FrameCodec::Load(flags.String("backup-key-file")));
+  MS_ASSIGN_OR_RETURN(out.codec, backup::FrameCodec::Load(flags.String("backup-key-file")));
   MS_ASSIGN_OR_RETURN(out.target,
                       backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
                                          flags.String("backup-credentials-file"), {}));
-  MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.packer));
+  MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.codec));
   return out;
 }
 

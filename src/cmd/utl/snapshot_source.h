@@ -21,11 +21,11 @@ std::vector<FlagSpec> WithMomentFlags(std::vector<FlagSpec> flags);
 
 struct OpenedBackups {
   std::unique_ptr<backup::Target> target;
-  backup::FrameCodec packer;
+  backup::FrameCodec codec;
   backup::Catalog catalog;
   // The result borrows this object.
   backup::Archive archive(const backup::StoredHistory& history) const {
-    return {*target, packer, history.dir};
+    return {*target, codec, history.dir};
   }
 };
 // `source` is a URL or the path of a directory.

@@ -24,7 +24,7 @@ namespace mainstay::backup {
 namespace {
 
 constexpr uint64_t kFormat = 1;
-constexpr uint64_t kPieceEntriesMax = 1 << 20;
+constexpr uint64_t kSegmentEntriesMax = 1 << 20;
 // Maximum length of a string in a HistoryRecord. JSON escaping can make it six times as long.
 constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
 // Number of an extra InternalRaftRequest field, in which a redacted entry carries the fingerprint
@@ -81,11 +81,11 @@ std::string FingerprintOfRequest(const raft::Entry& entry) {
       fmt::format(" {} {} {}", entry.index.value(), entry.term.value(), IdentityOf(entry)));
 }
 
-bool DecodeEntries(const Buffer& bytes, ArchivedSegment* piece) {
+bool DecodeEntries(const Buffer& bytes, ArchivedSegment* segment) {
   const char* at = bytes.data();
   const char* const end = at + bytes.size();
-  uint64_t index = piece->before.index;
-  while (at != end && piece->entries.size() < kPieceEntriesMax) {
+  uint64_t index = segment->before.index;
+  while (at != end && segment->entries.size() < kSegmentEntriesMax) {
     uint64_t size = 0;
     if (!ConsumeVarint(&at, end, &size) || size > static_cast<uint64_t>(end - at)) {
       return false;
@@ -95,10 +95,10 @@ bool DecodeEntries(const Buffer& bytes, ArchivedSegment* piece) {
     if (!entry.ok() || entry->index.value() != ++index) {
       return false;
     }
-    piece->entries.push_back(*std::move(entry));
+    segment->entries.push_back(*std::move(entry));
     at += size;
   }
-  return at == end && index == piece->label.index;
+  return at == end && index == segment->label.index;
 }
 
 }  // namespace
@@ -143,20 +143,20 @@ void ReplaceRequest(std::string_view payload, raft::Entry* entry) {
 }
 
 std::string Label::Text() const {
-  return fmt::format("{:08x}-{:016x}-{}-{}{}", series, index, FormatWallTime(kLabelTime, time),
+  return fmt::format("{:08x}-{:016x}-{}-{}{}", timeline, index, FormatWallTime(kLabelTime, time),
                      revision, first == 0 ? "" : fmt::format("-{:x}", first));
 }
 
 std::optional<Label> Label::Parse(std::string_view text) {
   std::vector<std::string> parts = Split(text, '-');
   parts.resize(5);
-  const Label out{.series = ToInteger<uint32_t>(parts[0], 16).value_or(0),
+  const Label out{.timeline = ToInteger<uint32_t>(parts[0], 16).value_or(0),
                   .index = static_cast<uint64_t>(ToInteger<int64_t>(parts[1], 16).value_or(0)),
                   .time = ParseWallTime("%E4Y%m%dT%H%M%E*SZ", parts[2]).value_or(WallTime(0)),
                   .revision = ToInteger<int64_t>(parts[3]).value_or(0),
                   .first = ToInteger<uint64_t>(parts[4], 16).value_or(0)};
   // Format the label again to validate it. A part that failed to parse yields different text.
-  return out.Text() == text && out.series > 0 && out.index > 0 && out.first <= out.index
+  return out.Text() == text && out.timeline > 0 && out.index > 0 && out.first <= out.index
              ? std::optional(out)
              : std::nullopt;
 }
@@ -220,8 +220,8 @@ std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
   return out;
 }
 
-Archive::Archive(Target& target, const FrameCodec& packer, HistoryDir dir)
-    : target_(target), packer_(packer), dir_(dir), folder_(dir.Path()) {}
+Archive::Archive(Target& target, const FrameCodec& codec, HistoryDir dir)
+    : target_(target), codec_(codec), dir_(dir), directory_(dir.Path()) {}
 
 StatusOr<std::vector<HistoryDir>> Archive::ListDirs(Target& target) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, target.List("", ""));
@@ -239,15 +239,15 @@ StatusOr<std::vector<HistoryDir>> Archive::ListDirs(Target& target) {
 }
 
 std::string Archive::SnapshotName(const Label& backup) const {
-  return folder_ + "snapshots/" + backup.Text() + (packer_.encrypts() ? ".db.enc" : ".db.zst");
+  return directory_ + "snapshots/" + backup.Text() + (codec_.encrypts() ? ".db.enc" : ".db.zst");
 }
 
 std::string Archive::ManifestName(const Label& backup) const {
-  return folder_ + "snapshots/" + backup.Text() + ".json";
+  return directory_ + "snapshots/" + backup.Text() + ".json";
 }
 
-std::string Archive::PieceName(const Label& label) const {
-  return folder_ + "log/" + label.Text() + ".log";
+std::string Archive::SegmentName(const Label& label) const {
+  return directory_ + "log/" + label.Text() + ".log";
 }
 
 Status Archive::PutAndCompare(const std::string& name, const std::string& bytes) {
@@ -262,7 +262,7 @@ Status Archive::PutAndCompare(const std::string& name, const std::string& bytes)
 
 StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
-                      target_.List(folder_ + "snapshots/", ""));
+                      target_.List(directory_ + "snapshots/", ""));
   std::vector<Label> out;
   for (const std::string& name : names) {
     if (const auto label = LabelOf(name, ".json"); label && label->first == 0) {
@@ -293,13 +293,13 @@ Status Archive::WriteManifest(const Manifest& m) {
       TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
       m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history));
   const std::string name = ManifestName(m.label);
-  return PutAndCompare(name, packer_.Sign(name, json));
+  return PutAndCompare(name, codec_.Sign(name, json));
 }
 
 StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
   const std::string name = ManifestName(backup);
   MS_ASSIGN_OR_RETURN(const std::string document, target_.Get(name, 0, kDocumentBytesMax));
-  MS_ASSIGN_OR_RETURN(const Json json, packer_.Verify(name, document));
+  MS_ASSIGN_OR_RETURN(const Json json, codec_.Verify(name, document));
   MS_RETURN_IF_ERROR(CheckFormat(name, json));
   Manifest out{.label = backup,
                .fingerprint = json["fingerprint"].String(),
@@ -330,15 +330,15 @@ Status Archive::ReadSnapshot(const Manifest& manifest,
   const std::string name = SnapshotName(manifest.label);
   RunningSha256 sha;
   uint64_t offset = 0;
-  MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeadBytes));
-  for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeadBytes;
+  MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeaderBytes));
+  for (uint64_t number = 0; number * kFrameBytes < manifest.size && head.size() == kFrameHeaderBytes;
        ++number) {
     // Each request also fetches the header of the next frame, which gives that frame's size.
-    const size_t size = std::min(FrameCodec::FrameBytes(head), PackedBytesMax(kFrameBytes));
-    MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeadBytes));
+    const size_t size = std::min(FrameCodec::FrameBytes(head), EncodedBytesMax(kFrameBytes));
+    MS_ASSIGN_OR_RETURN(const std::string bytes, target_.Get(name, offset, size + kFrameHeaderBytes));
     MS_ASSIGN_OR_RETURN(
         const std::string plain,
-        packer_.Unpack(name, number, std::string_view(bytes).substr(0, size), kFrameBytes));
+        codec_.Decode(name, number, std::string_view(bytes).substr(0, size), kFrameBytes));
     sha.Add(plain);
     MS_RETURN_IF_ERROR(sink(plain));
     head = bytes.substr(std::min(size, bytes.size()));
@@ -354,10 +354,10 @@ Status Archive::RemoveBackup(const Label& backup) {
   return target_.Remove(SnapshotName(backup));
 }
 
-StatusOr<std::vector<Label>> Archive::ListPieces(const Label& after) {
+StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
   MS_ASSIGN_OR_RETURN(
       const std::vector<std::string> names,
-      target_.List(folder_ + "log/", fmt::format("{:08x}-{:016x}", after.series, after.index + 1)));
+      target_.List(directory_ + "log/", fmt::format("{:08x}-{:016x}", after.timeline, after.index + 1)));
   std::vector<Label> out;
   for (const std::string& name : names) {
     if (const auto label = LabelOf(name, ".log"); label && label->first != 0) {
@@ -371,15 +371,15 @@ StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<L
   // Skip the WAL segments before the last backup of the oldest timeline. They cannot be the end of
   // any timeline.
   Label after;
-  for (size_t i = 0; i < backups.size() && backups[i].series == backups.front().series; ++i) {
+  for (size_t i = 0; i < backups.size() && backups[i].timeline == backups.front().timeline; ++i) {
     after = backups[i];
   }
-  MS_ASSIGN_OR_RETURN(std::vector<Label> all, ListPieces(after));
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, ListSegments(after));
   all.insert(all.end(), backups.begin(), backups.end());
   std::sort(all.begin(), all.end());
   std::vector<TimelineEnd> out;
   for (const Label& label : all) {
-    if (out.empty() || out.back().last.series != label.series) {
+    if (out.empty() || out.back().last.timeline != label.timeline) {
       out.emplace_back();
     }
     out.back() = {label, std::max(out.back().revision, label.revision)};
@@ -387,29 +387,29 @@ StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<L
   return out;
 }
 
-Status Archive::WritePiece(const ArchivedSegment& piece) {
-  MS_CHECK(piece.label.first == piece.before.index + 1 &&
-           piece.label.index == piece.before.index + piece.entries.size());
-  const std::string name = PieceName(piece.label);
+Status Archive::WriteSegment(const ArchivedSegment& segment) {
+  MS_CHECK(segment.label.first == segment.before.index + 1 &&
+           segment.label.index == segment.before.index + segment.entries.size());
+  const std::string name = SegmentName(segment.label);
   std::string plain = fmt::format(
       R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{},)"
       R"("auth_enabled":{}}})",
-      kFormat, name, piece.before.fingerprint, piece.not_before.count(), piece.as_of.count(),
-      piece.keys, piece.auth_enabled);
+      kFormat, name, segment.before.fingerprint, segment.not_before.count(), segment.as_of.count(),
+      segment.keys, segment.auth_enabled);
   plain += '\n';
-  for (const raft::Entry& entry : piece.entries) {
+  for (const raft::Entry& entry : segment.entries) {
     const size_t size = raft::EntrySize(entry);
     AppendVarint(&plain, size);
     plain.resize(plain.size() + size);
     raft::PutEntry(&plain[plain.size() - size], entry);
   }
-  return PutAndCompare(name, packer_.Pack(name, 0, plain));
+  return PutAndCompare(name, codec_.Encode(name, 0, plain));
 }
 
-StatusOr<ArchivedSegment> Archive::ReadPiece(const Label& label, size_t bytes_max) {
-  const std::string name = PieceName(label);
-  MS_ASSIGN_OR_RETURN(const std::string frame, target_.Get(name, 0, PackedBytesMax(bytes_max)));
-  MS_ASSIGN_OR_RETURN(const std::string plain, packer_.Unpack(name, 0, frame, bytes_max));
+StatusOr<ArchivedSegment> Archive::ReadSegment(const Label& label, size_t bytes_max) {
+  const std::string name = SegmentName(label);
+  MS_ASSIGN_OR_RETURN(const std::string frame, target_.Get(name, 0, EncodedBytesMax(bytes_max)));
+  MS_ASSIGN_OR_RETURN(const std::string plain, codec_.Decode(name, 0, frame, bytes_max));
   const std::string_view text = plain;
   const std::string_view head = text.substr(0, std::min(text.find('\n'), kDocumentBytesMax));
   const Json json(head);
@@ -427,8 +427,8 @@ StatusOr<ArchivedSegment> Archive::ReadPiece(const Label& label, size_t bytes_ma
   return out;
 }
 
-Status Archive::RemovePiece(const Label& label) {
-  return target_.Remove(PieceName(label));
+Status Archive::RemoveSegment(const Label& label) {
+  return target_.Remove(SegmentName(label));
 }
 
 }  // namespace mainstay::backup

@@ -35,7 +35,7 @@ namespace mainstay::backup {
 inline constexpr size_t kFrameBytes = 4 << 20;
 // Maximum size of an archived WAL segment. It must fit one entry of the largest size that the WAL
 // accepts.
-inline constexpr size_t kPieceBytesMax = 520 << 20;
+inline constexpr size_t kArchivedSegmentBytesMax = 520 << 20;
 // Maximum size of a manifest or of the backup lease.
 inline constexpr size_t kDocumentBytesMax = 16 << 10;
 
@@ -66,7 +66,7 @@ void ReplaceRequest(std::string_view payload, raft::Entry* entry);
 
 // Identifies a full backup or an archived WAL segment. Text() is part of the object's name.
 struct Label {
-  uint32_t series = 0;
+  uint32_t timeline = 0;
   uint64_t index = 0;  // Index of the last entry that the object covers.
   WallTime time{0};  // A time by which that entry had been applied, in whole milliseconds.
   // The revision after that entry. It is 0 for a WAL segment if it is not known.
@@ -154,15 +154,15 @@ struct TimelineEnd {
 class Archive {
  public:
   // `target` and `codec` must outlive the archive.
-  Archive(Target& target, const FrameCodec& packer, HistoryDir dir);
+  Archive(Target& target, const FrameCodec& codec, HistoryDir dir);
   // Returns the history directories that exist on `target`.
   static StatusOr<std::vector<HistoryDir>> ListDirs(Target& target);
 
   Target& target() const { return target_; }
-  const FrameCodec& packer() const { return packer_; }
+  const FrameCodec& codec() const { return codec_; }
   const HistoryDir& dir() const { return dir_; }
   // Returns the path of the history's directory, with a trailing slash.
-  const std::string& folder() const { return folder_; }
+  const std::string& directory() const { return directory_; }
   // Returns the object name of a full backup's snapshot.
   std::string SnapshotName(const Label& backup) const;
 
@@ -181,25 +181,25 @@ class Archive {
   Status RemoveBackup(const Label& backup);
 
   // Returns the WAL segments that end after `after`, in its timeline or a later one, oldest first.
-  StatusOr<std::vector<Label>> ListPieces(const Label& after);
+  StatusOr<std::vector<Label>> ListSegments(const Label& after);
   // Returns how far each timeline reaches, oldest first. `backups` is the result of ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
   // Writes a WAL segment and verifies it by reading it back.
-  Status WritePiece(const ArchivedSegment& piece);
+  Status WriteSegment(const ArchivedSegment& segment);
   // Reads a WAL segment. Returns DataLoss if it is damaged or larger than `bytes_max`.
-  StatusOr<ArchivedSegment> ReadPiece(const Label& label, size_t bytes_max = kPieceBytesMax);
-  Status RemovePiece(const Label& label);
+  StatusOr<ArchivedSegment> ReadSegment(const Label& label, size_t bytes_max = kArchivedSegmentBytesMax);
+  Status RemoveSegment(const Label& label);
 
  private:
   std::string ManifestName(const Label& backup) const;
-  std::string PieceName(const Label& label) const;
+  std::string SegmentName(const Label& label) const;
   // Writes an object and reads it back. If the bytes differ, deletes it and returns DataLoss.
   Status PutAndCompare(const std::string& name, const std::string& bytes);
 
   Target& target_;
-  const FrameCodec& packer_;
+  const FrameCodec& codec_;
   const HistoryDir dir_;
-  const std::string folder_;
+  const std::string directory_;
 };
 
 }  // namespace mainstay::backup

@@ -17,8 +17,8 @@
 namespace mainstay::backup {
 namespace {
 
-constexpr int kPatienceRounds = 3;
-constexpr std::chrono::seconds kPatienceExtra{1};
+constexpr int kValidityRounds = 3;
+constexpr std::chrono::seconds kValidityExtra{1};
 // A member that would immediately offer the lease again waits this many extra rounds per rank (see
 // RankOf()) before claiming it, so that better candidates go first.
 constexpr int kReluctantRounds = 2;
@@ -35,17 +35,17 @@ int RankOf(const BackupLeaseRecord& record) {
   return record.gap ? 2 : record.offered ? 1 : 0;
 }
 
-std::string DutyName(const Archive& archive) {
-  return archive.folder() + "duty.json";
+std::string LeaseObjectName(const Archive& archive) {
+  return archive.directory() + "duty.json";
 }
 
 StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string_view document) {
-  MS_ASSIGN_OR_RETURN(const Json json, archive.packer().Verify(DutyName(archive), document));
+  MS_ASSIGN_OR_RETURN(const Json json, archive.codec().Verify(LeaseObjectName(archive), document));
   BackupLeaseRecord out{.member = MemberId(ToInteger<uint64_t>(json["member"].String(), 16).value_or(0)),
                  .offered = json["offered"].Bool(),
                  .point = {json["index"].Unsigned(), json["fingerprint"].String()},
                  .as_of = ParseTimeText(json["as_of"].String()).value_or(WallTime(0)),
-                 .series = static_cast<uint32_t>(json["series"].Unsigned()),
+                 .timeline = static_cast<uint32_t>(json["series"].Unsigned()),
                  .saved = json["saved"].Unsigned(),
                  .log_failing = json["log_failing"].Bool(),
                  .gap = json["gap"].Bool(),
@@ -56,7 +56,7 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string
                                                             : kAssumedLogEveryMs),
                  .history = HistoryFromJson(json["history"])};
   if (!json.ok()) {
-    return DataLoss(DutyName(archive) + " is damaged");
+    return DataLoss(LeaseObjectName(archive) + " is damaged");
   }
   return out;
 }
@@ -65,7 +65,7 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, std::string
 
 StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive) {
   MS_ASSIGN_OR_RETURN(const std::string document,
-                      archive.target().Get(DutyName(archive), 0, kDocumentBytesMax));
+                      archive.target().Get(LeaseObjectName(archive), 0, kDocumentBytesMax));
   return ParseBackupLease(archive, document);
 }
 
@@ -74,7 +74,7 @@ BackupLease::BackupLease(Archive& archive, const Clock& clock, std::chrono::nano
 
 Status BackupLease::Read() {
   read_began_ = clock_.Now();
-  StatusOr<std::string> document = archive_.target().Get(DutyName(archive_), 0, kDocumentBytesMax);
+  StatusOr<std::string> document = archive_.target().Get(LeaseObjectName(archive_), 0, kDocumentBytesMax);
   if (absl::IsNotFound(document.status())) {
     document = std::string();
   }
@@ -96,13 +96,13 @@ Status BackupLease::Read() {
   }
   // Allow for a slow target. The holder makes four requests per round, each about as slow as this
   // read.
-  patience_ = kPatienceRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kPatienceExtra;
+  validity_ = kValidityRounds * (round_ + 4 * (clock_.Now() - read_began_)) + kValidityExtra;
   return absl::OkStatus();
 }
 
 Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool(const LogPoint&)>& is_own) {
   MS_CHECK(seen_.has_value());
-  if (clock_.Now() - read_began_ > patience_) {
+  if (clock_.Now() - read_began_ > validity_) {
     return absl::OkStatus();  // The read is too old. Another member may have taken over since.
   }
   if (!held_) {
@@ -111,7 +111,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
                            ? 0
                            : std::min(foreign_changes_ + (changed_ ? 1 : 0), kForeignChangesMax);
     const auto wait =
-        (seen_->empty() ? MonoTime(0) : patience_) + RankOf(own) * kReluctantRounds * round_;
+        (seen_->empty() ? MonoTime(0) : validity_) + RankOf(own) * kReluctantRounds * round_;
     const bool invited = known && (record_->member == own.member || RankOf(own) < RankOf(*record_));
     if (!invited && std::max(read_began_ - seen_since_, MonoTime(0)) < wait) {
       return foreign_changes_ < kForeignChangesMax ? absl::OkStatus()
@@ -121,20 +121,20 @@ Status BackupLease::Write(const BackupLeaseRecord& own, const std::function<bool
     }
   }
   foreign_changes_ = 0;
-  const std::string name = DutyName(archive_);
-  last_written_ = archive_.packer().Sign(
+  const std::string name = LeaseObjectName(archive_);
+  last_written_ = archive_.codec().Sign(
       name,
       fmt::format(R"({{"member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
                   R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
                   R"("log_every_ms":{},"history":{},"nonce":{}}})",
                   own.member.value(), own.offered, own.point.index, own.point.fingerprint,
-                  TimeText(own.as_of), own.series, own.saved, own.log_failing, own.gap,
+                  TimeText(own.as_of), own.timeline, own.saved, own.log_failing, own.gap,
                   own.revision, own.keys, own.log_every.count(), HistoryToJson(own.history),
                   SystemRandom().Next64()));
   Status status = archive_.target().Put(name, last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
     // The target is full. An unfinished upload of a previous holder may be using the space.
-    status.Update(archive_.target().AbortUploads(archive_.folder()));
+    status.Update(archive_.target().AbortUploads(archive_.directory()));
   }
   return status;
 }

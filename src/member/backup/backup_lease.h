@@ -29,7 +29,7 @@ struct BackupLeaseRecord {
   bool offered = false;
   LogPoint point{};  // The holder's applied position.
   WallTime as_of{0};  // Every write that was acknowledged by this time is at or before `point`.
-  uint32_t series = 0;
+  uint32_t timeline = 0;
   uint64_t saved = 0;  // The Raft index up to which that timeline is archived on the target.
   bool log_failing = false;  // The holder has repeatedly failed to archive its WAL.
   // The holder's WAL does not reach back to `saved`. Any member whose WAL does should take over.
@@ -61,7 +61,7 @@ class BackupLease {
   // Returns the lease as of the last successful Read(), or nullopt if it was missing or unreadable.
   const std::optional<BackupLeaseRecord>& record() const { return record_; }
   // Returns how long a lease stays valid without being renewed.
-  std::chrono::nanoseconds patience() const { return patience_; }
+  std::chrono::nanoseconds validity() const { return validity_; }
 
  private:
   Archive& archive_;
@@ -74,7 +74,7 @@ class BackupLease {
   std::optional<BackupLeaseRecord> record_;
   MonoTime read_began_{0};
   MonoTime seen_since_{0};
-  std::chrono::nanoseconds patience_{0};
+  std::chrono::nanoseconds validity_{0};
   bool changed_ = false;
   int foreign_changes_ = 0;
 };

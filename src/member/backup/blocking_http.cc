@@ -48,7 +48,7 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
                                                                    .unacked_timeout = 3 * kWait});
     }
     done_ = std::move(done);
-    answer_ = {};
+    response_ = {};
     body_bytes_max_ = body_bytes_max;
     client_->ResetBackoff(url_);  // The caller has its own backoff between retries.
     exchange_ = client_->Start(url_, std::move(request), *this);
@@ -60,20 +60,20 @@ StatusOr<HttpResponse> BlockingHttp::Call(net::ClientRequest request,
     }
   }
   MS_RETURN_IF_ERROR(result.get());
-  return std::move(answer_);
+  return std::move(response_);
 }
 
 void BlockingHttp::OnHead(int status, const net::Headers& headers) {
-  answer_.status = status;
-  answer_.etag = headers.Get("etag");
+  response_.status = status;
+  response_.etag = headers.Get("etag");
 }
 
 void BlockingHttp::OnBody(std::string_view bytes) {
-  if (answer_.body.size() + bytes.size() > body_bytes_max_) {
+  if (response_.body.size() + bytes.size() > body_bytes_max_) {
     return End(
         Unavailable(fmt::format("{} responded with more than {} bytes", url_.text, body_bytes_max_)));
   }
-  answer_.body += bytes;
+  response_.body += bytes;
 }
 
 void BlockingHttp::OnEnd(const net::Ended& ended) {

@@ -50,7 +50,7 @@ class BlockingHttp : private net::ResponseSink {
   std::unique_ptr<net::Client> client_;
   std::unique_ptr<net::Exchange> exchange_;
   size_t body_bytes_max_ = 0;
-  HttpResponse answer_;
+  HttpResponse response_;
   std::promise<Status> done_;
 };
 

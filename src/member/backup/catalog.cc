@@ -232,16 +232,16 @@ StatusOr<StoredHistory> ReadHistory(Archive& archive) {
   return out;
 }
 
-StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& packer) {
+StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec) {
   MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> dirs, Archive::ListDirs(target));
   Catalog out;
   for (const HistoryDir& dir : dirs) {
-    Archive archive(target, packer, dir);
+    Archive archive(target, codec, dir);
     StatusOr<StoredHistory> history = ReadHistory(archive);
     // Skip a directory that contains only a backup lease without a history ID.
     if (!history.ok()) {
       out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
-    } else if (history->end.series != 0 || history->history_id() != 0 || !history->damage.ok()) {
+    } else if (history->end.timeline != 0 || history->history_id() != 0 || !history->damage.ok()) {
       out.push_back(*std::move(history));
     }
   }

@@ -38,7 +38,7 @@ struct StoredHistory {
   Status error{};  // Set by ReadCatalog() if the directory could not be read at all.
 
   uint64_t history_id() const { return record ? record->history.id : 0; }
-  bool empty() const { return !lease && end.series == 0 && damage.ok() && error.ok(); }
+  bool empty() const { return !lease && end.timeline == 0 && damage.ok() && error.ok(); }
 };
 using Catalog = std::vector<StoredHistory>;
 
@@ -46,7 +46,7 @@ using Catalog = std::vector<StoredHistory>;
 // sets StoredHistory::damage.
 StatusOr<StoredHistory> ReadHistory(Archive& archive);
 // Summarizes every directory that holds a history. Fails only if the target cannot be listed.
-StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& packer);
+StatusOr<Catalog> ReadCatalog(Target& target, const FrameCodec& codec);
 // Returns the history with this ID or directory ID, or null if there is none.
 const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
 // Returns the last history in the chain of successors of `history`, or null if it has no successor.

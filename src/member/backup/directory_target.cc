@@ -39,14 +39,14 @@ std::string ParentOf(const std::string& path) {
 }
 
 // Creates the missing parent directories of `path` below `root`. Never creates `root` itself.
-Status MakeFolders(const std::string& root, const std::string& path) {
+Status MakeDirectories(const std::string& root, const std::string& path) {
   for (size_t at = path.find('/', root.size()); at != std::string::npos;
        at = path.find('/', at + 1)) {
-    const std::string folder = path.substr(0, at);
-    if (::mkdir(folder.c_str(), 0700) == 0) {
-      MS_RETURN_IF_ERROR(PosixFileSystem().SyncDir(ParentOf(folder)));
+    const std::string directory = path.substr(0, at);
+    if (::mkdir(directory.c_str(), 0700) == 0) {
+      MS_RETURN_IF_ERROR(PosixFileSystem().SyncDir(ParentOf(directory)));
     } else if (errno != EEXIST) {
-      return ErrnoStatus("create directory " + folder, errno);
+      return ErrnoStatus("create directory " + directory, errno);
     }
   }
   return absl::OkStatus();
@@ -58,7 +58,7 @@ Status WritePart(const std::string& root,
                  const std::string& part,
                  uint64_t offset,
                  std::string_view bytes) {
-  MS_RETURN_IF_ERROR(MakeFolders(root, part));
+  MS_RETURN_IF_ERROR(MakeDirectories(root, part));
   const int fd = ::open(
       part.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (offset == 0 ? O_CREAT | O_EXCL : 0), 0600);
   if (fd < 0) {
@@ -90,7 +90,7 @@ Status WritePart(const std::string& root,
 
 Status PublishPart(const std::string& root, const std::string& part, const std::string& path) {
   FileSystem& files = PosixFileSystem();
-  MS_RETURN_IF_ERROR(MakeFolders(root, path));
+  MS_RETURN_IF_ERROR(MakeDirectories(root, path));
   MS_RETURN_IF_ERROR(files.Rename(part, path));
   return files.SyncDir(ParentOf(path));
 }
@@ -134,10 +134,10 @@ class DirectoryTarget : public Target {
     return std::move(*out);
   }
 
-  StatusOr<std::vector<std::string>> List(const std::string& folder,
+  StatusOr<std::vector<std::string>> List(const std::string& directory,
                                           const std::string& after) override {
     const auto out = std::make_shared<std::vector<std::string>>();
-    const Status status = Run([out, path = *root_ + folder]() -> Status {
+    const Status status = Run([out, path = *root_ + directory]() -> Status {
       MS_ASSIGN_OR_RETURN(*out, PosixFileSystem().List(path));
       return absl::OkStatus();
     });
@@ -146,7 +146,7 @@ class DirectoryTarget : public Target {
     }
     std::erase_if(*out, [&after](const std::string& name) { return name <= after; });
     if (out->size() > kNamesMax) {
-      return FailedPrecondition(fmt::format("{} has more than {} files", folder, kNamesMax));
+      return FailedPrecondition(fmt::format("{} has more than {} files", directory, kNamesMax));
     }
     return std::move(*out);
   }
@@ -155,10 +155,10 @@ class DirectoryTarget : public Target {
     return Run([path = *root_ + name] { return RemoveIfPresent(path); });
   }
 
-  Status AbortUploads(const std::string& folder) override {
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(folder + "tmp/", ""));
+  Status AbortUploads(const std::string& directory) override {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(directory + "tmp/", ""));
     for (const std::string& name : names) {
-      MS_RETURN_IF_ERROR(Run([path = *root_ + folder + "tmp/" + name] {
+      MS_RETURN_IF_ERROR(Run([path = *root_ + directory + "tmp/" + name] {
         struct stat info{};
         const bool stale = path.ends_with(".put") && ::stat(path.c_str(), &info) == 0 &&
                            info.st_mtime < std::time(nullptr) - kStalePartSeconds;

@@ -91,24 +91,24 @@ StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_vie
                                : "is encrypted and needs --backup-key-file"));
 }
 
-std::string FrameCodec::Pack(std::string_view name, uint64_t number, std::string_view plain) const {
+std::string FrameCodec::Encode(std::string_view name, uint64_t number, std::string_view plain) const {
   std::string body = Compress(plain);
   std::string head(kPlainHead);
   if (encrypts()) {
     body = Encrypt(keys_.front(), fmt::format("{}\n{}", name, number), body);
     head = std::string(kEncryptedMagic) + KeyId(keys_.front());
   }
-  head.resize(kFrameHeadBytes);
+  head.resize(kFrameHeaderBytes);
   StoreLE(&head[kPlainHead.size()], static_cast<uint32_t>(body.size()));
   return head + body;
 }
 
 size_t FrameCodec::FrameBytes(std::string_view head) {
-  MS_CHECK(head.size() >= kFrameHeadBytes);
-  return kFrameHeadBytes + LoadLE<uint32_t>(&head[kPlainHead.size()]);
+  MS_CHECK(head.size() >= kFrameHeaderBytes);
+  return kFrameHeaderBytes + LoadLE<uint32_t>(&head[kPlainHead.size()]);
 }
 
-StatusOr<std::string> FrameCodec::Unpack(std::string_view name,
+StatusOr<std::string> FrameCodec::Decode(std::string_view name,
                                      uint64_t number,
                                      std::string_view frame,
                                      size_t plain_bytes_max) const {
@@ -116,14 +116,14 @@ StatusOr<std::string> FrameCodec::Unpack(std::string_view name,
     return DataLoss(fmt::format("{} is damaged: frame {} {}", name, number, how));
   };
   const bool encrypted = frame.starts_with(kEncryptedMagic);
-  if (frame.size() < kFrameHeadBytes || frame.size() != FrameBytes(frame) ||
+  if (frame.size() < kFrameHeaderBytes || frame.size() != FrameBytes(frame) ||
       (!encrypted && !frame.starts_with(kPlainHead))) {
     return damaged("has a wrong header or size");
   }
   MS_ASSIGN_OR_RETURN(
       const std::string key,
       FindKey(name, frame.substr(kEncryptedMagic.size(), encrypted ? kKeyIdBytes : 0)));
-  std::string_view body = frame.substr(kFrameHeadBytes);
+  std::string_view body = frame.substr(kFrameHeaderBytes);
   std::optional<std::string> decrypted;
   if (encrypted) {
     decrypted = Decrypt(key, fmt::format("{}\n{}", name, number), body);

@@ -21,10 +21,10 @@
 
 namespace mainstay::backup {
 
-inline constexpr size_t kFrameHeadBytes = 12;
+inline constexpr size_t kFrameHeaderBytes = 12;
 
 // Returns an upper bound on the size of a frame that holds `plain_bytes` of plaintext.
-constexpr size_t PackedBytesMax(size_t plain_bytes) {
+constexpr size_t EncodedBytesMax(size_t plain_bytes) {
   return plain_bytes + plain_bytes / 128 + 1024;
 }
 
@@ -37,11 +37,11 @@ class FrameCodec {
   bool encrypts() const { return !keys_.empty(); }
 
   // Compresses and optionally encrypts `plain` as frame `number` of the object `name`.
-  std::string Pack(std::string_view name, uint64_t number, std::string_view plain) const;
-  // Returns the total size of a frame, given its first kFrameHeadBytes bytes.
+  std::string Encode(std::string_view name, uint64_t number, std::string_view plain) const;
+  // Returns the total size of a frame, given its first kFrameHeaderBytes bytes.
   static size_t FrameBytes(std::string_view head);
-  // Verifies and decodes a frame from Pack(). Fails if the plaintext exceeds `plain_bytes_max`.
-  StatusOr<std::string> Unpack(std::string_view name,
+  // Verifies and decodes a frame from Encode(). Fails if the plaintext exceeds `plain_bytes_max`.
+  StatusOr<std::string> Decode(std::string_view name,
                                uint64_t number,
                                std::string_view frame,
                                size_t plain_bytes_max) const;

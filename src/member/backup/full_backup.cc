@@ -67,12 +67,12 @@ StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const Work
 
 // Uploads the snapshot as a sequence of frames, and records its sizes and SHA-256 in `manifest`.
 // Returns the location and checksum of each frame, for the verification.
-StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
-                                                std::unique_ptr<ByteStream> image,
+StatusOr<std::vector<WrittenFrame>> UploadSnapshot(Archive& archive,
+                                                std::unique_ptr<ByteStream> stream,
                                                 const WorkControl& control,
                                                 Manifest* manifest) {
   const std::string name = archive.SnapshotName(manifest->label);
-  manifest->size = image->size() + kSha256Bytes;
+  manifest->size = stream->size() + kSha256Bytes;
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<Upload> upload,
                       archive.target().BeginUpload(name, manifest->size));
   std::vector<WrittenFrame> frames;
@@ -81,8 +81,8 @@ StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
   for (uint64_t done = 0; done < manifest->size;) {
     MS_RETURN_IF_ERROR(control.Check());
     YieldWhenPreempted pace;
-    if (done < image->size()) {
-      MS_RETURN_IF_ERROR(image->Read(kStepBytes, &step));
+    if (done < stream->size()) {
+      MS_RETURN_IF_ERROR(stream->Read(kStepBytes, &step));
     } else {
       step = sha.Digest();  // An etcd snapshot file ends with the SHA-256 of its content.
     }
@@ -93,7 +93,7 @@ StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
     MS_CHECK(!step.empty() && plain.size() <= kFrameBytes);
     pace.EndStep();
     if (plain.size() == kFrameBytes || done == manifest->size) {
-      std::string frame = archive.packer().Pack(name, frames.size(), plain);
+      std::string frame = archive.codec().Encode(name, frames.size(), plain);
       frames.push_back({manifest->packed_size, frame.size(), Crc32c(plain)});
       manifest->packed_size += frame.size();
       plain.clear();
@@ -101,7 +101,7 @@ StatusOr<std::vector<WrittenFrame>> UploadImage(Archive& archive,
       MS_RETURN_IF_ERROR(upload->Append(std::move(frame)));
     }
   }
-  image.reset();
+  stream.reset();
   manifest->sha256 = Hex(sha.Digest());
   MS_RETURN_IF_ERROR(upload->Finish());
   return frames;
@@ -161,7 +161,7 @@ class RemoteSnapshot : public File {
                         archive_.target().Get(name_, frame.offset, frame.size + beyond_end));
     pace_ = YieldWhenPreempted();
     MS_ASSIGN_OR_RETURN(std::string plain,
-                        archive_.packer().Unpack(name_, number, bytes, kFrameBytes));
+                        archive_.codec().Decode(name_, number, bytes, kFrameBytes));
     if (Crc32c(plain) != frame.crc ||
         plain.size() != std::min<uint64_t>(kFrameBytes, size_ - number * kFrameBytes)) {
       return DataLoss(
@@ -183,7 +183,7 @@ class RemoteSnapshot : public File {
 
 // Computes etcd's HashKV at the newest revision from a snapshot file, which must not contain an
 // unfinished compaction. `changed` is the result of ChangedKeys().
-StatusOr<uint32_t> HashImage(const File& file,
+StatusOr<uint32_t> HashSnapshot(const File& file,
                              const Manifest& manifest,
                              const std::vector<size_t>& changed) {
   constexpr size_t kRevisionKeyBytes = 17;  // The key of a tombstone is one byte longer.
@@ -234,17 +234,17 @@ Status WriteBackup(Archive& archive,
   auto hashing = std::async(std::launch::async, [view = state.view, &hash_control]() mutable {
     return std::move(view).HashKv(0, hash_control);
   });
-  auto image = server::OpenSnapshot(std::move(state), control);
+  auto stream = server::OpenSnapshot(std::move(state), control);
   MS_ASSIGN_OR_RETURN(const auto of_store, hashing.get());
   MS_CHECK(of_store.ok());
   manifest->hash = of_store->hash;
   manifest->compact_revision = of_store->compact_revision;
   MS_RETURN_IF_ERROR(control.Check());
-  MS_RETURN_IF_ERROR(image.status());
+  MS_RETURN_IF_ERROR(stream.status());
   MS_ASSIGN_OR_RETURN(std::vector<WrittenFrame> frames,
-                      UploadImage(archive, *std::move(image), control, manifest));
+                      UploadSnapshot(archive, *std::move(stream), control, manifest));
   const RemoteSnapshot file(archive, *manifest, std::move(frames));
-  const StatusOr<uint32_t> hash = HashImage(file, *manifest, changed);
+  const StatusOr<uint32_t> hash = HashSnapshot(file, *manifest, changed);
   Status status = file.CheckRest();
   status.Update(hash.status());
   if (status.ok() && *hash != manifest->hash) {
@@ -260,7 +260,7 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   for (const Label& orphan : orphans) {
     // Delete an orphan only if it is this member's own attempt or an earlier backup of its timeline
     // exists. Any other orphan may have lost its manifest and be all that remains of a history.
-    const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.series});
+    const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan == attempted || (first != backups.end() && *first < orphan)) {
       MS_RETURN_IF_ERROR(archive.target().Remove(archive.SnapshotName(orphan)));
     } else {
@@ -268,7 +268,7 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
           .Str("name", orphan.Text());
     }
   }
-  return archive.target().AbortUploads(archive.folder());
+  return archive.target().AbortUploads(archive.directory());
 }
 
 }  // namespace mainstay::backup

@@ -17,7 +17,7 @@ constexpr int kLogWaitsMax = 100;
 // Limits the memory that a corrupt or hostile target can make a member allocate. A valid WAL
 // segment holds up to 4 MiB or one larger entry, so the limit is this value plus the size of the
 // member's own entry at the segment's last index.
-constexpr size_t kEndPieceBytesMax = 32 << 20;
+constexpr size_t kEndSegmentBytesMax = 32 << 20;
 
 // Returns the WAL entry at `index`, or nullopt if the WAL does not have it.
 StatusOr<std::optional<raft::Entry>> EntryAt(const MemberSource& member, uint64_t index) {
@@ -73,9 +73,9 @@ StatusOr<LogHead> FindLogHead(const MemberSource& member,
   }
   std::string enabled;
   MS_ASSIGN_OR_RETURN(
-      const bool has_row,
+      const bool has_entry,
       state.backend->Get(state.backend_snapshot.get(), backend::StateKey("auth", "authEnabled"), &enabled));
-  out.auth_enabled = has_row && enabled == "\1";
+  out.auth_enabled = has_entry && enabled == "\1";
   if (index == last.point.index && last.in_log) {
     out.point = last.point;
     out.in_log = true;
@@ -127,12 +127,12 @@ StatusOr<ArchivedEnd> ReadEnd(Archive& archive, const MemberSource& member, cons
     status = manifest.status();
   } else {
     MS_ASSIGN_OR_RETURN(const std::optional<raft::Entry> own, EntryAt(member, label.index));
-    const StatusOr<ArchivedSegment> piece =
-        archive.ReadPiece(label, kEndPieceBytesMax + (own ? own->data.size() : 0));
-    if (piece.ok()) {
-      return ArchivedEnd{Advance(piece->before, piece->entries), piece->auth_enabled};
+    const StatusOr<ArchivedSegment> segment =
+        archive.ReadSegment(label, kEndSegmentBytesMax + (own ? own->data.size() : 0));
+    if (segment.ok()) {
+      return ArchivedEnd{Advance(segment->before, segment->entries), segment->auth_enabled};
     }
-    status = piece.status();
+    status = segment.status();
   }
   if (!IsBadObject(status)) {
     return status;

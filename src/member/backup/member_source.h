@@ -30,7 +30,7 @@ class MemberSource {
  public:
   // The member's current health and role.
   struct Condition {
-    bool sound = false;  // Neither the store nor the WAL is damaged.
+    bool healthy = false;  // Neither the store nor the WAL is damaged.
     bool disk_stalled = false;
     bool leads_others = false;  // The member is the leader, and the cluster has other members.
     bool corrupt_alarm = false;

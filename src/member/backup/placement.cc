@@ -36,19 +36,19 @@ std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
 }  // namespace
 
 Placement::Placement(Target& target,
-                     const FrameCodec& packer,
+                     const FrameCodec& codec,
                      MemberSource& member,
                      ClusterId cluster,
                      const Clock& clock,
                      std::chrono::nanoseconds round)
     : target_(target),
-      packer_(packer),
+      codec_(codec),
       member_(member),
       cluster_(cluster),
       clock_(clock),
       round_(round) {}
 
-StatusOr<std::optional<Place>> Placement::Find(const WorkControl& control) {
+StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control) {
   const History history = member_.history();
   MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
   // Catch up after reading the target. A position on the target that is still ahead of this member
@@ -58,19 +58,19 @@ StatusOr<std::optional<Place>> Placement::Find(const WorkControl& control) {
   }
   MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, clock_, control));
   for (Candidate& candidate : candidates) {
-    MS_ASSIGN_OR_RETURN(candidate.relation, Judge(candidate, history));
+    MS_ASSIGN_OR_RETURN(candidate.relation, Classify(candidate, history));
   }
-  Place place{.dir = {}, .record = {.history = history}};
+  Destination destination{.dir = {}, .record = {.history = history}};
   if (const Candidate* const chosen = Choose(candidates, history)) {
-    place.dir = chosen->stored.dir;
-    place.record.Complete(chosen->stored.record);
+    destination.dir = chosen->stored.dir;
+    destination.record.Complete(chosen->stored.record);
   } else if (ShouldWait(candidates, history)) {
     return std::nullopt;
   } else {
-    MS_ASSIGN_OR_RETURN(place.dir, NewDir(candidates, history));
+    MS_ASSIGN_OR_RETURN(destination.dir, NewDir(candidates, history));
   }
-  MS_RETURN_IF_ERROR(ObserveParent(&place.record));
-  return place;
+  MS_RETURN_IF_ERROR(ObserveParent(&destination.record));
+  return destination;
 }
 
 void Placement::Confirm(const HistoryDir& dir) {
@@ -92,10 +92,10 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
     }
-    Archive archive(target_, packer_, dir);
+    Archive archive(target_, codec_, dir);
     Candidate candidate;
     MS_ASSIGN_OR_RETURN(candidate.stored, ReadHistory(archive));
-    if (candidate.stored.end.series != 0) {
+    if (candidate.stored.end.timeline != 0) {
       MS_ASSIGN_OR_RETURN(const ArchivedEnd end, ReadEnd(archive, member_, candidate.stored.end));
       candidate.end = end.point;
     }
@@ -106,7 +106,7 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   return out;
 }
 
-StatusOr<Relation> Placement::Judge(const Candidate& candidate, const History& history) const {
+StatusOr<Relation> Placement::Classify(const Candidate& candidate, const History& history) const {
   const StoredHistory& stored = candidate.stored;
   if (stored.history_id() != 0 && history.id != 0 && stored.history_id() != history.id) {
     return Relation::kForeign;
@@ -181,7 +181,7 @@ Status Placement::ObserveParent(HistoryRecord* record) {
   if (record->history.parent == 0 || record->parent_seen != WallTime(0)) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, packer_));
+  MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, codec_));
   // Ignore what other members of this history have already written. A history cannot replace
   // itself.
   std::erase_if(catalog, [record](const StoredHistory& other) {

@@ -24,7 +24,7 @@
 namespace mainstay::backup {
 
 // The directory that a member writes to, and the description of the history that it stores there.
-struct Place {
+struct Destination {
   HistoryDir dir;
   // What the member knows about its history, completed with information from the target.
   HistoryRecord record;
@@ -35,7 +35,7 @@ class Placement {
   // All references must outlive this object. `round` is the time between two renewals of the backup
   // lease.
   Placement(Target& target,
-            const FrameCodec& packer,
+            const FrameCodec& codec,
             MemberSource& member,
             ClusterId cluster,
             const Clock& clock,
@@ -46,7 +46,7 @@ class Placement {
   // before a new directory is started, because the member may still learn its history ID, or
   // another member may prove that an existing directory is the right one.
   // Errors of Target and MemberSource::ReadLog() are passed on.
-  StatusOr<std::optional<Place>> Find(const WorkControl& control);
+  StatusOr<std::optional<Destination>> Find(const WorkControl& control);
   // Records that `dir` belongs to this history, because this member holds its backup lease or has
   // recognized the holder's position in its own WAL.
   void Confirm(const HistoryDir& dir);
@@ -62,7 +62,7 @@ class Placement {
   // Reads the non-empty directories that this history may have written.
   StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
   // Returns whether the candidate directory belongs to this member's history.
-  StatusOr<Relation> Judge(const Candidate& candidate, const History& history) const;
+  StatusOr<Relation> Classify(const Candidate& candidate, const History& history) const;
   // Returns the candidate to continue writing to, or null if there is none.
   const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
   // Returns true if it is too early to start a new directory.
@@ -73,7 +73,7 @@ class Placement {
   Status ObserveParent(HistoryRecord* record);
 
   Target& target_;
-  const FrameCodec& packer_;
+  const FrameCodec& codec_;
   MemberSource& member_;
   const ClusterId cluster_;
   const Clock& clock_;

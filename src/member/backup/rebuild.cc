@@ -51,21 +51,21 @@ Status CheckRevisionIsUnique(Archive& archive,
   // For each earlier timeline, the backup from which a replay would start.
   std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
-    if (backup.series < base.series && backup.revision <= revision) {
-      rivals[backup.series] = backup;
+    if (backup.timeline < base.timeline && backup.revision <= revision) {
+      rivals[backup.timeline] = backup;
     }
   }
   if (rivals.empty()) {
     return absl::OkStatus();
   }
-  const Label& first = *std::lower_bound(backups.begin(), backups.end(), Label{base.series});
-  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListPieces(rivals.begin()->second));
+  const Label& first = *std::lower_bound(backups.begin(), backups.end(), Label{base.timeline});
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListSegments(rivals.begin()->second));
   all.insert(all.end(), backups.begin(), backups.end());
   for (const Label& label : all) {
-    if (rivals.contains(label.series) && label.revision >= revision && WentBack(label, first)) {
+    if (rivals.contains(label.timeline) && label.revision >= revision && WentBack(label, first)) {
       return Ambiguous(
           fmt::format("the cluster went back, so revision {} may be in two histories", revision),
-          rivals[label.series], base);
+          rivals[label.timeline], base);
     }
   }
   return absl::OkStatus();
@@ -76,15 +76,15 @@ Status CheckRevisionIsUnique(Archive& archive,
 // member with a history ID has since proven that the last timeline is its own.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
-  if (backups.front().series == base.series) {
+  if (backups.front().timeline == base.timeline) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(const std::vector<TimelineEnd> ends, archive.ListTimelineEnds(backups));
   for (const TimelineEnd& end : ends) {
-    if (end.last.series >= base.series) {
+    if (end.last.timeline >= base.timeline) {
       break;
     }
-    const auto next = std::lower_bound(backups.begin(), backups.end(), Label{end.last.series + 1});
+    const auto next = std::lower_bound(backups.begin(), backups.end(), Label{end.last.timeline + 1});
     const bool went_back = end.revision > next->revision || end.last.index > next->index;
     if (end.revision > base.revision || (went_back && !identified)) {
       return FailedPrecondition(fmt::format(
@@ -135,13 +135,13 @@ StatusOr<Label> ChooseBase(Archive& archive,
 
 // Returns the time of a request according to its proposer's clock, clamped to the time range of the
 // WAL segment. Returns nullopt for a request without a time, such as one proposed by etcd.
-std::optional<WallTime> TimeOfRequest(const ArchivedSegment& piece, const raft::Entry& entry) {
+std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft::Entry& entry) {
   server::DecodedEntry decoded;
   if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
     return std::nullopt;
   }
-  return std::min(std::max(WallTime(decoded.header.wall_time_ns), piece.not_before),
-                  piece.label.time);
+  return std::min(std::max(WallTime(decoded.header.wall_time_ns), segment.not_before),
+                  segment.label.time);
 }
 
 // Holds the state of one attempt of Rebuild().
@@ -154,12 +154,12 @@ class Rebuilder {
   StatusOr<Rebuilt> Run() {
     // Read the backup lease before listing the WAL segments, so that the lease is at most one round
     // ahead of the listing.
-    const StatusOr<BackupLeaseRecord> duty = ReadBackupLease(archive_);
-    MS_RETURN_IF_ERROR(IsBadObject(duty.status()) ? absl::OkStatus() : duty.status());
+    const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
+    MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus() : backup_lease.status());
     MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
     if (wants_newest() && !moment_.backup && !moment_.confirmed) {
-      MS_RETURN_IF_ERROR(CheckNewestTimeline(archive_, backups, duty.ok() && duty->history));
+      MS_RETURN_IF_ERROR(CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
     }
     if (const Status status = Download(base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
@@ -176,11 +176,11 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(FollowLog());
     }
     if (wants_newest()) {
-      MS_RETURN_IF_ERROR(duty.ok() ? AwaitAnnouncedEntries(*duty) : absl::OkStatus());
-      out_.doubt = DoubtAboutEnd(duty);
+      MS_RETURN_IF_ERROR(backup_lease.ok() ? AwaitAnnouncedEntries(*backup_lease) : absl::OkStatus());
+      out_.doubt = DoubtAboutEnd(backup_lease);
     }
     if (!arrived_) {
-      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, duty.value_or(BackupLeaseRecord{})));
+      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
     }
     if (replay_ != nullptr) {
       MS_RETURN_IF_ERROR(Measure());
@@ -212,23 +212,23 @@ class Rebuilder {
   // Replays the archived WAL segments after `point_`, until the moment is reached or they run out.
   Status FollowLog() {
     const Label& base = out_.base.label;
-    MS_ASSIGN_OR_RETURN(std::vector<Label> pieces,
-                        archive_.ListPieces({base.series, point_.index}));
-    later_series_ = !pieces.empty() && pieces.back().series != base.series;
+    MS_ASSIGN_OR_RETURN(std::vector<Label> segments,
+                        archive_.ListSegments({base.timeline, point_.index}));
+    later_timeline_ = !segments.empty() && segments.back().timeline != base.timeline;
     // The segments are sorted by their last index, so a segment that is unusable now is not needed
     // later.
-    for (size_t i = 0; i < pieces.size() && pieces[i].series == base.series && !arrived_; ++i) {
-      if (pieces[i].index <= point_.index) {
+    for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_; ++i) {
+      if (segments[i].index <= point_.index) {
         continue;
       }
-      const StatusOr<ArchivedSegment> piece = ReadContinuation(pieces[i]);
-      if (piece.ok()) {
+      const StatusOr<ArchivedSegment> segment = ReadContinuation(segments[i]);
+      if (segment.ok()) {
         obstacle_ = absl::OkStatus();
-        MS_RETURN_IF_ERROR(ApplyPiece(*piece));
-      } else if (IsBadObject(piece.status())) {
-        obstacle_.Update(piece.status());
+        MS_RETURN_IF_ERROR(ApplySegment(*segment));
+      } else if (IsBadObject(segment.status())) {
+        obstacle_.Update(segment.status());
       } else {
-        return piece.status();
+        return segment.status();
       }
     }
     return absl::OkStatus();
@@ -250,7 +250,7 @@ class Rebuilder {
     const bool may_come = !lease.log_failing && lease.saved <= point_.index &&
                           lease.as_of + wait + kTimeDoubtMax > clock.WallNow();
     const MonoTime end = clock.Now() + wait;
-    while (may_come && Lacks(lease) && obstacle_.ok() && !later_series_ && clock.Now() < end) {
+    while (may_come && Lacks(lease) && obstacle_.ok() && !later_timeline_ && clock.Now() < end) {
       std::this_thread::sleep_for(kAnnouncedPollPeriod);
       MS_RETURN_IF_ERROR(FollowLog());
     }
@@ -259,7 +259,7 @@ class Rebuilder {
 
   // Returns why the cluster may have had writes after the replayed state, or an empty string.
   std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
-    if (later_series_) {
+    if (later_timeline_) {
       return "the target has later WAL segments, but no backup that they follow";
     }
     if (!lease.ok()) {
@@ -283,35 +283,35 @@ class Rebuilder {
     if (label.first > point_.index + 1) {
       return DataLoss(fmt::format("the archived WAL has a gap before {}", label.Text()));
     }
-    MS_ASSIGN_OR_RETURN(ArchivedSegment piece, archive_.ReadPiece(label));
+    MS_ASSIGN_OR_RETURN(ArchivedSegment segment, archive_.ReadSegment(label));
     const auto rest =
-        piece.entries.begin() + static_cast<ptrdiff_t>(point_.index - piece.before.index);
-    piece.before = Advance(piece.before, {piece.entries.begin(), rest});
-    if (piece.before != point_ && !piece.before.fingerprint.empty() &&
+        segment.entries.begin() + static_cast<ptrdiff_t>(point_.index - segment.before.index);
+    segment.before = Advance(segment.before, {segment.entries.begin(), rest});
+    if (segment.before != point_ && !segment.before.fingerprint.empty() &&
         !point_.fingerprint.empty()) {
       return DataLoss(fmt::format("{} belongs to another history", label.Text()));
     }
-    piece.entries.erase(piece.entries.begin(), rest);
-    return piece;
+    segment.entries.erase(segment.entries.begin(), rest);
+    return segment;
   }
 
-  Status ApplyPiece(const ArchivedSegment& piece) {
-    if (moment_.time && piece.label.time + kClockSkewMax < known_until_) {
+  Status ApplySegment(const ArchivedSegment& segment) {
+    if (moment_.time && segment.label.time + kClockSkewMax < known_until_) {
       return FailedPrecondition(fmt::format(
           "a clock went back after revision {}, so that time is ambiguous; use --revision",
           out_.revision));
     }
-    for (const raft::Entry& entry : piece.entries) {
+    for (const raft::Entry& entry : segment.entries) {
       if (arrived_) {
         return absl::OkStatus();
       }
       const std::optional<WallTime> stamp =
-          IsRequest(entry) ? TimeOfRequest(piece, entry) : out_.time;
-      const WallTime time = stamp.value_or(piece.label.time);
+          IsRequest(entry) ? TimeOfRequest(segment, entry) : out_.time;
+      const WallTime time = stamp.value_or(segment.label.time);
       if (moment_.time && time > *moment_.time) {
         arrived_ = true;
         if (!stamp &&
-            *moment_.time - kTimeDoubtMax > std::max({piece.not_before, known_until_, out_.time})) {
+            *moment_.time - kTimeDoubtMax > std::max({segment.not_before, known_until_, out_.time})) {
           return FailedPrecondition(fmt::format(
               "the request after revision {} has no time and was saved late; use --revision",
               out_.revision));
@@ -325,16 +325,16 @@ class Rebuilder {
       out_.time = std::max(out_.time, time);
       arrived_ = out_.revision == moment_.revision;
     }
-    point_ = Advance(piece.before, piece.entries);
-    if (piece.label.revision == 0) {
+    point_ = Advance(segment.before, segment.entries);
+    if (segment.label.revision == 0) {
       return absl::OkStatus();
     }
-    known_until_ = std::max(known_until_, piece.as_of);
+    known_until_ = std::max(known_until_, segment.as_of);
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
-    if (view.revision() != piece.label.revision || CountKeys(view) != piece.keys) {
+    if (view.revision() != segment.label.revision || CountKeys(view) != segment.keys) {
       return DataLoss(fmt::format(
           "replaying {} gives revision {} with {} keys, but the cluster had revision {} with {}",
-          piece.label.Text(), view.revision(), CountKeys(view), piece.label.revision, piece.keys));
+          segment.label.Text(), view.revision(), CountKeys(view), segment.label.revision, segment.keys));
     }
     return absl::OkStatus();
   }
@@ -363,34 +363,34 @@ class Rebuilder {
   // Called when the archived WAL ends before the moment was reached. Returns OK if the last state
   // is nevertheless the requested one. An idle cluster archives nothing, so its last state may have
   // been valid for longer than the last segment shows.
-  Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& duty) {
-    if (duty.point == point_) {
-      known_until_ = std::max(known_until_, duty.as_of);
+  Status CheckEndIsWanted(const std::vector<Label>& backups, const BackupLeaseRecord& backup_lease) {
+    if (backup_lease.point == point_) {
+      known_until_ = std::max(known_until_, backup_lease.as_of);
     }
     for (const Label& backup : backups) {
-      if (backup.series == out_.base.label.series && backup.index == point_.index) {
+      if (backup.timeline == out_.base.label.timeline && backup.index == point_.index) {
         known_until_ = std::max(known_until_, backup.time);
-      } else if (backup.series == out_.base.label.series && backup.index > point_.index) {
+      } else if (backup.timeline == out_.base.label.timeline && backup.index > point_.index) {
         obstacle_.Update(
             DataLoss(fmt::format("the archived WAL does not reach the backup {}", backup.Text())));
       }
     }
-    const Label end{out_.base.label.series, out_.index, out_.time, out_.revision};
+    const Label end{out_.base.label.timeline, out_.index, out_.time, out_.revision};
     const auto next = std::find_if(backups.begin(), backups.end(), [&end](const Label& backup) {
-      return backup.series > end.series;
+      return backup.timeline > end.timeline;
     });
     if (next != backups.end() && next->revision > end.revision && !WentBack(end, *next)) {
       obstacle_.Update(
           DataLoss(fmt::format("the archived WAL does not reach the backup {}", next->Text())));
     }
-    if (duty.series == end.series && duty.saved > end.index) {
+    if (backup_lease.timeline == end.timeline && backup_lease.saved > end.index) {
       obstacle_.Update(DataLoss("the last WAL segments were archived, but are gone"));
     }
     if (moment_.time ? *moment_.time <= known_until_ : moment_.revision == 0 && obstacle_.ok()) {
-      if (!moment_.time && duty.point.index > point_.index && out_.doubt.empty()) {
+      if (!moment_.time && backup_lease.point.index > point_.index && out_.doubt.empty()) {
         MS_LOG(kWarn, "the cluster had later entries that are not on the target")
-            .Unsigned("entries", duty.point.index - point_.index)
-            .Str("as-of", TimeText(duty.as_of));
+            .Unsigned("entries", backup_lease.point.index - point_.index)
+            .Str("as-of", TimeText(backup_lease.as_of));
       }
       return absl::OkStatus();
     }
@@ -409,7 +409,7 @@ class Rebuilder {
   // The replayed entries are known to include every write up to this time.
   WallTime known_until_{0};
   Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
-  bool later_series_ = false;  // The target has WAL segments of a later timeline than the backup's.
+  bool later_timeline_ = false;  // The target has WAL segments of a later timeline than the backup's.
   bool arrived_ = false;
   bool base_is_gone_ = false;
 };

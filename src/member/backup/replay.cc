@@ -159,22 +159,22 @@ StatusOr<std::unique_ptr<Replay>> Replay::Open(std::unique_ptr<backend::Backend>
 Status WriteSnapshotFile(const backend::Backend& backend,
                          const mvcc::ReadView& view,
                          const std::string& path) {
-  const backend::AppliedPosition mark = backend.applied();
-  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries rows,
-                      server::LoadNonKeyBuckets(backend, nullptr, {mark.term, mark.index}));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> image,
-                      snapshot::OpenSnapshot(view, std::move(rows)));
+  const backend::AppliedPosition position = backend.applied();
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
+                      server::LoadNonKeyBuckets(backend, nullptr, {position.term, position.index}));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> stream,
+                      snapshot::OpenSnapshot(view, std::move(buckets)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       PosixFileSystem().Open(path, OpenMode::kCreate));
   RunningSha256 sha;
   std::string bytes;
-  for (uint64_t offset = 0; offset < image->size(); offset += bytes.size()) {
-    MS_RETURN_IF_ERROR(image->Read(kReplayBatchBytes, &bytes));
+  for (uint64_t offset = 0; offset < stream->size(); offset += bytes.size()) {
+    MS_RETURN_IF_ERROR(stream->Read(kReplayBatchBytes, &bytes));
     MS_CHECK(!bytes.empty());
     sha.Add(bytes);
     MS_RETURN_IF_ERROR(file->WriteAt(offset, bytes));
   }
-  return file->WriteAt(image->size(), sha.Digest());
+  return file->WriteAt(stream->size(), sha.Digest());
 }
 
 }  // namespace mainstay::backup

@@ -89,9 +89,9 @@ bool WentBack(const Label& earlier, const Label& later) {
 
 Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& backups,
-                    const std::vector<Label>& pieces) {
+                    const std::vector<Label>& segments) {
   MS_CHECK(!backups.empty());
-  std::set<Label> all(pieces.begin(), pieces.end());
+  std::set<Label> all(segments.begin(), segments.end());
   all.insert(backups.begin(), backups.end());
   std::set<Label> kept(backups.end() - (backups.size() > 1 ? 2 : 1), backups.end());
   for (const Retention::Rule& rule : retention.rules) {
@@ -104,12 +104,12 @@ Expired FindExpired(const Retention& retention,
   std::map<uint32_t, uint64_t> abandoned;
   for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
     const Label& last = backups[i - 1];
-    const bool ends_series = last.series != backups[i].series;
-    const Label& end = ends_series ? *std::prev(all.lower_bound(Label{last.series + 1})) : last;
+    const bool ends_timeline = last.timeline != backups[i].timeline;
+    const Label& end = ends_timeline ? *std::prev(all.lower_bound(Label{last.timeline + 1})) : last;
     if (WentBack(last, backups[i]) || WentBack(end, backups[i])) {
       kept.insert({last, backups[i]});
-      if (ends_series) {
-        abandoned[last.series] = last.index;
+      if (ends_timeline) {
+        abandoned[last.timeline] = last.index;
       }
       ++found;
     }
@@ -122,26 +122,26 @@ Expired FindExpired(const Retention& retention,
   }
   Expired out;
   Label reached;  // The last segment that a replay of the retained segments has reached so far.
-  for (const Label& piece : pieces) {
-    if (const auto it = abandoned.find(piece.series);
-        it != abandoned.end() && piece.index > it->second && piece < bases.front()) {
+  for (const Label& segment : segments) {
+    if (const auto it = abandoned.find(segment.timeline);
+        it != abandoned.end() && segment.index > it->second && segment < bases.front()) {
       continue;
     }
-    if (piece.series != reached.series || piece.first > reached.index + 1) {
+    if (segment.timeline != reached.timeline || segment.first > reached.index + 1) {
       // This segment starts the archived WAL or follows a gap. It is useful only with a backup from
       // which it can be replayed.
       const auto base =
-          std::lower_bound(bases.begin(), bases.end(), Label{piece.series, piece.first - 1});
-      if (base != bases.end() && base->series == piece.series && base->index < piece.index) {
+          std::lower_bound(bases.begin(), bases.end(), Label{segment.timeline, segment.first - 1});
+      if (base != bases.end() && base->timeline == segment.timeline && base->index < segment.index) {
         kept.insert(*base);
-      } else if (piece.series != reached.series && piece < backups.back()) {
-        out.pieces.push_back(piece);
+      } else if (segment.timeline != reached.timeline && segment < backups.back()) {
+        out.segments.push_back(segment);
         continue;
       } else {
         continue;  // Keep the segment, because a later, longer segment may still close the gap.
       }
     }
-    reached = piece;
+    reached = segment;
   }
   for (const Label& backup : backups) {
     if (!kept.contains(backup)) {
@@ -158,19 +158,19 @@ void KeepCommon(const Expired& other, Expired* expired) {
   std::erase_if(expired->backups, [&other](const Label& label) {
     return !std::binary_search(other.backups.begin(), other.backups.end(), label);
   });
-  std::erase_if(expired->pieces, [&other](const Label& label) {
-    return !std::binary_search(other.pieces.begin(), other.pieces.end(), label);
+  std::erase_if(expired->segments, [&other](const Label& label) {
+    return !std::binary_search(other.segments.begin(), other.segments.end(), label);
   });
 }
 
 // Lists the archive, reads every manifest, and returns the objects that have expired.
 StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(const std::vector<Label> listed, archive.ListBackups());
-  if (!listed.empty() && listed.back().series > verified.series) {
+  if (!listed.empty() && listed.back().timeline > verified.timeline) {
     return absl::AbortedError("another member has started a later timeline");
   }
   std::vector<Label> backups;
-  std::set<uint32_t> foreign_series;
+  std::set<uint32_t> unreadable_timelines;
   for (const Label& label : listed) {
     const Status status = archive.ReadManifest(label).status();
     if (status.ok()) {
@@ -178,7 +178,7 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     } else if (!IsBadObject(status) || label == verified) {
       return status;
     } else {
-      foreign_series.insert(label.series);
+      unreadable_timelines.insert(label.timeline);
       MS_LOG(kWarn, "an old backup cannot be read; remove it by hand when it is no longer needed")
           .Error(Message(status));
     }
@@ -187,14 +187,14 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     return DataLoss("the target does not list the backup that was just written");
   }
   for (const Label& label : backups) {
-    foreign_series.erase(label.series);
+    unreadable_timelines.erase(label.timeline);
   }
-  MS_ASSIGN_OR_RETURN(std::vector<Label> pieces, archive.ListPieces({}));
-  std::erase_if(pieces, [&](const Label& piece) { return foreign_series.contains(piece.series); });
-  Expired expired = FindExpired(retention, backups, pieces);
+  MS_ASSIGN_OR_RETURN(std::vector<Label> segments, archive.ListSegments({}));
+  std::erase_if(segments, [&](const Label& segment) { return unreadable_timelines.contains(segment.timeline); });
+  Expired expired = FindExpired(retention, backups, segments);
   if (backups.size() != listed.size()) {
     // An unreadable backup may become readable again, so the WAL that follows it must stay.
-    KeepCommon(FindExpired(retention, listed, pieces), &expired);
+    KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
   return expired;
 }
@@ -203,7 +203,7 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
 
 Status Prune(Archive& archive, const Retention& retention, const Label& verified) {
   MS_ASSIGN_OR_RETURN(Expired expired, ReadExpired(archive, retention, verified));
-  if (!expired.backups.empty() || !expired.pieces.empty()) {
+  if (!expired.backups.empty() || !expired.segments.empty()) {
     // List the archive a second time. One incomplete listing could make objects look expired
     // although others depend on them.
     MS_ASSIGN_OR_RETURN(const Expired again, ReadExpired(archive, retention, verified));
@@ -212,8 +212,8 @@ Status Prune(Archive& archive, const Retention& retention, const Label& verified
   for (const Label& label : expired.backups) {
     MS_RETURN_IF_ERROR(label == verified ? absl::OkStatus() : archive.RemoveBackup(label));
   }
-  for (const Label& label : expired.pieces) {
-    MS_RETURN_IF_ERROR(archive.RemovePiece(label));
+  for (const Label& label : expired.segments) {
+    MS_RETURN_IF_ERROR(archive.RemoveSegment(label));
   }
   return absl::OkStatus();
 }

@@ -39,13 +39,13 @@ StatusOr<Retention> ParseRetention(std::string_view keep, std::string_view keep_
 bool WentBack(const Label& earlier, const Label& later);
 
 struct Expired {
-  std::vector<Label> backups, pieces;
+  std::vector<Label> backups, segments;
 };
 // Returns the backups and WAL segments that `retention` does not keep.
 // REQUIRES: Both lists are sorted, and `backups` is not empty.
 Expired FindExpired(const Retention& retention,
                     const std::vector<Label>& backups,
-                    const std::vector<Label>& pieces);
+                    const std::vector<Label>& segments);
 
 // Deletes the expired objects. `verified` is the backup that was just written, and is never
 // deleted. Returns Aborted if another member has started a later timeline.

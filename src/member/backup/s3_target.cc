@@ -44,9 +44,9 @@ constexpr int kInsufficientStorage = 507;
 // Converts an S3 error response to a Status. Only the error code is included, because the server's
 // message may quote the request and with it the credentials.
 Status S3Error(const S3Request& request,
-               const HttpResponse& answer,
+               const HttpResponse& response,
                const S3Credentials& credentials) {
-  StatusOr<XmlTexts> xml = ParseXml(std::string_view(answer.body).substr(0, kXmlBytesMax));
+  StatusOr<XmlTexts> xml = ParseXml(std::string_view(response.body).substr(0, kXmlBytesMax));
   std::string code = xml.ok() ? xml->First("/Error/Code") : "";
   const auto names = [&code](std::string_view word) {
     return !word.empty() && code.find(word) != std::string::npos;
@@ -57,20 +57,20 @@ Status S3Error(const S3Request& request,
                                      ? std::string_view()
                                      : code;
   const std::string text =
-      fmt::format("{} {}: HTTP {} {}", request.method, request.path, answer.status, shown);
-  if (answer.status == kInsufficientStorage || names("Quota") || names("StorageFull")) {
+      fmt::format("{} {}: HTTP {} {}", request.method, request.path, response.status, shown);
+  if (response.status == kInsufficientStorage || names("Quota") || names("StorageFull")) {
     return ResourceExhausted(text);
   }
   if (code == "NoSuchKey" || code == "NoSuchUpload") {
     return NotFound(text);
   }
-  if (answer.status == kHttpForbidden || names("Token") || names("Authorization")) {
+  if (response.status == kHttpForbidden || names("Token") || names("Authorization")) {
     return absl::PermissionDeniedError(text);
   }
-  const bool passing = answer.status >= kHttpInternalError || answer.status == kHttpOk ||
-                       answer.status == kTooManyRequests || code == "RequestTimeout" ||
+  const bool transient = response.status >= kHttpInternalError || response.status == kHttpOk ||
+                       response.status == kTooManyRequests || code == "RequestTimeout" ||
                        code == "BadDigest";
-  return passing ? Unavailable(text) : absl::UnknownError(text);
+  return transient ? Unavailable(text) : absl::UnknownError(text);
 }
 
 class S3Target : public Target {
@@ -104,19 +104,19 @@ class S3Target : public Target {
   StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
     S3Request request{.path = PathOf(name)};
     request.headers["range"] = fmt::format("bytes={}-{}", offset, offset + length - 1);
-    MS_ASSIGN_OR_RETURN(HttpResponse answer, Call(request, length));
-    if (answer.status == kRangeNotSatisfiable) {
+    MS_ASSIGN_OR_RETURN(HttpResponse response, Call(request, length));
+    if (response.status == kRangeNotSatisfiable) {
       return std::string();
     }
-    if (answer.body.size() > length || (offset > 0 && answer.status != kPartialContent)) {
+    if (response.body.size() > length || (offset > 0 && response.status != kPartialContent)) {
       return Unavailable(fmt::format("GET {}: the server ignores the range", request.path));
     }
-    return std::move(answer.body);
+    return std::move(response.body);
   }
 
-  StatusOr<std::vector<std::string>> List(const std::string& folder,
+  StatusOr<std::vector<std::string>> List(const std::string& directory,
                                           const std::string& after) override {
-    const std::string prefix = url_.prefix + folder;
+    const std::string prefix = url_.prefix + directory;
     S3Request request{.path = BucketPath(),
                       .query = {{"list-type", "2"}, {"delimiter", "/"}, {"prefix", prefix}}};
     if (!after.empty()) {
@@ -146,15 +146,15 @@ class S3Target : public Target {
       }
     }
     return FailedPrecondition(
-        fmt::format("the listing of {} does not end within {} names", PathOf(folder), kNamesMax));
+        fmt::format("the listing of {} does not end within {} names", PathOf(directory), kNamesMax));
   }
 
   Status Remove(const std::string& name) override { return Delete({.path = PathOf(name)}); }
 
   // Only the first page of the listing is processed. This runs before every backup, so few uploads
   // can have accumulated.
-  Status AbortUploads(const std::string& folder) override {
-    const std::string prefix = url_.prefix + folder;
+  Status AbortUploads(const std::string& directory) override {
+    const std::string prefix = url_.prefix + directory;
     const std::string root = "/ListMultipartUploadsResult";
     MS_ASSIGN_OR_RETURN(
         XmlTexts xml,
@@ -220,13 +220,13 @@ class S3Target : public Target {
                               .path = path_,
                               .query = {{"partNumber", std::to_string(parts_)}, {"uploadId", id_}},
                               .body = std::string_view(pending_).substr(0, part_bytes_)};
-      MS_ASSIGN_OR_RETURN(const HttpResponse answer, target_.Call(request));
-      if (answer.etag.empty() || answer.etag.size() > kEtagBytesMax ||
-          answer.etag.find_first_of("<>&") != std::string::npos) {
+      MS_ASSIGN_OR_RETURN(const HttpResponse response, target_.Call(request));
+      if (response.etag.empty() || response.etag.size() > kEtagBytesMax ||
+          response.etag.find_first_of("<>&") != std::string::npos) {
         return Unavailable(fmt::format("PUT {}: the response has no valid ETag", path_));
       }
       part_list_ += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_,
-                                answer.etag);
+                                response.etag);
       pending_.erase(0, part_bytes_);
       return absl::OkStatus();
     }
@@ -248,8 +248,8 @@ class S3Target : public Target {
   }
 
   StatusOr<XmlTexts> CallForXml(const S3Request& request, const std::string& required) {
-    MS_ASSIGN_OR_RETURN(const HttpResponse answer, Call(request, kXmlBytesMax));
-    MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(answer.body));
+    MS_ASSIGN_OR_RETURN(const HttpResponse response, Call(request, kXmlBytesMax));
+    MS_ASSIGN_OR_RETURN(XmlTexts xml, ParseXml(response.body));
     if (xml.All(required).empty()) {
       return Unavailable(
           fmt::format("{} {}: the response lacks {}", request.method, request.path, required));
@@ -259,13 +259,13 @@ class S3Target : public Target {
 
   // Sends `request`, and retries with exponential backoff while the server is unavailable. All
   // requests that this class makes are safe to repeat.
-  StatusOr<HttpResponse> Call(const S3Request& request, size_t answer_bytes = 0) {
-    const int attempts = last_call_answered_ ? kAttemptsMidwayMax : kAttemptsMax;
+  StatusOr<HttpResponse> Call(const S3Request& request, size_t response_bytes = 0) {
+    const int attempts = last_call_reached_server_ ? kAttemptsMidwayMax : kAttemptsMax;
     for (int attempt = 1;; ++attempt) {
-      StatusOr<HttpResponse> answer = CallOnce(request, answer_bytes);
-      last_call_answered_ = !absl::IsUnavailable(answer.status());
-      if (last_call_answered_ || attempt == attempts) {
-        return answer;
+      StatusOr<HttpResponse> response = CallOnce(request, response_bytes);
+      last_call_reached_server_ = !absl::IsUnavailable(response.status());
+      if (last_call_reached_server_ || attempt == attempts) {
+        return response;
       }
       for (int i = 0; i < 1 << attempt; ++i) {
         MS_RETURN_IF_ERROR(control_.Check());
@@ -274,7 +274,7 @@ class S3Target : public Target {
     }
   }
 
-  StatusOr<HttpResponse> CallOnce(S3Request request, size_t answer_bytes) {
+  StatusOr<HttpResponse> CallOnce(S3Request request, size_t response_bytes) {
     MS_ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials(credentials_file_));
     request.headers["host"] = host_;
     if (const std::string md5 = Md5Of(request.body); request.method == "PUT" && !md5.empty()) {
@@ -286,21 +286,21 @@ class S3Target : public Target {
     if (!request.body.empty()) {
       http.body.Append(Buffer::Copy(request.body));
     }
-    if (request.body.size() + answer_bytes <= kSmallCallBytes) {
+    if (request.body.size() + response_bytes <= kSmallCallBytes) {
       http.timeout = kSmallCallTimeMax;
     }
     MS_ASSIGN_OR_RETURN(
-        HttpResponse answer,
-        http_.Call(std::move(http), std::max(answer_bytes, kSmallCallBytes), control_));
+        HttpResponse response,
+        http_.Call(std::move(http), std::max(response_bytes, kSmallCallBytes), control_));
     // CompleteMultipartUpload can report an error in the body of a 200 response.
     const bool failed_late =
-        request.method == "POST" && answer.body.find("<Error>") != std::string::npos;
+        request.method == "POST" && response.body.find("<Error>") != std::string::npos;
     const bool past_end =
-        answer.status == kRangeNotSatisfiable && request.headers.contains("range");
-    if ((answer.status / 100 == 2 && !failed_late) || past_end) {
-      return answer;
+        response.status == kRangeNotSatisfiable && request.headers.contains("range");
+    if ((response.status / 100 == 2 && !failed_late) || past_end) {
+      return response;
     }
-    return S3Error(request, answer, credentials);
+    return S3Error(request, response, credentials);
   }
 
   const TargetUrl url_;  // url_.bucket is empty if the bucket is part of the host name.
@@ -308,7 +308,7 @@ class S3Target : public Target {
   std::string host_;
   const WorkControl control_;
   BlockingHttp http_;
-  bool last_call_answered_ = false;
+  bool last_call_reached_server_ = false;
 };
 
 }  // namespace

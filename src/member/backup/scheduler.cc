@@ -30,9 +30,9 @@ constexpr int kLogNice = 5;
 constexpr int kBackupNice = 10;
 constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
 constexpr std::chrono::minutes kRepeatedErrorPause{1};
-constexpr size_t kShippedBytesMin = 256 << 10;
-constexpr size_t kShippedBytesMax = 4 << 20;
-constexpr std::chrono::milliseconds kFastPieceTime{200};
+constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
+constexpr size_t kAdaptiveSegmentBytesMax = 4 << 20;
+constexpr std::chrono::milliseconds kFastSegmentTime{200};
 constexpr int kRoundsPerRecheck = 12;
 // After this many consecutive failures, the member offers the backup lease to the other members.
 constexpr int kFailuresBeforeOffer = 2;
@@ -86,7 +86,7 @@ struct BackupMetrics {
         log_interval(p.metrics.AddGauge(
             "mainstay_backup_log_interval_seconds",
             "The value of --backup-log-every, or 0 if the WAL is not archived.")),
-        on_duty(p.metrics.AddGauge(
+        holds_lease(p.metrics.AddGauge(
             "mainstay_backup_on_duty",
             "1 if this member holds the backup lease and writes the backups, 0 otherwise.")),
         size(p.metrics.AddGauge("mainstay_backup_size_bytes",
@@ -127,7 +127,7 @@ struct BackupMetrics {
     age.Set(taken);
   }
 
-  Gauge &interval, &log_interval, &on_duty, &size, &revision, &log_revision, &duration;
+  Gauge &interval, &log_interval, &holds_lease, &size, &revision, &log_revision, &duration;
   Counter &successes, &backup_failures, &log_failures, &prune_failures;
   AgeGauge age, log_age;
 };
@@ -135,15 +135,15 @@ struct BackupMetrics {
 // The state that the "backup-log" thread keeps for the directory that it writes to. A new session
 // begins when the directory changes.
 struct Session {
-  Session(Target& target, const FrameCodec& packer, const SchedulerParams& p, const Place& place)
-      : archive(target, packer, place.dir),
-        duty(archive, p.clock, p.settings.log_every),
-        shipper(archive, *p.member),
-        history(place.record) {}
+  Session(Target& target, const FrameCodec& codec, const SchedulerParams& p, const Destination& destination)
+      : archive(target, codec, destination.dir),
+        backup_lease(archive, p.clock, p.settings.log_every),
+        archiver(archive, *p.member),
+        history(destination.record) {}
 
   Archive archive;
-  BackupLease duty;
-  WalArchiver shipper;
+  BackupLease backup_lease;
+  WalArchiver archiver;
   HistoryRecord history;
   // The archived index from which this member's WAL last failed to continue.
   uint64_t gap_index = 0;
@@ -155,22 +155,22 @@ class RunningScheduler : public Scheduler {
  public:
   RunningScheduler(SchedulerParams params,
                    const BackupMetrics& metrics,
-                   FrameCodec packer,
+                   FrameCodec codec,
                    Retention retention)
       : p_(std::move(params)),
-        packer_(std::move(packer)),
+        codec_(std::move(codec)),
         retention_(std::move(retention)),
         metrics_(metrics) {
     metrics_.interval.Set(Seconds(p_.settings.every));
-    metrics_.log_interval.Set(saves_log() ? Seconds(p_.settings.log_every) : 0);
+    metrics_.log_interval.Set(archives_wal() ? Seconds(p_.settings.log_every) : 0);
   }
 
   ~RunningScheduler() override {
     {
       MutexLock lock(mu_);
       stop_at_ =
-          p_.clock.Now() + (series_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
-      stops_ = true;
+          p_.clock.Now() + (timeline_ != 0 && round_succeeded_ ? kLastRoundTimeMax : MonoTime(0));
+      stopping_ = true;
       wake_.notify_all();
     }
     for (std::thread& thread : threads_) {
@@ -191,8 +191,8 @@ class RunningScheduler : public Scheduler {
   }
 
  private:
-  bool saves_log() const { return retention_.log.count() > 0; }
-  bool stopping() const { return stops_; }
+  bool archives_wal() const { return retention_.log.count() > 0; }
+  bool stopping() const { return stopping_; }
 
   void LogFailure(std::string_view message, const Status& status) const {
     MS_LOG(kError, message)
@@ -214,7 +214,7 @@ class RunningScheduler : public Scheduler {
   void RunLog() {
     NameThisThread("backup-log");
     SetNice(kLogNice);
-    Placement placement(*log_target_, packer_, *p_.member, p_.cluster, p_.clock,
+    Placement placement(*log_target_, codec_, *p_.member, p_.cluster, p_.clock,
                         p_.settings.log_every);
     uint64_t rounds = 0;
     for (bool last = false; !last;) {
@@ -227,7 +227,7 @@ class RunningScheduler : public Scheduler {
       RecordRoundResult(status, began);
       // The lease holder keeps a fixed period. Other members wait a full period from now, because
       // a claim on the lease must survive a whole round, however long it took to write.
-      const bool held = session_ && session_->duty.held();
+      const bool held = session_ && session_->backup_lease.held();
       const MonoTime next = (held && status.ok() ? began : p_.clock.Now()) + p_.settings.log_every;
       MutexLock lock(mu_);
       wake_.wait_for(mu_, next - p_.clock.Now(), [this] { return stopping(); });
@@ -252,34 +252,34 @@ class RunningScheduler : public Scheduler {
   // Reads the backup lease, catches up with the cluster, renews or claims the lease, and archives
   // the WAL if this member is the lease holder.
   Status Round(Placement& placement) {
-    MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindPlace(placement));
+    MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination(placement));
     if (!session_) {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const MemberSource::Condition condition, CheckLeaseAndHealth());
-    if (!condition.sound || condition.disk_stalled) {
+    if (!condition.healthy || condition.disk_stalled) {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
     // A member without a quorum lets its lease expire, but still archives what it has applied.
     if (catch_up.current) {
-      MS_ASSIGN_OR_RETURN(const bool stays, CheckPlace(placement));
+      MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination(placement));
       if (!stays) {
         return absl::OkStatus();
       }
       MS_RETURN_IF_ERROR(UpdateLease(condition, catch_up.as_of));
       MS_RETURN_IF_ERROR(ResumeArchive());
     }
-    return ShipRound(catch_up);
+    return ArchiveWal(catch_up);
   }
 
   // Reads the backup lease and returns the member's condition. Stops acting as the lease holder if
   // the member does not hold the lease or is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
-    MS_RETURN_IF_ERROR(session_->duty.Read());
+    MS_RETURN_IF_ERROR(session_->backup_lease.Read());
     const MemberSource::Condition condition = p_.member->condition();
-    if (!session_->duty.held() || !condition.sound) {
-      LeaveDuty();
+    if (!session_->backup_lease.held() || !condition.healthy) {
+      StopBeingLeaseHolder();
     }
     return condition;
   }
@@ -296,27 +296,27 @@ class RunningScheduler : public Scheduler {
 
   // Points `session_` at the directory of this member's history, or clears it while that directory
   // is unknown.
-  Status FindPlace(Placement& placement) {
-    if (stopping() || !p_.member->condition().sound) {
+  Status FindDestination(Placement& placement) {
+    if (stopping() || !p_.member->condition().healthy) {
       return absl::OkStatus();
     }
     const uint64_t history_id = p_.member->history().id;
-    MS_ASSIGN_OR_RETURN(const std::optional<Place> place, placement.Find(until_stop_));
+    MS_ASSIGN_OR_RETURN(const std::optional<Destination> destination, placement.Find(until_stop_));
     placed_history_id_ = history_id;
-    if (place && session_ && place->dir == session_->archive.dir()) {
-      HistoryRecord record = place->record;
+    if (destination && session_ && destination->dir == session_->archive.dir()) {
+      HistoryRecord record = destination->record;
       record.Complete(session_->history);
       session_->history = record;
       return absl::OkStatus();
     }
-    LeaveDuty();
+    StopBeingLeaseHolder();
     ++session_number_;
     session_.reset();
-    if (place) {
-      session_.emplace(*log_target_, packer_, p_, *place);
+    if (destination) {
+      session_.emplace(*log_target_, codec_, p_, *destination);
       MS_LOG(kInfo, "found the directory for the backups of this history")
-          .Str("directory", place->dir.Path())
-          .Str("history-id", HistoryName(place->record.history.id));
+          .Str("directory", destination->dir.Path())
+          .Str("history-id", HistoryName(destination->record.history.id));
     }
     return absl::OkStatus();
   }
@@ -324,51 +324,51 @@ class RunningScheduler : public Scheduler {
   // Checks that the session's directory still belongs to this history. If its backup lease does not
   // prove that, searches for the directory again. Returns false if the round must end, usually
   // because the directory has changed.
-  StatusOr<bool> CheckPlace(Placement& placement) {
-    const std::optional<BackupLeaseRecord>& lease = session_->duty.record();
+  StatusOr<bool> CheckDestination(Placement& placement) {
+    const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
                         RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
     const uint64_t history_id = p_.member->history().id;
     const uint64_t leased_id = lease && lease->history ? lease->history->history.id : 0;
     const bool recognized =
         lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == history_id);
-    if ((session_->duty.held() || recognized) && history_id == placed_history_id_) {
+    if ((session_->backup_lease.held() || recognized) && history_id == placed_history_id_) {
       placement.Confirm(session_->archive.dir());
       return true;
     }
     const uint64_t number = session_number_;
-    MS_RETURN_IF_ERROR(FindPlace(placement));
-    return number == session_number_ && !stopping() && p_.member->condition().sound;
+    MS_RETURN_IF_ERROR(FindDestination(placement));
+    return number == session_number_ && !stopping() && p_.member->condition().healthy;
   }
 
   // Renews the backup lease if this member holds it, or claims it if it is available.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
-    const BackupLeaseRecord previous = s.duty.record().value_or(BackupLeaseRecord{});
+    const BackupLeaseRecord previous = s.backup_lease.record().value_or(BackupLeaseRecord{});
     s.history.Complete(previous.history);
     s.history.members = p_.member->member_names();
-    if (MutexLock lock(mu_); series_ != 0) {
-      place_.record = s.history;
+    if (MutexLock lock(mu_); timeline_ != 0) {
+      destination_.record = s.history;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
     // Until this member has examined the archive itself, repeat the previous holder's timeline and
     // archived index.
-    const bool looked = series_ != 0 || s.gap_since;
+    const bool looked = timeline_ != 0 || s.gap_since;
     const BackupLeaseRecord own{.member = p_.self,
-                         .offered = gap || (condition.leads_others && backup_series_ == 0) ||
-                                    p_.clock.Now() < troubled_until_.load(),
+                         .offered = gap || (condition.leads_others && backup_timeline_ == 0) ||
+                                    p_.clock.Now() < offer_lease_until_.load(),
                          .point = head_.point,
                          .as_of = as_of,
-                         .series = looked ? s.shipper.series() : previous.series,
-                         .saved = looked ? s.shipper.shipped_index() : previous.saved,
-                         .log_failing = failed_pieces_ == kFailuresBeforeOffer,
+                         .timeline = looked ? s.archiver.timeline() : previous.timeline,
+                         .saved = looked ? s.archiver.archived_index() : previous.saved,
+                         .log_failing = archive_failures_ == kFailuresBeforeOffer,
                          .gap = gap,
                          .revision = head_.revision,
                          .keys = head_.keys,
                          .log_every = std::chrono::ceil<std::chrono::milliseconds>(
-                             saves_log() ? p_.settings.log_every : MonoTime(0)),
+                             archives_wal() ? p_.settings.log_every : MonoTime(0)),
                          .history = s.history};
-    return s.duty.Write(own, [this](const LogPoint& point) {
+    return s.backup_lease.Write(own, [this](const LogPoint& point) {
       const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
       return unprovable ? point.index <= head_.point.index : lease_relation_ == Relation::kOwn;
     });
@@ -376,7 +376,7 @@ class RunningScheduler : public Scheduler {
 
   // Returns true if this member's WAL cannot continue an archive that ends at index `saved`.
   StatusOr<bool> WouldLeaveGap(uint64_t saved) const {
-    if (!saves_log() || series_ != 0 || session_->gap_since || saved == 0) {
+    if (!archives_wal() || timeline_ != 0 || session_->gap_since || saved == 0) {
       return session_->gap_since.has_value();
     }
     if (saved == session_->gap_index || !head_.in_log) {
@@ -390,23 +390,23 @@ class RunningScheduler : public Scheduler {
   // in the archived WAL cannot be repaired later. A holder that would leave a gap therefore first
   // offers the lease to the other members, and tries again in each round.
   Status ResumeArchive() {
-    if (!session_->duty.held() || series_ != 0) {
+    if (!session_->backup_lease.held() || timeline_ != 0) {
       return absl::OkStatus();
     }
     Session& s = *session_;
     const MonoTime now = p_.clock.Now();
     const bool accept_gap =
-        !saves_log() || (s.gap_since && now - *s.gap_since > 2 * s.duty.patience());
-    const BackupLeaseRecord lease = s.duty.record().value_or(BackupLeaseRecord{});
+        !archives_wal() || (s.gap_since && now - *s.gap_since > 2 * s.backup_lease.validity());
+    const BackupLeaseRecord lease = s.backup_lease.record().value_or(BackupLeaseRecord{});
     MS_ASSIGN_OR_RETURN(const WalArchiver::Resumed resumed,
-                        s.shipper.Resume(head_, {lease.series, lease.saved}, accept_gap));
+                        s.archiver.Resume(head_, {lease.timeline, lease.saved}, accept_gap));
     if (resumed.ready) {
       s.gap_since.reset();
       s.gap_index = 0;
-      EnterDuty(s.shipper.series(), resumed.newest);
+      BecomeLeaseHolder(s.archiver.timeline(), resumed.newest);
       return absl::OkStatus();
     }
-    s.gap_index = s.shipper.shipped_index();
+    s.gap_index = s.archiver.archived_index();
     if (!s.gap_since) {
       s.gap_since = now;
       MS_LOG(kInfo, "this member cannot continue the archived WAL and offers the backup lease")
@@ -417,20 +417,20 @@ class RunningScheduler : public Scheduler {
 
   // Archives the WAL up to `head_`, for at most one round, if this member is the lease holder.
   // Repeated failures make the member offer the lease to the others.
-  Status ShipRound(const CatchUpResult& catch_up) {
-    if (series_ == 0 || !saves_log()) {
+  Status ArchiveWal(const CatchUpResult& catch_up) {
+    if (timeline_ == 0 || !archives_wal()) {
       return absl::OkStatus();
     }
     const auto [began, as_of, current] = catch_up;
     const StatusOr<bool> complete =
-        ShipUntil(began + p_.settings.log_every, session_->shipper, current ? as_of : WallTime(0));
-    failed_pieces_ = complete.ok() ? 0 : std::min(failed_pieces_ + 1, kFailuresBeforeOffer);
+        ArchiveUntil(began + p_.settings.log_every, session_->archiver, current ? as_of : WallTime(0));
+    archive_failures_ = complete.ok() ? 0 : std::min(archive_failures_ + 1, kFailuresBeforeOffer);
     if (absl::IsOutOfRange(complete.status())) {
       // The WAL has a gap. The next round examines the archive again, and a running backup
       // continues.
-      series_ = 0;
-    } else if (failed_pieces_ == kFailuresBeforeOffer) {
-      troubled_until_ = p_.clock.Now() + kRepeatedErrorPause;
+      timeline_ = 0;
+    } else if (archive_failures_ == kFailuresBeforeOffer) {
+      offer_lease_until_ = p_.clock.Now() + kRepeatedErrorPause;
     } else if (complete.value_or(false) && current) {
       metrics_.log_revision.Set(static_cast<double>(head_.revision));
       metrics_.log_age.Set(began);
@@ -441,15 +441,15 @@ class RunningScheduler : public Scheduler {
   // Archives WAL segments until `head_` is reached, which returns true, or until the time `end`.
   // The segment size adapts to the speed of the target. A segment that took several rounds would
   // let the lease expire, and a change of lease holder cancels the running full backup.
-  StatusOr<bool> ShipUntil(MonoTime end, WalArchiver& shipper, WallTime as_of) {
+  StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
       const MonoTime began = p_.clock.Now();
-      StatusOr<bool> complete = shipper.Ship(head_, as_of, piece_bytes_);
+      StatusOr<bool> complete = archiver.ArchiveNextSegment(head_, as_of, segment_bytes_);
       const bool more = complete.ok() && !*complete;
-      if (p_.clock.Now() - began > kFastPieceTime + p_.settings.log_every / 2) {
-        piece_bytes_ = std::max(piece_bytes_ / 4, kShippedBytesMin);
+      if (p_.clock.Now() - began > kFastSegmentTime + p_.settings.log_every / 2) {
+        segment_bytes_ = std::max(segment_bytes_ / 4, kAdaptiveSegmentBytesMin);
       } else if (more) {
-        piece_bytes_ = std::min(piece_bytes_ * 2, kShippedBytesMax);
+        segment_bytes_ = std::min(segment_bytes_ * 2, kAdaptiveSegmentBytesMax);
       }
       if (!more || p_.clock.Now() >= end) {
         return complete;
@@ -461,7 +461,7 @@ class RunningScheduler : public Scheduler {
   // so a lost backup is replaced immediately instead of at the next scheduled time.
   Status RecheckNewest(Archive& archive) {
     std::optional<Label> checked;
-    if (MutexLock lock(mu_); series_ != 0) {
+    if (MutexLock lock(mu_); timeline_ != 0) {
       checked = newest_;
     }
     Status status = checked ? archive.ReadManifest(*checked).status() : absl::OkStatus();
@@ -472,20 +472,20 @@ class RunningScheduler : public Scheduler {
     }
     if (IsBadObject(status)) {
       metrics_.age.Set(kNever);
-      series_ = 0;
+      timeline_ = 0;
     }
     return status;
   }
 
   // Starts acting as the lease holder, and schedules the next full backup relative to `newest`.
-  void EnterDuty(uint32_t series, const std::optional<Manifest>& newest) {
+  void BecomeLeaseHolder(uint32_t timeline, const std::optional<Manifest>& newest) {
     MS_LOG(kInfo, "this member writes the backups")
         .Str("target", p_.settings.url)
-        .Str("directory", session_->archive.folder())
-        .Bool("encrypted", packer_.encrypts())
-        .Unsigned("series", series);
+        .Str("directory", session_->archive.directory())
+        .Bool("encrypted", codec_.encrypts())
+        .Unsigned("series", timeline);
     MutexLock lock(mu_);
-    place_ = {session_->archive.dir(), session_->history};
+    destination_ = {session_->archive.dir(), session_->history};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = p_.clock.Now();
     // If the newest backup's time is in the future, its age is unknown, so a new backup is due now.
@@ -494,19 +494,19 @@ class RunningScheduler : public Scheduler {
       metrics_.Show(*newest, taken);
       due_ = taken + p_.settings.every;
     }
-    series_ = series;
-    on_duty_ = true;
-    metrics_.on_duty.Set(1);
+    timeline_ = timeline;
+    holds_lease_ = true;
+    metrics_.holds_lease.Set(1);
     wake_.notify_all();
   }
 
-  void LeaveDuty() {
+  void StopBeingLeaseHolder() {
     if (session_) {
       session_->gap_since.reset();
     }
-    series_ = 0;
-    on_duty_ = false;
-    metrics_.on_duty.Set(0);
+    timeline_ = 0;
+    holds_lease_ = false;
+    metrics_.holds_lease.Set(0);
   }
 
   // ---- The "backup" thread
@@ -519,14 +519,14 @@ class RunningScheduler : public Scheduler {
     MonoTime pause = p_.settings.log_every;
     MonoTime earliest(0);
     int failures = 0;
-    while (const std::optional<Place> place = AwaitTurn(earliest)) {
-      Archive archive(*backup_target_, packer_, place->dir);
+    while (const std::optional<Destination> destination = WaitForNextBackup(earliest)) {
+      Archive archive(*backup_target_, codec_, destination->dir);
       const MonoTime began = p_.clock.Now();
       if (failures == 0 && began >= last_began_ + p_.settings.every) {
         pause = p_.settings.log_every;
       }
       last_began_ = began;
-      const Status status = BackUp(archive, place->record);
+      const Status status = BackUp(archive, destination->record);
       if (status.ok()) {
         failures = 0;
       } else if (!absl::IsCancelled(status)) {
@@ -534,16 +534,16 @@ class RunningScheduler : public Scheduler {
         LogFailure("failed to make a backup", status);
         failures = std::min(failures + 1, kFailuresBeforeOffer);
         if (failures == kFailuresBeforeOffer) {
-          troubled_until_ = p_.clock.Now() + p_.settings.every;
+          offer_lease_until_ = p_.clock.Now() + p_.settings.every;
         }
-        Tidy([&] { return RemoveLeftovers(archive, attempted_); });
+        RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
       } else if (!stopping()) {
         metrics_.backup_failures.Add();
         MS_LOG(kWarn,
                "gave up a backup, because the backup lease has moved to another member; if this "
                "repeats, raise --backup-log-every");
       }
-      backup_series_ = 0;
+      backup_timeline_ = 0;
       earliest = p_.clock.Now() + std::min(pause, p_.settings.every / 2);
       pause = std::min(2 * pause, p_.settings.every);
     }
@@ -551,25 +551,25 @@ class RunningScheduler : public Scheduler {
 
   // Waits until a full backup is due, but at least until `earliest`. Returns the directory to write
   // it to, or nullopt at shutdown.
-  std::optional<Place> AwaitTurn(MonoTime earliest) {
+  std::optional<Destination> WaitForNextBackup(MonoTime earliest) {
     MutexLock lock(mu_);
     while (!stopping()) {
       const MonoTime left = std::max(due_, earliest) - p_.clock.Now();
       backup_session_number_ = session_number_;
-      if (const uint32_t series = series_; series == 0) {
+      if (const uint32_t timeline = timeline_; timeline == 0) {
         wake_.wait(mu_);
       } else if (left > MonoTime(0)) {
         wake_.wait_for(mu_, left);
       } else {
-        backup_series_ = series;
-        return place_;
+        backup_timeline_ = timeline;
+        return destination_;
       }
     }
     return std::nullopt;
   }
 
   Status CheckBackupMayContinue() const {
-    if (stopping() || !on_duty_ || backup_session_number_ != session_number_) {
+    if (stopping() || !holds_lease_ || backup_session_number_ != session_number_) {
       return absl::CancelledError("this member no longer holds the backup lease");
     }
     return p_.clock.Now() < deadline_
@@ -579,19 +579,19 @@ class RunningScheduler : public Scheduler {
 
   // Writes and verifies one full backup, and then deletes the expired ones.
   Status BackUp(Archive& archive, const HistoryRecord& history) {
-    Tidy([&] { return RemoveLeftovers(archive, attempted_); });
+    RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = p_.clock.Now();
     deadline_ = began + p_.settings.timeout;
     MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_control_));
     server::PinnedState state = p_.member->Pin();
     if (const auto condition = p_.member->condition();
-        condition.corrupt_alarm || !condition.sound) {
+        condition.corrupt_alarm || !condition.healthy) {
       return FailedPrecondition(
           "the store is in doubt, because it is faulty or the CORRUPT alarm is raised");
     }
     MS_ASSIGN_OR_RETURN(const LogHead head,
                         FindLogHead(*p_.member, state, {}, p_.clock, backup_control_));
-    Manifest manifest{.label = {backup_series_, head.point.index, head.time, head.revision},
+    Manifest manifest{.label = {backup_timeline_, head.point.index, head.time, head.revision},
                       .fingerprint = head.point.fingerprint,
                       .member = HexId(p_.self.value()),
                       .version = p_.version,
@@ -599,7 +599,7 @@ class RunningScheduler : public Scheduler {
                       .auth_enabled = head.auth_enabled,
                       .history = history};
     attempted_ = manifest.label;
-    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_control_, WorkControl(stops_), &manifest));
+    MS_RETURN_IF_ERROR(WriteBackup(archive, std::move(state), backup_control_, WorkControl(stopping_), &manifest));
     attempted_ = {};
     const MonoTime took = p_.clock.Now() - began;
     MS_LOG(kInfo, "made and verified a backup")
@@ -611,21 +611,21 @@ class RunningScheduler : public Scheduler {
     metrics_.Show(manifest, began);
     metrics_.duration.Set(Seconds(took));
     metrics_.successes.Add();
-    if (MutexLock lock(mu_); series_ == backup_series_) {
+    if (MutexLock lock(mu_); timeline_ == backup_timeline_) {
       newest_ = manifest.label;
       due_ = began + p_.settings.every;
     }
-    Tidy([&] { return Prune(archive, retention_, manifest.label); });
+    RunCleanup([&] { return Prune(archive, retention_, manifest.label); });
     return absl::OkStatus();
   }
 
   // Runs a cleanup step. A failure is logged but does not fail the backup, so that backups still
   // work on a target that forbids deletion.
-  void Tidy(const std::function<Status()>& work) {
+  void RunCleanup(const std::function<Status()>& work) {
     deadline_ = p_.clock.Now() + p_.settings.timeout;
     const Status status = work();
     if (absl::IsAborted(status)) {
-      series_ = 0;  // Another member started a timeline. The next round examines the archive again.
+      timeline_ = 0;  // Another member started a timeline. The next round examines the archive again.
     } else if (!status.ok() && !absl::IsCancelled(status)) {
       metrics_.prune_failures.Add();
       LogFailure("failed to remove old or unfinished backups", status);
@@ -634,7 +634,7 @@ class RunningScheduler : public Scheduler {
 
   // These fields are not reassigned after Start().
   const SchedulerParams p_;
-  const FrameCodec packer_;
+  const FrameCodec codec_;
   const Retention retention_;
   const WorkControl log_control_{[this](size_t) {
     return p_.clock.Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
@@ -654,8 +654,8 @@ class RunningScheduler : public Scheduler {
   // Whether the lease that was read in this round belongs to this history.
   Relation lease_relation_ = Relation::kUnknown;
   LogHead head_;
-  int failed_pieces_ = 0;  // Number of consecutive rounds in which archiving failed.
-  size_t piece_bytes_ = kShippedBytesMin;
+  int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.
+  size_t segment_bytes_ = kAdaptiveSegmentBytesMin;
   // The code and time of the last failed round that was logged.
   absl::StatusCode logged_code_ = absl::StatusCode::kOk;
   MonoTime logged_at_{0};
@@ -670,22 +670,22 @@ class RunningScheduler : public Scheduler {
   // These fields are shared between the threads.
   Mutex mu_;
   CondVar wake_;
-  Place place_ ABSL_GUARDED_BY(mu_);
+  Destination destination_ ABSL_GUARDED_BY(mu_);
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
   MonoTime due_ ABSL_GUARDED_BY(mu_){0};
   std::atomic<MonoTime> stop_at_{kNever};
   // After repeated failures, this member offers the lease to the others until this time.
-  std::atomic<MonoTime> troubled_until_{MonoTime(0)};
+  std::atomic<MonoTime> offer_lease_until_{MonoTime(0)};
   // Incremented for each new Session. A change cancels the running backup.
   std::atomic<uint64_t> session_number_{0};
-  std::atomic<bool> on_duty_{false};
+  std::atomic<bool> holds_lease_{false};
   // The timeline being written, or 0 unless this member holds the lease and has examined the
   // archive.
-  std::atomic<uint32_t> series_{0};
+  std::atomic<uint32_t> timeline_{0};
   // The timeline of the running full backup, or 0 if none is running.
-  std::atomic<uint32_t> backup_series_{0};
+  std::atomic<uint32_t> backup_timeline_{0};
   std::atomic<bool> round_succeeded_{false};
-  std::atomic<bool> stops_{false};
+  std::atomic<bool> stopping_{false};
 };
 
 }  // namespace
@@ -695,10 +695,10 @@ StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
   if (params.settings.url.empty()) {
     return std::unique_ptr<Scheduler>();
   }
-  MS_ASSIGN_OR_RETURN(FrameCodec packer, FrameCodec::Load(params.settings.key_file));
+  MS_ASSIGN_OR_RETURN(FrameCodec codec, FrameCodec::Load(params.settings.key_file));
   MS_ASSIGN_OR_RETURN(Retention retention,
                       ParseRetention(params.settings.keep, params.settings.keep_log));
-  auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(packer),
+  auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(codec),
                                                       std::move(retention));
   MS_RETURN_IF_ERROR(scheduler->OpenTargets());
   return scheduler;

@@ -66,12 +66,12 @@ class Target {
   virtual StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) = 0;
   // Returns the sorted names of the objects and subdirectories in `directory` that sort after
   // `after`. `directory` must be empty or end with a slash.
-  virtual StatusOr<std::vector<std::string>> List(const std::string& folder,
+  virtual StatusOr<std::vector<std::string>> List(const std::string& directory,
                                                   const std::string& after) = 0;
   // Deletes an object. Succeeds if the object does not exist.
   virtual Status Remove(const std::string& name) = 0;
   // Deletes all unfinished uploads below the top-level `directory`.
-  virtual Status AbortUploads(const std::string& folder) = 0;
+  virtual Status AbortUploads(const std::string& directory) = 0;
 };
 
 // These functions create a Target without contacting the storage. OpenTarget() chooses the

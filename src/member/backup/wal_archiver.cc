@@ -19,7 +19,7 @@ StatusOr<std::optional<ArchivedEnd>> WalArchiver::FindStart(const LogHead& head,
                                                            const Label& end) {
   obstacle_ = absl::OkStatus();
   std::optional<ArchivedEnd> start;
-  if (end.series == 0 || end.index > head.point.index) {
+  if (end.timeline == 0 || end.index > head.point.index) {
     return start;
   }
   for (const Label& label : {end, log_end}) {
@@ -56,28 +56,28 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   const Label newest = backups.empty() ? Label{} : backups.back();
   // List the WAL segments from the second newest backup on. The archived WAL may end before the
   // newest backup, and should be continued from its own end if possible.
-  const bool has_two = backups.size() > 1 && backups[backups.size() - 2].series == newest.series;
+  const bool has_two = backups.size() > 1 && backups[backups.size() - 2].timeline == newest.timeline;
   const Label older = has_two ? backups[backups.size() - 2] : newest;
-  MS_ASSIGN_OR_RETURN(const std::vector<Label> pieces, archive_.ListPieces(older));
-  const Label log_end = pieces.empty() ? older : pieces.back();
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive_.ListSegments(older));
+  const Label log_end = segments.empty() ? older : segments.back();
   const Label end = std::max(newest, log_end);
   MS_ASSIGN_OR_RETURN(const std::optional<ArchivedEnd> from, FindStart(head, log_end, end));
   // If the listing is empty but the backup lease reports archived entries, believe the lease. The
   // listing may be wrong.
-  const Label& wanted = end.series != 0 ? log_end : leased;
-  if (!accept_gap && wanted.series != 0 && (!from || from->point.index != wanted.index)) {
-    series_ = wanted.series;
-    shipped_ = {.point = {.index = wanted.index}};
+  const Label& wanted = end.timeline != 0 ? log_end : leased;
+  if (!accept_gap && wanted.timeline != 0 && (!from || from->point.index != wanted.index)) {
+    timeline_ = wanted.timeline;
+    archived_ = {.point = {.index = wanted.index}};
     return Resumed{};
   }
-  const uint32_t last_series = std::max(end.series, leased.series);
-  if (!from && last_series == UINT32_MAX) {
+  const uint32_t last_timeline = std::max(end.timeline, leased.timeline);
+  if (!from && last_timeline == UINT32_MAX) {
     return DataLoss(fmt::format("no timeline can follow {}; remove it", end.Text()));
   }
-  series_ = from ? end.series : last_series + 1;
-  shipped_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});
+  timeline_ = from ? end.timeline : last_timeline + 1;
+  archived_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});
   complete_as_of_ = WallTime(0);
-  if (!from && end.series != 0) {
+  if (!from && end.timeline != 0) {
     MS_LOG(kWarn,
            "this member's WAL does not continue the backups on the target; a new timeline begins")
         .Str("last-saved", end.Text())
@@ -85,7 +85,7 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
         .Str("reason", obstacle_.ok() ? "no member with the missing entries took the backup lease"
                                       : Message(obstacle_));
   }
-  if (newest.series == series_) {
+  if (newest.timeline == timeline_) {
     const StatusOr<Manifest> manifest = archive_.ReadManifest(newest);
     if (manifest.ok()) {
       return Resumed{true, *manifest};
@@ -95,10 +95,10 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   return Resumed{.ready = true};
 }
 
-StatusOr<bool> WalArchiver::Ship(const LogHead& head, WallTime as_of, size_t bytes_max) {
-  MS_CHECK(series_ != 0);
-  if (shipped_.point.index < head.point.index) {
-    const uint64_t first = shipped_.point.index + 1;
+StatusOr<bool> WalArchiver::ArchiveNextSegment(const LogHead& head, WallTime as_of, size_t bytes_max) {
+  MS_CHECK(timeline_ != 0);
+  if (archived_.point.index < head.point.index) {
+    const uint64_t first = archived_.point.index + 1;
     if (!head.in_log) {
       return absl::OutOfRangeError("the member's WAL does not have the entries that it applied");
     }
@@ -109,19 +109,19 @@ StatusOr<bool> WalArchiver::Ship(const LogHead& head, WallTime as_of, size_t byt
       return absl::OutOfRangeError(entries.status().message());
     }
     MS_RETURN_IF_ERROR(entries.status());
-    const LogPoint end = Advance(shipped_.point, *entries);
+    const LogPoint end = Advance(archived_.point, *entries);
     const bool at_head = end.index == head.point.index;
-    const bool still_enabled = RedactEntries(*entries, shipped_.auth_enabled);
+    const bool still_enabled = RedactEntries(*entries, archived_.auth_enabled);
     const bool auth_enabled = at_head ? head.auth_enabled : still_enabled;
-    MS_RETURN_IF_ERROR(archive_.WritePiece(
-        {.label = {series_, end.index, head.time, at_head ? head.revision : 0, first},
-         .before = shipped_.point,
+    MS_RETURN_IF_ERROR(archive_.WriteSegment(
+        {.label = {timeline_, end.index, head.time, at_head ? head.revision : 0, first},
+         .before = archived_.point,
          .not_before = complete_as_of_,
          .as_of = at_head ? as_of : WallTime(0),
          .keys = at_head ? head.keys : 0,
          .auth_enabled = auth_enabled,
          .entries = *std::move(entries)}));
-    shipped_ = {end, auth_enabled};
+    archived_ = {end, auth_enabled};
     if (!at_head) {
       return false;
     }

@@ -26,11 +26,11 @@ class WalArchiver {
   WalArchiver(Archive& archive, const MemberSource& member) : archive_(archive), member_(member) {}
 
   struct Resumed {
-    bool ready = false;  // True if Ship() may be called.
+    bool ready = false;  // True if ArchiveNextSegment() may be called.
     std::optional<Manifest> newest{};  // The newest full backup of the timeline, if it is readable.
   };
   // Finds the end of the archive and prepares to continue there. If continuing would leave a gap
-  // and `accept_gap` is false, the result is not ready, and series() and shipped_index() say where
+  // and `accept_gap` is false, the result is not ready, and timeline() and archived_index() say where
   // another member would have to continue. `leased` holds the timeline and the archived index that
   // the backup lease reports.
   // REQUIRES: The member has caught up to `head`.
@@ -39,9 +39,9 @@ class WalArchiver {
   // time by which no entry after `head` had been acknowledged, or 0. Returns OutOfRange if the WAL
   // lacks the next entries. The caller must then call Resume() again.
   // REQUIRES: The last Resume() was ready.
-  StatusOr<bool> Ship(const LogHead& head, WallTime as_of, size_t bytes_max);
-  uint32_t series() const { return series_; }
-  uint64_t shipped_index() const { return shipped_.point.index; }
+  StatusOr<bool> ArchiveNextSegment(const LogHead& head, WallTime as_of, size_t bytes_max);
+  uint32_t timeline() const { return timeline_; }
+  uint64_t archived_index() const { return archived_.point.index; }
 
  private:
   // Returns the position from which the member's WAL can continue the timeline. It prefers
@@ -55,8 +55,8 @@ class WalArchiver {
 
   Archive& archive_;
   const MemberSource& member_;
-  uint32_t series_ = 0;
-  ArchivedEnd shipped_;
+  uint32_t timeline_ = 0;
+  ArchivedEnd archived_;
   WallTime complete_as_of_{0};
   // The first index and size limit of the last WAL read that found entries missing or damaged.
   uint64_t unreadable_ = 0;

@@ -41,27 +41,27 @@ struct HourlyBackups {
     for (int i = 0; i < hours; ++i) {
       time += 1h;
       index += 10;
-      pieces.push_back({series, index + 1, time, 0, index - 8});
-      backups.push_back({series, index, time, static_cast<int64_t>(index)});
-      const Expired expired = FindExpired(retention, backups, pieces);
+      segments.push_back({timeline, index + 1, time, 0, index - 8});
+      backups.push_back({timeline, index, time, static_cast<int64_t>(index)});
+      const Expired expired = FindExpired(retention, backups, segments);
       for (const Label& label : expired.backups) {
         std::erase(backups, label);
       }
-      for (const Label& label : expired.pieces) {
-        std::erase(pieces, label);
+      for (const Label& label : expired.segments) {
+        std::erase(segments, label);
       }
-      const Label& oldest = pieces.front();
+      const Label& oldest = segments.front();
       ASSERT_TRUE(std::any_of(backups.begin(), backups.end(), [&](const Label& base) {
-        return base.series == oldest.series && base.index + 1 >= oldest.first &&
+        return base.timeline == oldest.timeline && base.index + 1 >= oldest.first &&
                base.index < oldest.index;
       }));
     }
   }
   Retention retention;
   WallTime time = *ParseTimeText("2025-12-31T23:30:00Z");
-  uint32_t series = 1;
+  uint32_t timeline = 1;
   uint64_t index = 0;
-  std::vector<Label> backups{}, pieces{};
+  std::vector<Label> backups{}, segments{};
 };
 
 TEST(BackupRetentionTest, KeepsTheLastOfEachHourDayAndWeek) {
@@ -78,13 +78,13 @@ TEST(BackupRetentionTest, KeepsTheLastOfEachHourDayAndWeek) {
 TEST(BackupRetentionTest, TheLogKeepsItsBasesAndOutlivesJumpsOfTheClock) {
   HourlyBackups h{*ParseRetention("1h", "7d")};
   h.Run(10 * 24);
-  EXPECT_GE(h.pieces.size(), 7u * 24);
-  EXPECT_LE(h.pieces.size(), 8u * 24 + 1);
+  EXPECT_GE(h.segments.size(), 7u * 24);
+  EXPECT_LE(h.segments.size(), 8u * 24 + 1);
   EXPECT_LE(h.backups.size(), 10u);
   for (const auto jump : {100000h, -200000h}) {
     h.time += jump;
     h.Run(2);
-    EXPECT_GE(h.pieces.size(), 6u * 24);
+    EXPECT_GE(h.segments.size(), 6u * 24);
     EXPECT_EQ(h.backups.back().index, h.index);
   }
 }
@@ -93,7 +93,7 @@ TEST(BackupRetentionTest, AClusterThatStartedEmptyNeverPushesOutTheOldOne) {
   HourlyBackups h{*ParseRetention("2h", "7h")};
   h.Run(20);
   const Label last = h.backups.back();
-  h.series = 2;
+  h.timeline = 2;
   h.index = 0;
   h.Run(100);
   EXPECT_EQ(h.backups.front(), last);
@@ -103,13 +103,13 @@ TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
   // The only backup of series 1 is as empty as the first one of series 2.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
-  h.series = 2;
+  h.timeline = 2;
   h.Run(100);
   h.backups.insert(h.backups.begin(), {backup, {2, 5, backup.time + 1min, 1}});
-  h.pieces.insert(h.pieces.begin(), writes);
-  const Expired expired = FindExpired(h.retention, h.backups, h.pieces);
+  h.segments.insert(h.segments.begin(), writes);
+  const Expired expired = FindExpired(h.retention, h.backups, h.segments);
   EXPECT_THAT(expired.backups, Not(testing::Contains(backup)));
-  EXPECT_THAT(expired.pieces, Not(testing::Contains(writes)));
+  EXPECT_THAT(expired.segments, Not(testing::Contains(writes)));
 }
 
 // ---- redaction
@@ -300,7 +300,7 @@ class BackupArchiveTest : public testing::Test, public Clock {
   Label AddBackup(uint64_t index, WallTime time) { return AddBackup({1, index, time, 1}); }
   Label AddBackup(const Label& label) {
     const std::string name = archive_.SnapshotName(label);
-    const std::string frame = packer_.Pack(name, 0, "x");
+    const std::string frame = codec_.Encode(name, 0, "x");
     EXPECT_EQ(target_->Put(name, frame), Status());
     EXPECT_EQ(
         archive_.WriteManifest(
@@ -309,31 +309,31 @@ class BackupArchiveTest : public testing::Test, public Clock {
     return label;
   }
   // Returns whether the member is on duty.
-  bool Round(BackupLease& duty, uint64_t member, bool offered = false) {
+  bool Round(BackupLease& backup_lease, uint64_t member, bool offered = false) {
     now_ += 2s;
-    EXPECT_EQ(duty.Read(), Status());
-    EXPECT_EQ(duty.Write({MemberId(member), offered}, [](const LogPoint&) { return true; }),
+    EXPECT_EQ(backup_lease.Read(), Status());
+    EXPECT_EQ(backup_lease.Write({MemberId(member), offered}, [](const LogPoint&) { return true; }),
               Status());
-    return duty.held();
+    return backup_lease.held();
   }
 
   MonoTime now_{0};
   const std::string dir_ = NewDir();
-  const FrameCodec packer_ = *FrameCodec::Load(dir_ + "/key");
+  const FrameCodec codec_ = *FrameCodec::Load(dir_ + "/key");
   const std::unique_ptr<Target> target_ = OpenDirectoryTarget(dir_, {});
-  Archive archive_{*target_, packer_, {ClusterId(1)}};
+  Archive archive_{*target_, codec_, {ClusterId(1)}};
 };
 
 TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
-  const std::string frame = packer_.Pack("n", 1, "content");
-  const std::string document = packer_.Sign("n", R"({"a":1})");
-  EXPECT_EQ(*packer_.Unpack("n", 1, frame, 7), "content");
-  EXPECT_EQ((*packer_.Verify("n", document))["a"].Signed(), 1);
-  EXPECT_NE(frame, packer_.Pack("n", 1, "content"));
+  const std::string frame = codec_.Encode("n", 1, "content");
+  const std::string document = codec_.Sign("n", R"({"a":1})");
+  EXPECT_EQ(*codec_.Decode("n", 1, frame, 7), "content");
+  EXPECT_EQ((*codec_.Verify("n", document))["a"].Signed(), 1);
+  EXPECT_NE(frame, codec_.Encode("n", 1, "content"));
   std::vector<std::string> forged = {
-      FrameCodec().Pack("n", 1, "content"),  FrameCodec().Sign("n", "{}"),
-      packer_.Pack("m", 1, "content"),   packer_.Pack("n", 2, "content"),
-      packer_.Pack("n", 1, "too large"), packer_.Sign("m", "{}")};
+      FrameCodec().Encode("n", 1, "content"),  FrameCodec().Sign("n", "{}"),
+      codec_.Encode("m", 1, "content"),   codec_.Encode("n", 2, "content"),
+      codec_.Encode("n", 1, "too large"), codec_.Sign("m", "{}")};
   for (const std::string& whole : {frame, document}) {
     for (size_t i = 0; i < whole.size(); ++i) {
       forged.emplace_back(whole)[i] ^= 1;
@@ -341,8 +341,8 @@ TEST_F(BackupArchiveTest, AKeyRefusesWhatIsChangedCutMovedOrNotEncrypted) {
     }
   }
   for (const std::string& bytes : forged) {
-    EXPECT_TRUE(IsBadObject(packer_.Unpack("n", 1, bytes, 7).status()));
-    EXPECT_TRUE(IsBadObject(packer_.Verify("n", bytes).status()));
+    EXPECT_TRUE(IsBadObject(codec_.Decode("n", 1, bytes, 7).status()));
+    EXPECT_TRUE(IsBadObject(codec_.Verify("n", bytes).status()));
   }
 }
 
@@ -365,9 +365,9 @@ TEST_F(BackupArchiveTest, ForgedBackupsDoNotPushOutGoodOnes) {
 class ForgetfulTarget : public Target {
  public:
   ForgetfulTarget(Target& real, std::string hidden) : real_(real), hidden_(std::move(hidden)) {}
-  StatusOr<std::vector<std::string>> List(const std::string& folder,
+  StatusOr<std::vector<std::string>> List(const std::string& directory,
                                           const std::string& after) override {
-    MS_ASSIGN_OR_RETURN(std::vector<std::string> names, real_.List(folder, after));
+    MS_ASSIGN_OR_RETURN(std::vector<std::string> names, real_.List(directory, after));
     if (!std::exchange(listed_, true)) {
       std::erase_if(names, [this](const std::string& name) { return name.starts_with(hidden_); });
     }
@@ -381,7 +381,7 @@ class ForgetfulTarget : public Target {
     return real_.Get(name, offset, length);
   }
   Status Remove(const std::string& name) override { return real_.Remove(name); }
-  Status AbortUploads(const std::string& folder) override { return real_.AbortUploads(folder); }
+  Status AbortUploads(const std::string& directory) override { return real_.AbortUploads(directory); }
 
  private:
   Target& real_;
@@ -391,24 +391,24 @@ class ForgetfulTarget : public Target {
 
 TEST_F(BackupArchiveTest, ABackupThatIsMissedOrUnreadableOnceKeepsItsWal) {
   const Label base = AddBackup(1, 1h);
-  ASSERT_EQ(archive_.WritePiece(
+  ASSERT_EQ(archive_.WriteSegment(
                 {.label = {1, 2, 2h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
             Status());
   AddBackup(3, 3h);
   const Label newest = AddBackup(4, 4h);
   const Retention retention = *ParseRetention("1h", "1d");
   ForgetfulTarget forgetful(*target_, base.Text());
-  Archive stale(forgetful, packer_, archive_.dir());
+  Archive stale(forgetful, codec_, archive_.dir());
   EXPECT_EQ(Prune(stale, retention, newest), Status());
-  EXPECT_EQ(archive_.ListPieces({})->size(), 1u);
+  EXPECT_EQ(archive_.ListSegments({})->size(), 1u);
   ASSERT_EQ(target_->Put(archive_.SnapshotName(base), ""), Status());
   EXPECT_EQ(Prune(archive_, retention, newest), Status());
-  EXPECT_EQ(archive_.ListPieces({})->size(), 1u);
+  EXPECT_EQ(archive_.ListSegments({})->size(), 1u);
 }
 
 TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
   const Label first = AddBackup(1, 1h);
-  ASSERT_EQ(archive_.WritePiece(
+  ASSERT_EQ(archive_.WriteSegment(
                 {.label = {1, 2, 2h, 101, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
             Status());
   AddBackup({2, 5, 3h, 1});
@@ -423,9 +423,9 @@ TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
   AddBackup(1, 1h);
   int files = 0;
   const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
-    BackupLease duty(archive_, *this, 1s);
-    EXPECT_EQ(duty.Read(), Status());
-    EXPECT_EQ(duty.Write({.point = {index}, .revision = revision, .log_every = log_every},
+    BackupLease backup_lease(archive_, *this, 1s);
+    EXPECT_EQ(backup_lease.Read(), Status());
+    EXPECT_EQ(backup_lease.Write({.point = {index}, .revision = revision, .log_every = log_every},
                          [](const LogPoint&) { return true; }),
               Status());
     return Rebuild(archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
@@ -433,7 +433,7 @@ TEST_F(BackupArchiveTest, TheEndIsInDoubtIfTheLeaseOrLaterSegmentsGoBeyondIt) {
   EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
   EXPECT_EQ(doubt(3, 2, 0s), "");  // This cluster does not archive its WAL.
   EXPECT_EQ(doubt(1, 1, 5s), "");
-  ASSERT_EQ(archive_.WritePiece(
+  ASSERT_EQ(archive_.WriteSegment(
                 {.label = {2, 9, 2h, 5, 9}, .before = {8}, .entries = {{Term(1), Index(9)}}}),
             Status());
   EXPECT_THAT(doubt(1, 1, 5s), HasSubstr("later WAL segments"));
@@ -452,7 +452,7 @@ class FakeMember : public MemberSource {
                          Field(1, "k") + Field(2, std::string(value_bytes, 'v')))});
     }
   }
-  Condition condition() const override { return {.sound = true}; }
+  Condition condition() const override { return {.healthy = true}; }
   History history() const override { return own_history; }
   std::string member_names() const override { return "m"; }
   Status CatchUp(const WorkControl&) override { return absl::OkStatus(); }
@@ -483,21 +483,21 @@ class BackupMemberTest : public BackupArchiveTest {
   // Archives two entries of `member_` in the directory without a history ID.
   void SetUp() override {
     member_.Append(1, 2);
-    ASSERT_TRUE(shipper_.Resume(Head(), {}, false)->ready);
+    ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
     member_.Append(1, 2);
-    ASSERT_TRUE(*shipper_.Ship(Head(), {}, 1 << 20));
+    ASSERT_TRUE(*archiver_.ArchiveNextSegment(Head(), {}, 1 << 20));
   }
   // Returns the directory that the member finds, and sets `waited_` if it does not do so at once.
   HistoryDir Placed(MemberSource& member) {
-    Placement placement(*target_, packer_, member, ClusterId(1), *this, 1s);
-    std::optional<Place> place = *placement.Find(absl::OkStatus);
-    waited_ = !place;
+    Placement placement(*target_, codec_, member, ClusterId(1), *this, 1s);
+    std::optional<Destination> destination = *placement.Find(absl::OkStatus);
+    waited_ = !destination;
     now_ += 1min;
-    return (place ? place : *placement.Find(absl::OkStatus)).value().dir;
+    return (destination ? destination : *placement.Find(absl::OkStatus)).value().dir;
   }
 
   FakeMember member_;
-  WalArchiver shipper_{archive_, member_};
+  WalArchiver archiver_{archive_, member_};
   bool waited_ = false;
 };
 
@@ -528,28 +528,28 @@ TEST_F(BackupMemberTest, AFailedReadOfTheWalLeavesNoGap) {
   member_.Append(1, 2);
   const LogHead head = Head();
   member_.read_error = DataLoss("crc mismatch");
-  EXPECT_TRUE(absl::IsOutOfRange(shipper_.Ship(head, {}, 1 << 20).status()));
-  EXPECT_FALSE(shipper_.Resume(head, {}, false)->ready);
+  EXPECT_TRUE(absl::IsOutOfRange(archiver_.ArchiveNextSegment(head, {}, 1 << 20).status()));
+  EXPECT_FALSE(archiver_.Resume(head, {}, false)->ready);
   member_.read_error = Internal("EIO");
-  EXPECT_FALSE(shipper_.Resume(head, {}, true).ok());
+  EXPECT_FALSE(archiver_.Resume(head, {}, true).ok());
   member_.read_error = absl::OkStatus();
-  EXPECT_TRUE(shipper_.Resume(head, {}, true)->ready);
-  EXPECT_EQ(shipper_.series(), 1u);
-  EXPECT_EQ(shipper_.shipped_index(), 4u);
+  EXPECT_TRUE(archiver_.Resume(head, {}, true)->ready);
+  EXPECT_EQ(archiver_.timeline(), 1u);
+  EXPECT_EQ(archiver_.archived_index(), 4u);
 }
 
 TEST_F(BackupMemberTest, AnEmptyListingDoesNotOverruleTheLease) {
-  Archive empty(*target_, packer_, {ClusterId(2)});
-  WalArchiver shipper(empty, member_);
-  EXPECT_FALSE(shipper.Resume(Head(), {3, 4}, false)->ready);
-  EXPECT_TRUE(shipper.Resume(Head(), {3, 4}, true)->ready);
-  EXPECT_EQ(shipper.series(), 4u);
+  Archive empty(*target_, codec_, {ClusterId(2)});
+  WalArchiver archiver(empty, member_);
+  EXPECT_FALSE(archiver.Resume(Head(), {3, 4}, false)->ready);
+  EXPECT_TRUE(archiver.Resume(Head(), {3, 4}, true)->ready);
+  EXPECT_EQ(archiver.timeline(), 4u);
 }
 
 TEST_F(BackupMemberTest, AVeryLargeLastEntryLeavesNoGap) {
   member_.Append(1, 1, 33 << 20);
-  ASSERT_TRUE(*shipper_.Ship(Head(), {}, 1 << 20));
-  EXPECT_TRUE(shipper_.Resume(Head(), {}, false)->ready);
+  ASSERT_TRUE(*archiver_.ArchiveNextSegment(Head(), {}, 1 << 20));
+  EXPECT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
 }
 
 TEST_F(BackupArchiveTest, TheLeaseGoesToTheLeaderRatherThanToAMemberThatWouldLeaveAGap) {
@@ -577,7 +577,7 @@ TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
     return std::string(Message(Rebuild(archive_, {.time = time}, dir_ + file).status()));
   };
   AddBackup(1, 5h);
-  ASSERT_EQ(archive_.WritePiece(
+  ASSERT_EQ(archive_.WriteSegment(
                 {.label = {1, 2, 1h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
             Status());
   EXPECT_THAT(error(6h, "/a"), HasSubstr("a clock went back after revision 1"));
@@ -588,7 +588,7 @@ TEST_F(BackupArchiveTest, ATimeThatAClockPassedTwiceIsRefused) {
 TEST_F(BackupArchiveTest, ATimeLongBeforeARequestWithoutTimeWasSavedIsRefused) {
   AddBackup(1, 1h);
   const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
-  ASSERT_EQ(archive_.WritePiece({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
+  ASSERT_EQ(archive_.WriteSegment({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
             Status());
   EXPECT_EQ(Rebuild(archive_, {.time = 1h + 5s}, dir_ + "/a").status(), Status());
   EXPECT_TRUE(absl::IsFailedPrecondition(Rebuild(archive_, {.time = 2h}, dir_ + "/b").status()));
