@@ -5,8 +5,8 @@ target_include_directories(ms_sim_disk PUBLIC ${CMAKE_SOURCE_DIR})
 
 # The simulated cluster: production members on virtual time (docs/testing.md).
 add_library(ms_sim STATIC
-  cluster.cc conditions.cc disk_faults.cc faults.cc gate.cc history.cc kv_client.cc lease_client.cc ledger.cc machine.cc network.cc node.cc object_client.cc
-  old_member.cc replacement.cc requests.cc run.cc siege.cc stalled_reader.cc stream.cc watch_client.cc world.cc)
+  cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
+  old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc)
 target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_server ms_transport ms_proto fmt::fmt)
 # As the server itself: a run is made of small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)

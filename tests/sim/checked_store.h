@@ -33,23 +33,23 @@ class CheckedStore : public backend::Backend {
   // `read_disk` stands for the disk access that each read of a real store may need.
   CheckedStore(std::unique_ptr<backend::Backend> inner,
                History& history,
-               History::Reader reader,
+               History::Replica replica,
                std::function<bool()> powered,
                std::function<Status()> read_disk)
       : inner_(std::move(inner)),
         history_(history),
-        reader_(std::move(reader)),
+        replica_(std::move(replica)),
         powered_(std::move(powered)),
         read_disk_(std::move(read_disk)) {
-    history_.Know(reader_);
+    history_.Register(replica_);
   }
-  ~CheckedStore() override { history_.Forget(reader_); }
+  ~CheckedStore() override { history_.Unregister(replica_); }
 
-  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition mark) override {
+  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
     if (powered_() && batch.status().ok()) {
-      history_.OnWrite(batch, mark, &reader_);
+      history_.OnWrite(batch, position, &replica_);
     }
-    return inner_->Write(batch, mark);
+    return inner_->Write(batch, position);
   }
   backend::AppliedPosition applied() const override { return inner_->applied(); }
   Index flushed_applied_index() const override { return inner_->flushed_applied_index(); }
@@ -93,7 +93,7 @@ class CheckedStore : public backend::Backend {
 
   const std::unique_ptr<backend::Backend> inner_;
   History& history_;
-  History::Reader reader_;
+  History::Replica replica_;
   const std::function<bool()> powered_;
   const std::function<Status()> read_disk_;
   mutable bool read_failed_ = false;

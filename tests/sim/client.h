@@ -6,19 +6,19 @@
 #include <memory>
 #include <string>
 
-#include "tests/sim/gate.h"
-#include "tests/sim/ledger.h"
-#include "tests/sim/tide.h"
+#include "tests/sim/client_network.h"
+#include "tests/sim/client_checker.h"
+#include "tests/sim/load_pattern.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {
 
 struct ClientContext {
   World& world;
-  Gate& gate;
+  ClientNetwork& client_network;
   History& history;
-  Ledger& ledger;
-  Tide& tide;
+  ClientChecker& checker;
+  LoadPattern& load;
   int members;
   int64_t clock_error_ppm = 0;        // of any member's clock
   size_t fragment_bytes = 2'000'000;  // of a watch message, where a client allows fragments
@@ -54,9 +54,9 @@ class Client {
     return static_cast<int>(c_.world.random().Below(static_cast<uint64_t>(c_.members)));
   }
   // How long to wait before the next thing.
-  virtual Span NextPause() { return c_.tide.Pause(pause_max_); }
+  virtual Span NextPause() { return c_.load.Pause(pause_max_); }
 
-  static constexpr Span kPatience = std::chrono::seconds(10);
+  static constexpr Span kClientTimeout = std::chrono::seconds(10);
   const ClientContext c_;
 
  private:

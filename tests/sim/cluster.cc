@@ -16,11 +16,11 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
               [this, one_history = options.one_history](int from, const raft::Message& message) {
                 // An OldMember has a number beyond those of the cluster.
                 if (one_history && static_cast<size_t>(from) < nodes.size()) {
-                  Watch(from, message);
+                  CheckMessage(from, message);
                 }
               }),
       nodes(MakeNodes(options)),
-      gate(world, nodes) {}
+      client_network(world, nodes) {}
 
 // Members answer what still waits when they end: whoever asked must be there.
 Cluster::~Cluster() {
@@ -46,7 +46,7 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     const Machine machine = number < options.machines.size() ? options.machines[number] : Machine();
     out.push_back(std::make_unique<Node>(Node::Params{world, network,
                                                       options.one_history ? &history : nullptr, i,
-                                                      server, machine.speed, machine.drift_ppm}));
+                                                      server, machine.latencies, machine.drift_ppm}));
   }
   return out;
 }
@@ -77,7 +77,7 @@ int Cluster::Leader() const {
   return -1;
 }
 
-void Cluster::Watch(int from, const raft::Message& message) {
+void Cluster::CheckMessage(int from, const raft::Message& message) {
   using enum raft::MessageType;
   if (message.term == Term(0)) {
     return;  // a store for one who lost its own: whoever sends it need not lead

@@ -7,7 +7,7 @@
 #include <memory>
 #include <vector>
 
-#include "tests/sim/gate.h"
+#include "tests/sim/client_network.h"
 #include "tests/sim/history.h"
 #include "tests/sim/network.h"
 #include "tests/sim/node.h"
@@ -16,7 +16,7 @@
 namespace mainstay::sim {
 
 struct Machine {
-  Speed speed;
+  Latencies latencies;
   int64_t drift_ppm = 0;  // of its clock
 };
 
@@ -24,7 +24,7 @@ struct ClusterOptions {
   ClusterOptions() { server.wal_segment_bytes = 256 << 10; }  // segments end often, and cost little
   int members = 3;
   std::vector<Machine> machines;  // of the first members; the others' are as usual
-  Quality quality;
+  NetworkQuality quality;
   // False for a test that restores the cluster. Stores and elections are then not compared.
   bool one_history = true;
   server::Options server;  // of every member, but for its name, directory and URLs
@@ -44,11 +44,11 @@ class Cluster {
   History history;
   Network network;
   std::vector<std::unique_ptr<Node>> nodes;
-  Gate gate;
+  ClientNetwork client_network;
 
  private:
   // What no member may ever say, whatever the faults.
-  void Watch(int from, const raft::Message& message);
+  void CheckMessage(int from, const raft::Message& message);
   std::vector<std::unique_ptr<Node>> MakeNodes(const ClusterOptions& options);
 
   std::map<Term, MemberId> leaders_;                     // who leads in each term

@@ -34,27 +34,27 @@ TEST(Cluster, ThreeMembersElectALeaderAndServeThroughEachOfThem) {
   for (const auto& node : cluster.nodes) {
     EXPECT_TRUE(node->ready()) << node->number();
   }
-  std::vector<Answer> puts;
+  std::vector<Response> puts;
   for (int node = 0; node < 3; ++node) {
     const std::string key = "k" + std::to_string(node);
-    cluster.gate.Write(node, server::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
-                       [&](Answer answer) { puts.push_back(std::move(answer)); });
+    cluster.client_network.Write(node, server::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
+                       [&](Response response) { puts.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
   ASSERT_EQ(puts.size(), 3U);
-  for (const Answer& put : puts) {
+  for (const Response& put : puts) {
     EXPECT_TRUE(put.ok()) << put.node << " " << static_cast<int>(put.error);
   }
   EXPECT_EQ(cluster.history.revision(), 4);
   // Each member reads what was written through another.
-  std::vector<Answer> reads;
+  std::vector<Response> reads;
   for (int node = 0; node < 3; ++node) {
-    cluster.gate.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)), seconds(5),
-                       [&](Answer answer) { reads.push_back(std::move(answer)); });
+    cluster.client_network.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)), seconds(5),
+                       [&](Response response) { reads.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
   ASSERT_EQ(reads.size(), 3U);
-  for (const Answer& read : reads) {
+  for (const Response& read : reads) {
     EXPECT_TRUE(read.ok());
     EXPECT_EQ(read.revision, 4);
     EXPECT_EQ(read.range.kvs.size(), 1U);
@@ -74,8 +74,8 @@ class WalSizeTest : public ::testing::Test {
     const int leader = cluster_.Leader();
     size_t most = 0;
     for (int i = 0; i < count; ++i) {
-      cluster_.gate.Write(leader, kind, request, seconds(5),
-                          [](const Answer& answer) { EXPECT_TRUE(answer.ok()); });
+      cluster_.client_network.Write(leader, kind, request, seconds(5),
+                          [](const Response& response) { EXPECT_TRUE(response.ok()); });
       cluster_.world.RunFor(std::chrono::milliseconds(50));
       most = std::max(most, Segments(NodeAt(leader)));
     }
@@ -140,8 +140,8 @@ std::string FirstViolationWithFrozenMembers(bool strict_reconfig_check) {
     Cluster cluster(seed, options);
     cluster.StartAll();
     cluster.world.RunFor(seconds(10));
-    Tide tide(cluster.world);
-    Faults faults(cluster, tide, {.pause_max = seconds(1), .only = {"freeze"}});
+    LoadPattern load(cluster.world);
+    Faults faults(cluster, load, {.pause_max = seconds(1), .only = {"freeze"}});
     faults.Start();
     cluster.world.RunFor(seconds(90));
     if (cluster.world.failed()) {
@@ -161,8 +161,8 @@ uint64_t TraceOf(uint64_t seed) {
   Cluster cluster(seed, {});
   cluster.StartAll();
   for (int i = 0; i < 100; ++i) {
-    cluster.gate.Write(i % 3, server::RequestKind::kPut, PutRequest(std::to_string(i % 7), "v"),
-                       seconds(5), [](const Answer&) {});
+    cluster.client_network.Write(i % 3, server::RequestKind::kPut, PutRequest(std::to_string(i % 7), "v"),
+                       seconds(5), [](const Response&) {});
     cluster.world.RunFor(std::chrono::milliseconds(100));
   }
   EXPECT_EQ(cluster.world.violations(), std::vector<std::string>());

@@ -55,7 +55,7 @@ void DrawMachines(Dice& dice, int members, Conditions* out) {
   for (int i = 0; i < members; ++i) {
     Machine machine;
     if (dice.Chance(25)) {
-      machine.speed.sync_max = milliseconds(dice.Between(10, 80));
+      machine.latencies.sync_max = milliseconds(dice.Between(10, 80));
     }
     if (dice.Chance(30)) {
       const int64_t worst = dice.Chance(10) ? 10'000 : 200;
@@ -67,10 +67,10 @@ void DrawMachines(Dice& dice, int members, Conditions* out) {
 }
 
 // Streams that keep their order, as in production; or a network that keeps to nothing.
-void DrawNetwork(Dice& dice, Quality* out) {
+void DrawNetwork(Dice& dice, NetworkQuality* out) {
   if (dice.Chance(25)) {
     out->ordered = false;
-    out->doubled_percent = 20;
+    out->duplicated_percent = 20;
     out->late_percent = static_cast<double>(dice.Between(1, 30));
     out->late_max = milliseconds(dice.Between(2, 200));
   }
@@ -78,13 +78,13 @@ void DrawNetwork(Dice& dice, Quality* out) {
 
 // Single faults, storms in which the next comes before the last is over, or sieges: never more than
 // a bare majority, and the worst moment for whoever falls.
-void DrawWeather(Dice& dice, const RunOptions& options, FaultOptions* out) {
+void DrawFaultSchedule(Dice& dice, const RunOptions& options, FaultOptions* out) {
   out->only = options.faults;
-  const int64_t weather = dice.Between(0, 99);
-  if (weather < 30) {
+  const int64_t schedule = dice.Between(0, 99);
+  if (schedule < 30) {
     out->pause_max = seconds(2);
     out->length_max = seconds(3);
-  } else if (weather < 70 && out->only.empty()) {
+  } else if (schedule < 70 && out->only.empty()) {
     out->only = {"siege"};
     out->pause_max = seconds(2);
     out->length_max = seconds(30);
@@ -100,7 +100,7 @@ Conditions DrawConditions(const RunOptions& options) {
   DrawSettings(dice, &out.cluster.server);
   DrawMachines(dice, options.members, &out);
   DrawNetwork(dice, &out.cluster.quality);
-  DrawWeather(dice, options, &out.faults);
+  DrawFaultSchedule(dice, options, &out.faults);
   out.fragment_bytes = dice.Chance(50) ? 500 : 2'000'000;
   out.client_pause_max = milliseconds(dice.Between(10, 500));
   return out;

@@ -79,7 +79,7 @@ struct Disk::Inode {
     sizes.clear();
   }
 
-  void Forget() {
+  void DiscardUnsynced() {
     current = durable;
     pending.clear();
     sizes.clear();
@@ -472,7 +472,7 @@ void Disk::PowerOn(Survival survival, Random& random) {
   names_ = durable_names_;
   for (const auto& [path, inode] : names_) {
     if (survival == Survival::kNothing) {
-      inode->Forget();
+      inode->DiscardUnsynced();
     } else if (survival == Survival::kEverything) {
       inode->Sync();
     } else {
@@ -501,7 +501,7 @@ void Disk::SetCapacity(uint64_t bytes) {
   capacity_ = bytes;
 }
 
-void Disk::Damage(const std::string& path, Harm harm, Random& random) {
+void Disk::Damage(const std::string& path, DamageKind kind, Random& random) {
   MutexLock lock(mu_);
   const std::shared_ptr<Inode> inode = names_.at(path);
   std::string& bytes = inode->current;
@@ -511,14 +511,14 @@ void Disk::Damage(const std::string& path, Harm harm, Random& random) {
   const auto overwrite = [&](size_t from, const std::string& with) {
     std::copy_n(with.begin(), std::min(with.size(), bytes.size() - from), bytes.data() + from);
   };
-  switch (harm) {
-    case Harm::kFlipped:
+  switch (kind) {
+    case DamageKind::kFlipped:
       overwrite(at, std::string(1, static_cast<char>(bytes[at] ^ (1 << random.Below(8)))));
       break;
-    case Harm::kZeroed:
+    case DamageKind::kZeroed:
       overwrite(sector, std::string((1 + random.Below(8)) * kSectorBytes, '\0'));
       break;
-    case Harm::kStale:
+    case DamageKind::kStale:
       if (sector == 0 || random.Below(2) == 0) {
         overwrite(at / 8 * 8, std::string(sector + kSectorBytes - at / 8 * 8, '\0'));
       } else {
@@ -526,14 +526,14 @@ void Disk::Damage(const std::string& path, Harm harm, Random& random) {
                   bytes.substr(random.Below(sector) / kSectorBytes * kSectorBytes, kSectorBytes));
       }
       break;
-    case Harm::kCut:
+    case DamageKind::kCut:
       bytes.resize(at);
       break;
-    case Harm::kRemoved:
+    case DamageKind::kRemoved:
       names_.erase(path);
       durable_names_.erase(path);
       break;
-    case Harm::kUnreadable:
+    case DamageKind::kUnreadable:
       inode->unreadable = true;
       break;
   }

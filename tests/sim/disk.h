@@ -37,7 +37,7 @@ enum class Survival : uint8_t {
 };
 
 // What can happen to a file that was synced.
-enum class Harm : uint8_t {
+enum class DamageKind : uint8_t {
   kFlipped,  // one bit
   kZeroed,   // up to eight sectors in a row
   kStale,    // a sector is as before its last write, or holds what belongs elsewhere
@@ -45,7 +45,7 @@ enum class Harm : uint8_t {
   kRemoved,
   kUnreadable,  // it cannot be opened any more
 };
-inline constexpr uint64_t kHarmCount = 6;
+inline constexpr uint64_t kDamageKindCount = 6;
 
 class Disk : public FileSystem {
  public:
@@ -86,7 +86,7 @@ class Disk : public FileSystem {
   void SetCapacity(uint64_t bytes);
 
   // Hits the part of the file that is in use. REQUIRES: the file exists and has no unsynced change.
-  void Damage(const std::string& path, Harm harm, Random& random);
+  void Damage(const std::string& path, DamageKind kind, Random& random);
   // The paths of all files below `dir`.
   std::vector<std::string> FilesBelow(const std::string& dir) const;
   // Rot: changes durable and current content alike. REQUIRES: the byte exists.

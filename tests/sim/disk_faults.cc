@@ -13,7 +13,7 @@ namespace mainstay::sim {
 // One operation of the next few fails. If it is one on the log, the member gives up, and starts
 // again.
 void Faults::FailDisk(Span length) {
-  Node& node = Any();
+  Node& node = AnyNode();
   if (!node.running()) {
     return;
   }
@@ -32,7 +32,7 @@ void Faults::FailReads(Span length) {
   static constexpr const char* kParts[] = {"", "/store", "/wal"};
   const char* const part = kParts[world_.random().Below(std::size(kParts))];
   const Span span = world_.Chance(50) ? length : 3 * length + DiskRetry::kRetryTimeout;
-  const Node* const only = world_.Chance(50) ? &Any() : nullptr;
+  const Node* const only = world_.Chance(50) ? &AnyNode() : nullptr;
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (only != nullptr && node.get() != only) {
       continue;
@@ -46,7 +46,7 @@ void Faults::FailReads(Span length) {
 }
 
 void Faults::FillDisk(Span length) {
-  Node& node = Any();
+  Node& node = AnyNode();
   if (!node.running()) {
     return;
   }
@@ -75,7 +75,7 @@ bool Faults::DataIsMissing() {
 // Ends a member whose files are to be damaged. It has to come back by itself, and to break no
 // promise on the way. Null: not now.
 Node* Faults::StopVictim(Span length) {
-  Node& node = Any();
+  Node& node = AnyNode();
   // For a second after a change it has not noted yet whom to ask.
   membership::Cluster noted(membership::Cluster::Options{});
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
@@ -93,7 +93,7 @@ void Faults::DamageOneFile(Node& node, const std::string& dir) {
   Random& random = world_.random();
   if (const std::vector<std::string> paths = node.disk().FilesBelow(dir); !paths.empty()) {
     const std::string& path = paths[random.Below(paths.size())];
-    node.disk().Damage(path, static_cast<Harm>(random.Below(kHarmCount)), random);
+    node.disk().Damage(path, static_cast<DamageKind>(random.Below(kDamageKindCount)), random);
   }
 }
 

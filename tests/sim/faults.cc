@@ -12,8 +12,8 @@ namespace mainstay::sim {
 const std::vector<Faults::Kind>& Faults::Kinds() {
   static const std::vector<Kind> kinds = {
       {"kill", &Faults::Kill},
-      {"stop", &Faults::StopInOrder},
-      {"away", &Faults::StayAway},
+      {"stop", &Faults::StopGracefully},
+      {"away", &Faults::StopForLong},
       {"power", &Faults::LosePower},
       {"sync", &Faults::LosePowerInSync},
       {"blackout", &Faults::LoseAllPower},
@@ -36,7 +36,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"old", &Faults::StartOldMember},
       {"replace", &Faults::Replace},
       {"freeze", &Faults::ReplaceWhileFreezing},
-      {"siege", &Faults::Siege},
+      {"siege", &Faults::KeepMinimalQuorum},
   };
   return kinds;
 }
@@ -49,9 +49,9 @@ std::vector<std::string_view> Faults::Names() {
   return out;
 }
 
-Faults::Faults(Cluster& cluster, Tide& tide, FaultOptions options)
+Faults::Faults(Cluster& cluster, LoadPattern& load, FaultOptions options)
     : cluster_(cluster),
-      tide_(tide),
+      load_(load),
       world_(cluster.world),
       options_(std::move(options)),
       quality_(cluster.network.quality()) {
@@ -68,26 +68,26 @@ Faults::Faults(Cluster& cluster, Tide& tide, FaultOptions options)
   });
 }
 
-void Faults::Plan() {
-  world_.After(tide_.ToFlood() + world_.Between(Span(0), options_.pause_max), [this] {
+void Faults::Schedule() {
+  world_.After(load_.TimeUntilBusy() + world_.Between(Span(0), options_.pause_max), [this] {
     if (ended_ || kinds_.empty()) {
       return;
     }
     // Most of them wait until there is something to break.
-    if (!tide_.high() && world_.Chance(90)) {
-      return Plan();
+    if (!load_.busy() && world_.Chance(90)) {
+      return Schedule();
     }
     ++count_;
     const Kind& kind = kinds_[world_.random().Below(kinds_.size())];
     (this->*kind.run)(world_.Between(std::chrono::milliseconds(1), options_.length_max));
-    Plan();
+    Schedule();
   });
 }
 
 void Faults::End() {
   ended_ = true;
-  trap_.reset();
-  cluster_.network.MendAll();
+  trigger_.reset();
+  cluster_.network.HealAll();
   cluster_.network.SetQuality(quality_);
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->running() && !node->disk().powered()) {
@@ -104,7 +104,7 @@ void Faults::End() {
   cluster_.StartAll();
 }
 
-Node& Faults::Any() {
+Node& Faults::AnyNode() {
   return *cluster_.nodes[world_.random().Below(cluster_.nodes.size())];
 }
 
@@ -138,14 +138,14 @@ void Faults::StartLater(Node& node, Span after) {
 // ---- processes and machines
 
 void Faults::Kill(Span length) {
-  if (Node& node = Any(); node.running()) {
+  if (Node& node = AnyNode(); node.running()) {
     node.Kill();
     StartLater(node, length);
   }
 }
 
-void Faults::StopInOrder(Span length) {
-  if (Node& node = Any(); node.running()) {
+void Faults::StopGracefully(Span length) {
+  if (Node& node = AnyNode(); node.running()) {
     node.Stop();
     StartLater(node, length);
   }
@@ -153,15 +153,15 @@ void Faults::StopInOrder(Span length) {
 
 // For longer than the others keep their log: stores are flushed once a minute at the latest, and
 // then it is released.
-void Faults::StayAway(Span length) {
-  if (Node& node = Any(); node.running()) {
+void Faults::StopForLong(Span length) {
+  if (Node& node = AnyNode(); node.running()) {
     node.Stop();
     StartLater(node, std::chrono::seconds(62) + length);
   }
 }
 
 void Faults::LosePower(Span length) {
-  if (Node& node = Any(); node.running()) {
+  if (Node& node = AnyNode(); node.running()) {
     node.LosePower(AnySurvival());
     StartLater(node, length);
   }
@@ -169,16 +169,16 @@ void Faults::LosePower(Span length) {
 
 // In the middle of something that the disk does.
 void Faults::LosePowerInSync(Span length) {
-  Node& node = Any();
+  Node& node = AnyNode();
   if (!node.running()) {
     return;
   }
   node.disk().PowerOffAt(node.disk().steps() + 1 + world_.random().Below(20));
-  world_.After(length / 2, [this, &node, life = node.life(), length] {
+  world_.After(length / 2, [this, &node, incarnation = node.incarnation(), length] {
     if (ended_) {
       return;
     }
-    if (node.running() && node.life() == life) {
+    if (node.running() && node.incarnation() == incarnation) {
       node.LosePower(AnySurvival());
     }
     StartLater(node, length / 2);
@@ -195,19 +195,19 @@ void Faults::LoseAllPower(Span length) {
 }
 
 void Faults::Pause(Span length) {
-  if (Node& node = Any(); node.running()) {
+  if (Node& node = AnyNode(); node.running()) {
     node.Pause(length);
   }
 }
 
 void Faults::StallDisk(Span length) {
-  if (Node& node = Any(); node.running()) {
+  if (Node& node = AnyNode(); node.running()) {
     node.process().Stall("wal", world_.now() + length);
   }
 }
 
 void Faults::StallThread(Span length) {
-  if (Node& node = Any(); node.running()) {
+  if (Node& node = AnyNode(); node.running()) {
     StallThreadOf(node, length);
   }
 }
@@ -219,14 +219,14 @@ void Faults::StallThreadOf(Node& node, Span length) {
 
 // Long enough for a compaction to pass the reader's revision.
 void Faults::StallReader(Span length) {
-  if (Node& node = Any(); node.ready() && node.server().store_ok()) {
+  if (Node& node = AnyNode(); node.ready() && node.server().store_ok()) {
     StartStalledReader(world_, node, 4 * length);
   }
 }
 
 void Faults::StepClock(Span) {
   const Span by = world_.Between(Span(0), std::chrono::hours(2));
-  Any().clock().StepWall(world_.Chance(50) ? by : -by);
+  AnyNode().clock().StepWall(world_.Chance(50) ? by : -by);
 }
 
 // ---- the network
@@ -241,12 +241,12 @@ void Faults::CutOff(int alone) {
 }
 
 void Faults::Isolate(Span length) {
-  CutOff(Any().number());
-  world_.After(length, [this] { cluster_.network.MendAll(); });
+  CutOff(AnyNode().number());
+  world_.After(length, [this] { cluster_.network.HealAll(); });
 }
 
 void Faults::CutOneWay(Span length) {
-  const int from = Any().number();
+  const int from = AnyNode().number();
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->number() != from && world_.Chance(60)) {
       if (world_.Chance(50)) {
@@ -256,7 +256,7 @@ void Faults::CutOneWay(Span length) {
       }
     }
   }
-  world_.After(length, [this] { cluster_.network.MendAll(); });
+  world_.After(length, [this] { cluster_.network.HealAll(); });
 }
 
 // Any set of links: two halves, a ring, a bridge between strangers.
@@ -269,19 +269,19 @@ void Faults::Split(Span length) {
       }
     }
   }
-  world_.After(length, [this] { cluster_.network.MendAll(); });
+  world_.After(length, [this] { cluster_.network.HealAll(); });
 }
 
 void Faults::BadNetwork(Span length) {
-  SpoilNetwork();
+  DegradeNetwork();
   world_.After(length, [this] { cluster_.network.SetQuality(quality_); });
 }
 
-void Faults::SpoilNetwork() {
-  Quality bad = quality_;
+void Faults::DegradeNetwork() {
+  NetworkQuality bad = quality_;
   bad.ordered = world_.Chance(30);
   bad.lost_percent = static_cast<double>(world_.random().Below(30));
-  bad.doubled_percent = static_cast<double>(world_.random().Below(20));
+  bad.duplicated_percent = static_cast<double>(world_.random().Below(20));
   bad.late_percent = static_cast<double>(world_.random().Below(20));
   cluster_.network.SetQuality(bad);
 }

@@ -14,7 +14,7 @@
 
 #include "tests/sim/cluster.h"
 #include "tests/sim/old_member.h"
-#include "tests/sim/tide.h"
+#include "tests/sim/load_pattern.h"
 
 namespace mainstay::sim {
 
@@ -26,8 +26,8 @@ struct FaultOptions {
 
 class Faults {
  public:
-  Faults(Cluster& cluster, Tide& tide, FaultOptions options);
-  void Start() { Plan(); }
+  Faults(Cluster& cluster, LoadPattern& load, FaultOptions options);
+  void Start() { Schedule(); }
   // No more faults; what is broken is mended now, and every member started.
   void End();
   uint64_t count() const { return count_; }
@@ -41,10 +41,10 @@ class Faults {
   };
   static const std::vector<Kind>& Kinds();
 
-  void Plan();
+  void Schedule();
   void Kill(Span length);
-  void StopInOrder(Span length);
-  void StayAway(Span length);
+  void StopGracefully(Span length);
+  void StopForLong(Span length);
   void LosePower(Span length);
   void LosePowerInSync(Span length);
   void LoseAllPower(Span length);
@@ -75,44 +75,44 @@ class Faults {
   void ReplaceWhileFreezing(Span length);
   void FreezeThen(absl::AnyInvocable<void()> step);
   // Asks a member for the change, and checks that an accepted one leaves a quorum.
-  void ChangeMembers(int asked, server::MemberChange change, Gate::Done done);
+  void ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done);
   // Steps of Replace(): each goes on to the next when it has succeeded, and else tries again.
   void RemoveMember(MemberId id);
   void AddMember();
   void Join(const server::MembersResult& members);
   void Promote(MemberId id);
-  int Other(int than);
+  int OtherNode(int than);
 
-  // Sieges (siege.cc)
-  struct Trap {
+  // Sieges (quorum_faults.cc)
+  struct Trigger {
     raft::MessageType type;
     bool arrives;    // or leaves
     Term after;      // messages of later terms count
     uint64_t count;  // it springs at the so many-th
   };
-  void Siege(Span length);
-  void Besiege(int apart);
-  int NextApart();
-  Trap NewTrap();
+  void KeepMinimalQuorum(Span length);
+  void IsolateMinority(int isolated);
+  int ChooseIsolatedNode();
+  Trigger NewTrigger();
   void OnMessage(int from, int to, const raft::Message& message, bool arrives);
-  void Spring(int from, int to);
-  void Strike(Node& node);
+  void OnTriggered(int from, int to);
+  void CrashOrStall(Node& node);
 
   void StallThreadOf(Node& node, Span length);
-  void SpoilNetwork();
+  void DegradeNetwork();
   void CutOff(int node);
-  Node& Any();
+  Node& AnyNode();
   Survival AnySurvival();
   void StartLater(Node& node, Span after);
   void StartNow(Node& node);
   static bool DiskFailed(Node& node, const Status& status);
 
   Cluster& cluster_;
-  Tide& tide_;
+  LoadPattern& load_;
   World& world_;
   const FaultOptions options_;
   std::vector<Kind> kinds_;
-  const Quality quality_;
+  const NetworkQuality quality_;
   uint64_t count_ = 0;
   Node* replaced_ = nullptr;  // its place is being given to another
   Node* damaged_ = nullptr;   // it has lost data
@@ -120,11 +120,11 @@ class Faults {
   bool as_learner_ = false;   // who has to be promoted
   std::vector<std::unique_ptr<OldMember>> old_members_;  // Only the last one can be running.
   Span freeze_length_{0};  // during this replacement; 0: nobody freezes
-  std::optional<Trap> trap_;
-  MonoTime siege_until_{0};
-  bool coups_ = false;  // this siege is about leaders
+  std::optional<Trigger> trigger_;
+  MonoTime minimal_quorum_until_{0};
+  bool isolate_leaders_ = false;  // this siege is about leaders
   Term newest_term_;    // of any leader
-  uint64_t siege_steps_ = 0;
+  uint64_t partition_changes_ = 0;
   bool ended_ = false;
 };
 

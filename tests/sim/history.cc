@@ -24,10 +24,10 @@ const std::string& ScheduledCompaction() {
 }
 
 // What each member keeps for itself, and the one row that every etcd image has, needed or not.
-bool IsOwn(std::string_view row_key) {
-  static const std::string marks = backend::StateKey("meta", "mainstay");
+bool IsMemberLocal(std::string_view entry_key) {
+  static const std::string local_metadata = backend::StateKey("meta", "mainstay");
   static const std::string auth = backend::StateKey("auth", "authRevision");
-  return row_key == FinishedCompaction() || row_key == auth || row_key.starts_with(marks);
+  return entry_key == FinishedCompaction() || entry_key == auth || entry_key.starts_with(local_metadata);
 }
 
 uint64_t Mix(uint64_t hash, std::string_view bytes) {
@@ -43,11 +43,11 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
   return (hash ^ bytes.size()) * 0x9E3779B97F4A7C15;
 }
 
-Change ReadChange(const mvcc::RevisionEntry& row, std::string_view record) {
+Change ReadChange(const mvcc::RevisionEntry& entry, std::string_view record) {
   mvcc::Record fields;
   MS_CHECK(mvcc::DecodeRecord(record, &fields));
   Change out;
-  out.key = row.user_key;
+  out.key = entry.user_key;
   out.tombstone = fields.mod_revision == 0;
   out.create = fields.create_revision;
   out.version = fields.version;
@@ -56,14 +56,14 @@ Change ReadChange(const mvcc::RevisionEntry& row, std::string_view record) {
   return out;
 }
 
-void SetRow(History::Reader* reader, const backend::WriteBatch::Change& change) {
-  if (IsOwn(change.key)) {
+void TrackEntry(History::Replica* replica, const backend::WriteBatch::Change& change) {
+  if (IsMemberLocal(change.key)) {
     return;
   }
-  uint64_t& hash = reader->state_rows[std::string(change.key)];
-  reader->state -= hash;
+  uint64_t& hash = replica->entry_hashes[std::string(change.key)];
+  replica->state -= hash;
   hash = change.is_delete ? 0 : Mix(Mix(1, change.key), change.value);
-  reader->state += hash;
+  replica->state += hash;
 }
 
 }  // namespace
@@ -75,7 +75,7 @@ bool InRange(std::string_view key, std::string_view from, std::string_view end) 
   return key >= from && (end == std::string_view("\0", 1) || key < end);
 }
 
-void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition mark, Reader* reader) {
+void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica) {
   std::map<int64_t, Commit> commits;
   size_t records = 0;
   for (size_t i = 0; i < batch.count(); ++i) {
@@ -86,51 +86,51 @@ void History::OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition
         MS_CHECK(to.has_value());
         compacted_ = std::max(compacted_, to->revision.main);
       }
-      SetRow(reader, change);
+      TrackEntry(replica, change);
     } else if (change.key.front() == 'r' && !change.is_delete) {
-      const mvcc::RevisionEntry row = mvcc::DecodeRevisionEntry(change.key, change.value).value();
+      const mvcc::RevisionEntry entry = mvcc::DecodeRevisionEntry(change.key, change.value).value();
       MS_CHECK_LT(records, batch.records().size());
       const backend::NewRecord& record = batch.records()[records++];
-      MS_CHECK_EQ(record.address, row.version.address);
-      Commit& commit = commits[row.version.mod];
+      MS_CHECK_EQ(record.address, entry.version.address);
+      Commit& commit = commits[entry.version.mod];
       commit.hash = Mix(Mix(commit.hash, change.key), record.bytes.view());
-      commit.changes.push_back(ReadChange(row, record.bytes.view()));
+      commit.changes.push_back(ReadChange(entry, record.bytes.view()));
     }
   }
-  if (reader->loads) {
+  if (replica->loads) {
     for (const auto& [revision, commit] : commits) {
-      CheckLoaded(revision, commit, reader->node);
+      CheckLoaded(revision, commit, replica->node);
       for (const Change& change : commit.changes) {
-        int64_t& newest = reader->loaded[change.key];
+        int64_t& newest = replica->loaded[change.key];
         newest = std::max(newest, revision);
       }
     }
-    if (mark.index != Index(0)) {
-      FinishLoading(mark, reader);
+    if (position.index != Index(0)) {
+      FinishLoading(position, replica);
     }
   } else {
     for (auto& [revision, commit] : commits) {
-      TakeCommit(revision, std::move(commit), mark.index, reader);
+      TakeCommit(revision, std::move(commit), position.index, replica);
     }
   }
-  if (mark.index != reader->mark.index) {  // else it is a step of compaction, or of loading
-    reader->mark = mark;
-    Compare(*reader);
+  if (position.index != replica->position.index) {  // else it is a step of compaction, or of loading
+    replica->position = position;
+    Compare(*replica);
   }
 }
 
-void History::TakeCommit(int64_t revision, Commit&& commit, Index index, Reader* reader) {
-  if (revision != reader->revision + 1) {
-    return world_.Violation(fmt::format("member {} writes revision {} after {}", reader->node,
-                                        revision, reader->revision));
+void History::TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica) {
+  if (revision != replica->revision + 1) {
+    return world_.Violation(fmt::format("member {} writes revision {} after {}", replica->node,
+                                        revision, replica->revision));
   }
-  reader->revision = revision;
+  replica->revision = revision;
   commit.index = index;
   if (revision > this->revision()) {
     Add(revision, std::move(commit));
   } else if (this->commit(revision).hash != commit.hash) {
     world_.Violation(
-        fmt::format("member {} has another revision {} than others have", reader->node, revision));
+        fmt::format("member {} has another revision {} than others have", replica->node, revision));
   }
 }
 
@@ -146,42 +146,42 @@ void History::CheckLoaded(int64_t revision, const Commit& loaded, int node) {
   }
 }
 
-void History::FinishLoading(backend::AppliedPosition mark, Reader* reader) {
-  reader->loads = false;
-  const auto loaded = std::exchange(reader->loaded, {});
-  const auto known = applied_.find(mark.index.value());
+void History::FinishLoading(backend::AppliedPosition position, Replica* replica) {
+  replica->loads = false;
+  const auto loaded = std::exchange(replica->loaded, {});
+  const auto known = applied_.find(position.index.value());
   if (known == applied_.end()) {
     return world_.Violation(
-        fmt::format("member {} loads a snapshot of index {}, where nobody has stood", reader->node,
-                    mark.index.value()));
+        fmt::format("member {} loads a snapshot of index {}, where nobody has stood", replica->node,
+                    position.index.value()));
   }
-  reader->revision = known->second.revision;
+  replica->revision = known->second.revision;
   const std::string_view all("\0", 1);
-  for (const Version& version : Range(all, all, reader->revision)) {
+  for (const Version& version : Range(all, all, replica->revision)) {
     const auto found = loaded.find(version.change->key);
     if (found == loaded.end() || found->second != version.revision) {
       return world_.Violation(
           fmt::format("member {} loads a snapshot of index {} without revision {} of {}",
-                      reader->node, mark.index.value(), version.revision, version.change->key));
+                      replica->node, position.index.value(), version.revision, version.change->key));
     }
   }
 }
 
-void History::Compare(const Reader& reader) {
-  const Applied here{reader.mark.term, reader.revision, reader.state};
-  const auto [known, is_new] = applied_.emplace(reader.mark.index.value(), here);
+void History::Compare(const Replica& replica) {
+  const Applied here{replica.position.term, replica.revision, replica.state};
+  const auto [known, is_new] = applied_.emplace(replica.position.index.value(), here);
   const Applied& there = known->second;
   if (!is_new &&
       (there.term != here.term || there.revision != here.revision || there.state != here.state)) {
     world_.Violation(fmt::format(
         "member {} differs at applied index {}: term {} revision {}, others term {} revision {}{}",
-        reader.node, reader.mark.index.value(), here.term.value(), here.revision,
-        there.term.value(), there.revision, Differences(reader)));
+        replica.node, replica.position.index.value(), here.term.value(), here.revision,
+        there.term.value(), there.revision, Differences(replica)));
   }
 }
 
 // Rows that another member has otherwise. It may have gone on since: a hint, not a proof.
-std::string History::Differences(const Reader& reader) const {
+std::string History::Differences(const Replica& replica) const {
   const auto printable = [](std::string_view key) {
     std::string out;
     for (const char c : key) {
@@ -191,32 +191,32 @@ std::string History::Differences(const Reader& reader) const {
     return out;
   };
   std::string out;
-  for (const Reader* other : readers_) {
-    for (const auto& [key, hash] : reader.state_rows) {
-      const auto theirs = other->state_rows.find(key);
-      if (hash != (theirs == other->state_rows.end() ? 0 : theirs->second)) {
+  for (const Replica* other : replicas_) {
+    for (const auto& [key, hash] : replica.entry_hashes) {
+      const auto theirs = other->entry_hashes.find(key);
+      if (hash != (theirs == other->entry_hashes.end() ? 0 : theirs->second)) {
         out += fmt::format("; row {} is not that of member {} at {}", printable(key), other->node,
-                           other->mark.index.value());
+                           other->position.index.value());
       }
     }
   }
   return out;
 }
 
-History::Reader History::OnOpen(int node, const backend::Backend& store, bool from_snapshot) {
-  Reader out;
+History::Replica History::OnOpen(int node, const backend::Backend& store, bool from_snapshot) {
+  Replica out;
   out.node = node;
   out.loads = from_snapshot && store.applied().index == Index(0);
-  out.mark = store.applied();
-  const auto rows = store.NewIterator(nullptr, "s", "t");
-  for (; rows->Valid(); rows->Next()) {
-    SetRow(&out, {false, rows->key(), rows->value()});
+  out.position = store.applied();
+  const auto entries = store.NewIterator(nullptr, "s", "t");
+  for (; entries->Valid(); entries->Next()) {
+    TrackEntry(&out, {false, entries->key(), entries->value()});
   }
-  if (out.mark.index != Index(0)) {
-    const auto known = applied_.find(out.mark.index.value());
+  if (out.position.index != Index(0)) {
+    const auto known = applied_.find(out.position.index.value());
     if (known == applied_.end()) {
       world_.Violation(fmt::format("member {} finds a store at index {}, where no batch has ended",
-                                   node, out.mark.index.value()));
+                                   node, out.position.index.value()));
       return out;
     }
     out.revision = known->second.revision;
@@ -227,7 +227,7 @@ History::Reader History::OnOpen(int node, const backend::Backend& store, bool fr
 
 void History::Add(int64_t revision, Commit&& commit) {
   commit.first_seen = world_.now();
-  world_.Note(commit.hash);
+  world_.AddToTrace(commit.hash);
   for (uint32_t i = 0; i < commit.changes.size(); ++i) {
     keys_[commit.changes[i].key].push_back({revision, i});
   }
@@ -244,12 +244,12 @@ History::Version History::Find(std::string_view key, int64_t at) const {
   }
   const auto after = std::upper_bound(
       versions->second.begin(), versions->second.end(), at,
-      [](int64_t revision, const Place& place) { return revision < place.revision; });
+      [](int64_t revision, const ChangeRef& ref) { return revision < ref.revision; });
   if (after == versions->second.begin()) {
     return {};
   }
-  const Place& place = *std::prev(after);
-  return {place.revision, &commit(place.revision).changes[place.change]};
+  const ChangeRef& ref = *std::prev(after);
+  return {ref.revision, &commit(ref.revision).changes[ref.change]};
 }
 
 std::vector<History::Version> History::Range(std::string_view key,

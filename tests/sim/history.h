@@ -43,24 +43,24 @@ class History {
   explicit History(World& world) : world_(world) {}
 
   // What one store holds, as far as the others must hold the same.
-  struct Reader {
+  struct Replica {
     int node = 0;
     bool loads = false;  // a snapshot, until its last batch says at which index it stands
     std::unordered_map<std::string, int64_t> loaded;  // the newest revision of each key
     int64_t revision = 1;
-    backend::AppliedPosition mark;
-    std::unordered_map<std::string, uint64_t> state_rows;  // hash of each row beside the keys
+    backend::AppliedPosition position;
+    std::unordered_map<std::string, uint64_t> entry_hashes;  // hash of each row beside the keys
     uint64_t state = 0;                                    // their sum
   };
   // `reader` moves on. A difference is a violation.
-  void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition mark, Reader* reader);
+  void OnWrite(const backend::WriteBatch& batch, backend::AppliedPosition position, Replica* replica);
   // A store that was found on the disk must be as all were at its mark. `from_snapshot`: if it is
   // new, a snapshot will be loaded into it.
-  Reader OnOpen(int node, const backend::Backend& store, bool from_snapshot);
+  Replica OnOpen(int node, const backend::Backend& store, bool from_snapshot);
 
-  // `reader` is used until Forget(): what differs is named by comparing with the others.
-  void Know(const Reader& reader) { readers_.push_back(&reader); }
-  void Forget(const Reader& reader) { std::erase(readers_, &reader); }
+  // `reader` is used until Unregister(): what differs is named by comparing with the others.
+  void Register(const Replica& replica) { replicas_.push_back(&replica); }
+  void Unregister(const Replica& replica) { std::erase(replicas_, &replica); }
 
   // `then` hears of every new revision, once.
   void OnCommit(std::function<void(int64_t revision, const Commit&)> then) {
@@ -86,7 +86,7 @@ class History {
   std::vector<Version> Range(std::string_view key, std::string_view end, int64_t at) const;
 
  private:
-  struct Place {
+  struct ChangeRef {
     int64_t revision;
     uint32_t change;
   };
@@ -97,21 +97,21 @@ class History {
   };
   void Add(int64_t revision, Commit&& commit);
   // The end of a batch that moved the applied index.
-  void Compare(const Reader& reader);
-  std::string Differences(const Reader& reader) const;
-  void TakeCommit(int64_t revision, Commit&& commit, Index index, Reader* reader);
+  void Compare(const Replica& replica);
+  std::string Differences(const Replica& replica) const;
+  void TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica);
   // From a snapshot: what compaction took is not in it.
   void CheckLoaded(int64_t revision, const Commit& loaded, int node);
   // All of it is in: nothing that lives may be missing.
-  void FinishLoading(backend::AppliedPosition mark, Reader* reader);
+  void FinishLoading(backend::AppliedPosition position, Replica* replica);
 
   World& world_;
   std::vector<std::function<void(int64_t, const Commit&)>> on_commit_;
   const int64_t first_revision_ = 2;
-  std::vector<const Reader*> readers_;
+  std::vector<const Replica*> replicas_;
   std::vector<Commit> commits_;
   int64_t compacted_ = -1;
-  std::map<std::string, std::vector<Place>, std::less<>> keys_;
+  std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
   std::unordered_map<uint64_t, Applied> applied_;  // by index, where a batch ended
 };
 

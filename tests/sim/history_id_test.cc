@@ -62,9 +62,9 @@ class HistoryRig {
     for (int i = 0; i < count; ++i) {
       std::string put;
       AppendBytesField(&put, 1, "k" + std::to_string(i));
-      std::optional<Answer> response;
-      cluster.gate.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(5),
-                         [&](Answer answer) { response = std::move(answer); });
+      std::optional<Response> response;
+      cluster.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(5),
+                         [&](Response response) { response = std::move(response); });
       while (!response && !cluster.world.failed()) {
         Run(std::chrono::milliseconds(5));
       }
@@ -76,7 +76,7 @@ class HistoryRig {
     return revision;
   }
   // Raises the term and lengthens the log, so that these members would win any election.
-  void GrowOld() {
+  void AdvanceTermAndLog() {
     for (int term = 0; term < 3; ++term) {
       ASSERT_TRUE(Serve({0, 1, 2}));
       ASSERT_GT(Write(15), 0);
@@ -90,9 +90,9 @@ class HistoryRig {
     ASSERT_GT(Write(10), 0);
     const auto stream = server::OpenSnapshot(node(0).server().PinState());
     ASSERT_TRUE(stream.ok());
-    for (std::string piece; snapshot_.size() < (*stream)->size(); snapshot_ += piece) {
-      piece.clear();
-      ASSERT_EQ((*stream)->Read(1 << 20, &piece), Status());
+    for (std::string chunk; snapshot_.size() < (*stream)->size(); snapshot_ += chunk) {
+      chunk.clear();
+      ASSERT_EQ((*stream)->Read(1 << 20, &chunk), Status());
     }
     StopAll();
   }
@@ -182,7 +182,7 @@ void ForEachHistorySeed(const std::function<void(HistoryRig&)>& scenario) {
 // Restores members 0 and 1 of a cluster that has grown since its snapshot.
 void RestoreTwoOfThree(HistoryRig& rig) {
   rig.BootstrapAndSave();
-  rig.GrowOld();
+  rig.AdvanceTermAndLog();
   const uint64_t bump_revision = rig.Chance(50) ? 1'000'000'000 : 0;
   rig.Restore(0, bump_revision);
   rig.Restore(1, bump_revision);
@@ -224,7 +224,7 @@ TEST(HistoryIdTest, AnOldMemberWithoutAnIdDoesNotUndoARestore) {
 TEST(HistoryIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
   ForEachHistorySeed([](HistoryRig& rig) {
     RestoreTwoOfThree(rig);
-    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     rig.ExpectOldMemberIsRefused();
   });
 }
@@ -247,7 +247,7 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotAreTwoHistories) {
     for (const int i : {0, 1, 2}) {
       rig.Restore(i, 0);
     }
-    rig.GrowOld();
+    rig.AdvanceTermAndLog();
     rig.Restore(0, 0);
     rig.Restore(1, 0);
     rig.ExpectOldMemberIsRefused();
@@ -257,7 +257,7 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotAreTwoHistories) {
 // Member 2 serves in the restored cluster. Then its old directory, which has no ID, is put back.
 void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
-  rig.GrowOld();
+  rig.AdvanceTermAndLog();
   Disk& disk = rig.node(2).disk();
   if (!as_etcd) {
     rig.RemoveHistoryFile(2);
@@ -279,7 +279,7 @@ void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
     ASSERT_EQ(WriteFileAtomically(disk, path, content), Status());
   }
   if (as_etcd) {
-    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
   }
   rig.Start(2);
   rig.Run(std::chrono::seconds(30));
@@ -303,14 +303,14 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     for (const int i : {0, 1, 2}) {
       rig.Restore(i, 1000);
     }
-    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
     // Member 1 misses the first start of the etcd member, and later has to follow it.
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
-    rig.cluster.gate.MoveLeader(rig.cluster.Leader(), rig.node(2).id(), std::chrono::seconds(5),
-                                [](const Answer&) {});
+    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(), std::chrono::seconds(5),
+                                [](const Response&) {});
     rig.Run(std::chrono::seconds(2));
     ASSERT_EQ(rig.cluster.Leader(), 2);
     EXPECT_TRUE(rig.Serve({1}));
@@ -319,7 +319,7 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
 
 TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
   ForEachHistorySeed([](HistoryRig& rig) {
-    const auto before = rig.Chance(50) ? Network::Program::kEtcd : Network::Program::kOlderMainstay;
+    const auto before = rig.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
     for (const int i : {0, 1, 2}) {
       rig.cluster.network.ActAs(i, before);
     }
@@ -330,7 +330,7 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
       const int i = (first + step) % 3;
       rig.node(i).Stop();
       rig.RemoveHistoryFile(i);
-      rig.cluster.network.ActAs(i, Network::Program::kCurrent);
+      rig.cluster.network.ActAs(i, Network::Implementation::kCurrent);
       rig.Start(i);
       rig.RunUpTo(std::chrono::milliseconds(rig.Chance(50) ? 20 : 4000));
     }
@@ -350,11 +350,11 @@ TEST(HistoryIdTest, NoIdIsDrawnWhileAnOlderMainstayMayHoldOne) {
     rig.StopAll();
     rig.RemoveHistoryFile(0);
     rig.RemoveHistoryFile(1);
-    rig.cluster.network.ActAs(2, Network::Program::kOlderMainstay);
+    rig.cluster.network.ActAs(2, Network::Implementation::kOlderMainstay);
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     rig.Run(std::chrono::seconds(5));
     rig.node(2).Stop();
-    rig.cluster.network.ActAs(2, Network::Program::kCurrent);
+    rig.cluster.network.ActAs(2, Network::Implementation::kCurrent);
     ASSERT_TRUE(rig.Serve({2}));
     rig.Run(std::chrono::seconds(3));
     EXPECT_THAT((std::vector{rig.IdOf(0), rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(id));
@@ -364,7 +364,7 @@ TEST(HistoryIdTest, NoIdIsDrawnWhileAnOlderMainstayMayHoldOne) {
 TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
   ForEachHistorySeed([](HistoryRig& rig) {
     RestoreTwoOfThree(rig);
-    rig.cluster.network.ActAs(2, Network::Program::kEtcd);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     rig.Start(2);
     ASSERT_TRUE(rig.Serve({0, 1}));
     const int64_t acknowledged = rig.Write(5);
@@ -376,7 +376,7 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     ASSERT_TRUE(rig.cluster.network.HaveStream(1, 2));
     rig.cluster.network.Cut(2, 1);
     ASSERT_TRUE(rig.Serve({1}));
-    rig.cluster.network.MendAll();
+    rig.cluster.network.HealAll();
     rig.ExpectRefusalLasts(acknowledged);
   });
 }

@@ -38,22 +38,22 @@ class KvClient : public Client {
 
  private:
   void Put(const std::string& key) {
-    const std::string value = c_.ledger.NewValue(c_.world.random().Below(200));
-    c_.gate.Write(
-        node(), server::RequestKind::kPut, PutBytes(key, value), kPatience,
-        [this, key, value, seen = c_.ledger.seen()](const Answer& answer) {
-          if (answer.fate == Answer::Fate::kRefused) {
-            c_.ledger.Refused(value);
+    const std::string value = c_.checker.NewValue(c_.world.random().Below(200));
+    c_.client_network.Write(
+        node(), server::RequestKind::kPut, PutBytes(key, value), kClientTimeout,
+        [this, key, value, seen = c_.checker.seen()](const Response& response) {
+          if (response.outcome == Response::Outcome::kRefused) {
+            c_.checker.Refused(value);
           }
-          if (!answer.ok()) {
+          if (!response.ok()) {
             return Failed();
           }
-          ++c_.ledger.acknowledged;
-          CheckMade("a put", answer, seen);
-          const History::Version now = c_.history.Find(key, answer.revision);
-          if (now.revision != answer.revision || now.change->value != value) {
+          ++c_.checker.acknowledged;
+          CheckNewRevision("a put", response, seen);
+          const History::Version now = c_.history.Find(key, response.revision);
+          if (now.revision != response.revision || now.change->value != value) {
             c_.world.Violation(fmt::format("an acknowledged put of {} is not in its revision {}",
-                                           key, answer.revision));
+                                           key, response.revision));
           }
           // Somebody else who was told of it looks at once.
           c_.world.Chance(30) ? Get(AnyNode(), key, "", false) : Done();
@@ -66,27 +66,27 @@ class KvClient : public Client {
     const uint64_t step = 1 + c_.world.random().Below(4);
     for (uint64_t i = c_.world.random().Below(kKeys); i < kKeys; i += step) {
       puts.emplace_back(fmt::format("/kv/{:02}", i),
-                        c_.ledger.NewValue(c_.world.random().Below(500)));
+                        c_.checker.NewValue(c_.world.random().Below(500)));
     }
     const std::string request = PutAllBytes(puts);
-    c_.gate.Write(
-        node(), server::RequestKind::kTxn, request, kPatience,
-        [this, puts = std::move(puts), seen = c_.ledger.seen()](const Answer& answer) {
+    c_.client_network.Write(
+        node(), server::RequestKind::kTxn, request, kClientTimeout,
+        [this, puts = std::move(puts), seen = c_.checker.seen()](const Response& response) {
           for (const auto& [key, value] : puts) {
-            if (answer.fate == Answer::Fate::kRefused) {
-              c_.ledger.Refused(value);
+            if (response.outcome == Response::Outcome::kRefused) {
+              c_.checker.Refused(value);
             }
           }
-          if (!answer.ok()) {
+          if (!response.ok()) {
             return Failed();
           }
-          ++c_.ledger.acknowledged;
-          CheckMade("a transaction of puts", answer, seen);
+          ++c_.checker.acknowledged;
+          CheckNewRevision("a transaction of puts", response, seen);
           for (const auto& [key, value] : puts) {
-            const History::Version now = c_.history.Find(key, answer.revision);
-            if (now.revision != answer.revision || now.change->value != value) {
+            const History::Version now = c_.history.Find(key, response.revision);
+            if (now.revision != response.revision || now.change->value != value) {
               c_.world.Violation(fmt::format("revision {} does not hold all of its transaction: {}",
-                                             answer.revision, key));
+                                             response.revision, key));
             }
           }
           Done();
@@ -94,30 +94,30 @@ class KvClient : public Client {
   }
 
   // The answer to something that changed the store.
-  void CheckMade(std::string_view what, const Answer& answer, int64_t seen_then) {
-    if (answer.revision <= seen_then) {
+  void CheckNewRevision(std::string_view what, const Response& response, int64_t seen_before) {
+    if (response.revision <= seen_before) {
       c_.world.Violation(
           fmt::format("{} through member {} made revision {}, but {} was known before it was asked",
-                      what, answer.node, answer.revision, seen_then));
+                      what, response.node, response.revision, seen_before));
     }
-    c_.ledger.CheckFresh(what, answer, seen_then);
+    c_.checker.CheckFresh(what, response, seen_before);
   }
 
   void Delete(const std::string& key, const std::string& end) {
-    c_.gate.Write(
-        node(), server::RequestKind::kDeleteRange, DeleteBytes(key, end), kPatience,
-        [this, key, end, seen = c_.ledger.seen()](const Answer& answer) {
-          if (!answer.ok()) {
+    c_.client_network.Write(
+        node(), server::RequestKind::kDeleteRange, DeleteBytes(key, end), kClientTimeout,
+        [this, key, end, seen = c_.checker.seen()](const Response& response) {
+          if (!response.ok()) {
             return Failed();
           }
-          if (std::get<mvcc::DeleteResult>(answer.body).deleted == 0) {
-            c_.ledger.CheckFresh("a delete of nothing", answer, seen);
+          if (std::get<mvcc::DeleteResult>(response.body).deleted == 0) {
+            c_.checker.CheckFresh("a delete of nothing", response, seen);
           } else {
-            CheckMade("a delete", answer, seen);
+            CheckNewRevision("a delete", response, seen);
           }
-          if (!c_.history.Range(key, end, answer.revision).empty()) {
+          if (!c_.history.Range(key, end, response.revision).empty()) {
             c_.world.Violation(fmt::format(
-                "{} lives at revision {}, which says that it was deleted", key, answer.revision));
+                "{} lives at revision {}, which says that it was deleted", key, response.revision));
           }
           Done();
         });
@@ -125,31 +125,31 @@ class KvClient : public Client {
 
   void Get(int from, const std::string& key, const std::string& end, bool serializable) {
     const std::string request = RangeBytes({.key = key, .end = end, .serializable = serializable});
-    c_.gate.Range(from, request, kPatience,
-                  [this, key, end, serializable, seen = c_.ledger.seen()](const Answer& answer) {
-                    if (!answer.ok()) {
+    c_.client_network.Range(from, request, kClientTimeout,
+                  [this, key, end, serializable, seen = c_.checker.seen()](const Response& response) {
+                    if (!response.ok()) {
                       return Failed();
                     }
                     if (serializable) {
-                      CheckForward(answer);
+                      CheckMonotonic(response);
                     } else {
-                      c_.ledger.CheckFresh("a read", answer, seen);
+                      c_.checker.CheckFresh("a read", response, seen);
                     }
-                    if (c_.ledger.CheckKnown("a read", answer)) {
-                      c_.ledger.CheckRange(key, end, answer.revision, 0, answer);
+                    if (c_.checker.CheckKnown("a read", response)) {
+                      c_.checker.CheckRange(key, end, response.revision, 0, response);
                     }
                     Done();
                   });
   }
 
   // What one member shows never goes back, whatever happened to it between.
-  void CheckForward(const Answer& answer) {
-    int64_t& last = shown_[answer.node];
-    if (answer.revision < last) {
-      c_.world.Violation(fmt::format("member {} went back from revision {} to {}", answer.node,
-                                     last, answer.revision));
+  void CheckMonotonic(const Response& response) {
+    int64_t& last = shown_[response.node];
+    if (response.revision < last) {
+      c_.world.Violation(fmt::format("member {} went back from revision {} to {}", response.node,
+                                     last, response.revision));
     }
-    last = answer.revision;
+    last = response.revision;
   }
   std::map<int, int64_t> shown_;
 };
@@ -161,30 +161,30 @@ class Auditor : public Client {
 
  protected:
   void Next() override {
-    const int64_t at = c_.ledger.seen();
+    const int64_t at = c_.checker.seen();
     if (at < 2 || c_.history.revision() < at) {
       return Done();
     }
-    Ask(0, at, {});
+    RequestHash(0, at, {});
   }
 
  private:
   using Hashes = std::map<int64_t, uint32_t>;  // by what had been compacted
-  void Ask(int member, int64_t at, Hashes found) {
+  void RequestHash(int member, int64_t at, Hashes found) {
     if (member == c_.members) {
       return Done();
     }
-    c_.gate.HashKv(member, at, kPatience, [this, member, at, found](const Answer& answer) {
+    c_.client_network.HashKv(member, at, kClientTimeout, [this, member, at, found](const Response& response) {
       Hashes all = found;
-      if (answer.ok()) {
-        const auto& result = std::get<server::HashKvResult>(answer.body);
+      if (response.ok()) {
+        const auto& result = std::get<server::HashKvResult>(response.body);
         const auto [first, is_new] = all.emplace(result.compact_revision, result.hash);
         if (!is_new && first->second != result.hash) {
           c_.world.Violation(
               fmt::format("member {} has another hash of revision {} than others", member, at));
         }
       }
-      Ask(member + 1, at, all);
+      RequestHash(member + 1, at, all);
     });
   }
 };
@@ -197,18 +197,18 @@ class Compactor : public Client {
  protected:
   void Next() override {
     const int64_t behind = static_cast<int64_t>(c_.world.random().Below(200));
-    int64_t target = c_.ledger.seen() - behind;
+    int64_t target = c_.checker.seen() - behind;
     if (target < 2) {
       return Done();
     }
     // A delete at exactly the compacted revision is kept, unlike all before it.
-    while (target < c_.ledger.seen() && !c_.history.commit(target).changes.front().tombstone) {
+    while (target < c_.checker.seen() && !c_.history.commit(target).changes.front().tombstone) {
       ++target;
     }
     const bool physical = c_.world.Chance(30);
-    c_.gate.Write(node(), server::RequestKind::kCompaction, CompactBytes(target, physical),
-                  kPatience, [this](const Answer& answer) {
-                    if (answer.ok() || answer.error == Error::kCompacted) {
+    c_.client_network.Write(node(), server::RequestKind::kCompaction, CompactBytes(target, physical),
+                  kClientTimeout, [this](const Response& response) {
+                    if (response.ok() || response.error == Error::kCompacted) {
                       Done();
                     } else {
                       Failed();

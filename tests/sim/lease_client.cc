@@ -29,7 +29,7 @@ class LeaseClient : public Client {
   std::string_view name() const override { return "lease"; }
 
   void CheckSettled() override {
-    for (const std::string& key : forgotten_) {
+    for (const std::string& key : abandoned_) {
       if (c_.history.Find(key, c_.history.revision()).live()) {
         c_.world.Violation(
             fmt::format("{} is still there although its lease is not kept alive any more", key));
@@ -59,7 +59,7 @@ class LeaseClient : public Client {
       return Revoke();
     }
     if (dice < 10) {
-      Forget();
+      Abandon();
       return Done();
     }
     Renew();
@@ -69,24 +69,24 @@ class LeaseClient : public Client {
   void Grant() {
     const int64_t ttl = kTtlMin + static_cast<int64_t>(c_.world.random().Below(kTtlSpread));
     const int64_t id = static_cast<int64_t>(c_.world.random().Next64() >> 1 | 1);
-    c_.gate.Write(node(), server::RequestKind::kLeaseGrant, GrantBytes(id, ttl), kPatience,
-                  [this, id, sent = c_.world.now()](const Answer& answer) {
-                    if (!answer.ok()) {
+    c_.client_network.Write(node(), server::RequestKind::kLeaseGrant, GrantBytes(id, ttl), kClientTimeout,
+                  [this, id, sent = c_.world.now()](const Response& response) {
+                    if (!response.ok()) {
                       return Failed();
                     }
                     id_ = id;
-                    ttl_ = std::get<server::LeaseGrantResult>(answer.body).ttl_s;
+                    ttl_ = std::get<server::LeaseGrantResult>(response.body).ttl_s;
                     key_ = fmt::format("/lease/{:x}/{}", number_, next_key_++);
                     ended_ = false;
                     attached_ = false;
-                    Promise(sent);
+                    OnRenewed(sent);
                     Done();
                   });
   }
 
   // A renewal that was sent then has been answered with success. The member counts by its own
   // clock.
-  void Promise(MonoTime sent) {
+  void OnRenewed(MonoTime sent) {
     const Span ttl = std::chrono::seconds(ttl_);
     until_ = std::max(until_, sent + ttl - ttl * c_.clock_error_ppm / 1'000'000);
     if (ended_ && ended_at_ < until_) {
@@ -96,29 +96,29 @@ class LeaseClient : public Client {
   }
 
   // The member says that there is no such lease.
-  void Gone(std::string_view who) {
+  void OnLeaseNotFound(std::string_view who) {
     if (c_.world.now() < until_) {
       c_.world.Violation(fmt::format("{} does not find lease {:x}, which has {} ms left", who, *id_,
                                      (until_ - c_.world.now()) / std::chrono::milliseconds(1)));
     }
-    Forget();
+    Abandon();
     Done();
   }
 
-  void Forget() {
-    forgotten_.push_back(key_);
+  void Abandon() {
+    abandoned_.push_back(key_);
     id_.reset();
     until_ = MonoTime{0};
   }
 
   void Attach() {
-    c_.gate.Write(
-        node(), server::RequestKind::kPut, PutBytes(key_, c_.ledger.NewValue(20), *id_), kPatience,
-        [this](const Answer& answer) {
-          if (answer.fate == Answer::Fate::kAnswered && answer.error == Error::kLeaseNotFound) {
-            return Gone("a put");
+    c_.client_network.Write(
+        node(), server::RequestKind::kPut, PutBytes(key_, c_.checker.NewValue(20), *id_), kClientTimeout,
+        [this](const Response& response) {
+          if (response.outcome == Response::Outcome::kResponded && response.error == Error::kLeaseNotFound) {
+            return OnLeaseNotFound("a put");
           }
-          if (!answer.ok()) {
+          if (!response.ok()) {
             return Failed();
           }
           attached_ = true;
@@ -127,29 +127,29 @@ class LeaseClient : public Client {
   }
 
   void Renew() {
-    c_.gate.KeepAlive(node(), LeaseId(*id_), kPatience,
-                      [this, sent = c_.world.now()](const Answer& answer) {
-                        if (!answer.ok()) {
+    c_.client_network.KeepAlive(node(), LeaseId(*id_), kClientTimeout,
+                      [this, sent = c_.world.now()](const Response& response) {
+                        if (!response.ok()) {
                           return Failed();
                         }
-                        if (std::get<server::LeaseRenewResult>(answer.body).ttl_s == 0) {
-                          return Gone("a renewal");
+                        if (std::get<server::LeaseRenewResult>(response.body).ttl_s == 0) {
+                          return OnLeaseNotFound("a renewal");
                         }
-                        Promise(sent);
+                        OnRenewed(sent);
                         Done();
                       });
   }
 
   void Revoke() {
     revoking_ = true;
-    c_.gate.Write(node(), server::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kPatience,
-                  [this](const Answer& answer) {
-                    if (answer.ok() && c_.history.Find(key_, answer.revision).live()) {
+    c_.client_network.Write(node(), server::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kClientTimeout,
+                  [this](const Response& response) {
+                    if (response.ok() && c_.history.Find(key_, response.revision).live()) {
                       c_.world.Violation(fmt::format("{} outlives its revoked lease", key_));
                     }
                     revoking_ = false;
-                    Forget();
-                    answer.ok() ? Done() : Failed();
+                    Abandon();
+                    response.ok() ? Done() : Failed();
                   });
   }
 
@@ -183,7 +183,7 @@ class LeaseClient : public Client {
   bool ended_ = false;
   MonoTime ended_at_{0};
   int64_t end_ = 0;
-  std::vector<std::string> forgotten_;  // keys whose lease nobody renews
+  std::vector<std::string> abandoned_;  // keys whose lease nobody renews
 };
 
 }  // namespace

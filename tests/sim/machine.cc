@@ -41,8 +41,8 @@ class Process::Handle : public TaskHandle {
   const std::shared_ptr<Thread> thread_;
 };
 
-Process::Process(World& world, const MachineClock& clock, Speed speed)
-    : world_(world), clock_(clock), speed_(speed), works_(std::make_shared<Works>()) {}
+Process::Process(World& world, const MachineClock& clock, Latencies latencies)
+    : world_(world), clock_(clock), latencies_(latencies), works_(std::make_shared<Works>()) {}
 
 Process::~Process() {
   works_->clear();
@@ -56,20 +56,20 @@ std::unique_ptr<TaskHandle> Process::Start(std::string name, Task& task) {
 
 Span Process::WakeDelay(const Thread& thread) {
   if (thread.is_wal) {
-    return world_.Between(speed_.sync_min, speed_.sync_max);
+    return world_.Between(latencies_.sync_min, latencies_.sync_max);
   }
   return world_.Between(Span(0),
-                        world_.Chance(speed_.late_percent) ? speed_.late_max : speed_.wake_max);
+                        world_.Chance(latencies_.late_percent) ? latencies_.late_max : latencies_.wake_max);
 }
 
 void Process::Wake(const std::shared_ptr<Thread>& thread) {
   // One wake-up serves all that came before it.
   if (!std::exchange(thread->woken, true) && !thread->running) {
-    Plan(thread, world_.now() + WakeDelay(*thread));
+    Schedule(thread, world_.now() + WakeDelay(*thread));
   }
 }
 
-void Process::Plan(const std::shared_ptr<Thread>& thread, MonoTime at) {
+void Process::Schedule(const std::shared_ptr<Thread>& thread, MonoTime at) {
   at = std::max({at, paused_until_, *thread->stalled_until});
   if (at >= thread->at) {
     return;
@@ -86,7 +86,7 @@ void Process::Plan(const std::shared_ptr<Thread>& thread, MonoTime at) {
 void Process::Run(const std::shared_ptr<Thread>& thread) {
   thread->at = kNever;
   if (const MonoTime from = std::max(paused_until_, *thread->stalled_until); from > world_.now()) {
-    return Plan(thread, from);
+    return Schedule(thread, from);
   }
   thread->running = true;
   thread->woken = false;
@@ -96,12 +96,12 @@ void Process::Run(const std::shared_ptr<Thread>& thread) {
     return;
   }
   if ((any && thread->task->HasMore()) || thread->woken) {
-    return Plan(thread, world_.now() + speed_.step);
+    return Schedule(thread, world_.now() + latencies_.step);
   }
   const MonoTime next = thread->task->NextWake();
   if (next != kNever) {
     const MonoTime at = clock_.ToWorld(next);
-    Plan(thread, at > world_.now() ? at : world_.now() + kIdleStep);
+    Schedule(thread, at > world_.now() ? at : world_.now() + kIdleStep);
   }
 }
 
@@ -111,7 +111,7 @@ bool Process::TrySubmit(absl::AnyInvocable<void()> work) {
   }
   const uint64_t number = next_work_++;
   works_->emplace(number, std::move(work));
-  const Span delay = world_.Between(speed_.step, speed_.sync_max);
+  const Span delay = world_.Between(latencies_.step, latencies_.sync_max);
   world_.At(std::max(world_.now() + delay, paused_until_), [works = works_, number] {
     if (auto node = works->extract(number); !node.empty()) {
       node.mapped()();

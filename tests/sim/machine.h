@@ -42,7 +42,7 @@ class MachineClock : public Clock {
 };
 
 // How long things take. Drawn per run.
-struct Speed {
+struct Latencies {
   Span wake_max = std::chrono::microseconds(50);  // from Wake() to RunOnce()
   Span step = std::chrono::microseconds(10);      // what a RunOnce() that did something costs
   Span sync_min = std::chrono::microseconds(100);
@@ -53,7 +53,7 @@ struct Speed {
 
 class Process : public Executor, public WorkPool {
  public:
-  Process(World& world, const MachineClock& clock, Speed speed);
+  Process(World& world, const MachineClock& clock, Latencies latencies);
   ~Process() override;
 
   // Task "wal" is late by the time that a sync takes; what comes meanwhile shares it.
@@ -78,13 +78,13 @@ class Process : public Executor, public WorkPool {
   class Handle;
   using Works = std::map<uint64_t, absl::AnyInvocable<void()>>;  // by number, in order of arrival
   void Wake(const std::shared_ptr<Thread>& thread);
-  void Plan(const std::shared_ptr<Thread>& thread, MonoTime at);
+  void Schedule(const std::shared_ptr<Thread>& thread, MonoTime at);
   void Run(const std::shared_ptr<Thread>& thread);
   Span WakeDelay(const Thread& thread);
 
   World& world_;
   const MachineClock& clock_;
-  const Speed speed_;
+  const Latencies latencies_;
   MonoTime paused_until_{0};
   std::map<std::string, MonoTime> stalled_until_;  // by task
   uint64_t next_work_ = 0;

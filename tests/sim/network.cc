@@ -10,11 +10,11 @@ namespace mainstay::sim {
 namespace {
 
 // A message on the way back of a call, or news of a link.
-constexpr Span kNewsMax = std::chrono::milliseconds(2);
+constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
 // Snapshots go as to an etcd, and have a bit flipped where a checksum covers it, this often.
 constexpr double kDatabasePercent = 25;
 constexpr double kDamagedPercent = 2;
-constexpr uint64_t kImagePieces = 4;
+constexpr uint64_t kSnapshotChunks = 4;
 
 }  // namespace
 
@@ -26,7 +26,7 @@ class Network::Links : public transport::Peers {
         const MachineClock& clock,
         std::function<bool()> powered)
       : node(number),
-        life(network.next_life_++),
+        incarnation(network.next_incarnation_++),
         process(runs_on),
         network_(network),
         clock_(clock),
@@ -45,10 +45,10 @@ class Network::Links : public transport::Peers {
     }
     network_.Detach(*this, powered_());
     host = nullptr;
-    images_.clear();
+    sources_.clear();
     sinks_.clear();
-    std::map<uint64_t, transport::CallDone> asks = std::move(asks_);
-    for (auto& [number, done] : asks) {
+    std::map<uint64_t, transport::CallDone> calls = std::move(calls_);
+    for (auto& [number, done] : calls) {
       done(Unavailable("the links have stopped"));
     }
   }
@@ -60,18 +60,18 @@ class Network::Links : public transport::Peers {
     }
     std::map<int, std::vector<raft::Message>> by_node;
     for (raft::Message& message : messages) {
-      network_.spy_(node, message);
+      network_.on_send_(node, message);
       if (Links* to = network_.Find(message.to)) {
         by_node[to->node].push_back(std::move(message));
       } else {
-        Later(kNewsMax, [peer = message.to](Links& own) { own.host->OnUnreachable(peer); });
+        Later(kNotifyDelayMax, [peer = message.to](Links& own) { own.host->OnUnreachable(peer); });
       }
     }
     for (auto& [to, batch] : by_node) {
       Post(to, std::move(batch));
     }
   }
-  void SendSnapshot(raft::Message message, transport::SnapshotSource image) override;
+  void SendSnapshot(raft::Message message, transport::SnapshotSource source) override;
   void SendCall(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
 
   MonoTime ActiveSince(MemberId peer) const override {
@@ -88,34 +88,34 @@ class Network::Links : public transport::Peers {
   void Later(Span within, What what) {
     network_.world_.After(
         network_.world_.Between(Span(0), within),
-        [&network = network_, node = node, life = life, what = std::move(what)]() mutable {
-          if (Links* links = network.Find(node, life)) {
+        [&network = network_, node = node, incarnation = incarnation, what = std::move(what)]() mutable {
+          if (Links* links = network.Find(node, incarnation)) {
             what(*links);
           }
         });
   }
 
   const int node;
-  const Life life;
+  const Incarnation incarnation;
   Process& process;
   transport::Host* host = nullptr;  // null: not started, or stopped
   MemberId self;
 
  private:
   struct Transfer;
-  void SendPiece(const std::shared_ptr<Transfer>& transfer);
-  void TakePiece(const std::shared_ptr<Transfer>& transfer, const std::string& piece);
+  void SendChunk(const std::shared_ptr<Transfer>& transfer);
+  void ReceiveChunk(const std::shared_ptr<Transfer>& transfer, const std::string& chunk);
   void Post(int to, std::vector<raft::Message>&& messages);
-  void Settle(uint64_t number, StatusOr<transport::CallResponse> answer);
+  void Complete(uint64_t number, StatusOr<transport::CallResponse> response);
 
   Network& network_;
   const MachineClock& clock_;
   const std::function<bool()> powered_;
   transport::Members members_;
-  uint64_t next_ask_ = 1;
-  std::map<uint64_t, transport::CallDone> asks_;
+  uint64_t next_call_ = 1;
+  std::map<uint64_t, transport::CallDone> calls_;
   // The two ends of transfers, which go with their processes.
-  std::map<uint64_t, std::unique_ptr<ByteStream>> images_;
+  std::map<uint64_t, std::unique_ptr<ByteStream>> sources_;
   std::map<uint64_t, std::unique_ptr<transport::SnapshotSink>> sinks_;
 };
 
@@ -123,55 +123,55 @@ class Network::Links : public transport::Peers {
 
 void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   World& world = network_.world_;
-  const Quality& quality = network_.quality_;
+  const NetworkQuality& quality = network_.quality_;
   Links* peer = network_.links_.at(to);
   if (!network_.HaveStream(*this, *peer) || host->Refuses(peer->self)) {
-    return Later(kNewsMax, [id = peer->self](Links& own) { own.host->OnUnreachable(id); });
+    return Later(kNotifyDelayMax, [id = peer->self](Links& own) { own.host->OnUnreachable(id); });
   }
-  network_.Tell(node, to, messages, false);
+  network_.NotifyTap(node, to, messages, false);
   if (network_.IsCut(node, to) || world.Chance(quality.lost_percent)) {
     for (const raft::Message& message : messages) {
       if (!network_.up_.contains(std::minmax(node, to))) {
-        Later(kNewsMax, [id = message.to](Links& own) { own.host->OnUnreachable(id); });
+        Later(kNotifyDelayMax, [id = message.to](Links& own) { own.host->OnUnreachable(id); });
         break;
       }
     }
     return;
   }
-  if (world.Chance(quality.doubled_percent)) {
+  if (world.Chance(quality.duplicated_percent)) {
     std::vector<raft::Message> again = messages;
     std::erase_if(again, [](const raft::Message& m) { return m.type == raft::MessageType::kProp; });
-    network_.Deliver(node, to, peer->life, std::move(again));
+    network_.Deliver(node, to, peer->incarnation, std::move(again));
   }
-  network_.Deliver(node, to, peer->life, std::move(messages));
+  network_.Deliver(node, to, peer->incarnation, std::move(messages));
 }
 
-void Network::Deliver(int from, int to, Life life, std::vector<raft::Message> messages) {
-  world_.At(Arrival({from, to}), [this, from, to, life, messages = std::move(messages)]() mutable {
-    Links* links = Find(to, life);
+void Network::Deliver(int from, int to, Incarnation incarnation, std::vector<raft::Message> messages) {
+  world_.At(Arrival({from, to}), [this, from, to, incarnation, messages = std::move(messages)]() mutable {
+    Links* links = Find(to, incarnation);
     if (links == nullptr || IsCut(from, to)) {
       return;
     }
     if (const MonoTime until = links->process.paused_until(); until > world_.now()) {
       // Kept by the kernel; in order, since events of one moment are.
-      return world_.At(until, [this, to, life, messages = std::move(messages)]() mutable {
-        if (Links* awake = Find(to, life)) {
+      return world_.At(until, [this, to, incarnation, messages = std::move(messages)]() mutable {
+        if (Links* awake = Find(to, incarnation)) {
           for (raft::Message& message : messages) {
             awake->host->OnMessage(std::move(message));
           }
         }
       });
     }
-    Tell(from, to, messages, true);
+    NotifyTap(from, to, messages, true);
     for (raft::Message& message : messages) {
-      world_.Note(static_cast<uint64_t>(message.type) << 32 ^ message.index.value() ^
+      world_.AddToTrace(static_cast<uint64_t>(message.type) << 32 ^ message.index.value() ^
                   message.term.value() << 16);
       links->host->OnMessage(std::move(message));
     }
   });
 }
 
-void Network::Tell(int from,
+void Network::NotifyTap(int from,
                    int to,
                    const std::vector<raft::Message>& messages,
                    bool arrive) const {
@@ -191,7 +191,7 @@ bool Network::Admits(Links& to, Links& from) {
 }
 
 bool Network::HaveStream(Links& a, Links& b) {
-  MonoTime& next_dial = next_dial_[std::minmax(a.life, b.life)];
+  MonoTime& next_dial = next_dial_[std::minmax(a.incarnation, b.incarnation)];
   if (world_.now() >= next_dial && !IsCut(a.node, b.node)) {
     const bool accepted = Admits(b, a);
     next_dial = Admits(a, b) && accepted ? kNever : world_.now() + kRedial;
@@ -205,10 +205,10 @@ Span Network::Delay() {
                                                : Span(0));
 }
 
-MonoTime Network::Arrival(Way way) {
+MonoTime Network::Arrival(Direction direction) {
   MonoTime at = world_.now() + Delay();
   if (quality_.ordered) {
-    MonoTime& last = last_sent_[way];
+    MonoTime& last = last_sent_[direction];
     at = last = std::max(at, last);
   }
   return at;
@@ -216,9 +216,9 @@ MonoTime Network::Arrival(Way way) {
 
 // ---- calls
 
-void Network::Links::Settle(uint64_t number, StatusOr<transport::CallResponse> answer) {
-  if (auto ask = asks_.extract(number); !ask.empty()) {
-    ask.mapped()(std::move(answer));
+void Network::Links::Complete(uint64_t number, StatusOr<transport::CallResponse> response) {
+  if (auto pending = calls_.extract(number); !pending.empty()) {
+    pending.mapped()(std::move(response));
   }
 }
 
@@ -226,46 +226,46 @@ void Network::Links::SendCall(MemberId to,
                          transport::Call call,
                          Span timeout,
                          transport::CallDone done) {
-  const uint64_t number = next_ask_++;
-  asks_.emplace(number, std::move(done));
+  const uint64_t number = next_call_++;
+  calls_.emplace(number, std::move(done));
   World& world = network_.world_;
-  world.After(timeout, [&network = network_, node = node, life = life, number] {
-    if (Links* own = network.Find(node, life)) {
-      own->Settle(number, absl::DeadlineExceededError("no answer in time"));
+  world.After(timeout, [&network = network_, node = node, incarnation = incarnation, number] {
+    if (Links* own = network.Find(node, incarnation)) {
+      own->Complete(number, absl::DeadlineExceededError("no answer in time"));
     }
   });
   const Links* peer = network_.Find(to);
   const bool for_any_history = transport::IsServedToAnyHistory(call.path);
   if (peer == nullptr || host == nullptr || (host->Refuses(to) && !for_any_history)) {
-    return Later(kNewsMax,
-                 [number](Links& own) { own.Settle(number, Unavailable("connection refused")); });
+    return Later(kNotifyDelayMax,
+                 [number](Links& own) { own.Complete(number, Unavailable("connection refused")); });
   }
   // Each half of the exchange is lost if its direction is cut then.
-  world.After(network_.Delay(), [&network = network_, from = node, asker = life, self = self,
-                                 to = peer->node, answerer = peer->life, number, for_any_history,
+  world.After(network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation, self = self,
+                                 to = peer->node, callee_incarnation = peer->incarnation, number, for_any_history,
                                  call = std::move(call)]() mutable {
-    Links* there = network.Find(to, answerer);
+    Links* there = network.Find(to, callee_incarnation);
     if (there == nullptr || network.IsCut(from, to)) {
       return;
     }
-    Links* caller = network.Find(from, asker);
+    Links* caller = network.Find(from, caller_incarnation);
     if (caller != nullptr &&
-        (network.programs_[to] == Program::kEtcd
+        (network.implementations_[to] == Implementation::kEtcd
              ? call.path.starts_with("/mainstay/")
              : !network.KnowsHistories(to) && call.path == transport::kHistoryPath)) {
-      return caller->Settle(number, transport::CallResponse{kHttpNotFound});
+      return caller->Complete(number, transport::CallResponse{kHttpNotFound});
     }
     if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
         !network.Admits(*there, *caller)) {
-      return caller->Settle(number, transport::CallResponse{kHttpPreconditionFailed});
+      return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
     }
     there->host->OnCall(
-        self, std::move(call), [&network, from, asker, to, number](transport::CallResponse answer) {
-          network.world_.After(network.Delay(), [&network, from, asker, to, number,
-                                                 answer = std::move(answer)]() mutable {
-            Links* own = network.Find(from, asker);
+        self, std::move(call), [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
+          network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
+                                                 response = std::move(response)]() mutable {
+            Links* own = network.Find(from, caller_incarnation);
             if (own != nullptr && !network.IsCut(to, from)) {
-              own->Settle(number, std::move(answer));
+              own->Complete(number, std::move(response));
             }
           });
         });
@@ -281,95 +281,95 @@ struct Network::Links::Transfer {
     if (alive == nullptr) {
       return;
     }
-    if (Links* sender = (*alive)->Find(from, from_life)) {
-      sender->Later(kNewsMax, [id = number, peer = message.to, taken = ok](Links& own) {
-        own.images_.erase(id);
+    if (Links* sender = (*alive)->Find(from, from_incarnation)) {
+      sender->Later(kNotifyDelayMax, [id = number, peer = message.to, taken = ok](Links& own) {
+        own.sources_.erase(id);
         own.host->OnSnapshotSent(peer, taken);
       });
     }
-    if (Links* receiver = (*alive)->Find(to, to_life)) {
+    if (Links* receiver = (*alive)->Find(to, to_incarnation)) {
       receiver->Later(kNoticeMax, [id = number](Links& own) { own.sinks_.erase(id); });
     }
   }
   std::weak_ptr<Network*> network;
   uint64_t number = 0;
   int from = 0, to = 0;
-  Life from_life = 0, to_life = 0;
+  Incarnation from_incarnation = 0, to_incarnation = 0;
   raft::Message message;
-  transport::SnapshotFormat form = transport::SnapshotFormat::kEntryStream;
+  transport::SnapshotFormat format = transport::SnapshotFormat::kEntryStream;
   bool ok = false;
 };
 
-void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSource image) {
+void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSource source) {
   if (host == nullptr) {
     return;
   }
-  network_.spy_(node, message);
+  network_.on_send_(node, message);
   const auto transfer = std::make_shared<Transfer>();
   transfer->network = network_.self_;
   transfer->number = network_.next_transfer_++;
   transfer->from = node;
-  transfer->from_life = life;
+  transfer->from_incarnation = incarnation;
   transfer->message = std::move(message);
   Links* peer = network_.Find(transfer->message.to);
   if (peer == nullptr || host->Refuses(peer->self) || !network_.Admits(*peer, *this)) {
     return;
   }
   transfer->to = peer->node;
-  transfer->to_life = peer->life;
+  transfer->to_incarnation = peer->incarnation;
   const bool entry_stream = !network_.world_.Chance(kDatabasePercent);
-  transfer->form = entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
-  images_[transfer->number] = std::move(entry_stream ? image.entry_stream : image.database);
-  SendPiece(transfer);
+  transfer->format = entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
+  sources_[transfer->number] = std::move(entry_stream ? source.entry_stream : source.database);
+  SendChunk(transfer);
 }
 
 // The store lives on between the pieces. An empty one is the end.
-void Network::Links::SendPiece(const std::shared_ptr<Transfer>& transfer) {
-  ByteStream& image = *images_.at(transfer->number);
-  std::string piece;
-  if (!powered_() || !image.Read(image.size() / kImagePieces + 1, &piece).ok()) {
+void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
+  ByteStream& source = *sources_.at(transfer->number);
+  std::string chunk;
+  if (!powered_() || !source.Read(source.size() / kSnapshotChunks + 1, &chunk).ok()) {
     return;
   }
-  if (transfer->form == transport::SnapshotFormat::kEntryStream && !piece.empty() &&
+  if (transfer->format == transport::SnapshotFormat::kEntryStream && !chunk.empty() &&
       network_.quality_.lost_percent > 0 && network_.world_.Chance(kDamagedPercent)) {
-    piece[piece.size() / 2] ^= 1;
+    chunk[chunk.size() / 2] ^= 1;
   }
-  const Span took(static_cast<int64_t>(piece.size() * uint64_t{1'000'000'000} / kBytesPerSecond));
+  const Span took(static_cast<int64_t>(chunk.size() * uint64_t{1'000'000'000} / kBytesPerSecond));
   network_.world_.After(network_.Delay() + took,
-                        [&network = network_, transfer, piece = std::move(piece)] {
-                          Links* there = network.Find(transfer->to, transfer->to_life);
+                        [&network = network_, transfer, chunk = std::move(chunk)] {
+                          Links* there = network.Find(transfer->to, transfer->to_incarnation);
                           if (there != nullptr && !network.IsCut(transfer->from, transfer->to) &&
                               !network.IsCut(transfer->to, transfer->from)) {
-                            there->TakePiece(transfer, piece);
+                            there->ReceiveChunk(transfer, chunk);
                           }
                         });
 }
 
-void Network::Links::TakePiece(const std::shared_ptr<Transfer>& transfer,
-                               const std::string& piece) {
+void Network::Links::ReceiveChunk(const std::shared_ptr<Transfer>& transfer,
+                               const std::string& chunk) {
   std::unique_ptr<transport::SnapshotSink>& sink = sinks_[transfer->number];
   if (sink == nullptr) {
-    auto begun = host->OnSnapshot(transfer->message, transfer->form);
+    auto begun = host->OnSnapshot(transfer->message, transfer->format);
     if (!begun.ok()) {
       return;
     }
     sink = *std::move(begun);
   }
-  if (piece.empty()) {
+  if (chunk.empty()) {
     return sink->Finish([transfer](const Status& status) { transfer->ok = status.ok(); });
   }
-  sink->Write({Buffer::Copy(piece)}, [&network = network_, transfer](const Status& status) {
-    Links* sender = network.Find(transfer->from, transfer->from_life);
+  sink->Write({Buffer::Copy(chunk)}, [&network = network_, transfer](const Status& status) {
+    Links* sender = network.Find(transfer->from, transfer->from_incarnation);
     if (status.ok() && sender != nullptr) {
-      sender->Later(kNewsMax, [transfer](Links& own) { own.SendPiece(transfer); });
+      sender->Later(kNotifyDelayMax, [transfer](Links& own) { own.SendChunk(transfer); });
     }
   });
 }
 
 // ---- who is there
 
-Network::Network(World& world, Quality quality, Spy spy)
-    : world_(world), quality_(quality), spy_(std::move(spy)) {}
+Network::Network(World& world, NetworkQuality quality, SendObserver on_send)
+    : world_(world), quality_(quality), on_send_(std::move(on_send)) {}
 Network::~Network() = default;
 
 std::unique_ptr<transport::Peers> Network::NewPeers(int node,
@@ -379,9 +379,9 @@ std::unique_ptr<transport::Peers> Network::NewPeers(int node,
   return std::make_unique<Links>(*this, node, process, clock, std::move(powered));
 }
 
-Network::Links* Network::Find(int node, Life life) const {
+Network::Links* Network::Find(int node, Incarnation incarnation) const {
   const auto links = links_.find(node);
-  return links != links_.end() && links->second->life == life ? links->second : nullptr;
+  return links != links_.end() && links->second->incarnation == incarnation ? links->second : nullptr;
 }
 
 Network::Links* Network::Find(MemberId id) const {
@@ -397,7 +397,7 @@ void Network::Attach(Links& links) {
   MS_CHECK(!links_.contains(links.node));
   links_[links.node] = &links;
   for (const auto& [other, peer] : links_) {
-    Review(links.node, other, kNewsMax);
+    ScheduleLinkCheck(links.node, other, kNotifyDelayMax);
   }
 }
 
@@ -408,30 +408,30 @@ void Network::Detach(Links& links, bool reset) {
   for (const auto& [other, peer] : links_) {
     up_.erase(std::minmax(links.node, other));
     if (reset && !IsCut(links.node, other)) {
-      peer->Later(kNewsMax, [gone = links.self](Links& own) { own.host->OnDisconnected(gone); });
+      peer->Later(kNotifyDelayMax, [gone = links.self](Links& own) { own.host->OnDisconnected(gone); });
     }
   }
 }
 
-void Network::Vanish(int node) {
+void Network::DetachSilently(int node) {
   if (const auto links = links_.find(node); links != links_.end()) {
     Detach(*links->second, false);
   }
 }
 
-void Network::Review(int a, int b, Span within) {
+void Network::ScheduleLinkCheck(int a, int b, Span within) {
   if (a != b) {
-    world_.After(world_.Between(Span(0), within), [this, a, b] { ReviewNow(a, b); });
+    world_.After(world_.Between(Span(0), within), [this, a, b] { CheckLink(a, b); });
   }
 }
 
-void Network::ReviewNow(int a, int b) {
+void Network::CheckLink(int a, int b) {
   const auto one = links_.find(a);
   const auto two = links_.find(b);
-  const Way way = std::minmax(a, b);
+  const Direction direction = std::minmax(a, b);
   if (one == links_.end() || two == links_.end() || IsCut(a, b) || IsCut(b, a)) {
-    up_.erase(way);
-  } else if (up_.emplace(way, world_.now()).second) {
+    up_.erase(direction);
+  } else if (up_.emplace(direction, world_.now()).second) {
     one->second->host->OnConnected(two->second->self);
     two->second->host->OnConnected(one->second->self);
   }
@@ -439,17 +439,17 @@ void Network::ReviewNow(int a, int b) {
 
 void Network::Cut(int from, int to) {
   cuts_[{from, to}] = true;
-  Review(from, to, kNoticeMax);
+  ScheduleLinkCheck(from, to, kNoticeMax);
 }
 
-void Network::Mend(int from, int to) {
+void Network::Heal(int from, int to) {
   cuts_.erase({from, to});
-  Review(from, to, kNoticeMax);
+  ScheduleLinkCheck(from, to, kNoticeMax);
 }
 
-void Network::MendAll() {
-  for (const auto& [way, yes] : std::exchange(cuts_, {})) {
-    Review(way.first, way.second, kNoticeMax);
+void Network::HealAll() {
+  for (const auto& [direction, yes] : std::exchange(cuts_, {})) {
+    ScheduleLinkCheck(direction.first, direction.second, kNoticeMax);
   }
 }
 

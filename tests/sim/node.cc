@@ -22,9 +22,9 @@ StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& d
   if (p_.history == nullptr) {
     return files;
   }
-  History::Reader reader = p_.history->OnOpen(p_.number, *files, !dir.ends_with("/store"));
+  History::Replica replica = p_.history->OnOpen(p_.number, *files, !dir.ends_with("/store"));
   return std::make_unique<CheckedStore>(
-      std::move(files), *p_.history, std::move(reader), [this] { return disk_.powered(); },
+      std::move(files), *p_.history, std::move(replica), [this] { return disk_.powered(); },
       [this, path = dir + "/rows"] { return retry_.Run([&] { return disk_.TryRead(path); }); });
 }
 
@@ -33,28 +33,28 @@ Status Node::Start() {
   if (!disk_.powered()) {
     disk_.PowerOn(survival_, p_.world.random());
   }
-  ++lives_;
+  ++incarnations_;
   refusals_ = disk_.refusals();
-  life_ = std::make_unique<Life>(p_.world, clock_, p_.speed, p_.world.random().Next64());
-  life_->peers =
-      p_.network.NewPeers(p_.number, life_->process, clock_, [this] { return disk_.powered(); });
+  incarnation_ = std::make_unique<Incarnation>(p_.world, clock_, p_.latencies, p_.world.random().Next64());
+  incarnation_->peers =
+      p_.network.NewPeers(p_.number, incarnation_->process, clock_, [this] { return disk_.powered(); });
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options, {clock_, *files_, life_->random, life_->process, life_->process, life_->process,
-                   life_->metrics, [this](const std::string& dir) { return OpenStore(dir); },
-                   life_->peers.get()});
+      p_.options, {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process, incarnation_->process,
+                   incarnation_->metrics, [this](const std::string& dir) { return OpenStore(dir); },
+                   incarnation_->peers.get()});
   if (!opened.ok()) {
-    life_.reset();
+    incarnation_.reset();
     return opened.status();
   }
-  life_->server = *std::move(opened);
-  id_ = life_->server->Header().member_id;
-  cluster_id_ = life_->server->Header().cluster_id;
-  life_->server->OnFatal([this, life = lives_](const Status& status) {
-    if (life == lives_ && running()) {
+  incarnation_->server = *std::move(opened);
+  id_ = incarnation_->server->Header().member_id;
+  cluster_id_ = incarnation_->server->Header().cluster_id;
+  incarnation_->server->OnFatal([this, incarnation = incarnations_](const Status& status) {
+    if (incarnation == incarnations_ && running()) {
       OnFatal(status);
     }
   });
-  life_->server->Start();
+  incarnation_->server->Start();
   return absl::OkStatus();
 }
 
@@ -66,8 +66,8 @@ void Node::OnFatal(const Status& status) {
         fmt::format("member {} gave up: {}", p_.number, std::string(Message(status))));
     return;
   }
-  p_.world.After(Span(0), [this, life = lives_, status] {
-    if (running() && life == lives_) {
+  p_.world.After(Span(0), [this, incarnation = incarnations_, status] {
+    if (running() && incarnation == incarnations_) {
       Kill();
       if (IsTransientDiskError(Message(status))) {
         RestartAfterDiskError();
@@ -103,12 +103,12 @@ void Node::Kill() {
 
 void Node::LosePower(Survival survival) {
   survival_ = survival;
-  p_.network.Vanish(p_.number);
+  p_.network.DetachSilently(p_.number);
   End(true, false);
 }
 
 void Node::Pause(Span span) {
-  life_->process.Pause(p_.world.now() + span);
+  incarnation_->process.Pause(p_.world.now() + span);
 }
 
 void Node::Replace(server::JoinedCluster cluster) {
@@ -130,17 +130,17 @@ void Node::EraseDataDir() {
 
 void Node::End(bool crash, bool reset) {
   MS_CHECK(running());
-  life_->server->CheckInvariants();
+  incarnation_->server->CheckInvariants();
   if (on_end_) {
     on_end_(reset);
   }
   if (crash) {
     disk_.PowerOff();
   }
-  life_->server->Stop();
-  life_->process.FinishWork();
-  life_->server.reset();
-  life_.reset();
+  incarnation_->server->Stop();
+  incarnation_->process.FinishWork();
+  incarnation_->server.reset();
+  incarnation_.reset();
 }
 
 }  // namespace mainstay::sim

@@ -26,7 +26,7 @@ class Node {
     History* history;  // Checks every write to the store. Null: nothing is checked.
     int number = 0;
     server::Options options;
-    Speed speed;
+    Latencies latencies;
     int64_t drift_ppm = 0;
   };
   explicit Node(Params params);
@@ -51,21 +51,21 @@ class Node {
   // Its place in the cluster is being given to another: nobody starts it.
   bool absent = false;
 
-  bool running() const { return life_ != nullptr; }
+  bool running() const { return incarnation_ != nullptr; }
   // Counts starts: what belongs to an earlier one is void.
-  uint64_t life() const { return lives_; }
+  uint64_t incarnation() const { return incarnations_; }
   // REQUIRES: running().
-  server::Server& server() { return *life_->server; }
-  const MetricRegistry& metrics() const { return life_->metrics; }
-  Process& process() { return life_->process; }
-  const server::Server& server() const { return *life_->server; }
+  server::Server& server() { return *incarnation_->server; }
+  const MetricRegistry& metrics() const { return incarnation_->metrics; }
+  Process& process() { return incarnation_->process; }
+  const server::Server& server() const { return *incarnation_->server; }
   // Of the member that runs, or ran last.
   MemberId id() const { return id_; }
   ClusterId cluster_id() const { return cluster_id_; }
   // Of the next start.
   server::Options& options() { return p_.options; }
   std::string member_dir() const { return p_.options.data_dir + "/member"; }
-  bool ready() const { return running() && life_->server->ready(); }
+  bool ready() const { return running() && incarnation_->server->ready(); }
   Disk& disk() { return disk_; }
   MachineClock& clock() { return clock_; }
   int number() const { return p_.number; }
@@ -75,9 +75,9 @@ class Node {
   void OnEnd(absl::AnyInvocable<void(bool reset)> then) { on_end_ = std::move(then); }
 
  private:
-  struct Life {
-    Life(World& world, const MachineClock& clock, Speed speed, uint64_t seed)
-        : process(world, clock, speed), random(seed) {}
+  struct Incarnation {
+    Incarnation(World& world, const MachineClock& clock, Latencies latencies, uint64_t seed)
+        : process(world, clock, latencies), random(seed) {}
     Process process;
     SeededRandom random;
     MetricRegistry metrics;
@@ -97,8 +97,8 @@ class Node {
   DiskRetry retry_{clock_, [this](Span pause) { reads_fail_until_ -= pause; }};
   const std::unique_ptr<FileSystem> files_ = NewRetryingFileSystem(disk_, retry_);
   Survival survival_ = Survival::kEverything;
-  std::unique_ptr<Life> life_;
-  uint64_t lives_ = 0;
+  std::unique_ptr<Incarnation> incarnation_;
+  uint64_t incarnations_ = 0;
   MemberId id_;
   ClusterId cluster_id_;
   std::string store_dir_;

@@ -31,31 +31,31 @@ class ObjectClient : public Client {
     const std::string key = fmt::format("{}{:03}", kPrefix, c_.world.random().Below(kObjects));
     const bool deletes = dice < 45;
     // From a watch cache, which may be old; the transaction says if it was.
-    const int64_t from = c_.ledger.seen() - static_cast<int64_t>(c_.world.random().Below(3));
+    const int64_t from = c_.checker.seen() - static_cast<int64_t>(c_.world.random().Below(3));
     const History::Version known = c_.history.Find(key, from);
     Write(key, known.live() ? known.revision : 0, deletes && known.live());
   }
 
  private:
   void Write(const std::string& key, int64_t mod_revision, bool deletes) {
-    const std::string value = c_.ledger.NewValue(c_.world.random().Below(1000));
-    c_.gate.Write(
+    const std::string value = c_.checker.NewValue(c_.world.random().Below(1000));
+    c_.client_network.Write(
         node(), server::RequestKind::kTxn,
-        GuardedBytes(key, mod_revision, deletes ? nullptr : &value), kPatience,
-        [this, key, mod_revision, deletes, value, seen = c_.ledger.seen()](const Answer& answer) {
-          if (answer.fate == Answer::Fate::kRefused) {
-            c_.ledger.Refused(value);
+        GuardedBytes(key, mod_revision, deletes ? nullptr : &value), kClientTimeout,
+        [this, key, mod_revision, deletes, value, seen = c_.checker.seen()](const Response& response) {
+          if (response.outcome == Response::Outcome::kRefused) {
+            c_.checker.Refused(value);
           }
-          if (!answer.ok()) {
+          if (!response.ok()) {
             return Failed();
           }
-          const auto& result = std::get<mvcc::TxnResult>(answer.body);
-          c_.ledger.CheckFresh("a transaction", answer, seen);
+          const auto& result = std::get<mvcc::TxnResult>(response.body);
+          c_.checker.CheckFresh("a transaction", response, seen);
           if (result.succeeded) {
-            ++c_.ledger.acknowledged;
-            CheckWritten(key, mod_revision, deletes ? "" : value, answer.revision);
+            ++c_.checker.acknowledged;
+            CheckWritten(key, mod_revision, deletes ? "" : value, response.revision);
           } else {
-            CheckRefusal(key, mod_revision, result, answer.revision);
+            CheckFailedCompare(key, mod_revision, result, response.revision);
           }
           Done();
         });
@@ -79,7 +79,7 @@ class ObjectClient : public Client {
     }
   }
 
-  void CheckRefusal(const std::string& key,
+  void CheckFailedCompare(const std::string& key,
                     int64_t mod_revision,
                     const mvcc::TxnResult& result,
                     int64_t revision) {
@@ -90,7 +90,7 @@ class ObjectClient : public Client {
           fmt::format("a guard on {} failed at revision {}, but it holds", key, revision));
     }
     if (found.kvs.size() != (now.live() ? 1U : 0U) ||
-        (now.live() && !c_.ledger.Same(found.kvs[0], now))) {
+        (now.live() && !c_.checker.Same(found.kvs[0], now))) {
       c_.world.Violation(
           fmt::format("a failed transaction shows another {} than revision {} has", key, revision));
     }
@@ -100,16 +100,16 @@ class ObjectClient : public Client {
     const bool serializable = c_.world.Chance(30);
     const std::string request =
         RangeBytes({.key = kPrefix, .end = kPrefixEnd, .serializable = serializable});
-    c_.gate.Range(node(), request, kPatience,
-                  [this, serializable, seen = c_.ledger.seen()](const Answer& answer) {
-                    if (!answer.ok()) {
+    c_.client_network.Range(node(), request, kClientTimeout,
+                  [this, serializable, seen = c_.checker.seen()](const Response& response) {
+                    if (!response.ok()) {
                       return Failed();
                     }
                     if (!serializable) {
-                      c_.ledger.CheckFresh("a list", answer, seen);
+                      c_.checker.CheckFresh("a list", response, seen);
                     }
-                    if (c_.ledger.CheckKnown("a list", answer)) {
-                      c_.ledger.CheckRange(kPrefix, kPrefixEnd, answer.revision, 0, answer);
+                    if (c_.checker.CheckKnown("a list", response)) {
+                      c_.checker.CheckRange(kPrefix, kPrefixEnd, response.revision, 0, response);
                     }
                     Done();
                   });
@@ -117,27 +117,27 @@ class ObjectClient : public Client {
 
   // A page at a revision of the past, as a client that goes through a long list asks for.
   void Page() {
-    const int64_t at = c_.ledger.seen() - static_cast<int64_t>(c_.world.random().Below(100));
+    const int64_t at = c_.checker.seen() - static_cast<int64_t>(c_.world.random().Below(100));
     if (at < 2) {
       return Done();
     }
     constexpr int64_t kLimit = 5;
     const std::string request =
         RangeBytes({.key = kPrefix, .end = kPrefixEnd, .revision = at, .limit = kLimit});
-    c_.gate.Range(
-        node(), request, kPatience, [this, at, seen = c_.ledger.seen()](const Answer& answer) {
-          if (answer.error == Error::kCompacted && at < c_.history.compacted()) {
+    c_.client_network.Range(
+        node(), request, kClientTimeout, [this, at, seen = c_.checker.seen()](const Response& response) {
+          if (response.error == Error::kCompacted && at < c_.history.compacted()) {
             return Done();
           }
-          if (!answer.ok()) {
-            if (answer.error == Error::kFutureRev) {
+          if (!response.ok()) {
+            if (response.error == Error::kFutureRev) {
               c_.world.Violation(
-                  fmt::format("member {} calls revision {} one of the future", answer.node, at));
+                  fmt::format("member {} calls revision {} one of the future", response.node, at));
             }
             return Failed();
           }
-          c_.ledger.CheckFresh("a page", answer, seen);
-          c_.ledger.CheckRange(kPrefix, kPrefixEnd, at, kLimit, answer);
+          c_.checker.CheckFresh("a page", response, seen);
+          c_.checker.CheckRange(kPrefix, kPrefixEnd, at, kLimit, response);
           Done();
         });
   }

@@ -16,7 +16,7 @@ namespace {
 
 // Elects `terms` leaders one after the other, writes through each, and stops all members.
 // Returns the highest committed index.
-uint64_t LiveOlderHistory(Cluster& older, uint64_t terms) {
+uint64_t RunOlderHistory(Cluster& older, uint64_t terms) {
   uint64_t last_index = 0;
   for (uint64_t term = 0; term < terms; ++term) {
     older.StartAll();
@@ -27,8 +27,8 @@ uint64_t LiveOlderHistory(Cluster& older, uint64_t terms) {
     for (int i = 0; i < 10; ++i) {
       std::string put;
       AppendBytesField(&put, 1, fmt::format("older/{}", i));
-      older.gate.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(1),
-                       [](const Answer&) {});
+      older.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(1),
+                       [](const Response&) {});
     }
     older.world.RunFor(std::chrono::milliseconds(200));
     for (const std::unique_ptr<Node>& node : older.nodes) {
@@ -41,18 +41,18 @@ uint64_t LiveOlderHistory(Cluster& older, uint64_t terms) {
 
 }  // namespace
 
-OldMember::OldMember(Cluster& cluster, Node& place) : world_(cluster.world) {
+OldMember::OldMember(Cluster& cluster, Node& current) : world_(cluster.world) {
   ClusterOptions options;
   options.members = static_cast<int>(cluster.nodes.size());
   Cluster older(world_.random().Next64(), options);
-  last_index_ = LiveOlderHistory(older, 1 + world_.random().Below(4));
-  Node& source = *older.nodes[static_cast<size_t>(place.number())];
+  last_index_ = RunOlderHistory(older, 1 + world_.random().Below(4));
+  Node& source = *older.nodes[static_cast<size_t>(current.number())];
   node_ = std::make_unique<Node>(Node::Params{.world = world_,
                                               .network = cluster.network,
                                               .history = nullptr,
                                               .number = options.members,
                                               .options = source.options(),
-                                              .speed = {}});
+                                              .latencies = {}});
   for (const std::string& path : source.disk().FilesBelow(source.member_dir())) {
     MS_CHECK(node_->disk().MakeDirs(path.substr(0, path.rfind('/'))).ok());
     MS_CHECK(WriteFileAtomically(node_->disk(), path, source.disk().Content(path)).ok());
@@ -88,14 +88,14 @@ void Faults::StartOldMember(Span length) {
       !std::ranges::all_of(cluster_.nodes, knows_history)) {
     return;
   }
-  Node& place = Any();
-  place.Stop();
-  place.absent = true;
-  OldMember& old = *old_members_.emplace_back(std::make_unique<OldMember>(cluster_, place));
-  world_.After(length, [this, &old, &place] {
+  Node& current = AnyNode();
+  current.Stop();
+  current.absent = true;
+  OldMember& old = *old_members_.emplace_back(std::make_unique<OldMember>(cluster_, current));
+  world_.After(length, [this, &old, &current] {
     old.Leave();
-    place.absent = false;
-    ended_ ? cluster_.StartAll() : StartNow(place);
+    current.absent = false;
+    ended_ ? cluster_.StartAll() : StartNow(current);
   });
 }
 

@@ -15,7 +15,7 @@ class OldMember {
  public:
   // Runs another cluster with the same flags in a world of its own, and starts a copy of one of its
   // members in `cluster`'s network. REQUIRES: `place` is not running.
-  OldMember(Cluster& cluster, Node& place);
+  OldMember(Cluster& cluster, Node& current);
   ~OldMember();
 
   bool running() const { return node_->running(); }

@@ -37,9 +37,9 @@ class Rig {
     AppendBytesField(&put, 1, std::to_string(random().Below(50)));
     AppendBytesField(&put, 2,
                      std::string(random().Below(2000), random().Below(4) == 0 ? '\0' : 'v'));
-    cluster.gate.Write(static_cast<int>(through), server::RequestKind::kPut, put, seconds(5),
-                       [this](const Answer& answer) {
-                         acknowledged = std::max(acknowledged, answer.ok() ? answer.revision : 0);
+    cluster.client_network.Write(static_cast<int>(through), server::RequestKind::kPut, put, seconds(5),
+                       [this](const Response& response) {
+                         acknowledged = std::max(acknowledged, response.ok() ? response.revision : 0);
                        });
   }
   void Write(uint64_t count, uint64_t through = 0) {
@@ -79,7 +79,7 @@ class Rig {
     Disk& disk = Kill(0);
     const std::vector<std::string> paths = disk.FilesBelow("/m0");
     const std::string& path = paths[random().Below(paths.size())];
-    disk.Damage(path, static_cast<Harm>(random().Below(kHarmCount)), random());
+    disk.Damage(path, static_cast<DamageKind>(random().Below(kDamageKindCount)), random());
     return path;
   }
 
@@ -222,7 +222,7 @@ TEST(RecoveryTest, M32AMistakeOnAllMembersCanBeTakenBack) {
 }
 
 // Returns the files that show that a member has given up its store or its WAL.
-std::vector<std::string> FilesGivenUp(Rig& rig) {
+std::vector<std::string> DiscardedFiles(Rig& rig) {
   std::vector<std::string> out;
   for (const std::unique_ptr<Node>& node : rig.cluster.nodes) {
     for (const std::string& path : node->disk().FilesBelow(node->member_dir())) {
@@ -249,7 +249,7 @@ TEST(RecoveryTest, ShortReadErrorsAtStartupCostNoFile) {
     rig.Kill(0);
     rig.node(0).FailReads(seconds(5), part);
     ASSERT_TRUE(rig.AllServeEverything());
-    EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+    EXPECT_THAT(DiscardedFiles(rig), IsEmpty());
   }
 }
 
@@ -263,7 +263,7 @@ TEST(RecoveryTest, LongReadErrorsOnAllMembersCostNoFile) {
   }
   rig.Run(seconds(120));
   ASSERT_TRUE(rig.AllServeEverything());
-  EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+  EXPECT_THAT(DiscardedFiles(rig), IsEmpty());
 }
 
 TEST(RecoveryTest, MembersThatAllStartDuringLongReadErrorsServeWhenTheErrorsStop) {
@@ -281,7 +281,7 @@ TEST(RecoveryTest, MembersThatAllStartDuringLongReadErrorsServeWhenTheErrorsStop
     EXPECT_EQ(rig.cluster.Leader(), -1);
     rig.Run(seconds(45));
     ASSERT_TRUE(rig.AllServeEverything());
-    EXPECT_THAT(FilesGivenUp(rig), IsEmpty());
+    EXPECT_THAT(DiscardedFiles(rig), IsEmpty());
   }
 }
 

@@ -12,12 +12,12 @@
 namespace mainstay::sim {
 namespace {
 
-constexpr Span kPatience = std::chrono::seconds(10);
+constexpr Span kClientTimeout = std::chrono::seconds(10);
 constexpr Span kRetry = std::chrono::seconds(1);
 
 }  // namespace
 
-int Faults::Other(int than) {
+int Faults::OtherNode(int than) {
   const auto count = static_cast<int>(cluster_.nodes.size());
   return (than + 1 + static_cast<int>(world_.random().Below(static_cast<uint64_t>(count - 1)))) %
          count;
@@ -28,8 +28,8 @@ void Faults::MoveLeader(Span) {
   if (leader < 0) {
     return;
   }
-  const MemberId to = cluster_.nodes[static_cast<size_t>(Other(leader))]->id();
-  cluster_.gate.MoveLeader(leader, to, kPatience, [](const Answer&) {});
+  const MemberId to = cluster_.nodes[static_cast<size_t>(OtherNode(leader))]->id();
+  cluster_.client_network.MoveLeader(leader, to, kClientTimeout, [](const Response&) {});
 }
 
 // The member may run, and then hears of its end; or it is gone already.
@@ -38,7 +38,7 @@ void Faults::Replace(Span) {
 }
 
 void Faults::ReplaceWhileFreezing(Span length) {
-  Node& node = Any();
+  Node& node = AnyNode();
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3) {
     return;
   }
@@ -55,7 +55,7 @@ void Faults::ReplaceWhileFreezing(Span length) {
 
 // The links of a paused process stay up, so only its silence can give it away.
 void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
-  Node& node = *cluster_.nodes[static_cast<size_t>(Other(replaced_->number()))];
+  Node& node = *cluster_.nodes[static_cast<size_t>(OtherNode(replaced_->number()))];
   if (freeze_length_ == Span(0) || ended_ || !node.running() || world_.Chance(25)) {
     return step();
   }
@@ -63,7 +63,7 @@ void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
   world_.After(world_.Between(Span(0), freeze_length_ / 2), std::move(step));
 }
 
-void Faults::ChangeMembers(int asked, server::MemberChange change, Gate::Done done) {
+void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done) {
   std::map<MemberId, MonoTime> frozen_until;
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->running() && node->process().paused_until() > world_.now()) {
@@ -71,10 +71,10 @@ void Faults::ChangeMembers(int asked, server::MemberChange change, Gate::Done do
     }
   }
   const bool adds = change.kind == server::MemberChange::Kind::kAdd;
-  auto check = [this, adds, frozen_until, done = std::move(done)](Answer answer) mutable {
-    if (answer.ok()) {
+  auto check = [this, adds, frozen_until, done = std::move(done)](Response response) mutable {
+    if (response.ok()) {
       // A voter is down if it is new, or was frozen from the request until now.
-      const auto& result = std::get<server::MembersResult>(answer.body);
+      const auto& result = std::get<server::MembersResult>(response.body);
       const std::vector<MemberId> voters = result.members->Voters();
       size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
       for (const std::unique_ptr<Node>& node : cluster_.nodes) {
@@ -88,16 +88,16 @@ void Faults::ChangeMembers(int asked, server::MemberChange change, Gate::Done do
                                      down, voters.size()));
       }
     }
-    done(std::move(answer));
+    done(std::move(response));
   };
-  cluster_.gate.ChangeMembers(asked, std::move(change), kPatience, std::move(check));
+  cluster_.client_network.ChangeMembers(via, std::move(change), kClientTimeout, std::move(check));
 }
 
 void Faults::RemoveMember(MemberId id) {
-  ChangeMembers(Other(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
-                [this, id](const Answer& answer) {
-                  if (answer.ok() || (answer.fate == Answer::Fate::kAnswered &&
-                                      answer.error == Error::kMemberNotFound)) {
+  ChangeMembers(OtherNode(replaced_->number()), {.kind = server::MemberChange::Kind::kRemove, .id = id},
+                [this, id](const Response& response) {
+                  if (response.ok() || (response.outcome == Response::Outcome::kResponded &&
+                                      response.error == Error::kMemberNotFound)) {
                     if (replaced_->running()) {
                       replaced_->Kill();
                     }
@@ -109,17 +109,17 @@ void Faults::RemoveMember(MemberId id) {
 
 void Faults::AddMember() {
   const std::string url = fmt::format("http://10.0.0.{}:2380", replaced_->number() + 1);
-  const int asked = Other(replaced_->number());
+  const int via = OtherNode(replaced_->number());
   ChangeMembers(
-      asked,
+      via,
       {.kind = server::MemberChange::Kind::kAdd, .peer_urls = {url}, .is_learner = as_learner_},
-      [this, url, asked](const Answer& answer) {
-        if (answer.ok()) {
-          return Join(std::get<server::MembersResult>(answer.body));
+      [this, url, via](const Response& response) {
+        if (response.ok()) {
+          return Join(std::get<server::MembersResult>(response.body));
         }
         // An answer that was lost: it may be there already.
-        if (const Node& node = *cluster_.nodes[static_cast<size_t>(asked)];
-            answer.fate == Answer::Fate::kAnswered && node.running()) {
+        if (const Node& node = *cluster_.nodes[static_cast<size_t>(via)];
+            response.outcome == Response::Outcome::kResponded && node.running()) {
           server::MembersResult members{MemberId(0), node.server().Members()};
           for (const auto& [id, member] : members.members->members) {
             if (member.peer_urls.front() == url && id != replaced_->id()) {
@@ -160,10 +160,10 @@ void Faults::Promote(MemberId id) {
     }
     return;
   }
-  ChangeMembers(Other(replaced_->number()),
+  ChangeMembers(OtherNode(replaced_->number()),
                 {.kind = server::MemberChange::Kind::kPromote, .id = id},
-                [this, id](const Answer& answer) {
-                  as_learner_ = !answer.ok() && answer.error != Error::kMemberNotLearner;
+                [this, id](const Response& response) {
+                  as_learner_ = !response.ok() && response.error != Error::kMemberNotLearner;
                   world_.After(kRetry, [this, id] { Promote(id); });
                 });
 }

@@ -9,8 +9,8 @@
 #include "tests/sim/client.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/conditions.h"
-#include "tests/sim/ledger.h"
-#include "tests/sim/tide.h"
+#include "tests/sim/client_checker.h"
+#include "tests/sim/load_pattern.h"
 
 namespace mainstay::sim {
 namespace {
@@ -25,9 +25,9 @@ class Runner {
       : options_(options),
         conditions_(DrawConditions(options)),
         cluster_(options.seed, conditions_.cluster),
-        tide_(cluster_.world),
-        ledger_(cluster_.world, cluster_.history),
-        faults_(cluster_, tide_, conditions_.faults) {}
+        load_(cluster_.world),
+        checker_(cluster_.world, cluster_.history),
+        faults_(cluster_, load_, conditions_.faults) {}
 
   RunResult Run() {
     cluster_.StartAll();
@@ -48,8 +48,8 @@ class Runner {
             .trace = world.trace(),
             .simulated = world.now(),
             .events = world.events(),
-            .acknowledged = ledger_.acknowledged,
-            .reads = ledger_.reads,
+            .acknowledged = checker_.acknowledged,
+            .reads = checker_.reads,
             .faults = faults_.count(),
             .revision = cluster_.history.revision()};
   }
@@ -57,10 +57,10 @@ class Runner {
  private:
   void AddClients() {
     const ClientContext context{cluster_.world,
-                                cluster_.gate,
+                                cluster_.client_network,
                                 cluster_.history,
-                                ledger_,
-                                tide_,
+                                checker_,
+                                load_,
                                 options_.members,
                                 conditions_.clock_error_ppm,
                                 conditions_.fragment_bytes};
@@ -91,7 +91,7 @@ class Runner {
   // Everything is mended: every client must be served again soon.
   void Heal() {
     faults_.End();
-    tide_.Calm();
+    load_.MakeSteady();
     cluster_.world.RunFor(kHealing);
     std::vector<uint64_t> before;
     for (const std::unique_ptr<Client>& client : clients_) {
@@ -150,8 +150,8 @@ class Runner {
   const RunOptions options_;
   const Conditions conditions_;
   Cluster cluster_;
-  Tide tide_;
-  Ledger ledger_;
+  LoadPattern load_;
+  ClientChecker checker_;
   Faults faults_;
   std::vector<std::unique_ptr<Client>> clients_;
 };

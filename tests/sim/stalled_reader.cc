@@ -18,7 +18,7 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   StalledReader(World& world, Node& node, Span length)
       : world_(world),
         node_(node),
-        life_(node.life()),
+        incarnation_(node.incarnation()),
         stores_installed_(node.server().stores_installed()),
         until_(world.now() + length),
         crawls_(world.Chance(50)) {}
@@ -41,29 +41,29 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
     cursor_.emplace(**std::move(slow));
     queued_ = view.Hold(view.revision());
     if (Check(cursor_->Detach())) {
-      LookLater();
+      SchedulePoll();
     }
   }
 
  private:
-  static constexpr Span kLookEvery = std::chrono::milliseconds(100);
+  static constexpr Span kPollInterval = std::chrono::milliseconds(100);
   // An earlier compaction may first wait for other readers, with a budget of its own, and one batch
   // of writes can overshoot each budget. So the store may grow by the budget several times.
   static constexpr int kBudgetsMax = 4;
 
-  void LookLater() {
-    world_.After(kLookEvery, [self = shared_from_this()] { self->Look(); });
+  void SchedulePoll() {
+    world_.After(kPollInterval, [self = shared_from_this()] { self->Poll(); });
   }
 
-  void Look() {
-    if (!node_.running() || node_.life() != life_ || !node_.server().store_ok()) {
+  void Poll() {
+    if (!node_.running() || node_.incarnation() != incarnation_ || !node_.server().store_ok()) {
       return;
     }
     CheckRetainedMemory();
     CheckDelayedCompaction();
     if (world_.now() < until_) {
       if (!crawls_ || Read(1)) {
-        LookLater();
+        SchedulePoll();
       }
     } else if (Read(SIZE_MAX) && received_.ToString() != expected_.ToString()) {
       Fail("has read other records than the store held when it began");
@@ -101,9 +101,9 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
       return;
     }
     const int64_t size = node_.server().GetStatus().db_size_in_use_bytes;
-    size_mark_ = std::min(size_mark_, size);
-    if (size - size_mark_ > node_.server().options().reader_growth_bytes()) {
-      size_mark_ = size;
+    budget_start_size_ = std::min(budget_start_size_, size);
+    if (size - budget_start_size_ > node_.server().options().reader_growth_bytes()) {
+      budget_start_size_ = size;
       ++budgets_used_;
     }
     if (budgets_used_ > kBudgetsMax && queued_.Resume().ok()) {
@@ -129,14 +129,14 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
 
   World& world_;
   Node& node_;
-  const uint64_t life_;
+  const uint64_t incarnation_;
   const uint64_t stores_installed_;
   const MonoTime until_;
   const bool crawls_;  // It reads one record at each look.
   std::optional<mvcc::RangeCursor> cursor_;
   mvcc::HeldView queued_;  // as of a second request of this client that waits for the pool
   BufferChain expected_, received_;
-  int64_t size_mark_ = INT64_MAX;  // of the store, when the current budget began
+  int64_t budget_start_size_ = INT64_MAX;  // of the store, when the current budget began
   int budgets_used_ = 0;
 };
 

@@ -12,7 +12,7 @@
 
 #include "tests/sim/client.h"
 #include "tests/sim/requests.h"
-#include "tests/sim/stream.h"
+#include "tests/sim/watch_stream.h"
 
 namespace mainstay::sim {
 namespace {
@@ -80,8 +80,8 @@ class WatchClient : public Client {
     }
     const uint64_t dice = c_.world.random().Below(100);
     if (dice < 60) {
-      stream_->AskProgress();
-    } else if (c_.tide.calm()) {
+      stream_->RequestProgress();
+    } else if (c_.load.steady()) {
       return Done();  // what is still missing is to come
     } else if (dice < 65) {
       stream_->StopReading(c_.world.Between(Span(0), kStallMax));
@@ -111,22 +111,22 @@ class WatchClient : public Client {
     const bool serializable = c_.world.Chance(50);
     const std::string request = RangeBytes(
         {.key = watch.target.key, .end = watch.target.end, .serializable = serializable});
-    c_.gate.Range(node(), request, kPatience, [this, &watch](const Answer& answer) {
-      if (!answer.ok()) {
+    c_.client_network.Range(node(), request, kClientTimeout, [this, &watch](const Response& response) {
+      if (!response.ok()) {
         return Failed();
       }
-      if (c_.ledger.CheckKnown("a list", answer)) {
-        c_.ledger.CheckRange(watch.target.key, watch.target.end, answer.revision, 0, answer);
+      if (c_.checker.CheckKnown("a list", response)) {
+        c_.checker.CheckRange(watch.target.key, watch.target.end, response.revision, 0, response);
       }
       watch.listed = true;
-      watch.next = answer.revision + 1;
+      watch.next = response.revision + 1;
       Done();
     });
   }
 
   void Open() {
     stream_ =
-        Stream::Open(c_.world, c_.gate, c_.gate.node(node()), c_.fragment_bytes,
+        WatchStream::Open(c_.world, c_.client_network, c_.client_network.node(node()), c_.fragment_bytes,
                      {.message = [this](const etcdserverpb::WatchResponse& m) { OnMessage(m); },
                       .broken =
                           [this] {
@@ -153,7 +153,7 @@ class WatchClient : public Client {
                        .fragment = watch.fragment});
     }
     if (c_.world.Chance(50)) {
-      stream_->AskProgress();  // while all that is behind is still on its way
+      stream_->RequestProgress();  // while all that is behind is still on its way
     }
     Done();
   }
@@ -291,7 +291,7 @@ class WatchClient : public Client {
   }
 
   std::vector<Watch> watches_;  // by watch id
-  std::unique_ptr<Stream> stream_;
+  std::unique_ptr<WatchStream> stream_;
   int64_t created_ = 0;
 };
 

@@ -35,7 +35,7 @@ void World::RunUntil(MonoTime end) {
   while (!failed() && NextBy(end)) {
     const Event event = near_.Pop();
     now_ = event.at;
-    Note(static_cast<uint64_t>(now_.count()) ^ event.number);
+    AddToTrace(static_cast<uint64_t>(now_.count()) ^ event.number);
     absl::AnyInvocable<void()> what = std::exchange(slots_[event.slot], nullptr);
     free_slots_.push_back(event.slot);
     what();

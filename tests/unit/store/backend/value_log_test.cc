@@ -136,7 +136,7 @@ TEST(RecordLogTest, DamageIsFoundAndNamed) {
     ASSERT_EQ(m.Flush(), absl::OkStatus());
     const std::vector<std::string> files = m.disk.FilesBelow("/store");
     const std::string path = files[m.random.Below(files.size())];
-    m.disk.Damage(path, static_cast<sim::Harm>(seed % sim::kHarmCount), m.random);
+    m.disk.Damage(path, static_cast<sim::DamageKind>(seed % sim::kDamageKindCount), m.random);
     // Open() reads all live records and compares them with the model. Damage in others is harmless.
     const Status found = m.Open();
     EXPECT_TRUE(found.ok() || Message(found).find("/store") != std::string::npos) << found;

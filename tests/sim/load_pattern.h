@@ -8,35 +8,35 @@
 
 namespace mainstay::sim {
 
-class Tide {
+class LoadPattern {
  public:
-  explicit Tide(World& world) : world_(world) {}
+  explicit LoadPattern(World& world) : world_(world) {}
 
-  bool high() {
+  bool busy() {
     Advance();
-    return !calm_ && world_.now() >= from_;
+    return !steady_ && world_.now() >= from_;
   }
   // How long a client waits before its next request, if it waits `pause_max` at most when busy.
   Span Pause(Span pause_max) {
-    if (calm_) {
-      return world_.Between(Span(0), std::max(pause_max, kCalmPauseMax));
+    if (steady_) {
+      return world_.Between(Span(0), std::max(pause_max, kSteadyPauseMax));
     }
-    return ToFlood() + world_.Between(Span(0), pause_max);
+    return TimeUntilBusy() + world_.Between(Span(0), pause_max);
   }
   // 0 when the tide is high.
-  Span ToFlood() {
+  Span TimeUntilBusy() {
     Advance();
     return std::max(Span(0), from_ - world_.now());
   }
   // From now on clients ask now and then, evenly.
-  void Calm() { calm_ = true; }
-  bool calm() const { return calm_; }
+  void MakeSteady() { steady_ = true; }
+  bool steady() const { return steady_; }
 
  private:
   static constexpr Span kBusyMin = std::chrono::seconds(2);
   static constexpr Span kBusyMax = std::chrono::seconds(10);
   static constexpr Span kQuietMax = std::chrono::seconds(20);
-  static constexpr Span kCalmPauseMax = std::chrono::seconds(2);
+  static constexpr Span kSteadyPauseMax = std::chrono::seconds(2);
 
   void Advance() {
     while (world_.now() >= until_) {
@@ -48,7 +48,7 @@ class Tide {
   World& world_;
   MonoTime from_{0};  // the busy stretch that goes on, or comes next
   MonoTime until_{0};
-  bool calm_ = false;
+  bool steady_ = false;
 };
 
 }  // namespace mainstay::sim

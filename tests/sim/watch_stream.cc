@@ -1,4 +1,4 @@
-#include "tests/sim/stream.h"
+#include "tests/sim/watch_stream.h"
 
 #include <algorithm>
 #include <deque>
@@ -17,14 +17,14 @@ constexpr Span kPing = std::chrono::seconds(5);
 }  // namespace
 
 // Held by the hub's shard until it has seen the end of the stream; the client may be gone by then.
-class Stream::Tube : public watch::StreamSink, public std::enable_shared_from_this<Tube> {
+class WatchStream::Connection : public watch::StreamSink, public std::enable_shared_from_this<Connection> {
  public:
-  Tube(World& world, Gate& gate, const Node& node, size_t fragment_bytes, Events events)
+  Connection(World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events)
       : world_(world),
-        gate_(gate),
+        client_network_(client_network),
         fragment_bytes_(fragment_bytes),
         node_(node.number()),
-        life_(node.life()),
+        incarnation_(node.incarnation()),
         events_(std::move(events)) {}
 
   bool Open() {
@@ -39,15 +39,15 @@ class Stream::Tube : public watch::StreamSink, public std::enable_shared_from_th
   }
   void Close() {
     closed_ = true;
-    Tell([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
+    SendToMember([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
   }
   // Runs `what` at the member after the way there; requests of one stream keep their order.
-  void Tell(std::function<void(watch::Hub&, watch::StreamId)> what) {
-    to_member_ = std::max(to_member_, world_.now() + gate_.Delay());
+  void SendToMember(std::function<void(watch::Hub&, watch::StreamId)> what) {
+    to_member_ = std::max(to_member_, world_.now() + client_network_.Delay());
     requests_.push_back(std::move(what));
     world_.At(to_member_, [self = shared_from_this()] {
       // A member that wakes up is reached in any order: each arrival runs the oldest request.
-      self->gate_.WhenAwake(self->node_, Span(0), [self] {
+      self->client_network_.WhenAwake(self->node_, Span(0), [self] {
         const auto oldest = std::move(self->requests_.front());
         self->requests_.pop_front();
         if (server::Server* server = self->Server()) {
@@ -68,19 +68,19 @@ class Stream::Tube : public watch::StreamSink, public std::enable_shared_from_th
     if (Server() == nullptr) {
       return;
     }
-    to_client_ = std::max(to_client_, world_.now() + gate_.Delay());
+    to_client_ = std::max(to_client_, world_.now() + client_network_.Delay());
     world_.At(to_client_,
               [self = shared_from_this(), body = body.Flatten()] { self->Arrive(body); });
   }
   void Fail(Error) override {
-    world_.After(gate_.Delay(), [self = shared_from_this()] {
-      self->Tell([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
+    world_.After(client_network_.Delay(), [self = shared_from_this()] {
+      self->SendToMember([](watch::Hub& hub, watch::StreamId id) { hub.CloseStream(id); });
       self->Break();
     });
   }
 
  private:
-  server::Server* Server() const { return gate_.Serving(node_, life_); }
+  server::Server* Server() const { return client_network_.Serving(node_, incarnation_); }
 
   void Arrive(const Buffer& body) {
     server::Server* server = Server();
@@ -110,10 +110,10 @@ class Stream::Tube : public watch::StreamSink, public std::enable_shared_from_th
   }
 
   World& world_;
-  Gate& gate_;
+  ClientNetwork& client_network_;
   const size_t fragment_bytes_;
   const int node_;
-  const uint64_t life_;
+  const uint64_t incarnation_;
   const Events events_;
   std::optional<watch::StreamId> id_;
   bool closed_ = false;
@@ -122,35 +122,35 @@ class Stream::Tube : public watch::StreamSink, public std::enable_shared_from_th
   MonoTime to_client_{0};
 };
 
-std::unique_ptr<Stream> Stream::Open(
-    World& world, Gate& gate, const Node& node, size_t fragment_bytes, Events events) {
-  auto tube = std::make_shared<Tube>(world, gate, node, fragment_bytes, std::move(events));
-  return tube->Open() ? std::unique_ptr<Stream>(new Stream(std::move(tube))) : nullptr;
+std::unique_ptr<WatchStream> WatchStream::Open(
+    World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events) {
+  auto connection = std::make_shared<Connection>(world, client_network, node, fragment_bytes, std::move(events));
+  return connection->Open() ? std::unique_ptr<WatchStream>(new WatchStream(std::move(connection))) : nullptr;
 }
 
-Stream::~Stream() {
-  tube_->Close();
+WatchStream::~WatchStream() {
+  connection_->Close();
 }
 
-void Stream::Create(watch::CreateRequest request) {
-  tube_->Tell(
-      [tube = tube_.get(), request = std::move(request)](watch::Hub& hub, watch::StreamId id) {
+void WatchStream::Create(watch::CreateRequest request) {
+  connection_->SendToMember(
+      [connection = connection_.get(), request = std::move(request)](watch::Hub& hub, watch::StreamId id) {
         if (!hub.Create(id, request)) {
-          tube->Break();
+          connection->Break();
         }
       });
 }
 
-void Stream::AskProgress() {
-  tube_->Tell([tube = tube_.get()](watch::Hub& hub, watch::StreamId id) {
+void WatchStream::RequestProgress() {
+  connection_->SendToMember([connection = connection_.get()](watch::Hub& hub, watch::StreamId id) {
     if (!hub.Progress(id)) {
-      tube->Break();
+      connection->Break();
     }
   });
 }
 
-void Stream::StopReading(Span span) {
-  tube_->StopReading(span);
+void WatchStream::StopReading(Span span) {
+  connection_->StopReading(span);
 }
 
 }  // namespace mainstay::sim

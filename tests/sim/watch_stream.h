@@ -7,11 +7,11 @@
 
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/watch/hub.h"
-#include "tests/sim/gate.h"
+#include "tests/sim/client_network.h"
 
 namespace mainstay::sim {
 
-class Stream {
+class WatchStream {
  public:
   struct Events {
     std::function<void(const etcdserverpb::WatchResponse&)> message;
@@ -19,20 +19,20 @@ class Stream {
     std::function<void()> broken;
   };
   // Null: the member serves nobody now.
-  static std::unique_ptr<Stream> Open(
-      World& world, Gate& gate, const Node& node, size_t fragment_bytes, Events events);
+  static std::unique_ptr<WatchStream> Open(
+      World& world, ClientNetwork& client_network, const Node& node, size_t fragment_bytes, Events events);
   // Nothing is told from here on.
-  ~Stream();
+  ~WatchStream();
 
   void Create(watch::CreateRequest request);
-  void AskProgress();
+  void RequestProgress();
   // The client reads nothing for a while.
   void StopReading(Span span);
 
  private:
-  class Tube;
-  explicit Stream(std::shared_ptr<Tube> tube) : tube_(std::move(tube)) {}
-  const std::shared_ptr<Tube> tube_;
+  class Connection;
+  explicit WatchStream(std::shared_ptr<Connection> connection) : connection_(std::move(connection)) {}
+  const std::shared_ptr<Connection> connection_;
 };
 
 }  // namespace mainstay::sim

@@ -12,15 +12,15 @@
 #include <string_view>
 #include <unordered_map>
 
-#include "tests/sim/gate.h"
+#include "tests/sim/client_network.h"
 #include "tests/sim/history.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {
 
-class Ledger {
+class ClientChecker {
  public:
-  Ledger(World& world, History& history);
+  ClientChecker(World& world, History& history);
 
   // A value that no other write has, of about `size` bytes.
   std::string NewValue(size_t size);
@@ -29,13 +29,13 @@ class Ledger {
 
   // The newest revision that some client knows of.
   int64_t seen() const { return seen_; }
-  // A linearizable answer of `revision` to a question asked when `seen_then` was known.
-  void CheckFresh(std::string_view what, const Answer& answer, int64_t seen_then);
+  // A linearizable answer of `revision` to a question asked when `seen_before` was known.
+  void CheckFresh(std::string_view what, const Response& response, int64_t seen_before);
   // False, and a violation: the answer names a revision that the history does not have.
-  bool CheckKnown(std::string_view what, const Answer& answer);
+  bool CheckKnown(std::string_view what, const Response& response);
   // The records found are those of the history at `at`.
   void CheckRange(
-      std::string_view key, std::string_view end, int64_t at, int64_t limit, const Answer& answer);
+      std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response);
   bool Same(const Buffer& record, const History::Version& version) const;
 
   // Writes acknowledged: what a run was good for.

@@ -20,33 +20,33 @@
 
 namespace mainstay::sim {
 
-struct Answer {
+struct Response {
   // kLost: the connection broke or the client gave up; the request may have been carried out, or
   // may yet be. kRefused: nobody took it.
-  enum class Fate : uint8_t { kAnswered, kRefused, kLost };
-  Fate fate = Fate::kAnswered;
+  enum class Outcome : uint8_t { kResponded, kRefused, kLost };
+  Outcome outcome = Outcome::kResponded;
   int node = 0;
   Error error = Error::kOk;
   int64_t revision = 0;  // of the header
   server::ReplyBody body = {};
   mvcc::RangeResult range = {};
-  bool ok() const { return fate == Fate::kAnswered && error == Error::kOk; }
+  bool ok() const { return outcome == Outcome::kResponded && error == Error::kOk; }
 };
 
-class Gate {
+class ClientNetwork {
  public:
-  using Done = absl::AnyInvocable<void(Answer)>;
+  using Done = absl::AnyInvocable<void(Response)>;
 
-  Gate(World& world, std::vector<std::unique_ptr<Node>>& nodes);
+  ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes);
 
   // `done` is called once, `patience` from now at the latest.
-  void Write(int node, server::RequestKind kind, std::string request, Span patience, Done done);
+  void Write(int node, server::RequestKind kind, std::string request, Span timeout, Done done);
   // `request`: an encoded RangeRequest.
-  void Range(int node, std::string request, Span patience, Done done);
-  void KeepAlive(int node, LeaseId lease, Span patience, Done done);
-  void ChangeMembers(int node, server::MemberChange change, Span patience, Done done);
-  void MoveLeader(int node, MemberId to, Span patience, Done done);
-  void HashKv(int node, int64_t revision, Span patience, Done done);
+  void Range(int node, std::string request, Span timeout, Done done);
+  void KeepAlive(int node, LeaseId lease, Span timeout, Done done);
+  void ChangeMembers(int node, server::MemberChange change, Span timeout, Done done);
+  void MoveLeader(int node, MemberId to, Span timeout, Done done);
+  void HashKv(int node, int64_t revision, Span timeout, Done done);
 
   void SetDelays(Span min, Span max, double lost_percent) {
     delay_min_ = min;
@@ -55,7 +55,7 @@ class Gate {
   }
   Span Delay() { return world_.Between(delay_min_, delay_max_); }
   // Null: it does not run, or does not serve clients yet.
-  server::Server* Serving(int node, uint64_t life) const;
+  server::Server* Serving(int node, uint64_t incarnation) const;
   // Runs `what` on a thread of the member that serves clients.
   void WhenAwake(int node, Span after, std::function<void()> what);
   const Node& node(int number) const { return *nodes_[static_cast<size_t>(number)]; }
@@ -63,27 +63,27 @@ class Gate {
  private:
   struct Call {
     int node;
-    uint64_t life;
+    uint64_t incarnation;
     Done done;
-    Span patience;
+    Span timeout;
     std::string request;  // of a range: its bytes
   };
   // Reaches the member after a while: `start` gets the server, or the call is refused. Learners
   // take some calls only.
   void Begin(int node,
              bool also_by_learner,
-             Span patience,
+             Span timeout,
              std::string request,
              Done done,
              std::function<void(uint64_t call, server::Server&)> start);
   server::Responder ResponderOf(uint64_t call, bool barrier = false);
-  void Arrive(uint64_t call, server::Reply&& reply, bool barrier);
-  void Serve(uint64_t call);
+  void OnReply(uint64_t call, server::Reply&& reply, bool barrier);
+  void ServeRange(uint64_t call);
   // The answer leaves the member.
-  void Respond(uint64_t call, Answer answer);
+  void Respond(uint64_t call, Response response);
   void Refuse(uint64_t call, Error error);
-  void Settle(uint64_t call, Answer answer);
-  void Break(int node, bool reset);
+  void Complete(uint64_t call, Response response);
+  void OnProcessExit(int node, bool reset);
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;

@@ -1,4 +1,4 @@
-#include "tests/sim/ledger.h"
+#include "tests/sim/client_checker.h"
 
 #include <algorithm>
 #include <charconv>
@@ -10,11 +10,11 @@
 
 namespace mainstay::sim {
 
-Ledger::Ledger(World& world, History& history) : world_(world), history_(history) {
+ClientChecker::ClientChecker(World& world, History& history) : world_(world), history_(history) {
   history_.OnCommit([this](int64_t revision, const Commit& commit) { OnCommit(revision, commit); });
 }
 
-std::string Ledger::NewValue(size_t size) {
+std::string ClientChecker::NewValue(size_t size) {
   std::string value = fmt::format("w{}.", next_number_++);
   if (value.size() < size) {
     value.append(size - value.size(), '-');
@@ -22,7 +22,7 @@ std::string Ledger::NewValue(size_t size) {
   return value;
 }
 
-std::optional<uint64_t> Ledger::NumberOf(std::string_view value) {
+std::optional<uint64_t> ClientChecker::NumberOf(std::string_view value) {
   uint64_t number = 0;
   if (!value.starts_with('w') ||
       std::from_chars(value.data() + 1, value.data() + value.size(), number).ec != std::errc()) {
@@ -31,7 +31,7 @@ std::optional<uint64_t> Ledger::NumberOf(std::string_view value) {
   return number;
 }
 
-void Ledger::Refused(std::string_view value) {
+void ClientChecker::Refused(std::string_view value) {
   const std::optional<uint64_t> number = NumberOf(value);
   MS_CHECK(number.has_value());
   Write& write = writes_[*number];
@@ -42,7 +42,7 @@ void Ledger::Refused(std::string_view value) {
   }
 }
 
-void Ledger::OnCommit(int64_t revision, const Commit& commit) {
+void ClientChecker::OnCommit(int64_t revision, const Commit& commit) {
   for (const Change& change : commit.changes) {
     const std::optional<uint64_t> number = NumberOf(change.value);
     if (change.tombstone || !number) {
@@ -60,27 +60,27 @@ void Ledger::OnCommit(int64_t revision, const Commit& commit) {
   }
 }
 
-void Ledger::CheckFresh(std::string_view what, const Answer& answer, int64_t seen_then) {
-  if (answer.revision < seen_then) {
+void ClientChecker::CheckFresh(std::string_view what, const Response& response, int64_t seen_before) {
+  if (response.revision < seen_before) {
     world_.Violation(fmt::format(
         "{} through member {} is stale: revision {}, but {} was known before it was asked", what,
-        answer.node, answer.revision, seen_then));
+        response.node, response.revision, seen_before));
   }
-  CheckKnown(what, answer);
+  CheckKnown(what, response);
 }
 
-bool Ledger::CheckKnown(std::string_view what, const Answer& answer) {
-  if (answer.revision > history_.revision()) {
+bool ClientChecker::CheckKnown(std::string_view what, const Response& response) {
+  if (response.revision > history_.revision()) {
     world_.Violation(
         fmt::format("{} through member {} names revision {}, which nobody has committed", what,
-                    answer.node, answer.revision));
+                    response.node, response.revision));
     return false;
   }
-  seen_ = std::max(seen_, answer.revision);
+  seen_ = std::max(seen_, response.revision);
   return true;
 }
 
-bool Ledger::Same(const Buffer& record, const History::Version& version) const {
+bool ClientChecker::Same(const Buffer& record, const History::Version& version) const {
   mvcc::Record found;
   return mvcc::DecodeRecord(record.view(), &found) && version.live() &&
          found.key == version.change->key && found.value == version.change->value &&
@@ -89,15 +89,15 @@ bool Ledger::Same(const Buffer& record, const History::Version& version) const {
          found.version == version.change->version && found.lease.value() == version.change->lease;
 }
 
-void Ledger::CheckRange(
-    std::string_view key, std::string_view end, int64_t at, int64_t limit, const Answer& answer) {
+void ClientChecker::CheckRange(
+    std::string_view key, std::string_view end, int64_t at, int64_t limit, const Response& response) {
   ++reads;
   const std::vector<History::Version> expected = history_.Range(key, end, at);
   const size_t shown =
       limit > 0 ? std::min(expected.size(), static_cast<size_t>(limit)) : expected.size();
-  const std::vector<Buffer>& kvs = answer.range.kvs;
-  bool same = kvs.size() == shown && answer.range.count == static_cast<int64_t>(expected.size()) &&
-              answer.range.more == (shown < expected.size());
+  const std::vector<Buffer>& kvs = response.range.kvs;
+  bool same = kvs.size() == shown && response.range.count == static_cast<int64_t>(expected.size()) &&
+              response.range.more == (shown < expected.size());
   for (size_t i = 0; same && i < shown; ++i) {
     same = Same(kvs[i], expected[i]);
   }
@@ -105,7 +105,7 @@ void Ledger::CheckRange(
     world_.Violation(
         fmt::format("member {} answers a range of '{}' at revision {} with {} of {} keys, which is "
                     "not what is there: {} of {}",
-                    answer.node, key, at, kvs.size(), answer.range.count, shown, expected.size()));
+                    response.node, key, at, kvs.size(), response.range.count, shown, expected.size()));
   }
 }
 

@@ -1,4 +1,4 @@
-#include "tests/sim/gate.h"
+#include "tests/sim/client_network.h"
 
 #include <utility>
 
@@ -7,35 +7,35 @@
 
 namespace mainstay::sim {
 
-Gate::Gate(World& world, std::vector<std::unique_ptr<Node>>& nodes) : world_(world), nodes_(nodes) {
+ClientNetwork::ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes) : world_(world), nodes_(nodes) {
   for (const std::unique_ptr<Node>& node : nodes_) {
-    node->OnEnd([this, number = node->number()](bool reset) { Break(number, reset); });
+    node->OnEnd([this, number = node->number()](bool reset) { OnProcessExit(number, reset); });
   }
 }
 
-server::Server* Gate::Serving(int node, uint64_t life) const {
+server::Server* ClientNetwork::Serving(int node, uint64_t incarnation) const {
   Node& at = *nodes_[static_cast<size_t>(node)];
-  return at.ready() && at.life() == life && at.disk().powered() ? &at.server() : nullptr;
+  return at.ready() && at.incarnation() == incarnation && at.disk().powered() ? &at.server() : nullptr;
 }
 
-void Gate::Begin(int node,
+void ClientNetwork::Begin(int node,
                  bool also_by_learner,
-                 Span patience,
+                 Span timeout,
                  std::string request,
                  Done done,
                  std::function<void(uint64_t call, server::Server&)> start) {
   const uint64_t call = next_call_++;
-  const uint64_t life = nodes_[static_cast<size_t>(node)]->life();
-  calls_.emplace(call, Call{node, life, std::move(done), patience, std::move(request)});
-  world_.After(patience, [this, call] { Settle(call, {.fate = Answer::Fate::kLost}); });
+  const uint64_t incarnation = nodes_[static_cast<size_t>(node)]->incarnation();
+  calls_.emplace(call, Call{node, incarnation, std::move(done), timeout, std::move(request)});
+  world_.After(timeout, [this, call] { Complete(call, {.outcome = Response::Outcome::kLost}); });
   if (world_.Chance(lost_percent_)) {
     return;
   }
-  WhenAwake(node, Delay(), [this, call, node, also_by_learner, life, start = std::move(start)] {
+  WhenAwake(node, Delay(), [this, call, node, also_by_learner, incarnation, start = std::move(start)] {
     if (!calls_.contains(call)) {
       return;
     }
-    server::Server* server = Serving(node, life);
+    server::Server* server = Serving(node, incarnation);
     if (server == nullptr) {
       Refuse(call, Error::kOk);
     } else if (server->is_learner() && !also_by_learner) {
@@ -48,7 +48,7 @@ void Gate::Begin(int node,
 }
 
 // What waited while the member stood still comes in the order in which it arrived.
-void Gate::WhenAwake(int node, Span after, std::function<void()> what) {
+void ClientNetwork::WhenAwake(int node, Span after, std::function<void()> what) {
   world_.After(after, [this, node, what = std::move(what)]() mutable {
     Node& at = *nodes_[static_cast<size_t>(node)];
     if (at.running() && at.process().paused_until() > world_.now()) {
@@ -59,64 +59,64 @@ void Gate::WhenAwake(int node, Span after, std::function<void()> what) {
   });
 }
 
-void Gate::Respond(uint64_t call, Answer answer) {
+void ClientNetwork::Respond(uint64_t call, Response response) {
   const auto found = calls_.find(call);
   if (found == calls_.end() || world_.Chance(lost_percent_)) {
     return;
   }
-  answer.node = found->second.node;
-  world_.After(Delay(), [this, call, answer = std::move(answer)]() mutable {
-    Settle(call, std::move(answer));
+  response.node = found->second.node;
+  world_.After(Delay(), [this, call, response = std::move(response)]() mutable {
+    Complete(call, std::move(response));
   });
 }
 
-void Gate::Refuse(uint64_t call, Error error) {
-  Respond(call, {.fate = Answer::Fate::kRefused, .error = error});
+void ClientNetwork::Refuse(uint64_t call, Error error) {
+  Respond(call, {.outcome = Response::Outcome::kRefused, .error = error});
 }
 
-void Gate::Settle(uint64_t call, Answer answer) {
+void ClientNetwork::Complete(uint64_t call, Response response) {
   if (auto node = calls_.extract(call); !node.empty()) {
-    answer.node = node.mapped().node;
-    world_.Note(call ^ static_cast<uint64_t>(answer.revision) << 20 ^
-                static_cast<uint64_t>(answer.error) << 8);
-    node.mapped().done(std::move(answer));
+    response.node = node.mapped().node;
+    world_.AddToTrace(call ^ static_cast<uint64_t>(response.revision) << 20 ^
+                static_cast<uint64_t>(response.error) << 8);
+    node.mapped().done(std::move(response));
   }
 }
 
 // The process ends: its connections are reset, or nobody hears of it.
-void Gate::Break(int node, bool reset) {
+void ClientNetwork::OnProcessExit(int node, bool reset) {
   if (!reset) {
     return;
   }
   for (auto& [call, state] : calls_) {
     if (state.node == node) {
-      world_.After(Delay(), [this, call = call] { Settle(call, {.fate = Answer::Fate::kLost}); });
+      world_.After(Delay(), [this, call = call] { Complete(call, {.outcome = Response::Outcome::kLost}); });
     }
   }
 }
 
-server::Responder Gate::ResponderOf(uint64_t call, bool barrier) {
+server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
   return server::Responder::Calling([this, call, barrier](server::Reply&& reply) {
-    call == refusable_ ? Refuse(call, reply.error) : Arrive(call, std::move(reply), barrier);
+    call == refusable_ ? Refuse(call, reply.error) : OnReply(call, std::move(reply), barrier);
   });
 }
 
 // On a task of the member: what goes on, goes on elsewhere.
-void Gate::Arrive(uint64_t call, server::Reply&& reply, bool barrier) {
+void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
-  if (found == calls_.end() || Serving(found->second.node, found->second.life) == nullptr) {
+  if (found == calls_.end() || Serving(found->second.node, found->second.incarnation) == nullptr) {
     return;
   }
   if (barrier && reply.error == Error::kOk) {
     return WhenAwake(found->second.node, std::chrono::microseconds(10),
-                     [this, call] { Serve(call); });
+                     [this, call] { ServeRange(call); });
   }
   Respond(call, {.error = reply.error, .revision = reply.revision, .body = std::move(reply.body)});
 }
 
-void Gate::Write(
-    int node, server::RequestKind kind, std::string request, Span patience, Done done) {
-  Begin(node, false, patience, std::move(request), std::move(done),
+void ClientNetwork::Write(
+    int node, server::RequestKind kind, std::string request, Span timeout, Done done) {
+  Begin(node, false, timeout, std::move(request), std::move(done),
         [this, kind](uint64_t call, server::Server& server) {
           server::Proposal proposal;
           proposal.kind = kind;
@@ -127,27 +127,27 @@ void Gate::Write(
         });
 }
 
-void Gate::Range(int node, std::string request, Span patience, Done done) {
-  mvcc::RangeRequest asked;
-  MS_CHECK(mvcc::DecodeRange(request, &asked));
-  Begin(node, asked.serializable, patience, std::move(request), std::move(done),
+void ClientNetwork::Range(int node, std::string request, Span timeout, Done done) {
+  mvcc::RangeRequest decoded;
+  MS_CHECK(mvcc::DecodeRange(request, &decoded));
+  Begin(node, decoded.serializable, timeout, std::move(request), std::move(done),
         [this](uint64_t call, server::Server& server) {
           mvcc::RangeRequest range;
           MS_CHECK(mvcc::DecodeRange(calls_.at(call).request, &range));
           if (range.serializable || server.ReadBarrierInline()) {
-            return Serve(call);
+            return ServeRange(call);
           }
           refusable_ = call;
           server.ReadBarrier(ResponderOf(call, /*barrier=*/true));
         });
 }
 
-void Gate::Serve(uint64_t call) {
+void ClientNetwork::ServeRange(uint64_t call) {
   const auto found = calls_.find(call);
   if (found == calls_.end()) {
     return;
   }
-  const server::Server* server = Serving(found->second.node, found->second.life);
+  const server::Server* server = Serving(found->second.node, found->second.incarnation);
   if (server == nullptr) {
     return;
   }
@@ -160,37 +160,37 @@ void Gate::Serve(uint64_t call) {
   if (!result.ok()) {
     return world_.Violation("a range met a broken store: " + std::string(Message(result.status())));
   }
-  Answer answer{.error = result->error()};
+  Response response{.error = result->error()};
   if (result->ok()) {
-    answer.range = **std::move(result);
-    answer.revision = answer.range.revision;
+    response.range = **std::move(result);
+    response.revision = response.range.revision;
   }
-  Respond(call, std::move(answer));
+  Respond(call, std::move(response));
 }
 
-void Gate::KeepAlive(int node, LeaseId lease, Span patience, Done done) {
-  Begin(node, false, patience, "", std::move(done),
+void ClientNetwork::KeepAlive(int node, LeaseId lease, Span timeout, Done done) {
+  Begin(node, false, timeout, "", std::move(done),
         [this, lease](uint64_t call, server::Server& server) {
           server.LeaseRenew(lease, ResponderOf(call));
         });
 }
 
-void Gate::ChangeMembers(int node, server::MemberChange change, Span patience, Done done) {
-  Begin(node, false, patience, "", std::move(done),
+void ClientNetwork::ChangeMembers(int node, server::MemberChange change, Span timeout, Done done) {
+  Begin(node, false, timeout, "", std::move(done),
         [this, change = std::move(change)](uint64_t call, server::Server& server) {
           server.ChangeMembers(change, ResponderOf(call));
         });
 }
 
-void Gate::MoveLeader(int node, MemberId to, Span patience, Done done) {
-  Begin(node, false, patience, "", std::move(done),
+void ClientNetwork::MoveLeader(int node, MemberId to, Span timeout, Done done) {
+  Begin(node, false, timeout, "", std::move(done),
         [this, to](uint64_t call, server::Server& server) {
           server.MoveLeader(to, ResponderOf(call));
         });
 }
 
-void Gate::HashKv(int node, int64_t revision, Span patience, Done done) {
-  Begin(node, false, patience, "", std::move(done),
+void ClientNetwork::HashKv(int node, int64_t revision, Span timeout, Done done) {
+  Begin(node, false, timeout, "", std::move(done),
         [this, revision](uint64_t call, server::Server& server) {
           refusable_ = call;
           server.HashKv(revision, ResponderOf(call));
